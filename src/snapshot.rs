@@ -44,7 +44,9 @@ pub use directory::{
 };
 pub use file::{Snapshot, TRAILER_SIZE, unpacked_size};
 pub use find_key::{KeySearchResult, find_key};
-pub use free_space::{DirectorySpace, RESTORE_WAL_SIZE, check_directory, is_in_memory, spare_space};
+pub use free_space::{
+    DirectorySpace, RESTORE_WAL_SIZE, check_directory, is_in_memory, spare_space, writable_space,
+};
 pub use hash::{KvDigest, kv_digest};
 pub use history::{HistoryComparison, compare_history, newest_revision, sample_writes};
 pub use identity::{is_of_cluster, mark_other_clusters, mark_shared_ids};

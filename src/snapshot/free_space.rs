@@ -50,8 +50,14 @@ impl From<rustix::fs::StatVfs> for DirectorySpace {
     }
 }
 
-/// The directory does not need to exist yet.
+/// Like [`writable_space`], but also refuses a path that another user has chosen.
 pub fn check_directory(directory: &Path) -> Result<DirectorySpace, String> {
+    let space = writable_space(directory)?;
+    PathRule::Named.check(directory).map(|()| space).map_err(|e| e.to_string())
+}
+
+/// Returns the free space if this user can write to the directory. It does not need to exist yet.
+pub fn writable_space(directory: &Path) -> Result<DirectorySpace, String> {
     // A new directory will be on the same disk as its nearest existing parent.
     let existing = directory.ancestors().find(|p| p.exists()).unwrap_or(Path::new("."));
     if !existing.is_dir() {
@@ -59,7 +65,6 @@ pub fn check_directory(directory: &Path) -> Result<DirectorySpace, String> {
     }
     rustix::fs::access(existing, rustix::fs::Access::WRITE_OK | rustix::fs::Access::EXEC_OK)
         .map_err(|e| format!("{} is not writable: {e}", existing.display()))?;
-    PathRule::Named.check(directory).map_err(|e| e.to_string())?;
     rustix::fs::statvfs(existing)
         .map(DirectorySpace::from)
         .map_err(|e| format!("{}: {e}", existing.display()))

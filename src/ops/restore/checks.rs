@@ -19,7 +19,7 @@ use crate::ops::plan::CheckResult::{self, Block, Pass, Warn};
 use crate::ops::plan::PreflightCheck;
 use crate::os::is_mount_root;
 use crate::snapshot::{
-    IntegrityCheck, Platform, RESTORE_WAL_SIZE, SnapshotMetadata, Verification, check_directory, spare_space,
+    IntegrityCheck, Platform, RESTORE_WAL_SIZE, SnapshotMetadata, Verification, spare_space, writable_space,
 };
 
 pub struct RestoreChecks {
@@ -159,7 +159,7 @@ impl RestoreChecks {
         let moves_pods = restore.request.moves_pods && pods.running.exists();
         let manifests = [&pods.running, &pods.stopped].into_iter().filter(|_| moves_pods);
         for directory in [&data.path].into_iter().chain(&restore.wal_dir).chain(manifests) {
-            if let Err(reason) = check_directory(directory) {
+            if let Err(reason) = writable_space(directory) {
                 return self.block(reason, "check the path, run as root, or mount its disk read-write");
             }
         }
@@ -190,7 +190,7 @@ impl RestoreChecks {
             None => ", or stop etcd and move the old data to another disk",
         };
         // `check_write_access` reports the error.
-        let Ok(space) = check_directory(directory) else { return };
+        let Ok(space) = writable_space(directory) else { return };
         let (directory, free, needed) =
             (directory.display(), space.free, Bytes(size.0.saturating_add(RESTORE_WAL_SIZE.0)));
         match free.0.checked_sub(needed.0).map(Bytes) {

@@ -33,7 +33,8 @@ fn no_command_writes_through_a_link_or_into_a_directory_that_a_user_has_planted(
         for directory in ["/theirs/link", "/tmp/etcdtop"] {
             let refused =
                 m1.try_run(&format!("D={directory}; {command}")).expect_text("another user (uid 33)");
-            assert_ne!(refused.code, Some(0), "{refused}");
+            // A problem with the metrics file must not stop a backup.
+            assert_eq!(refused.code == Some(0), command.contains("--metrics-file"), "{refused}");
         }
     }
     assert_eq!(m1.run("ls -A /victim; cat /victim/file; find /tmp/etcdtop /theirs -user root"), "file\nold");
