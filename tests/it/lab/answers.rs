@@ -141,12 +141,12 @@ async fn scenarios_run_without_root() {
     let home = tempfile::tempdir().unwrap();
     let path = |name: &str| home.path().join(name);
     let set_mode =
-        |path: &Path| std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o777)).unwrap();
+        |path: &Path, mode| std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
     let etcds = path("cache/etcd").join(NEWEST);
     std::fs::create_dir_all(&etcds).unwrap();
     std::fs::create_dir(path("tmp")).unwrap();
-    set_mode(home.path());
-    set_mode(&path("tmp"));
+    set_mode(home.path(), 0o1777);
+    set_mode(&path("tmp"), 0o1777);
     let found = binaries(NEWEST);
     for (from, to) in [
         (program(), path("etcdtop")),
@@ -156,7 +156,7 @@ async fn scenarios_run_without_root() {
         (found.etcdutl.unwrap(), etcds.join("etcdutl")),
     ] {
         std::fs::copy(from, &to).unwrap();
-        set_mode(&to);
+        set_mode(&to, 0o755);
     }
     let mut command = Command::new(path("tests"));
     command.args(["--ignored", "--exact", "lab::answers::scenarios_run_without_root"]);
