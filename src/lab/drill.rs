@@ -161,7 +161,7 @@ impl DrillPrograms {
             }
         }
         Err(LabError::Host(format!(
-            "{reasons}\nFor the drill, install etcd {}.{} or newer: copy etcd and etcdutl from a release archive of etcd to /usr/local/bin",
+            "{reasons}. For the drill, install etcd {}.{} or newer: copy etcd and etcdutl from a release archive of etcd to /usr/local/bin",
             needed.0, needed.1
         )))
     }

@@ -101,7 +101,7 @@ fn drill_error_names_old_etcd_and_full_disk() {
     std::os::unix::fs::symlink(old.etcd.parent().unwrap(), cache.path().join("etcd/3.5")).unwrap();
     let env = [("ETCDTOP_CACHE", cache.path().to_str().unwrap()), ("PATH", "/usr/bin:/bin")];
     let too_old = run_with(&["snapshot", "drill", FILE], &env);
-    let words = format!("is {}\nFor the drill, install etcd 3.6 or newer", old.version);
+    let words = format!("is {}. For the drill, install etcd 3.6 or newer", old.version);
     assert!(too_old.code == 1 && too_old.err.contains(&words), "{}", too_old.all());
     // /proc has no free space.
     let full = run_with(&["snapshot", "drill", FILE], &[("TMPDIR", "/proc")]);
