@@ -132,11 +132,11 @@ impl<'a> DiagnosisInput<'a> {
 /// When a finding appears and disappears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlapPolicy {
-    /// It appears and disappears at once.
+    /// Appears and disappears at once.
     Immediate,
-    /// It appears after it lasted a while, and disappears at once.
+    /// Appears after it lasted a while, and disappears at once.
     DelayShow,
-    /// It appears and disappears with a delay, because its value may cross the threshold often. See [`FlapFilter`].
+    /// Appears and disappears with a delay, because its value may cross the threshold often. See [`FlapFilter`].
     DelayShowAndHide,
 }
 

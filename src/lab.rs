@@ -38,5 +38,5 @@ pub use slow_defrag::{db_directories, slow_down_defrag};
 
 pub use crate::host::child::{MEMBER_ARGUMENT, member_main};
 
-/// This hidden first argument starts the process that removes the lab's directory.
+/// Hidden first argument that starts the process that removes the lab's directory.
 pub const CLEANUP_ARGUMENT: &str = "__lab-janitor";

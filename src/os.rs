@@ -35,7 +35,7 @@ pub fn require_linux(feature: &'static str, next_step: &'static str) -> Result<(
     if IS_LINUX { Ok(()) } else { Err(NeedsLinuxError { feature, next_step }) }
 }
 
-/// This clock cannot be set. Unlike `Instant`, it goes on while the host sleeps.
+/// Reads a clock that cannot be set. Unlike `Instant`, it goes on while the host sleeps.
 pub fn time_since_boot() -> Duration {
     Duration::try_from(rustix::time::clock_gettime(system::BOOT_CLOCK)).unwrap_or_default()
 }

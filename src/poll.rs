@@ -69,7 +69,7 @@ pub struct PollOptions {
     pub metrics_interval: Option<Duration>,
     /// [`ClusterPoller::wait_complete`] waits this long for a member that accepts TCP and does not respond.
     pub hung_timeout: Duration,
-    /// These members are from an earlier run. They are polled too until a member returns its list.
+    /// Members from an earlier run. They are polled too until a member returns its list.
     pub known_members: Vec<ListedMember>,
     /// The configuration of this host names these members. They are polled while nothing responds and no list is known.
     pub configured_members: Vec<Endpoint>,
@@ -278,7 +278,7 @@ enum PollCommand {
 }
 
 impl ClusterPoller {
-    /// This must be called inside a tokio runtime. It returns before anything is connected.
+    /// Starts polling, and returns before anything is connected. Must be called inside a tokio runtime.
     pub fn start(options: PollOptions) -> Self {
         let mut merger = Merger::new(&options.endpoints);
         merger.only_tls =
@@ -371,9 +371,9 @@ struct Supervisor {
     publish_at: Option<Instant>,
     former_leaders: FormerLeaderDetector,
     divergence: DivergenceDetector,
-    /// These endpoints were compared last, at this time.
+    /// Endpoints of the last comparison, and its time.
     compared: (BTreeSet<EndpointId>, Instant),
-    /// This holds the running comparison, see [`find_others`].
+    /// The running comparison, see [`find_others`].
     comparison: JoinSet<BTreeMap<EndpointId, bool>>,
 }
 

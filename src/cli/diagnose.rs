@@ -43,7 +43,7 @@ use crate::poll::history::ClusterHistory;
 use crate::snapshot::last_drill;
 use hosts::HostJson;
 
-/// These flags need a cluster.
+/// Flags that need a cluster.
 const CLUSTER_FLAGS: [&str; 5] = ["duration", "watch", "hashkv", "bundle", "accept_change"];
 
 // The comments of fields are the help texts of flags.

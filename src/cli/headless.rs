@@ -117,7 +117,7 @@ pub(super) struct CommandRun {
     operation: Option<Operation>,
     /// Only `snapshot save` with `--keep` flags has them.
     old_snapshots: OldSnapshots,
-    /// It is false if an old snapshot could not be removed.
+    /// `false` if an old snapshot could not be removed.
     pub(super) is_pruned: bool,
 }
 

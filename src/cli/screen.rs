@@ -20,7 +20,7 @@ pub(super) fn require_terminal() -> Result<()> {
 /// Prints a line after the dashboard was closed, without waiting for a blocked terminal.
 pub(super) fn print_last_line(line: &str) {
     output::start(Some(Instant::now()));
-    // This fails if the terminal was closed.
+    // Fails if the terminal was closed.
     let _ = output::write_stdout(&format!("{}\n", printable(line)));
 }
 

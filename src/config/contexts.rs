@@ -20,7 +20,7 @@ pub struct FleetContext {
 #[derive(Debug)]
 pub struct FleetContexts {
     pub file: PathBuf,
-    /// These settings hold for all contexts: theme, keys, output, log and the Prometheus of the fleet. They contain nothing about a cluster.
+    /// Settings for all contexts: theme, keys, output, log and the Prometheus of the fleet. They contain nothing about a cluster.
     pub common: Settings,
     /// The contexts are sorted by name. With Prometheus there may be none.
     pub each: Vec<FleetContext>,

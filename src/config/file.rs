@@ -11,7 +11,7 @@ use super::setting_table::{SETTINGS, Setting};
 use super::settings::Rebinding;
 
 const VERSION: &str = "1";
-/// These keys at the top of the file are not settings.
+/// Keys at the top of the file that are not settings.
 const SPECIAL_KEYS: [&str; 4] = ["version", "current_context", "contexts", "keys"];
 
 /// Each setting has the text of its value and its line number.

@@ -31,12 +31,12 @@ pub(super) type SourcedText = (String, Origin);
 /// Says how the endpoints in use relate to the config file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ContextMatch {
-    /// They come from the config file, or the config file has none.
+    /// The endpoints come from the config file, or the config file has none.
     Configured,
     /// `--endpoints` was typed beside `--context`. The server must have a certificate from the CA of the context,
     /// otherwise it is another cluster.
     Tunnel,
-    /// They are of another cluster. The certificates and the user of the config file do not belong to it.
+    /// The endpoints are of another cluster. The certificates and the user of the config file do not belong to it.
     Other,
     /// The command uses no cluster.
     None,

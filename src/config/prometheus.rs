@@ -15,7 +15,7 @@ pub(super) const DEFAULT_CLUSTER_LABELS: &str = "cluster,namespace,job";
 pub struct PrometheusSettings {
     /// The URL has no user and no password.
     pub url: Sourced<Url>,
-    /// These are label matchers without braces, such as `env="prod",job=~"etcd.*"`.
+    /// Label matchers without braces, such as `env="prod",job=~"etcd.*"`.
     pub selector: Option<Sourced<String>>,
     /// Members with the same values of these labels are one cluster. The list is not empty.
     pub cluster_labels: Vec<String>,

@@ -4,7 +4,7 @@
 #[derive(Debug)]
 #[allow(clippy::struct_excessive_bools)] // independent properties
 pub struct Setting {
-    /// This is the name in the config file. The flag has `-` for `_`. The variable is upper case after `ETCDTOP_`.
+    /// Name in the config file. The flag has `-` for `_`. The variable is upper case after `ETCDTOP_`.
     pub name: &'static str,
     /// etcdctl has the same setting, so `ETCDCTL_...` counts too.
     pub etcdctl: bool,
@@ -12,7 +12,7 @@ pub struct Setting {
     pub in_context: bool,
     /// The config file must not have the setting, and its value is never shown.
     pub is_secret: bool,
-    /// It selects a cluster or its credentials. A named context brings its own, and the environment adds nothing.
+    /// Whether the setting selects a cluster or its credentials. A named context brings its own, and the environment adds nothing.
     pub is_of_cluster: bool,
 }
 

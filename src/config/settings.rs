@@ -93,7 +93,7 @@ pub struct Settings {
     pub pods: Option<Arc<PodCluster>>,
     /// With these flags, `kubectl etcdtop` finds the same pods and certificates again.
     pub plugin_flags: Vec<ConnectionFlag>,
-    /// These are the contents of certificates and keys that came from Kubernetes. Their paths are only names for messages.
+    /// Contents of certificates and keys that came from Kubernetes. Their paths are only names for messages.
     pub memory_files: BTreeMap<PathBuf, Secret>,
     pub discovery_srv: Option<Sourced<String>>,
     pub discovery_srv_name: Option<Sourced<String>>,
@@ -105,7 +105,7 @@ pub struct Settings {
     pub insecure_transport: Sourced<bool>,
     pub insecure_skip_tls_verify: Sourced<bool>,
     pub user: Option<Sourced<String>>,
-    /// It is `None` if the user must be asked for the password.
+    /// `None` if the user must be asked for the password.
     pub password: Option<Sourced<Secret>>,
     pub dial_timeout: Sourced<Duration>,
     pub command_timeout: Sourced<Duration>,

@@ -16,7 +16,7 @@ use crate::model::Endpoint;
 use crate::model::endpoint::Transport;
 use crate::model::text::printable;
 
-/// These settings select a cluster. In one layer, discovery wins over endpoints, as in etcdctl.
+/// Settings that select a cluster. In one layer, discovery wins over endpoints, as in etcdctl.
 const CLUSTER_SELECTORS: [&str; 2] = ["discovery_srv", "endpoints"];
 
 impl Layers<'_> {

@@ -4,7 +4,7 @@ use super::error::ConfigError;
 use super::setting_table::SETTINGS;
 use crate::model::text::printable;
 
-/// These variables are not settings.
+/// Variables that are not settings.
 const OTHERS: [&str; 4] = ["CONFIG", "CONTEXT", "RECORD", "CACHE"];
 
 pub fn check_variables(names: impl IntoIterator<Item = String>) -> Result<(), ConfigError> {

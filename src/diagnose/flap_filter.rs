@@ -10,7 +10,7 @@ use crate::model::{ClusterView, Severity};
 
 /// A finding with this policy is shown after it lasted this long, which is two scrapes.
 const SHOW_AFTER: Duration = Duration::from_secs(10);
-/// It disappears, or becomes less severe, after this time.
+/// Time after which a finding disappears, or becomes less severe.
 const HIDE_AFTER: Duration = Duration::from_secs(60);
 /// Notes disappear later. A value slightly above a good one returns often and does no harm on screen.
 const HIDE_NOTE_AFTER: Duration = Duration::from_secs(5 * 60);
@@ -144,7 +144,7 @@ mod tests {
         assert_eq!(shown_severities(&mut filter, 5, vec![]), [], "a problem of one poll is not shown");
         assert_eq!(shown_severities(&mut filter, 6, slow()), []);
         assert_eq!(shown_severities(&mut filter, 16, slow()), [Severity::Warning]);
-        // It changes every five seconds, and stays on screen.
+        // The finding changes every five seconds, and stays on screen.
         for s in (20..200).step_by(10) {
             assert_eq!(shown_severities(&mut filter, s, vec![]), [Severity::Warning], "{s}");
             assert_eq!(shown_severities(&mut filter, s + 5, slow()), [Severity::Warning], "{s}");

@@ -38,7 +38,7 @@ pub struct Forecast {
     pub known: Duration,
     /// Zero if it has reached the quota already.
     pub full_in: Duration,
-    /// This estimate uses the steepest slope that the samples allow (two standard errors).
+    /// Estimate from the steepest slope that the samples allow (two standard errors).
     pub earliest: Duration,
     /// Whether it reaches the quota in four hours, as `predict_linear` of the mixin computes it.
     pub is_full_soon: bool,
@@ -49,11 +49,11 @@ pub struct Forecast {
 pub enum ForecastResult {
     /// Quota or size is unknown.
     Unknown,
-    /// It was observed for too short a time.
+    /// The size was observed for too short a time.
     TooShort(Duration),
-    /// It does not grow. The duration is how long it was observed.
+    /// The size does not grow. The duration is how long it was observed.
     Steady(Duration),
-    /// It was larger before the last defragmentation or compaction. Using free pages again is not growth.
+    /// The size was larger before the last defragmentation or compaction. Using free pages again is not growth.
     Regrows(Bytes),
     Grows(Forecast),
 }

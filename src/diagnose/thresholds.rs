@@ -6,7 +6,7 @@ use crate::model::Severity;
 use crate::model::metrics::LatencySummary;
 use crate::model::units::latency;
 
-/// These limit the db size, in percent of the quota. 80 is from etcd-defrag, 95 from `etcdDatabaseQuotaLowSpace`.
+/// Limits for the db size, in percent of the quota. 80 is from etcd-defrag, 95 from `etcdDatabaseQuotaLowSpace`.
 pub const QUOTA_WARNING: u8 = 80;
 pub const QUOTA_CRITICAL: u8 = 95;
 
@@ -44,7 +44,7 @@ pub const RTT: LatencyThresholds = LatencyThresholds {
     critical: Duration::MAX,
 };
 
-/// These limits apply to a p99. `Duration::MAX` means that the severity is never reached.
+/// Limits for a p99. `Duration::MAX` means that the severity is never reached.
 #[derive(Debug)]
 pub struct LatencyThresholds {
     pub note: Duration,

@@ -29,9 +29,9 @@ const MIN_3_6: Release = Release(3, 6, 11);
 /// What the checks know beyond a poll.
 #[derive(Debug, Default)]
 pub struct UpgradeEvidence {
-    /// It has one entry for each of [`members_to_read`], and for the upgraded members beside them.
+    /// One entry for each of [`members_to_read`], and for the upgraded members beside them.
     pub stores: Vec<MemberStores>,
-    /// These members run on this host, and do not have the new version yet.
+    /// Members that run on this host, and do not have the new version yet.
     pub local: BTreeMap<MemberId, HostValue<LocalMember>>,
     /// Whether authentication is known to be on. It is read only for the upgrade to 3.5.
     pub has_auth: bool,

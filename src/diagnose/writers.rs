@@ -60,7 +60,7 @@ struct Culprit<'a> {
     writer: Option<&'a WriterName>,
     resource: &'a KeyGroup,
     counts: &'a WriteCounts,
-    /// This key, or else this namespace or prefix, gets at least 80% of what the culprit writes.
+    /// The key, or else the namespace or prefix, that gets at least 80% of what the culprit writes.
     hot_group: Option<&'a KeyGroup>,
 }
 

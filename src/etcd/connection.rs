@@ -28,10 +28,10 @@ use crate::model::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedMember {
     pub id: MemberId,
-    /// This is empty if the member was never started.
+    /// Empty if the member was never started.
     pub name: UntrustedText,
     pub peer_urls: Vec<UntrustedText>,
-    /// This is empty if the member was never started.
+    /// Empty if the member was never started.
     pub client_urls: Vec<UntrustedText>,
     pub learner: bool,
 }

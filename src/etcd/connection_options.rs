@@ -35,13 +35,13 @@ pub struct ConnectionOptions {
     /// Server certificates must contain this name instead of the endpoint's host. Tunnels need that.
     pub server_name: Option<String>,
     pub user: Option<Credentials>,
-    /// This limits one attempt to connect, from DNS to TLS.
+    /// Time limit for one attempt to connect, from DNS to TLS.
     pub dial_timeout: Duration,
     pub command_timeout: Duration,
     /// Keep-alive pings are sent at this interval, which is at least [`MIN_KEEPALIVE`].
     pub keepalive_time: Duration,
     pub keepalive_timeout: Duration,
-    /// This is the URL of `/metrics`, if it is not the client URL. A host of `*` stands for the member's own host.
+    /// URL of `/metrics`, if it is not the client URL. A host of `*` stands for the member's own host.
     pub metrics_url: Option<String>,
     /// kubectl reaches the endpoints of pods through this context.
     pub kubernetes: Option<KubeContext>,

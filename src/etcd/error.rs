@@ -14,7 +14,7 @@ use crate::model::{ClusterId, MemberId, MemberState};
 
 const CHECK_SERVER: &str = "find the program with ss -ltxp; stop it, or use --endpoints if it is your etcd";
 
-/// This says why a call to a member failed. The text contains the reason and the remedy, is safe to print, and does not
+/// Reason why a call to a member failed. The text contains the reason and the remedy, is safe to print, and does not
 /// repeat the endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum EtcdError {

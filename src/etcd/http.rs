@@ -27,7 +27,7 @@ pub struct HttpConnection {
 #[derive(Debug)]
 pub struct HttpReply {
     pub status: StatusCode,
-    /// This is the member's time, in whole seconds.
+    /// The member's time, in whole seconds.
     pub date: Option<Timestamp>,
     /// The header `X-Etcd-Cluster-ID`, which the peer port sends.
     pub cluster_id: Option<ClusterId>,

@@ -16,7 +16,7 @@ pub const KEY: &str = "etcdtop/lock";
 
 /// An operation runs without a lock that cannot be written within this time.
 pub const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
-/// This is longer than etcd's own timeout of 7 s, whose error says more.
+/// Longer than etcd's own timeout of 7 s, whose error says more.
 const PUT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

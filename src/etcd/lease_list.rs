@@ -17,7 +17,7 @@ const MAX_LEASES: usize = 20;
 const MAX_KEYS: usize = 3;
 /// The limit is in characters.
 const MAX_KEY_LENGTH: usize = 100;
-/// This is etcd's `MaxLeaseTTL`, in seconds. A member that does not count down reports more.
+/// etcd's `MaxLeaseTTL`, in seconds. A member that does not count down reports more.
 const MAX_TTL: u64 = 9_000_000_000;
 
 impl Connection {

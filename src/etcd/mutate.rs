@@ -20,15 +20,15 @@ const TEST_VALUE: &str = "etcdtop: proof that the cluster takes writes";
 
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// This limits each call of a deletion. Counting millions of keys takes seconds.
+/// Time limit for each call of a deletion. Counting millions of keys takes seconds.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
 /// gRPC's default of 4 MiB is less than three large values.
 const MAX_PAGE_BYTES: usize = 256 << 20;
 
-/// It has no `Debug`, so that the name never reaches a log.
+/// A key of a listing. Without `Debug`, so that the name never reaches a log.
 pub(crate) struct ListedKey {
     pub(crate) name: Vec<u8>,
-    /// This is the size of the name, and of the value if that was read.
+    /// Size of the name, and of the value if that was read.
     pub(crate) size: Bytes,
     pub(crate) created_at: Revision,
     pub(crate) modified_at: Revision,
@@ -36,11 +36,11 @@ pub(crate) struct ListedKey {
 
 pub(crate) struct StoredKeys {
     pub(crate) keys: Vec<ListedKey>,
-    /// This counts the keys of the whole range.
+    /// Number of keys in the whole range.
     pub(crate) count: u64,
     pub(crate) has_more: bool,
     pub(crate) has_kubernetes_objects: bool,
-    /// This is the current revision.
+    /// Current revision.
     pub(crate) revision: Revision,
 }
 

@@ -18,7 +18,7 @@ pub type KeyRange = Range<Vec<u8>>;
 
 #[derive(Debug)]
 pub struct KeyPage {
-    /// This counts all keys in the range.
+    /// Number of all keys in the range.
     pub count: u64,
     pub first_keys: Vec<Vec<u8>>,
 }

@@ -266,7 +266,7 @@ pub(super) trait ReadWrite: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> ReadWrite for T {}
 type BoxedStream = Box<dyn ReadWrite>;
 
-/// This keeps the last I/O error of a stream. HTTP/2 wraps errors so deeply that the difference between "no client
+/// Last I/O error of a stream. HTTP/2 wraps errors so deeply that the difference between "no client
 /// certificate" and "connection lost" disappears.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LastError(Arc<Mutex<Option<EtcdError>>>);
@@ -281,7 +281,7 @@ impl LastError {
     }
 }
 
-/// This stream remembers its last error.
+/// A stream that remembers its last error.
 pub(super) struct MemberStream {
     io: BoxedStream,
     pub(super) certificate: Option<PeerCertificate>,

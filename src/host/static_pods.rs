@@ -11,7 +11,7 @@ use crate::model::text::shell_quoted;
 use crate::os::{PathRule, files};
 
 pub const MANIFEST_DIRECTORY: &str = "/etc/kubernetes/manifests";
-/// This directory is next to the manifest directory.
+/// Directory next to the manifest directory.
 pub(super) const STOPPED_DIRECTORY: &str = "manifests-stopped-by-etcdtop";
 /// etcdtop advises to move the manifest of etcd there, to stop it.
 pub(super) const MOVED_MANIFEST: &str = "/etc/kubernetes/etcd.yaml";

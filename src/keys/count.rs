@@ -102,7 +102,7 @@ where
         }
         // Near the limit, a smaller range can also hide the largest group.
         let is_large = remaining > if counts.len() < MAX_GROUPS / 2 { LARGE_RANGE } else { LARGE_RANGE / 20 };
-        // This is needed even if nothing seems to remain: the group may have grown since the first request.
+        // Needed even if nothing seems to remain: the group may have grown since the first request.
         new_ranges = divide_if(is_large, end..range.end);
     }
     let total = counts.values().chain(mixed.iter().map(|(_, page)| &page.count)).sum();

@@ -32,7 +32,7 @@ pub struct MemberReader {
     pub id: MemberId,
     pub name: String,
     pub db_size: Option<Bytes>,
-    /// This says whether the cluster has a NOSPACE alarm.
+    /// Whether the cluster has a NOSPACE alarm.
     pub is_full: bool,
     pub connection: Box<Connection>,
     /// The limit applies to each call.

@@ -25,7 +25,7 @@ use crate::snapshot::{Snapshot, check_directory, inspect_groups, is_in_memory};
 /// A snapshot up to this size may go to the disk of etcd if there is no other. A disk that is fit for etcd writes it in about a second.
 const MAX_SIZE_ON_ETCD_DISK: Bytes = Bytes(128 << 20);
 
-/// This says where the snapshot may be written. It never goes into memory, which etcd on this host may need.
+/// Directories where the snapshot may be written. It never goes into memory, which etcd on this host may need.
 #[derive(Clone, Debug)]
 pub enum TempDirectories {
     /// The user chose this directory, or it is that of a lab. It may be on the disk of etcd.

@@ -30,9 +30,9 @@ pub struct WriteWatcher {
     /// Other keys are not watched, because the user may lack the right to read them. A gap also counts their revisions as missed.
     prefix: Vec<u8>,
     watch: Option<(MemberReader, WriteStream)>,
-    /// These are the writes since the last result.
+    /// Writes since the last result.
     tally: WriteTally,
-    /// This is the start of `tally`, and the last revision that it accounts for. `None` before the first watch.
+    /// Start of `tally`, and the last revision that it accounts for. `None` before the first watch.
     position: Option<(Instant, Revision)>,
 }
 
@@ -63,7 +63,7 @@ impl WriteWatcher {
                 Err(error) => return Err(member.error(error)),
             };
             for write in batch.writes() {
-                // This happens only between revisions: the delete of a prefix is one revision, and the number of its remaining keys is unknown.
+                // Stop only between revisions: the delete of a prefix is one revision, and the number of its remaining keys is unknown.
                 is_at_limit =
                     cost >= self.max_bytes && self.position.is_some_and(|(_, last)| last < write.revision);
                 if is_at_limit {

@@ -15,7 +15,7 @@ use super::error::{KubectlError, PluginError};
 use crate::model::pods::{KubeContext, PodCluster};
 use crate::model::text::shell_quoted;
 
-/// It has no `Debug`, because `text` can be a private key.
+/// A certificate or a key. Without `Debug`, because `text` can be a private key.
 pub struct PemFile {
     /// Messages name the file by this text, such as `secret/etcd-client/tls.key`.
     pub name: String,
@@ -24,7 +24,7 @@ pub struct PemFile {
 
 pub struct PemFiles {
     pub cacert: Option<PemFile>,
-    /// These are the client certificate and its key.
+    /// Client certificate and its key.
     pub client: Option<(PemFile, PemFile)>,
 }
 
@@ -75,7 +75,7 @@ const DELETE_SCRIPT: &str = r#"trap '' HUP INT TERM; read -r line; exec "$@" >/d
 /// kubeadm creates these files next to each other on each control-plane node. The pod does not see the key of the CA.
 const NODE_FILES: [&str; 3] = ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"];
 
-/// This is the plan for a short-lived pod that reads etcd's client certificate on a node, as `kubectl debug node` would.
+/// Plan for a short-lived pod that reads etcd's client certificate on a node, as `kubectl debug node` would.
 #[derive(Debug)]
 pub struct DebugPod {
     context: KubeContext,

@@ -83,7 +83,7 @@ struct ProcessGroup(Option<Pid>);
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if let Some(leader) = self.0 {
-            // It may have ended just now.
+            // The process may have ended just now.
             let _ = kill_process_group(leader, Signal::KILL);
         }
     }

@@ -8,7 +8,7 @@ use crate::model::text::printable;
 /// On the node of a `StatefulSet`, etcdtop would find the etcd of the control plane.
 const ON_HOST: &str = "for the control plane, run etcdtop as root on its host; else use --endpoints";
 
-/// This says why a call of kubectl failed. The text is safe to print.
+/// Reason why a call of kubectl failed. The text is safe to print.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum KubectlError {
     #[error("kubectl does not start ({0})")]
@@ -114,7 +114,7 @@ fn missing_right(stderr: &str) -> Option<String> {
     Some(format!("{verb} {}", rest.split_once('"')?.0))
 }
 
-/// This says why etcdtop cannot start to use an etcd in Kubernetes, and what to do next. The text is safe to print.
+/// Reason why etcdtop cannot start to use an etcd in Kubernetes, and what to do next. The text is safe to print.
 #[derive(Debug, Error)]
 pub enum PluginError {
     /// The kubeconfig or a flag is wrong, or a flag is missing.

@@ -34,7 +34,7 @@ const SCRIPT: &str = r#""$@" </dev/null & exec >&- 2>&-; read -r line; kill 0"#;
 /// kubectl ends when this stream is dropped. If the pod refuses the connection, the first read fails with a [`KubectlError`].
 pub(crate) struct ForwardedStream {
     socket: TcpStream,
-    /// This is the reason for which kubectl exits. It is `None` after the first byte from the pod.
+    /// Reason for which kubectl exits. `None` after the first byte from the pod.
     exit_reason: Option<BoxFuture<'static, Option<KubectlError>>>,
     _shell: Child,
 }

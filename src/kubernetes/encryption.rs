@@ -50,7 +50,7 @@ pub enum DecryptError {
     Unsupported(UntrustedText),
 }
 
-/// It has no `Debug`, so that the keys cannot reach a log.
+/// Encryption keys of the API server. Without `Debug`, so that the keys cannot reach a log.
 pub struct EncryptionConfig {
     keys: Vec<EncryptionKey>,
 }

@@ -10,7 +10,7 @@ use super::manifest::{BIND_COMPLETED, HiddenObjectsError, items, make_manifest, 
 /// `kubectl apply` copies an object into an annotation. The API server limits all annotations to this many bytes.
 const MAX_ANNOTATIONS_SIZE: usize = 256 << 10;
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-/// This stands for all other resources in [`APPLY_ORDER`].
+/// Placeholder for all other resources in [`APPLY_ORDER`].
 const OTHERS: &str = "";
 const APPLY_ORDER: [&str; 21] = [
     "namespaces",

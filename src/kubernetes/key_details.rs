@@ -20,9 +20,9 @@ pub struct KeyDetails {
     pub create_revision: Revision,
     pub mod_revision: Revision,
     pub version: i64,
-    /// This is the id of the lease in hex, as `etcdctl lease` takes it.
+    /// The id of the lease in hex, as `etcdctl lease` takes it.
     pub lease: Option<String>,
-    /// This names the provider and the name of its key, if the API server has encrypted the value.
+    /// Provider and the name of its key, if the API server has encrypted the value.
     pub encryption: Option<UntrustedText>,
     pub object: Option<Box<ObjectMetadata>>,
 }

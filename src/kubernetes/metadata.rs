@@ -38,7 +38,7 @@ pub struct ObjectMetadata {
     pub name: UntrustedText,
     pub uid: Option<UntrustedText>,
     pub created_at: Option<Timestamp>,
-    /// This is set while the object waits for its grace period or its finalizers.
+    /// Set while the object waits for its grace period or its finalizers.
     pub deletion_timestamp: Option<Timestamp>,
     /// Each owner has the form `Kind/name`.
     pub owners: Vec<UntrustedText>,
@@ -47,19 +47,19 @@ pub struct ObjectMetadata {
     pub managers: Vec<FieldManager>,
 }
 
-/// This is an entry of `managedFields`.
+/// An entry of `managedFields`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FieldManager {
     pub name: UntrustedText,
-    /// This client last changed a field at this time, which has whole seconds. Entries of the scale subresource have none.
+    /// Time at which the client last changed a field, in whole seconds. Entries of the scale subresource have none.
     pub time: Option<Timestamp>,
-    /// This checksum tells the entries of one client apart.
+    /// Checksum that tells the entries of one client apart.
     #[serde(skip)]
     identity: u32,
-    /// This is a checksum of the names of the fields that the entry owns.
+    /// A checksum of the names of the fields that the entry owns.
     #[serde(skip)]
     pub(super) fields: u32,
-    /// This is the index in `managedFields`.
+    /// Index in `managedFields`.
     #[serde(skip)]
     pub(super) position: usize,
 }

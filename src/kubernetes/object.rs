@@ -17,7 +17,7 @@ use crate::model::protobuf::{WireValue, fields};
 const MAX_SIZE: usize = 16 << 20;
 /// A value of 4 bytes can take 700 bytes of memory.
 const MAX_VALUES: usize = 300_000;
-/// This limits messages inside each other. Real objects have a depth of about 12.
+/// Limit for messages inside each other. Real objects have a depth of about 12.
 const MAX_DEPTH: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -60,7 +60,7 @@ const MAX_UNKNOWN_FIELDS: usize = 100;
 
 struct ObjectReader {
     values_left: usize,
-    /// These are the names of the fields around the current message.
+    /// Names of the fields around the current message.
     path: Vec<&'static str>,
     unknown_fields: BTreeSet<String>,
 }

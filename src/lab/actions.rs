@@ -7,7 +7,7 @@ use crate::model::coach::ActionChoice;
 use crate::model::units::thousands;
 use crate::model::{Bytes, ClusterView, MemberId};
 
-/// These Kubernetes operators run in [`InjectedFault::HotLoop`].
+/// Kubernetes operators that run in [`InjectedFault::HotLoop`].
 const OPERATORS: [&str; 3] = ["backup-operator", "cert-operator", "dns-operator"];
 /// [`InjectedFault::AddMistypedLearner`] uses this address. It is on loopback, so the members call no other host.
 pub(super) const MISTYPED_ADDRESS: &str = "127.0.0.11";
@@ -25,7 +25,7 @@ pub(super) const LOCK_TTL: Duration = Duration::from_secs(45);
 /// do not learn the names by heart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberSlot {
-    /// This member is the leader at the start of the scenario.
+    /// The leader at the start of the scenario.
     A,
     B,
     C,
@@ -35,7 +35,7 @@ pub enum MemberSlot {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotAssignment {
-    /// This holds the index of the member in slot A, then B, then C.
+    /// Index of the member in slot A, then B, then C.
     members: Vec<usize>,
 }
 
@@ -136,12 +136,12 @@ pub enum DiagramKind {
     Write,
     /// Members A and C read [`PRICE_KEY`].
     Reads,
-    /// This shows the history of [`COLOR_KEY`].
+    /// History of [`COLOR_KEY`].
     History,
     /// A client holds [`LOCK_KEY`] with a lease of [`LOCK_TTL`].
     Leases,
     Logs,
-    /// This shows the db file of member B.
+    /// The db file of member B.
     Pages,
 }
 

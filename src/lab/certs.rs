@@ -13,7 +13,7 @@ pub struct LabTls {
     /// The certificate is valid for localhost and 127.0.0.1.
     pub cert: PathBuf,
     pub key: PathBuf,
-    /// This is true if clients need a certificate.
+    /// `true` if clients need a certificate.
     pub client_auth: bool,
 }
 

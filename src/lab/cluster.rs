@@ -25,7 +25,7 @@ use crate::os::files;
 pub struct LabClusterOptions {
     /// A lab has 1 to 9 members, and 0 means 3.
     pub members: usize,
-    /// This is a minor version such as `3.6`. `None` means the newest installed release.
+    /// A minor version such as `3.6`. `None` means the newest installed release.
     pub version: Option<String>,
     pub quota: Option<Bytes>,
     /// With `None`, `version` chooses the programs.
@@ -37,7 +37,7 @@ pub struct LabClusterOptions {
     /// authentication on, etcd takes this process for the user `root`.
     pub is_private: bool,
     pub extra_args: Vec<String>,
-    /// This program, etcdtop itself, starts the members (see `process`). With `None`, etcd is started directly.
+    /// Program that starts the members: etcdtop itself (see `process`). With `None`, etcd is started directly.
     pub launcher: Option<PathBuf>,
     /// Each member has a peer port, and a peer address that it advertises (a proxy).
     pub peers: Vec<(u16, String)>,
@@ -53,7 +53,7 @@ pub struct LabMember {
     directory: PathBuf,
     args: Vec<String>,
     child: Option<Child>,
-    /// This is set if the member runs another etcd than the cluster was started with.
+    /// Set if the member runs another etcd than the cluster was started with.
     etcd: Option<PathBuf>,
 }
 

@@ -37,9 +37,9 @@ const MAX_CHANGES: usize = 200;
 #[derive(Clone, Debug, Default)]
 pub struct LabObservation {
     pub write_probes: WriteProbeStates,
-    /// This is `None` if the scenario has no watching client.
+    /// `None` if the scenario has no watching client.
     pub consumer: Option<WatcherView>,
-    /// These are the snapshots in the directory of the lab, newest first.
+    /// Snapshots in the directory of the lab, newest first.
     pub snapshots: Vec<LabSnapshot>,
 }
 
@@ -51,7 +51,7 @@ pub struct Coach {
     state: ScenarioState,
     injected_at: Option<Timestamp>,
     step: usize,
-    /// This counts the shown hints of each step.
+    /// Number of shown hints for each step.
     hints: Vec<usize>,
     mistakes: Vec<String>,
     changes: Vec<CoachEvent>,
@@ -61,7 +61,7 @@ pub struct Coach {
     diagram: Option<Diagram>,
     observed: Vec<String>,
     history: ScenarioHistory,
-    /// These are the views at the start of the user's work and at the start of the current step.
+    /// Views at the start of the user's work and at the start of the current step.
     start: Option<Arc<ClusterView>>,
     step_start: Option<Arc<ClusterView>>,
     step_defrags: usize,

@@ -58,7 +58,7 @@ async fn watch_keys(
                     LabWatchEvent::UpTo(_, revision) => {
                         view.send_modify(|v| v.next_revision = v.next_revision.max(revision.0 + 1));
                     }
-                    // It would have to read all keys again, and never sees the events between.
+                    // A client would have to read all keys again, and never sees the events between.
                     LabWatchEvent::Compacted(at) => {
                         view.send_modify(|v| v.cancelled_at = Some(at));
                         return;

@@ -42,7 +42,7 @@ pub(super) struct LabController {
     network: Option<LabNetwork>,
     pub(super) cluster: LabCluster,
     slots: SlotAssignment,
-    /// These lead to the members, or to the proxies in front of them.
+    /// Endpoints of the members, or of the proxies in front of them.
     pub(super) endpoints: Vec<Endpoint>,
     suspended: BTreeSet<usize>,
     /// The restore of the first member gives this id, and the other members use it.

@@ -21,11 +21,10 @@ pub struct CoursePart {
 
 #[derive(Debug)]
 pub struct Lesson {
-    /// This is the name of a scenario.
     pub scenario: &'static str,
     /// A class of beginners needs this long, with the question.
     pub minutes: u32,
-    /// It defines the terms that the scenario needs and no earlier lesson has defined.
+    /// Text that defines the terms that the scenario needs and no earlier lesson has defined.
     pub introduction: &'static str,
     /// The class answers it after the scenario.
     pub question: &'static str,
@@ -48,7 +47,7 @@ pub fn lessons() -> impl Iterator<Item = (usize, &'static Lesson)> {
     (1..).zip(PARTS.iter().flat_map(|part| part.lessons))
 }
 
-/// This has the best score of each solved scenario, by its name.
+/// Best score of each solved scenario, by its name.
 #[derive(Debug, Default)]
 pub struct CourseProgress(BTreeMap<String, u32>);
 

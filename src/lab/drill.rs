@@ -25,7 +25,7 @@ use crate::snapshot::{
 
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct DrillReport {
-    /// This is the release of the started etcd.
+    /// Release of the started etcd.
     pub version: String,
     /// The restored etcd and the file both have this revision.
     pub revision: Revision,

@@ -17,7 +17,7 @@ pub enum LabError {
     NotReady {
         member: String,
         reason: String,
-        /// These are the last lines of the member's log.
+        /// Last lines of the member's log.
         log: String,
     },
     /// The data of a member could not be restored.
@@ -37,7 +37,7 @@ impl LabError {
 /// The coach shows the error of a fault or an action as text.
 pub(super) type ActionResult<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// This says why an action of the user failed. Scenarios recognise mistakes by the variant. The text is for the user.
+/// Reason why an action of the user failed. Scenarios recognise mistakes by the variant. The text is for the user.
 #[derive(Clone, Debug, Error)]
 pub enum ActionError {
     /// A member exited right after its start.

@@ -25,7 +25,7 @@ const MAX_FILL_BYTES: usize = 64 << 20;
 /// The lab waits this long for a member. Several members share one disk, which can stall for many seconds.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// These are a few more revisions than a compaction keeps by default.
+/// A few more revisions than a compaction keeps by default.
 const SMALL_PUTS: usize = 1_100;
 
 /// Fills the quota with old revisions. It writes large values, then enough small ones that a default compaction removes the

@@ -22,15 +22,15 @@ type PeerId = (usize, MemberId);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct NetworkFaults {
-    /// This member has no connection to its peers.
+    /// Member that has no connection to its peers.
     isolated: Option<PeerId>,
     slow: Option<(PeerId, Duration)>,
 }
 
 struct ProxiedConnection {
-    /// This is the index of the member behind the proxy.
+    /// Index of the member behind the proxy.
     to: usize,
-    /// This is the member that dialled, as soon as it is known. Clients never send an id.
+    /// Member that dialled, as soon as it is known. Clients never send an id.
     from: OnceLock<MemberId>,
     peers: bool,
 }
@@ -62,7 +62,7 @@ pub(super) struct PortProxy {
 #[derive(Debug)]
 pub(super) struct LabNetwork {
     pub(super) peers: Vec<PortProxy>,
-    /// This is empty if there are no proxies for clients.
+    /// Empty if there are no proxies for clients.
     pub(super) clients: Vec<PortProxy>,
     faults: watch::Sender<NetworkFaults>,
 }

@@ -27,11 +27,11 @@ pub fn require(is_met: bool, missing: &str) -> GoalResult {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObservedDefrag {
     pub member: MemberId,
-    /// This is true if the member was the leader before and after.
+    /// `true` if the member was the leader before and after.
     pub was_leader: bool,
     pub before: Bytes,
     pub after: Bytes,
-    /// These are the times of the last view with the old size and of the first one with the new size.
+    /// Times of the last view with the old size and of the first one with the new size.
     pub period: (Timestamp, Timestamp),
 }
 
@@ -58,7 +58,7 @@ pub struct ScenarioHistory {
     healthy_since: Option<Timestamp>,
     no_alarm_since: Option<Timestamp>,
     pub lost_quorum: bool,
-    /// These members were learners in some view.
+    /// Members that were learners in some view.
     pub learners: BTreeSet<MemberId>,
     /// At most this many voters did not respond in two consecutive views. One view is not enough, because of elections.
     pub max_members_down: usize,
@@ -69,7 +69,7 @@ pub struct ScenarioHistory {
     pub disarmed_unchecked: bool,
     /// Each entry has an action, the reason if it was refused, and the time when it ended.
     pub actions: Vec<(LabAction, Option<ActionError>, Timestamp)>,
-    /// This is the result of the last [`LabAction::Diagnose`].
+    /// Result of the last [`LabAction::Diagnose`].
     pub diagnosis: Option<String>,
     pub are_disks_lost: bool,
     pub snapshot_at_loss: Option<LabSnapshot>,
@@ -150,9 +150,9 @@ fn find_defrag(before: &ClusterView, view: &ClusterView, m: &MemberView) -> Opti
 
 #[derive(Clone, Copy, Debug)]
 pub struct GoalContext<'a> {
-    /// This is the view when the user could start.
+    /// View when the user could start.
     pub start: &'a ClusterView,
-    /// This is the view at the start of the current step.
+    /// View at the start of the current step.
     pub step: &'a ClusterView,
     /// The first step has the number 1.
     pub step_number: usize,
@@ -160,9 +160,9 @@ pub struct GoalContext<'a> {
     pub now: &'a ClusterView,
     pub history: &'a ScenarioHistory,
     pub write_probes: &'a WriteProbeStates,
-    /// This is `None` if there is no watching client.
+    /// `None` if there is no watching client.
     pub consumer: Option<&'a WatcherView>,
-    /// These snapshots of this cluster were saved since the user could start. The newest comes first.
+    /// Snapshots of this cluster that were saved since the user could start, newest first.
     pub snapshots: &'a [LabSnapshot],
     pub diagram: Option<&'a Diagram>,
     pub slots: &'a SlotAssignment,

@@ -121,7 +121,7 @@ impl LabPrometheus {
 
 impl Drop for LabPrometheus {
     fn drop(&mut self) {
-        // It may have exited already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

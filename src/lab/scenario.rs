@@ -118,7 +118,7 @@ pub struct Scenario {
     pub lost: fn(&GoalContext<'_>) -> Option<String>,
     /// Returns what the lab observed in the step that has just reached its goal.
     pub observed: fn(&GoalContext<'_>) -> Option<String>,
-    /// These paragraphs say what etcd did internally. Each has its sources, in the format of [`super::sources`].
+    /// Paragraphs that say what etcd did internally. Each has its sources, in the format of [`super::sources`].
     pub debrief: &'static [(&'static str, &'static [&'static str])],
     /// An expert needs this long.
     pub expected_time: Duration,
@@ -134,7 +134,7 @@ pub struct Scenario {
 pub(crate) const MYSTERY: &str = "mystery";
 
 impl Scenario {
-    /// These are the defaults of optional fields. A test checks that every scenario sets all other fields.
+    /// Defaults of optional fields. A test checks that every scenario sets all other fields.
     pub(crate) const DEFAULT: Self = Self {
         name: "",
         title: "",

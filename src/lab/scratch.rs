@@ -198,7 +198,7 @@ pub fn cleanup_main(mut args: impl Iterator<Item = OsString>) -> io::Result<()> 
     outcome
 }
 
-/// This process removes the directory if etcdtop is killed. It waits until a pipe closes that only etcdtop holds open, so it
+/// A process that removes the directory if etcdtop is killed. It waits until a pipe closes that only etcdtop holds open, so it
 /// also exits when this value is dropped.
 #[derive(Debug)]
 struct CleanupProcess(Child);
@@ -216,7 +216,7 @@ impl CleanupProcess {
 impl Drop for CleanupProcess {
     fn drop(&mut self) {
         drop(self.0.stdin.take());
-        // It exits now, or removes the rest first.
+        // The process exits now, or removes the rest first.
         let _ = self.0.wait();
     }
 }

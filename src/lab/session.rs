@@ -31,9 +31,9 @@ pub struct SessionOptions {
     pub mystery: bool,
     /// The seed decides which member gets which slot.
     pub seed: u64,
-    /// This is a minor version such as `3.6`. `None` means the newest installed release.
+    /// A minor version such as `3.6`. `None` means the newest installed release.
     pub version: Option<String>,
-    /// This program, etcdtop itself, starts the members (see `process`). With `None`, etcd is started directly.
+    /// Program that starts the members: etcdtop itself (see `process`). With `None`, etcd is started directly.
     pub launcher: Option<PathBuf>,
 }
 
@@ -67,7 +67,7 @@ pub struct LabSession {
     pub slots: SlotAssignment,
     /// The user can choose these actions. They are in the order of [`CoachView::choices`].
     pub actions: Vec<LabAction>,
-    /// This receives the newest texts of the coach.
+    /// Newest texts of the coach.
     pub coach: watch::Receiver<CoachView>,
     pub progress: watch::Receiver<SessionProgress>,
     commands: mpsc::UnboundedSender<SessionMessage>,

@@ -12,7 +12,7 @@ pub const REPOSITORIES: [(&str, &str, &str); 4] = [
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CodeSource {
-    /// This is a row of [`REPOSITORIES`].
+    /// A row of [`REPOSITORIES`].
     pub repository: (&'static str, &'static str, &'static str),
     pub path: &'static str,
     pub line: usize,

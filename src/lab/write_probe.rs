@@ -12,7 +12,7 @@ use super::load::permit;
 use crate::etcd::{Dialer, EtcdError};
 use crate::model::Endpoint;
 
-/// This describes the puts through one member.
+/// State of the puts through one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteProbeState {
     pub works: bool,
@@ -22,7 +22,7 @@ pub struct WriteProbeState {
     pub recent: VecDeque<(Timestamp, Duration)>,
 }
 
-/// This many puts cover about a minute.
+/// Number of puts in about a minute.
 const MAX_RECENT: usize = 600;
 
 impl WriteProbeState {

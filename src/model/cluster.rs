@@ -38,27 +38,27 @@ pub enum Conflict {
     },
     /// Members have applied the same entries, and have different revisions.
     RevisionsDiffer {
-        /// This member contradicts a majority. It is `None` if no majority agrees.
+        /// Member that contradicts a majority. `None` if no majority agrees.
         member: Option<MemberId>,
     },
 }
 
-/// This is the state of a cluster, as far as this host can see it.
+/// State of a cluster, as far as this host can see it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClusterView {
     pub at: Timestamp,
-    /// This is `None` until a member has responded.
+    /// `None` until a member has responded.
     pub cluster_id: Option<ClusterId>,
     /// The members are sorted by name, id and endpoint. A member keeps its row when its state changes.
     #[serde(default)]
     pub members: Vec<MemberView>,
-    /// This is the leader that most voters with the highest term report, unless that member says that it is not the leader.
+    /// Leader that most voters with the highest term report, unless that member says that it is not the leader.
     pub leader: Option<MemberId>,
-    /// This is the highest term of the voters that have a leader, or without such a voter that of the responding members.
+    /// Highest term of the voters that have a leader, or without such a voter that of the responding members.
     pub term: Option<Term>,
-    /// This is the highest revision of the responding members, or the last known revision when no member responds.
+    /// Highest revision of the responding members, or the last known revision when no member responds.
     pub revision: Option<Revision>,
-    /// This comes from `/metrics`, so it may be unknown.
+    /// Read from `/metrics`, so it may be unknown.
     pub compact_revision: Option<Revision>,
     #[serde(default)]
     pub alarms: Vec<Alarm>,
@@ -72,21 +72,21 @@ pub struct ClusterView {
     /// A printed command reaches this cluster with these flags. Recordings do not store them.
     #[serde(skip)]
     pub connection: ConnectionFlags,
-    /// This is `None` if no member runs on this host, and until the host was inspected. Recordings do not store it.
+    /// `None` if no member runs on this host, and until the host was inspected. Recordings do not store it.
     #[serde(skip)]
     pub local_etcd: Option<Arc<LocalEtcd>>,
     /// The cluster differs from what this host remembers. Recordings do not store it.
     #[serde(skip)]
     pub change: Option<Arc<ClusterChange>>,
-    /// These members respond, and do not listen at their peer URLs. Only plans ask for this, and recordings do not store it.
+    /// Members that respond, and do not listen at their peer URLs. Only plans ask for this, and recordings do not store it.
     #[serde(skip)]
     pub closed_peer_urls: Vec<MemberId>,
-    /// These members have never joined, and an etcd of another cluster runs at their peer URLs. Only plans ask for this.
+    /// Members that have never joined, with an etcd of another cluster at their peer URLs. Only plans ask for this.
     #[serde(skip)]
     pub separate_new_members: Vec<MemberId>,
 }
 
-/// This says why the cluster can commit nothing, as far as this host can see it.
+/// Reason why the cluster can commit nothing, as far as this host can see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outage {
     /// No member responds, or only a learner that returns no member list.
@@ -96,7 +96,7 @@ pub enum Outage {
     /// Enough voters respond for a quorum, and none of them has a leader.
     NoLeader {
         responding: usize,
-        /// This is 0 if the member list is unknown.
+        /// 0 if the member list is unknown.
         voters: usize,
     },
 }

@@ -20,9 +20,9 @@ pub struct ClusterRecord {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterChange {
     pub before: ClusterRecord,
-    /// This is the cluster at the time when etcdtop noticed the change.
+    /// The cluster at the time when etcdtop noticed the change.
     pub after: ClusterRecord,
-    /// This is false for typed endpoints, which can lead to a tunnel or to a test cluster.
+    /// `false` for typed endpoints, which can lead to a tunnel or to a test cluster.
     pub is_alarm: bool,
 }
 

@@ -20,12 +20,12 @@ pub enum ScenarioState {
     Lost(String),
 }
 
-/// This action on the lab has no key on the dashboard. An example is the start of a member on its host.
+/// An action on the lab that has no key on the dashboard, such as the start of a member on its host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActionChoice {
     /// The title is a text such as `start m2 again`.
     pub title: String,
-    /// This command does the same on a real host, such as `systemctl start etcd   (on m2)`.
+    /// Command that does the same on a real host, such as `systemctl start etcd   (on m2)`.
     pub command: String,
 }
 
@@ -58,7 +58,7 @@ impl CoachEvent {
 /// All texts are safe to print.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CoachView {
-    /// This is the name on the command line, or `mystery` while the name is a secret.
+    /// Name on the command line, or `mystery` while the name is a secret.
     pub scenario: String,
     pub title: String,
     /// A pager or a colleague reports this.
@@ -67,15 +67,15 @@ pub struct CoachView {
     #[serde(alias = "of")]
     pub step_count: usize,
     pub task: String,
-    /// This names a screen and a place on it, such as `4 Raft: leader and term`.
+    /// A screen and a place on it, such as `4 Raft: leader and term`.
     #[serde(alias = "look")]
     pub where_to_look: String,
-    /// This says what is still missing for the goal. It is `None` when it is reached.
+    /// What is still missing for the goal. `None` when the goal is reached.
     pub missing: Option<String>,
     /// The user has asked for these hints of the current step.
     pub hints: Vec<String>,
     pub hints_left: usize,
-    /// These are the changes since the start of the scenario, oldest first.
+    /// Changes since the start of the scenario, oldest first.
     pub changed: Vec<CoachEvent>,
     pub choices: Vec<ActionChoice>,
     #[serde(alias = "doing")]
@@ -90,7 +90,7 @@ pub struct CoachView {
     pub started_at: Option<Timestamp>,
     #[serde(alias = "ended")]
     pub finished_at: Option<Timestamp>,
-    /// These paragraphs say what etcd did internally. They are shown after the end.
+    /// Paragraphs that say what etcd did internally, shown after the end.
     pub debrief: Vec<String>,
     /// Each line has the number of a paragraph of the debrief and a link, such as `[1] https://...`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -100,7 +100,7 @@ pub struct CoachView {
     /// The Internals screen draws this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub diagram: Option<Diagram>,
-    /// These sentences say what the lab observed in the finished steps.
+    /// Sentences that say what the lab observed in the finished steps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub observed: Vec<String>,
 }

@@ -18,7 +18,7 @@ pub enum Diagram {
     Pages(PagesDiagram),
 }
 
-/// This follows one put through all members. Times are in milliseconds since the client sent it.
+/// Path of one put through all members. Times are in milliseconds since the client sent it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteDiagram {
     /// The client sent the put to the member with this name. It is `None` before the first put.
@@ -27,7 +27,7 @@ pub struct WriteDiagram {
     pub answered_after: Option<u64>,
     /// The client got an error or no answer.
     pub has_failed: bool,
-    /// This is `None` until a member has the put in its WAL.
+    /// `None` until a member has the put in its WAL.
     pub entry: Option<WalPut>,
     pub members: Vec<WriteProgress>,
 }
@@ -46,7 +46,7 @@ pub struct WriteProgress {
     pub applied_after: Option<u64>,
 }
 
-/// This is a put as a WAL file stores it.
+/// A put as a WAL file stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WalPut {
     /// The record starts at this byte of its file.
@@ -55,17 +55,17 @@ pub struct WalPut {
     pub index: RaftIndex,
     pub key: UntrustedText,
     pub value: UntrustedText,
-    /// This is the encoded `raftpb.Entry`.
+    /// Encoded `raftpb.Entry`.
     pub bytes: Vec<u8>,
 }
 
-/// These are the newest answers of one member for the same key.
+/// Newest answers of one member for the same key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberReads {
     pub name: String,
     pub serializable: ReadAnswer,
     pub linearizable: ReadAnswer,
-    /// This is the last event while the watch is open.
+    /// Last event while the watch is open.
     pub watch: ReadAnswer,
 }
 
@@ -105,7 +105,7 @@ pub struct LeaseDiagram {
     pub refill: Option<(u64, u64)>,
 }
 
-/// This says which entries a member has written to its WAL.
+/// Entries that a member has written to its WAL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberLog {
     pub name: String,

@@ -44,7 +44,7 @@ impl ContextStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FleetSummary {
     pub total: usize,
-    /// This counts the contexts of each status, the worst first.
+    /// Number of contexts with each status, the worst first.
     pub counts: Vec<(ContextStatus, usize)>,
 }
 
@@ -85,17 +85,17 @@ impl fmt::Display for FleetSummary {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterSummary {
     pub verdict: Verdict,
-    /// This is the worst finding and its next step, if it is more than a note.
+    /// Worst finding and its next step, if it is more than a note.
     pub advice: Option<(String, String)>,
     pub healthy_count: usize,
-    /// This is `None` while the member list is unknown.
+    /// `None` while the member list is unknown.
     pub members: Option<usize>,
-    /// This many more voters may fail.
+    /// Number of further voters that may fail.
     pub tolerated_failures: Option<usize>,
     pub leader: Option<String>,
     /// The versions in use are safe to print. During an upgrade there is more than one.
     pub versions: String,
-    /// This is the db size of the member with the highest share of its quota in use, or without a known quota the largest.
+    /// The db size of the member with the highest share of its quota in use, or without a known quota the largest.
     pub db: Option<Bytes>,
     pub in_use: Option<Bytes>,
     pub quota: Option<Bytes>,
@@ -105,13 +105,13 @@ pub struct ClusterSummary {
     /// A member last responded at this time.
     pub answered: Option<Timestamp>,
     pub interval: Duration,
-    /// This is set if the row comes from Prometheus. These label matchers select the cluster there.
+    /// Label matchers that select the cluster in Prometheus. Set if the row comes from there.
     pub selector: Option<String>,
 }
 
 /// A response is late if it is older than this and older than two polls.
 const MAX_RESPONSE_AGE: Duration = Duration::from_secs(3);
-/// This covers a scrape interval of 1 min, the 30 s that `VictoriaMetrics` waits, and the time until the next query.
+/// Enough for a scrape interval of 1 min, the 30 s that `VictoriaMetrics` waits, and the time until the next query.
 const MAX_SCRAPE_AGE: Duration = Duration::from_secs(150);
 /// A row from Prometheus says nothing about these.
 pub(crate) const NOT_IN_METRICS: &str = "latency, lag, hashes of the data, certificates, snapshots";

@@ -12,7 +12,7 @@ pub struct MemberHash {
     pub member: MemberId,
     /// The name is safe to print.
     pub name: String,
-    /// This is a CRC-32C over keys and values up to the revision, or `None` if the member did not return it.
+    /// A CRC-32C over keys and values up to the revision, or `None` if the member did not return it.
     pub hash: Option<u32>,
     /// Hashes with different compact revisions cannot be compared.
     pub compact_revision: Option<Revision>,
@@ -33,7 +33,7 @@ pub enum HashCheckResult {
         members: usize,
         hash: u32,
     },
-    /// This lists the members outside the majority of all members. It is empty if there is no majority. Members without a
+    /// Members outside the majority of all members. Empty if there is no majority. Members without a
     /// hash count as members.
     Differ {
         different_members: Vec<MemberId>,

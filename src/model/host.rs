@@ -11,7 +11,7 @@ pub type HostValue<T> = Result<T, &'static str>;
 
 pub const TIMED_OUT: &str = "the read timed out; a disk may hang";
 
-/// This describes a member that runs on the host of etcdtop.
+/// Host data of a member that runs on the host of etcdtop.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberHost {
     pub pid: u32,
@@ -19,24 +19,24 @@ pub struct MemberHost {
     pub memory: HostValue<HostMemory>,
     pub memory_limit: HostValue<Option<Bytes>>,
     pub flags: HostValue<StorageFlags>,
-    /// This is `--etcd-compaction-interval` of an API server on this host that is connected to the member.
+    /// `--etcd-compaction-interval` of an API server on this host that is connected to the member.
     pub api_server_interval: HostValue<UntrustedText>,
     /// The newest warning comes first. Warnings can contain the names of keys.
     pub log_warnings: HostValue<Vec<UntrustedText>>,
 }
 
-/// This describes the file system with the database file.
+/// The file system with the database file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DataDisk {
-    /// This is the path as etcd sees it, which differs in a container.
+    /// Path as etcd sees it, which differs in a container.
     pub directory: UntrustedText,
     pub free: Bytes,
     pub size: Bytes,
-    /// This is `None` if the WAL is on the same file system.
+    /// `None` if the WAL is on the same file system.
     pub wal_free: Option<Bytes>,
     pub file_system: Option<UntrustedText>,
     pub kind: HostValue<&'static str>,
-    /// This is the share of the time since the last reading in which the device had a request of any program.
+    /// Share of the time since the last reading in which the device had a request of any program.
     pub busy: HostValue<f64>,
 }
 
@@ -44,7 +44,7 @@ pub struct DataDisk {
 pub struct HostMemory {
     pub total: Bytes,
     pub available: Bytes,
-    /// This is the memory of etcd without the mapped database file, whose pages the kernel can drop.
+    /// Memory of etcd without the mapped database file, whose pages the kernel can drop.
     pub anonymous: Bytes,
 }
 

@@ -40,7 +40,7 @@ macro_rules! hex_id {
 }
 
 hex_id!(
-    /// It is printed as etcdctl prints it: in lower-case hex without leading zeros.
+    /// Printed as etcdctl prints it: in lower-case hex without leading zeros.
     MemberId
 );
 hex_id!(

@@ -8,7 +8,7 @@ use super::{Bytes, Revision, UntrustedText};
 pub struct KeyHistory {
     pub key: UntrustedText,
     pub current_revision: Revision,
-    /// This is 0 if nothing was compacted.
+    /// 0 if nothing was compacted.
     pub compact_revision: Revision,
     /// etcd may have changes of the key before this revision that are not listed. It is `None` if the list is complete.
     pub incomplete_before: Option<Revision>,
@@ -19,17 +19,17 @@ pub struct KeyHistory {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyChange {
     pub revision: Revision,
-    /// This is `None` for a delete.
+    /// `None` for a delete.
     pub put: Option<KeyVersion>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyVersion {
-    /// This counts the puts since the key was created, the first included.
+    /// Number of puts since the key was created, the first included.
     pub version: i64,
     pub create_revision: Revision,
     pub value_size: Bytes,
-    /// This is the value if it is a short text.
+    /// The value if it is a short text.
     pub value: Option<UntrustedText>,
 }
 

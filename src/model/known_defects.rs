@@ -65,12 +65,12 @@ impl DefectCondition {
 #[derive(Clone, Copy, Debug)]
 pub struct Defect {
     pub what: &'static str,
-    /// This is the first release with the defect.
+    /// First release with the defect.
     pub since: Release,
     /// For each minor version that got a fix, this has the first release without the defect.
     pub fixed_in: &'static [Release],
     pub condition: DefectCondition,
-    /// This names the advisory, the issue or the changelog.
+    /// The advisory, the issue or the changelog.
     pub source: &'static str,
 }
 
@@ -102,7 +102,7 @@ pub fn defects_of(release: Release) -> impl Iterator<Item = &'static Defect> {
     DEFECTS.iter().filter(move |d| d.affects(release))
 }
 
-/// These are the minor versions without support, and since when (UTC). The etcd project supports the newest two; 3.5 for one
+/// Minor versions without support, and since when (UTC). The etcd project supports the newest two; 3.5 for one
 /// year after the release of 3.7.0.
 const SUPPORT_ENDS: &[((u32, u32), &str)] =
     &[((3, 4), "2026-06-01T00:00:00Z"), ((3, 5), "2027-07-08T00:00:00Z")];

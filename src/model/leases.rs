@@ -8,9 +8,9 @@ use super::UntrustedText;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseList {
     pub at: Timestamp,
-    /// This counts all leases of the cluster.
+    /// Number of all leases of the cluster.
     pub count: u64,
-    /// These leases expire first, in this order.
+    /// Leases that expire first, in this order.
     pub first: Vec<LeaseView>,
 }
 
@@ -21,8 +21,8 @@ pub struct LeaseView {
     pub ttl: u64,
     /// The lease expires after this many seconds. It is `None` if the member has just become the leader or lost that role.
     pub remaining: Option<u64>,
-    /// This is `None` if the keys do not fit into one response.
+    /// `None` if the keys do not fit into one response.
     pub key_count: Option<u64>,
-    /// These are the first keys in alphabetical order. Long keys are shortened.
+    /// First keys in alphabetical order. Long keys are shortened.
     pub first_keys: Vec<UntrustedText>,
 }

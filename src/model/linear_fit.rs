@@ -3,9 +3,9 @@
 pub struct LinearFit {
     pub slope: f64,
     pub at_zero: f64,
-    /// This is the standard error of the slope. It is infinite for two points.
+    /// Standard error of the slope. Infinite for two points.
     pub error: f64,
-    /// This is the explained share of the variance, 0 to 1.
+    /// Explained share of the variance, 0 to 1.
     pub fit: f64,
 }
 

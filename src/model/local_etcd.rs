@@ -15,9 +15,9 @@ use super::text::{UntrustedText, shell_quoted};
 pub struct LocalEtcd {
     pub name: UntrustedText,
     pub peer_urls: Vec<UntrustedText>,
-    /// These are the URLs in `--initial-cluster`.
+    /// URLs in `--initial-cluster`.
     pub initial_peer_urls: Vec<UntrustedText>,
-    /// This is `None` if the user has selected the cluster. The same URL could then lead into a tunnel.
+    /// `None` if the user has selected the cluster. The same URL could then lead into a tunnel.
     pub client_url: Option<Endpoint>,
     pub supervisor: Supervisor,
     pub has_force_new_cluster: bool,
@@ -28,11 +28,11 @@ pub struct LocalEtcd {
     pub old_peer_url: Option<UntrustedText>,
     /// Whether only the running process still has the db.
     pub has_deleted_db: bool,
-    /// This is the path on the host, which can differ from that in a container.
+    /// Path on the host, which can differ from that in a container.
     pub data_dir: Option<PathBuf>,
     /// The disks of the data directory and of the WAL have at least this much free space.
     pub disk_free: Option<Bytes>,
-    /// This is set if etcdtop has restored the data within the last days.
+    /// Set if etcdtop has restored the data within the last days.
     pub restore: Option<LocalRestore>,
     pub interrupted_restore: Option<InterruptedRestore>,
     /// The directories `restore-ID` in the data directory, with their sizes.
@@ -40,13 +40,13 @@ pub struct LocalEtcd {
     /// `None` while nothing needs a repair, and for files that the user has named.
     pub repair: Option<RepairEvidence>,
     pub peer_credentials: Option<PeerCredentials>,
-    /// This is `None` if no log was read.
+    /// `None` if no log was read.
     pub log: Option<LogReport>,
-    /// This is `None` if the files were not read, for example because etcd writes them.
+    /// `None` if the files were not read, for example because etcd writes them.
     pub data: Option<DataReport>,
     pub certificates: Vec<CertificateFile>,
     pub oom_kills: Option<OomKills>,
-    /// This is empty unless the etcd of this host runs and is not healthy.
+    /// Empty unless the etcd of this host runs and is not healthy.
     pub peer_probes: Vec<PeerProbe>,
 }
 
@@ -125,7 +125,7 @@ pub struct OomKills {
     pub last_at: Timestamp,
 }
 
-/// This host has tried to connect to the peer URL of a member.
+/// Result of an attempt of this host to connect to the peer URL of a member.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeerProbe {
     pub url: UntrustedText,
@@ -142,10 +142,10 @@ pub enum PortState {
     Open,
 }
 
-/// This describes how the last starts of etcd have ended, according to its log.
+/// How the last starts of etcd have ended, according to its log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LogReport {
-    /// This is a path, or `journald`.
+    /// A path, or `journald`.
     pub source: UntrustedText,
     pub last_line_at: Option<Timestamp>,
     /// etcd has exited with this error, and has not been ready since.
@@ -165,7 +165,7 @@ pub struct LogError {
     pub quote: UntrustedText,
 }
 
-/// This describes the WAL and the db of a data directory. A value is `None` if its file is missing, unreadable or damaged.
+/// State of the WAL and the db of a data directory. A value is `None` if its file is missing, unreadable or damaged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DataReport {
     pub wal: Option<WalPosition>,
@@ -178,7 +178,7 @@ pub struct DataReport {
 pub struct WalPosition {
     pub cluster_id: ClusterId,
     pub member_id: MemberId,
-    /// This is the term of the last entry.
+    /// Term of the last entry.
     pub term: Term,
     pub last_index: RaftIndex,
     pub committed: RaftIndex,

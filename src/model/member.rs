@@ -43,7 +43,7 @@ impl Role {
     }
 }
 
-/// This is the state of a member as this host sees it.
+/// State of a member as this host sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case", const_into_str)]
@@ -65,7 +65,7 @@ pub enum MemberState {
     Refused,
     /// The name does not resolve, there is no route, or packets are lost.
     Unreachable,
-    /// It has never responded to this host, or kubectl cannot connect to its pod, and nothing proves that it is down. See [`MemberView::has_peers`].
+    /// Never responded to this host, or kubectl cannot connect to its pod, but not proven to be down. See [`MemberView::has_peers`].
     OutOfReach,
     /// The TLS handshake fails, or only one side uses TLS.
     Tls,
@@ -109,7 +109,7 @@ impl MemberState {
     }
 }
 
-/// This is half of etcd's default election timeout (1 s), and far above the latency of a network that is fit for etcd.
+/// Half of etcd's default election timeout (1 s), and far above the latency of a network that is fit for etcd.
 pub const SLOW_AFTER: Duration = Duration::from_millis(500);
 
 /// A member that accepts TCP and does not respond for this time is hung. With one poll per second it is reported at
@@ -141,7 +141,7 @@ pub enum QuotaSource {
     Metrics,
 }
 
-/// These are the smallest and the largest possible difference between a member's clock and ours, in seconds. They are
+/// The smallest and the largest possible difference between a member's clock and ours, in seconds. They are
 /// negative if the member's clock is behind.
 ///
 /// The `Date` header of an HTTP response has whole seconds, so one response leaves a range of more than a second.
@@ -182,7 +182,7 @@ pub struct PeerCertificate {
     pub authority: Option<CertificateAuthority>,
 }
 
-/// This is an intermediate or root certificate.
+/// An intermediate or root certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CertificateAuthority {
     pub subject: UntrustedText,
@@ -201,7 +201,7 @@ impl PeerCertificate {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeparateCluster {
-    /// It also lists the peer URL of a member that still responds in this cluster. A restore that is half done looks like this.
+    /// Whether the other cluster lists the peer URL of a member that still responds in this one, as after a restore that is half done.
     pub has_our_members: bool,
     /// Its current revision, or 0 if that is unknown.
     #[serde(default)]
@@ -211,7 +211,7 @@ pub struct SeparateCluster {
     pub is_emptied: bool,
 }
 
-/// This describes one member, or an endpoint that has never responded.
+/// State of one member, or of an endpoint that has never responded.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MemberView {
     pub id: Option<MemberId>,
@@ -221,9 +221,9 @@ pub struct MemberView {
     /// If another member has the same name, this is host and port of the client URL, or the id. Otherwise it is `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub distinct_name: Option<UntrustedText>,
-    /// This is `None` for a member that was never started, because it has no client URL.
+    /// `None` for a member that was never started, because it has no client URL.
     pub endpoint: Option<Endpoint>,
-    /// These further endpoints from the command line lead to the same member.
+    /// Further endpoints from the command line that lead to the same member.
     #[serde(default)]
     #[serde(alias = "also_at")]
     pub other_endpoints: Vec<Endpoint>,
@@ -233,17 +233,17 @@ pub struct MemberView {
     pub peer_urls: Vec<UntrustedText>,
     #[serde(default)]
     pub learner: bool,
-    /// This is true if it is in the member list. It is false for an endpoint that has never reported an id.
+    /// Whether the member is in the member list. `false` for an endpoint that has never reported an id.
     #[serde(default)]
     pub listed: bool,
     pub role: Role,
     pub state: MemberState,
-    /// This is the reason for the state, such as `accepts TCP, no response for 3 s`.
+    /// Reason for the state, such as `accepts TCP, no response for 3 s`.
     pub detail: Option<UntrustedText>,
-    /// This is the end of `detail` that says what to do about a TLS error, such as `use https://`.
+    /// End of `detail` that says what to do about a TLS error, such as `use https://`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<UntrustedText>,
-    /// This says whether other members report a connection to it. It is known only if it has never responded to this host, or if kubectl fails.
+    /// Whether other members report a connection to the member. Known only if it has never responded to this host, or if kubectl fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_peers: Option<bool>,
     /// The etcd at the URLs of this member belongs to another cluster.
@@ -253,10 +253,10 @@ pub struct MemberView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handshake_error: Option<UntrustedText>,
     pub since: Timestamp,
-    /// This is the duration of the last `Status` call.
+    /// Duration of the last `Status` call.
     #[serde(default, with = "super::nanos")]
     pub latency: Option<Duration>,
-    /// This is the last `Status` response. It stays when the member stops responding.
+    /// Last `Status` response. It stays when the member stops responding.
     pub status: Option<MemberStatus>,
     pub status_at: Option<Timestamp>,
     #[serde(alias = "status_asked")]
@@ -270,15 +270,15 @@ pub struct MemberView {
     #[serde(alias = "scrape_asked")]
     pub scrape_requested_at: Option<Timestamp>,
     pub metrics_error: Option<UntrustedText>,
-    /// This says how far the member's clock is ahead of ours, from the `Date` headers of its responses.
+    /// How far the member's clock is ahead of ours, from the `Date` headers of its responses.
     pub clock: Option<ClockOffset>,
     pub certificate: Option<PeerCertificate>,
-    /// This member raised these alarms itself.
+    /// Alarms that this member raised itself.
     #[serde(default)]
     pub alarms: Vec<AlarmKind>,
-    /// This counts the entries from its applied index to the leader's commit index, if both are known and recent.
+    /// Number of entries from the member's applied index to the leader's commit index, if both are known and recent.
     pub lag: Option<u64>,
-    /// This is `None` for a member on another host, and until the host was read. Its paths and key names are not recorded.
+    /// `None` for a member on another host, and until the host was read. Its paths and key names are not recorded.
     #[serde(skip)]
     pub host: Option<Arc<HostValue<MemberHost>>>,
 }

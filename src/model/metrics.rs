@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::ids::{Bytes, MemberId, Revision};
 use super::upgrade::MinorVersion;
 
-/// This is the part of `/metrics` that screens and rules use. Counters start with the process. A field is `None` if the
+/// Part of `/metrics` that screens and rules use. Counters start with the process. A field is `None` if the
 /// member does not export the metric.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -20,7 +20,7 @@ pub struct MetricsSample {
     pub has_unlimited_quota: bool,
     pub db_size: Option<Bytes>,
     pub db_size_in_use: Option<Bytes>,
-    /// This is `etcd_debugging_mvcc_compact_revision`, or 0 if nothing was ever compacted (etcd exports -1 then).
+    /// `etcd_debugging_mvcc_compact_revision`, or 0 if nothing was ever compacted (etcd exports -1 then).
     pub compact_revision: Option<Revision>,
     pub keys: Option<u64>,
     pub watchers: Option<u64>,
@@ -36,33 +36,33 @@ pub struct MetricsSample {
     pub heartbeat_failures: Option<u64>,
     pub wal_fsync: Option<Histogram>,
     pub backend_commit: Option<Histogram>,
-    /// This is `etcd_network_peer_round_trip_time_seconds` by label `To`. etcd measures it every 30 s (`rafthttp`).
+    /// `etcd_network_peer_round_trip_time_seconds` by label `To`. etcd measures it every 30 s (`rafthttp`).
     pub peer_rtt: Vec<(MemberId, Histogram)>,
-    /// This is `etcd_network_peer_sent_failures_total`, by label `To`.
+    /// `etcd_network_peer_sent_failures_total`, by label `To`.
     pub send_failures: Vec<(MemberId, u64)>,
     /// `etcd_network_active_peers` says for each label `Remote` whether the member is connected to that peer.
     pub active_peers: Vec<(MemberId, bool)>,
     pub client_received: Option<u64>,
     pub client_sent: Option<u64>,
-    /// This counts the calls of clients by method. Methods without a call are missing.
+    /// Calls of clients by method. Methods without a call are missing.
     pub methods: Vec<(GrpcMethod, MethodStats)>,
     pub resident_memory: Option<Bytes>,
     pub open_fds: Option<u64>,
     pub max_fds: Option<u64>,
     pub started_at: Option<Timestamp>,
     pub defragmentations: Option<u64>,
-    /// This is `etcd_debugging_mvcc_db_compaction_last` (from 3.5 on), or `None` without a compaction since the start.
+    /// `etcd_debugging_mvcc_db_compaction_last` (from 3.5 on), or `None` without a compaction since the start.
     pub compacted_at: Option<Timestamp>,
     /// `etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count` counts finished compactions of the file.
     pub compactions: Option<u64>,
     pub defrag_inflight: Option<bool>,
-    /// This is `grpc_server_started_total` of `Maintenance/Snapshot`, running snapshots included.
+    /// `grpc_server_started_total` of `Maintenance/Snapshot`, running snapshots included.
     pub snapshots_started: Option<u64>,
-    /// This is the label of `etcd_cluster_version` that has the value 1.
+    /// Label of `etcd_cluster_version` that has the value 1.
     pub cluster_version: Option<MinorVersion>,
     /// Whether `etcd_cluster_version` has the label 3.5. A process keeps the label of each version that it has seen.
     pub was_cluster_3_5: bool,
-    /// This is `etcd_debugging_snap_save_total_duration_seconds_count`.
+    /// `etcd_debugging_snap_save_total_duration_seconds_count`.
     pub raft_snapshots: Option<u64>,
 }
 
@@ -100,12 +100,12 @@ pub struct GrpcMethod(pub Box<str>);
 #[serde(default)]
 pub struct MethodStats {
     pub handled: u64,
-    /// This counts the calls that ended with a code that the etcd mixin counts as failed: `Unknown`, `FailedPrecondition`,
+    /// Number of calls that ended with a code that the etcd mixin counts as failed: `Unknown`, `FailedPrecondition`,
     /// `ResourceExhausted`, `Internal`, `Unavailable`, `DataLoss`, `DeadlineExceeded`.
     pub failed: u64,
     /// A stream counts when it ends, and its duration says nothing.
     pub stream: bool,
-    /// This is `grpc_server_handling_seconds` of a unary method. etcd exports it only with `--metrics=extensive`.
+    /// `grpc_server_handling_seconds` of a unary method. etcd exports it only with `--metrics=extensive`.
     pub handling: Option<Histogram>,
 }
 

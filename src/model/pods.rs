@@ -6,10 +6,10 @@ use super::text::{UntrustedText, shell_quoted};
 /// The values of the kubeconfig when etcdtop started. A later `kubectl config use-context` does not change them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KubeContext {
-    /// This is the value of `--kubeconfig`, or of `KUBECONFIG` if that names one file. It is an absolute path.
+    /// Absolute path from `--kubeconfig`, or from `KUBECONFIG` if that names one file.
     pub kubeconfig: Option<String>,
     pub name: String,
-    /// This is the URL of the API server.
+    /// URL of the API server.
     pub server: String,
     pub tls_server_name: Option<String>,
     /// The pods of etcd are in this namespace.
@@ -36,18 +36,18 @@ impl KubeContext {
 pub struct EtcdPod {
     pub name: String,
     pub node: String,
-    /// This is the name of the container that runs etcd.
+    /// Name of the container that runs etcd.
     pub container: String,
     /// etcd listens for clients on this port.
     pub port: u16,
-    /// These are the IP addresses of the pod when etcdtop started.
+    /// IP addresses of the pod when etcdtop started.
     pub addresses: Vec<String>,
     pub is_ready: bool,
-    /// This is true if etcd's first client URL in the pod is https. It is false if the URLs are only in a config file.
+    /// `true` if etcd's first client URL in the pod is https. `false` if the URLs are only in a config file.
     pub has_tls: bool,
     /// Each pair is a flag of etcdctl and a file in the container, such as `("cacert", "/pki/ca.crt")`.
     pub tls_files: Vec<(&'static str, String)>,
-    /// These are the names of the variables in the container.
+    /// Names of the variables in the container.
     pub variables: Vec<String>,
 }
 
@@ -59,10 +59,10 @@ impl EtcdPod {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodCluster {
-    /// This is the name of the context for the etcd of the control plane, and `CONTEXT/NAMESPACE/STATEFULSET` for any other.
+    /// Name of the context for the etcd of the control plane, and `CONTEXT/NAMESPACE/STATEFULSET` for any other.
     pub name: String,
     pub context: KubeContext,
-    /// These pods existed when etcdtop started. They are sorted by name.
+    /// Pods that existed when etcdtop started, sorted by name.
     pub pods: Vec<EtcdPod>,
     /// The pods are static pods, so the API server stores its objects in this etcd.
     pub is_control_plane: bool,

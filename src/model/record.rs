@@ -16,9 +16,9 @@ pub struct KeyRecord {
 /// A mark recognises a [`KeyRecord`] later without telling what is in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordMark {
-    /// This revision wrote the record.
+    /// Revision that wrote the record.
     pub revision: Revision,
-    /// These sixteen bits of a checksum over key and value are too few to find out either of them.
+    /// Sixteen bits of a checksum over key and value: too few to find out either of them.
     pub checksum: u16,
 }
 

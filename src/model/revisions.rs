@@ -8,7 +8,7 @@ use super::units::thousands;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionRange {
-    /// This is 0 if nothing was compacted, and `None` if it is unknown.
+    /// 0 if nothing was compacted, and `None` if it is unknown.
     pub compact_revision: Option<Revision>,
     pub current_revision: Revision,
 }
@@ -24,7 +24,7 @@ pub enum RevisionZone {
 
 /// Compacted revisions, if there are any, take this share of the drawn line.
 const COMPACT_POSITION: f64 = 0.2;
-/// This is the position of the current revision on the drawn line. Future revisions follow.
+/// Position of the current revision on the drawn line. Future revisions follow.
 pub(crate) const CURRENT_POSITION: f64 = 0.9;
 
 impl RevisionRange {

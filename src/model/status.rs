@@ -8,7 +8,7 @@ use super::text::UntrustedText;
 /// Alarms belong to the cluster: every member lists the alarms of all members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Alarm {
-    /// This is [`Alarm::WHOLE_CLUSTER`] if etcd names no member.
+    /// [`Alarm::WHOLE_CLUSTER`] if etcd names no member.
     pub member: MemberId,
     pub kind: AlarmKind,
 }
@@ -42,20 +42,20 @@ impl Alarm {
     }
 }
 
-/// This says how the member sees itself and its leader.
+/// A member's view of itself and its leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
     pub member_id: MemberId,
     pub cluster_id: ClusterId,
     pub version: UntrustedText,
-    /// This is the version of the db schema. etcd reports it from 3.6 on.
+    /// Version of the db schema. etcd reports it from 3.6 on.
     pub storage_version: Option<UntrustedText>,
     pub db_size: Option<Bytes>,
     /// etcd reports this from 3.4 on. It may be larger than `db_size`, and is shown as reported.
     pub db_size_in_use: Option<Bytes>,
     /// etcd reports the quota here from 3.6 on.
     pub db_quota: Option<Bytes>,
-    /// This is `None` if the member reports leader 0.
+    /// `None` if the member reports leader 0.
     pub leader: Option<MemberId>,
     pub raft_term: Term,
     pub raft_index: RaftIndex,

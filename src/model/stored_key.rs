@@ -4,16 +4,16 @@ use std::fmt;
 
 use super::Revision;
 
-/// This mirrors etcd's `mvccpb.KeyValue`.
+/// Equivalent of etcd's `mvccpb.KeyValue`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct StoredKey {
     pub key: Vec<u8>,
     pub value: Vec<u8>,
     pub create_revision: Revision,
     pub mod_revision: Revision,
-    /// This counts the writes since the key was created, the first included.
+    /// Number of writes since the key was created, the first included.
     pub version: i64,
-    /// This is 0 if the key has no lease.
+    /// 0 if the key has no lease.
     pub lease: i64,
 }
 

@@ -100,7 +100,7 @@ impl fmt::Display for MemberRecord {
     }
 }
 
-/// This is what the process of a member on this host shows.
+/// What the process of a member on this host shows.
 #[derive(Clone, Debug, Default)]
 pub struct LocalMember {
     pub flags: Vec<FlagInUse>,

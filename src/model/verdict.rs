@@ -67,7 +67,7 @@ impl VerdictKind {
     }
 }
 
-/// This is the headline for a time without samples in Prometheus.
+/// Headline for a time without samples in Prometheus.
 pub(crate) const NO_DATA: &str = "NO DATA";
 
 /// Both texts are safe to print.

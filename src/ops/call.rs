@@ -15,7 +15,7 @@ use crate::poll::PollHandle;
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct CallContext<'a> {
-    /// It leads to the member that the step's route names, and to the right cluster.
+    /// Connection to the member that the step's route names, and to the right cluster.
     pub(super) connection: Connection,
     pub(super) permit: &'a Permit,
     pub(super) cluster: ClusterId,

@@ -24,8 +24,8 @@ pub(super) const EXPLANATION: GlossaryEntry = GlossaryEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeepRevisions {
-    /// This number of the newest revisions stays.
+    /// Number of the newest revisions to keep.
     Last(u64),
-    /// This revision and all newer ones stay.
+    /// Oldest revision to keep.
     From(Revision),
 }

@@ -67,7 +67,7 @@ pub struct DeleteSize {
     pub sample_keys: u64,
     /// Names and values, without old revisions.
     pub sample_bytes: Bytes,
-    /// This is the size of the largest key of the sample, with its value. Old journals do not have it.
+    /// Size of the largest key of the sample, with its value. Old journals do not have it.
     #[serde(default)]
     pub largest: Bytes,
     /// The sample has an object of Kubernetes.

@@ -28,7 +28,7 @@ pub enum PollScope {
 pub struct CallResult {
     /// The member that the call was sent to, if it is known.
     pub via: Option<MemberId>,
-    /// It lasts from sending until the response or the timeout.
+    /// Time from sending until the response or the timeout.
     pub duration: Duration,
     pub outcome: Result<CallOutput, EtcdError>,
 }

@@ -22,7 +22,7 @@ pub enum Progress {
     /// Bytes of a snapshot that are in the file.
     Bytes {
         done: Bytes,
-        /// It is the db size of the member until the stream starts, and then the exact size.
+        /// The db size of the member until the stream starts, and then the exact size.
         of: Option<Bytes>,
         per_second: Option<Bytes>,
     },
@@ -125,7 +125,7 @@ pub struct EngineTimeouts {
     pub interval: Duration,
     /// Polls in a row that must meet the condition after a step.
     pub good_polls: u32,
-    /// It limits the whole operation. A step that is expected to take longer than what is left is not started.
+    /// Time limit for the whole operation. A step that is expected to take longer than what is left is not started.
     pub total_timeout: Option<Duration>,
 }
 
@@ -146,11 +146,11 @@ impl Default for EngineTimeouts {
 /// How soon an operation stops. A later variant is sooner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StopMode {
-    /// It stops after the running step, or the running batch of a deletion.
+    /// Stops after the running step, or the running batch of a deletion.
     SafePoint,
-    /// It stops after the running step too, but a snapshot is cancelled and its partial file removed.
+    /// Stops after the running step too, but a snapshot is cancelled and its partial file removed.
     AtOnce,
-    /// It stops now. etcd may still carry out a call that was sent, and its outcome stays unknown.
+    /// Stops now. etcd may still carry out a call that was sent, and its outcome stays unknown.
     Abandon,
 }
 

@@ -132,7 +132,7 @@ impl Hazard {
 
 struct FoundHazard {
     hazard: Hazard,
-    /// This is `None` for the whole cluster, and if the member is unknown.
+    /// `None` for the whole cluster, and if the member is unknown.
     member: Option<MemberId>,
     refusal: Refusal,
 }
@@ -240,7 +240,7 @@ fn classify(
             own.extend(view.members.iter().filter(|m| m.is_voter()).filter_map(|m| m.id));
             Column::HashCheck
         }
-        // It only proves that the steps before it have worked.
+        // A test write only proves that the steps before it have worked.
         StepAction::TestWrite { .. } => return None,
         StepAction::Delete { .. } => Column::Delete,
         StepAction::CheckPerf { .. } => Column::CheckPerf,

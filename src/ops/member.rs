@@ -50,7 +50,7 @@ pub enum MemberRequest {
     Replace {
         /// Only the id tells the old member from the new one, which can have the same name and URLs.
         member: MemberId,
-        /// This is the name of the old member.
+        /// Name of the old member.
         name: String,
         new: NewMember,
     },

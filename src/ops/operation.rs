@@ -18,7 +18,7 @@ use crate::model::MemberId;
 pub enum StepState {
     #[serde(alias = "ahead")]
     Pending,
-    /// It runs since this time.
+    /// Running since the given time.
     #[serde(alias = "runs")]
     Running(Timestamp),
     /// Its call is over, after this many milliseconds. The engine waits for the condition after it.

@@ -23,7 +23,7 @@ use crate::model::text::printable;
 use crate::model::{Bytes, ClusterId, MemberId, RecordMark};
 use crate::os::files;
 
-/// It limits the wait for the disk of the last snapshot, which can be on a server that does not respond.
+/// Longest wait for the disk of the last snapshot, which can be on a server that does not respond.
 pub(super) const FILE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An operation as the journal and recordings store it.
@@ -49,7 +49,7 @@ pub struct PastOperation {
     pub by: String,
     /// The id of the host, see [`host_id`].
     pub host: String,
-    /// It is `None` if a later version wrote it in another way.
+    /// `None` if a later version wrote it in another way.
     #[serde(deserialize_with = "if_readable")]
     pub request: Option<PlanRequest>,
     #[serde(alias = "terms", deserialize_with = "if_readable")]
@@ -58,7 +58,7 @@ pub struct PastOperation {
     pub continues: Option<PlanId>,
     /// The steps are in the order in which they were done.
     pub steps: Vec<PastStep>,
-    /// It is `None` while the operation runs, and if its process was killed.
+    /// `None` while the operation runs, and if its process was killed.
     #[serde(rename = "outcome", alias = "end")]
     pub end: Option<OperationOutcome>,
 }
@@ -186,7 +186,7 @@ pub struct OperationHistory {
     /// Members with other data than the majority, from the newest hash check that could tell.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub different_data: Vec<MemberId>,
-    /// It has the same members, by [`PastOperation::selector`]. A check of another cluster with the same id must not clear them.
+    /// Members of `different_data`, by [`PastOperation::selector`]. A check of another cluster with the same id must not clear them.
     #[serde(skip)]
     pub different_data_by_selector: BTreeMap<String, Vec<MemberId>>,
     /// The process that holds the lock now. It runs the last operation.

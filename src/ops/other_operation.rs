@@ -54,7 +54,7 @@ pub struct OtherOperation {
     pub plan: Option<PlanId>,
     /// The journal gives no sizes and no times.
     pub announcement: Announcement,
-    /// It is false if only the journal shows the operation.
+    /// `false` if only the journal shows the operation.
     has_lock: bool,
 }
 

@@ -17,9 +17,9 @@ use crate::model::units::{latency, short_duration};
 #[serde(rename_all = "snake_case")]
 pub enum StepOutcome {
     Done,
-    /// It was not done, or only in part.
+    /// The step was not done, or only in part.
     Failed(String),
-    /// It may have been done: the response was lost, and polling the members did not show it.
+    /// The step may have been done: the response was lost, and polling the members did not show it.
     Unknown(String),
     /// Nothing was sent, because a condition was not met.
     Skipped(String),
@@ -114,9 +114,9 @@ impl fmt::Display for StopReason {
 /// Why and where an operation was stopped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StopPoint {
-    /// It is `None` in old files, unless the program ended. Their `place` also has the reason.
+    /// `None` in old files, unless the program ended. Their `place` also has the reason.
     pub cause: Option<StopReason>,
-    /// It is relative to a step, such as `before defragment m2`.
+    /// Position relative to a step, such as `before defragment m2`.
     pub place: String,
 }
 

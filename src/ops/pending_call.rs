@@ -78,7 +78,7 @@ impl PendingCall {
 pub(super) struct LostCall<'a> {
     pub(super) call: &'a PendingCall,
     pub(super) before: &'a ClusterView,
-    /// It comes from a poll with `/metrics`, see [`new_metrics`].
+    /// View from a poll with `/metrics`, see [`new_metrics`].
     pub(super) now: &'a ClusterView,
     pub(super) at: Duration,
 }

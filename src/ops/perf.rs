@@ -27,7 +27,7 @@ const DB_BYTES_PER_WRITE: u64 = 3 << 10;
 const KEYS_PER_LEASE: u64 = 100;
 /// A new leader restarts the time of all leases. If their times were equal, all would expire at once.
 const EXPIRIES_PER_SECOND: u64 = 50;
-/// This time covers the granting of the leases, and the last responses.
+/// Time for granting the leases, and for the last responses.
 const LEASE_MARGIN: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display, strum::EnumString)]

@@ -53,7 +53,7 @@ pub struct Step {
     pub title: String,
     #[serde(default, skip_serializing_if = "Subject::is_unknown")]
     pub subject: Subject,
-    /// It comes from the last defragmentation of the member.
+    /// Duration that is expected from the last defragmentation of the member.
     pub estimate: Option<Duration>,
     /// The db size when the plan was made.
     pub before: Option<Bytes>,
@@ -62,7 +62,7 @@ pub struct Step {
     /// Whether the member may be defragmented while it is the leader.
     #[serde(alias = "as_leader")]
     pub can_be_leader: bool,
-    /// This shell command does the same as the step.
+    /// Shell command that does the same as the step.
     pub etcdctl: String,
     /// The note is shown beside the title. An example is the quorum after the step.
     #[serde(default, skip_serializing_if = "Option::is_none")]

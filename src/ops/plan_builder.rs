@@ -38,7 +38,7 @@ pub struct PlanInput<'a> {
     pub snapshot_space: Option<&'a Result<DirectorySpace, String>>,
     /// The reason describes the running operation.
     pub running_operation: Option<&'a Refusal>,
-    /// These may come from a longer observation than the view.
+    /// Findings, possibly from a longer observation than the view.
     pub findings: &'a [Finding],
     /// Whether the cluster lock was read. Without it, operations of other hosts are unknown.
     pub is_lock_read: bool,

@@ -17,7 +17,7 @@ pub struct RequestProperties {
 /// What an operation is about. Plans about members and load have no sizes and no estimates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// It frees space in the database.
+    /// Frees space in the database.
     Space,
     Members,
     Load,
@@ -49,9 +49,9 @@ pub struct StepProperties {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterChange {
     Nothing,
-    /// It leaves nothing unfinished that the next start must know of, so it is possible without a journal.
+    /// A change that leaves nothing unfinished that the next start must know of, so it is possible without a journal.
     Leader,
-    /// It only starts when it is in the journal.
+    /// A change that only starts when it is in the journal.
     Lasting,
 }
 
@@ -111,7 +111,7 @@ pub enum SafePoint {
     /// Its partial file is removed.
     NowWithoutFile,
     AfterBatch,
-    /// It removes its test keys first.
+    /// The operation removes its test keys first.
     AfterCleanup,
     AfterStep,
 }

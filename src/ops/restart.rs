@@ -60,7 +60,7 @@ pub struct RestartTarget {
     pub member: MemberId,
     /// Whether an interrupted operation has checked its restart.
     pub is_done: bool,
-    /// It comes from `process_start_time_seconds`, and is `None` without `/metrics`.
+    /// Value of `process_start_time_seconds`. `None` without `/metrics`.
     pub started_at: Option<Timestamp>,
     /// The time of the request, by the member's clock if that is known.
     requested_at: Timestamp,

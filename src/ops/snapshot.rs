@@ -26,9 +26,9 @@ pub(super) const EXPLANATION: GlossaryEntry = GlossaryEntry {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VerifyLevel {
-    /// It checks the checksum of the stream, and the most important pages.
+    /// Checks the checksum of the stream, and the most important pages.
     Fast,
-    /// It also checks everything else in the file.
+    /// Also checks everything else in the file.
     #[default]
     Full,
 }

@@ -45,7 +45,7 @@ pub enum PlanRequest {
         verify: VerifyLevel,
     },
     HashCheck,
-    /// It saves a snapshot, compacts, defragments, disarms, and tests a write.
+    /// Saves a snapshot, compacts, defragments, disarms, and tests a write.
     RecoverNoSpace {
         /// The snapshot is saved there. Without a directory the plan has no snapshot.
         #[serde(alias = "folder")]
@@ -81,7 +81,7 @@ pub enum StepAction {
         member: MemberId,
     },
     MoveLeader {
-        /// This member was the leader when the plan was made. The call is sent to the current leader.
+        /// The leader when the plan was made. The call is sent to the current leader.
         from: MemberId,
         to: MemberId,
     },
@@ -109,7 +109,7 @@ pub enum StepAction {
     /// A put and a delete of a key of etcdtop.
     #[serde(alias = "prove_write")]
     TestWrite {
-        /// It is `etcdtop/proof`, unless `--test-key-prefix` sets another prefix.
+        /// `etcdtop/proof`, unless `--test-key-prefix` sets another prefix.
         key: String,
     },
     /// `KV.DeleteRange` in batches, for the keys that no client has written since they were counted.

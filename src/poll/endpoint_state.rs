@@ -29,13 +29,13 @@ const MAX_FAILED_SCRAPES: u8 = 3;
 #[derive(Debug)]
 pub(super) struct EndpointState {
     pub(super) endpoint: Endpoint,
-    /// This is true if the user typed the endpoint or it was found on this host, and false for a URL from the member list.
+    /// `true` if the user typed the endpoint or it was found on this host, and false for a URL from the member list.
     pub(super) typed: bool,
-    /// This is the member as this endpoint shows it, without the values that need other endpoints.
+    /// The member as this endpoint shows it, without the values that need other endpoints.
     pub(super) row: MemberView,
-    /// This is the age of the call that has no response yet.
+    /// Age of the call that has no response yet.
     pub(super) silent_for: Option<Duration>,
-    /// This is the member list as this member knows it.
+    /// Member list as this member knows it.
     pub(super) list: Option<ReportedMembers>,
     /// The member returned no list for this reason.
     pub(super) list_refused: Option<EtcdError>,
@@ -43,23 +43,23 @@ pub(super) struct EndpointState {
     pub(super) list_differs_since: Option<Timestamp>,
     /// The last scrape has named the member that answered and its peers, and whether each of them runs.
     pub(super) connections: Vec<(MemberId, bool)>,
-    /// This counts the failures since the last successful scrape.
+    /// Number of failures since the last successful scrape.
     failed_scrapes: u8,
     /// At this time, a scrape showed that most writes since the scrape before it were slow.
     slow_disk_at: Option<Timestamp>,
     /// Calls over one connection reach several members, or the member list has no ids. So a proxy listens here.
     pub(super) is_proxy: bool,
-    /// It leads to another cluster with the same id as the one on screen, see `same_cluster`.
+    /// Whether the endpoint leads to another cluster with the same id as the one on screen, see `same_cluster`.
     pub(super) is_other: bool,
-    /// This cluster responded here while the cluster on screen responded too. It never takes the place of that one.
+    /// Cluster that responded here while the cluster on screen responded too. It never takes the place of that one.
     pub(super) neighbour: Option<ClusterId>,
     /// The cluster whose member list has had a member at this endpoint.
     pub(super) listed_in: Option<ClusterId>,
-    /// This is true if it has reported in this tick.
+    /// Whether the endpoint has reported in this tick.
     pub(super) reported: bool,
 }
 
-/// This is a member list, and the applied index of the member that returned it. Membership changes are log entries, so a
+/// A member list, and the applied index of the member that returned it. Membership changes are log entries, so a
 /// higher index means a newer list.
 #[derive(Debug)]
 pub(super) struct ReportedMembers {

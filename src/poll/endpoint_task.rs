@@ -112,15 +112,15 @@ struct StatusPoller {
     /// Other tasks find the connection here.
     open: OpenConnections,
     connection: Option<Connection>,
-    /// This member responded first on this connection.
+    /// Member that responded first on this connection.
     first_member: Option<MemberId>,
     backoff: Backoff,
     members_requested_at: Option<Instant>,
-    /// These are leader and term of the last response. If they change, the member list may have changed too.
+    /// Leader and term of the last response. If they change, the member list may have changed too.
     last_leader: Option<(Option<MemberId>, crate::model::Term)>,
     silent_since: Option<Instant>,
     response_time: Duration,
-    /// This is the last error that was examined, and its explanation.
+    /// Last error that was examined, and its explanation.
     explained: Option<(EtcdError, EtcdError)>,
     certificate_checked_at: Option<Instant>,
     restart: RestartDetector,

@@ -112,13 +112,13 @@ pub struct ClusterHistory {
     started_at: Option<Timestamp>,
     latest: Option<Timestamp>,
     leader: Option<MemberId>,
-    /// These are the times of leader changes within [`LEADERS_SPAN`].
+    /// Times of leader changes within [`LEADERS_SPAN`].
     leader_changes: VecDeque<Timestamp>,
-    /// This is the time of the last view with a NOSPACE alarm.
+    /// Time of the last view with a NOSPACE alarm.
     nospace_at: Option<Timestamp>,
     /// Each member has the time of the last view in which it did not respond.
     silent_at: BTreeMap<MemberId, Timestamp>,
-    /// This says by how much the host's clock was last set, and a time that separates old times from new ones.
+    /// Amount by which the host's clock was last set, and a time that separates old times from new ones.
     clock_set: Option<(SignedDuration, Timestamp)>,
     /// Charts show this where the rings have nothing. In a replay, it also has the times after the newest view.
     pub past: Option<Arc<PastHistory>>,

@@ -73,7 +73,7 @@ impl HostPoller {
     }
 }
 
-/// This is the state of work that may never return. Such work holds one thread, however often it is requested.
+/// State of work that may never return. Such work holds one thread, however often it is requested.
 #[derive(Debug, Default)]
 pub(super) struct BlockingState<S>(Arc<tokio::sync::Mutex<S>>);
 

@@ -16,7 +16,7 @@ const FILE: &str = "members.json";
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct KnownMembers {
-    /// These are the CA certificates. If the cluster was created again on this host, it has another CA, and its credentials
+    /// CA certificates. If the cluster was created again on this host, it has another CA, and its credentials
     /// must not be sent to the old members.
     authority: String,
     members: Vec<ListedMember>,

@@ -31,13 +31,13 @@ pub struct Merger {
     next: usize,
     /// Members have reported different leaders since this time.
     leaders_differ_since: Option<Timestamp>,
-    /// These members are used until a member returns its list.
+    /// Members to use until a member returns its list.
     pub(super) known_members: Vec<ListedMember>,
-    /// These endpoints are used while there is no list at all, and no typed endpoint responds.
+    /// Endpoints to use while there is no list at all, and no typed endpoint responds.
     pub(super) configured_members: Vec<Endpoint>,
     /// The member with these peer URLs runs on this host, at the only typed endpoint.
     pub(super) local_peer_urls: Vec<UntrustedText>,
-    /// These members started while the cluster was polled.
+    /// Members that started while the cluster was polled.
     new_members: BTreeSet<MemberId>,
     /// Never use `http://` URLs from the member list, so that no password is sent without TLS.
     pub(super) only_tls: bool,
@@ -295,7 +295,7 @@ impl Merger {
     ) -> MemberView {
         let mut row = self.row(sources).unwrap_or_else(|| {
             let mut row = MemberView::unknown(now);
-            // It was never polled, so the start of its state is unknown.
+            // The member was never polled, so the start of its state is unknown.
             if listed.unstarted() {
                 row.state = MemberState::Unstarted;
             } else {

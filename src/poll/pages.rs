@@ -25,9 +25,9 @@ pub enum PageChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PageEvent {
     pub change: PageChange,
-    /// This is the time of the last sample before the change.
+    /// Time of the last sample before the change.
     pub from: Timestamp,
-    /// This is the time of the first sample after the change.
+    /// Time of the first sample after the change.
     pub to: Timestamp,
     /// The size in use changed by this many bytes.
     pub in_use: i128,
@@ -42,7 +42,7 @@ pub fn min_change(size: Bytes) -> Bytes {
     Bytes((size.0 / 200).max(128 << 10))
 }
 
-/// This is the lowest or highest size in use since the direction changed.
+/// Lowest or highest size in use since the direction changed.
 #[derive(Clone, Copy)]
 struct TurningPoint {
     in_use: i128,
@@ -56,7 +56,7 @@ struct TrendTracker {
     /// The current trend started here.
     start: TurningPoint,
     reached: TurningPoint,
-    /// This is `None` while there is no trend. Then `start` and `reached` are the lowest and the highest size.
+    /// `None` while there is no trend. Then `start` and `reached` are the lowest and the highest size.
     up: Option<bool>,
 }
 
@@ -163,7 +163,7 @@ pub fn member_events(history: &ClusterHistory, id: MemberId) -> Vec<PageEvent> {
 }
 
 impl PageEvent {
-    /// It starts at the last sample with the old value.
+    /// Creates an event that starts at the last sample with the old value.
     const fn between(change: PageChange, before: TurningPoint, after: TurningPoint) -> Self {
         let (in_use, size) = (after.in_use - before.in_use, after.size - before.size);
         Self { change, from: before.last, to: after.first, in_use, size, is_reported: false }

@@ -30,7 +30,7 @@ pub struct PastHistory {
     max_ages: Vec<(Timestamp, Duration)>,
     gaps: Vec<[Timestamp; 2]>,
     gap_start: Option<Timestamp>,
-    /// These members were in the last view.
+    /// Members that were in the last view.
     last_members: Vec<MemberId>,
 }
 

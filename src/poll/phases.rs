@@ -32,7 +32,7 @@ impl MemberPhase {
     }
 }
 
-/// This holds the changes of each member's phase, oldest first.
+/// Changes of each member's phase, oldest first.
 #[derive(Clone, Debug, Default)]
 pub struct PhaseHistory(BTreeMap<MemberId, VecDeque<(Timestamp, Option<MemberPhase>)>>);
 

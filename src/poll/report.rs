@@ -13,7 +13,7 @@ use crate::model::{MemberStatus, MetricsSample};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct EndpointId(pub(super) usize);
 
-/// These signals make all endpoint tasks poll.
+/// Signals that make all endpoint tasks poll.
 #[derive(Clone, Debug)]
 pub(super) struct PollTriggers {
     pub(super) tick: watch::Receiver<u64>,
@@ -52,7 +52,7 @@ pub(super) enum ReportBody {
     Handshake(Option<EtcdError>),
     /// A scrape succeeded, or failed for this reason.
     Metrics(Result<Box<MetricsSample>, String>),
-    /// This is the member's time, in whole seconds.
+    /// The member's time, in whole seconds.
     Date(Timestamp),
 }
 
@@ -84,7 +84,7 @@ impl ReportSender {
 
     pub(super) async fn send_response(&self, requested_at: Timestamp, awaited: bool, body: ReportBody) {
         let report = EndpointReport { source: self.id, requested_at, at: Timestamp::now(), awaited, body };
-        // This fails when the poller was dropped, and this task with it.
+        // Fails when the poller was dropped, and this task with it.
         let _ = self.reports.send(report).await;
     }
 }
@@ -92,9 +92,9 @@ impl ReportSender {
 /// The scraper needs to know this about the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reachability {
-    /// It cannot be reached, or is not etcd.
+    /// The endpoint cannot be reached, or is not etcd.
     Unreachable,
-    /// It accepts TCP and does not answer `Status`. It is hung or is being defragmented, which `/metrics` show.
+    /// The endpoint accepts TCP and does not answer `Status`. It is hung or is being defragmented, which `/metrics` show.
     Hung,
     Responding,
 }

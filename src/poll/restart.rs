@@ -13,9 +13,9 @@ const MAX_START: Duration = Duration::from_secs(240);
 pub(super) struct RestartDetector {
     /// Before its first start since the last response, the process was last known to be gone at this time.
     gone_at: Option<Instant>,
-    /// This is true if a new process was seen since then.
+    /// Whether a new process was seen since `gone_at`.
     has_started: bool,
-    /// This is true if that process ended without a response.
+    /// Whether the new process ended without a response.
     has_restarted: bool,
 }
 
@@ -91,7 +91,7 @@ mod tests {
         assert_eq!(RestartDetector::new(false).interpret(HUNG, soon), HUNG);
     }
 
-    /// This happens if etcd runs out of memory every 30 s, or if the startup probe of kubeadm stops it.
+    /// The case in which etcd runs out of memory every 30 s, or the startup probe of kubeadm stops it.
     #[test]
     fn process_that_ends_again_and_again_is_not_starting_for_ever() {
         let seen = Instant::now();

@@ -20,7 +20,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct ComparedEndpoint {
     pub(super) source: EndpointId,
     pub(super) connection: Connection,
-    /// This is the committed index of the member before the comparison.
+    /// Committed index of the member before the comparison.
     pub(super) committed: RaftIndex,
 }
 

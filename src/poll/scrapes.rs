@@ -11,7 +11,7 @@ use crate::model::metrics::{Histogram, LatencySummary, MetricsSample};
 use crate::model::units::time_between;
 use crate::model::{MemberId, Revision};
 
-/// This is the longest window of the etcd mixin (failed proposals).
+/// Longest window of the etcd mixin (failed proposals).
 pub(crate) const SCRAPES_SPAN: Duration = Duration::from_secs(15 * 60);
 /// Values for charts are kept this long.
 pub const COARSE_SPAN: Duration = Duration::from_secs(24 * 3600);
@@ -29,13 +29,13 @@ struct Scrape {
 /// Charts show these p99 values, each measured between two scrapes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LatencyPoint {
-    /// This is the time of the second scrape.
+    /// Time of the second scrape.
     pub at: Timestamp,
-    /// This is the p99 of the WAL fsync.
+    /// The p99 of the WAL fsync.
     pub fsync: Option<Duration>,
-    /// This is the p99 of the backend commit.
+    /// The p99 of the backend commit.
     pub commit: Option<Duration>,
-    /// This is the p99 of the round trip to each peer.
+    /// The p99 of the round trip to each peer.
     pub rtt: Vec<(MemberId, Duration)>,
 }
 
@@ -49,13 +49,13 @@ pub struct ScrapeHistory {
     pub(super) is_irregular: bool,
 }
 
-/// This follows the compact revision of a member over time.
+/// Compact revision of a member over time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactRevisionState {
     pub revision: Revision,
     /// The compact revision is known to have had this value since this time.
     pub since: Timestamp,
-    /// This is true if it had another value before, so a compaction was seen.
+    /// Whether the compact revision had another value before, so a compaction was seen.
     pub moved: bool,
 }
 

@@ -30,7 +30,7 @@ const MAX_REDIRECTS: usize = 5;
 /// Mimir and Cortex read the first header, Thanos the second.
 const TENANT_HEADERS: [&str; 2] = ["X-Scope-OrgID", "THANOS-TENANT"];
 
-/// It reads the token, the password and the certificates once. Create a new one for each task, because those files are renewed.
+/// A client that reads token, password and certificates once. Create a new one for each task, because those files are renewed.
 pub struct PrometheusClient {
     http: Client,
     settings: PrometheusSettings,

@@ -11,19 +11,19 @@ use crate::model::text::{printable, shortened};
 
 /// Every etcd exports this metric, and lists of allowed metrics usually have it. A target with it is a member.
 pub(super) const HAS_LEADER: &str = "etcd_server_has_leader";
-/// These matchers select the writes that fail because of NOSPACE or CORRUPT.
+/// Matchers that select the writes that fail because of NOSPACE or CORRUPT.
 pub(super) const FAILED_WRITES: &str = r#"grpc_service=~"etcdserverpb.+",grpc_method=~"Put|Txn|LeaseGrant",grpc_code=~"ResourceExhausted|DataLoss""#;
 /// A cluster has at most this many members, because some rules compare all pairs of members.
 pub(super) const MAX_MEMBERS: usize = 50;
 
-/// These are the values of [`PrometheusSettings::cluster_labels`], in the same order.
+/// Values of [`PrometheusSettings::cluster_labels`], in the same order.
 pub(super) type LabelValues = Vec<String>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScrapedCluster {
     /// The name is made of the labels that differ between the clusters. It is safe to print.
     pub name: String,
-    /// These label matchers, without braces, select only this cluster.
+    /// Label matchers, without braces, that select only this cluster.
     pub selector: String,
     /// Each `instance` has the id of its member. The id is needed while the member is down, or if `etcd_server_id` is missing.
     pub(super) ids: BTreeMap<String, MemberId>,

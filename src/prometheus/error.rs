@@ -17,5 +17,5 @@ impl PrometheusError {
     }
 }
 
-/// This is the remedy if the labels mix several clusters, or split one cluster.
+/// Remedy if the labels mix several clusters, or split one cluster.
 pub(super) const SET_CLUSTER_LABELS: &str = "name the labels of a cluster with --prometheus-cluster-labels";

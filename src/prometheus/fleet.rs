@@ -26,7 +26,7 @@ use crate::poll::history::ClusterHistory;
 /// Each running query holds its response in memory.
 pub const PARALLEL_QUERIES: usize = 2;
 
-/// This is the state of all clusters at one time.
+/// State of all clusters at one time.
 #[derive(Debug)]
 pub struct ScrapedFleet {
     at: Timestamp,
@@ -34,7 +34,7 @@ pub struct ScrapedFleet {
     clusters: Vec<(ScrapedCluster, ClusterAnswers)>,
     /// Each member id has the positions of its clusters. A member without an id has its instance.
     positions: HashMap<Result<MemberId, String>, Vec<usize>>,
-    /// This line names a limit of the data.
+    /// Line that names a limit of the data.
     pub notice: Option<String>,
     /// Some data is missing for this reason, so a cluster may be missing or look better than it is.
     pub problem: Option<PrometheusError>,

@@ -14,7 +14,7 @@ const SCRAPE_FAILS: &str = "Prometheus cannot scrape it";
 const ONLY_METRICS_MISSING: &str = "it runs, but Prometheus has no metrics of it";
 const NOT_SCRAPED: &str = "Prometheus has no samples of it";
 
-/// This is one successful scrape of a member.
+/// One successful scrape of a member.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TargetSample {
     pub(super) metrics: Arc<MetricsSample>,
@@ -23,15 +23,15 @@ pub(super) struct TargetSample {
     pub(super) is_learner: bool,
     pub(super) version: UntrustedText,
     pub(super) revision: Option<Revision>,
-    /// This is `etcd_mvcc_put_total`.
+    /// `etcd_mvcc_put_total`.
     pub(super) puts: Option<u64>,
-    /// This many writes have failed with `ResourceExhausted`.
+    /// Number of writes that have failed with `ResourceExhausted`.
     pub(super) exhausted_calls: u64,
-    /// This many calls have failed with `DataLoss`.
+    /// Number of calls that have failed with `DataLoss`.
     pub(super) data_loss_calls: u64,
     /// `etcd_network_known_peers` (from 3.6 on) says for each id whether it is in the member list.
     pub(super) known_peers: Vec<(MemberId, bool)>,
-    /// This is `etcd_network_peer_received_bytes_total` by its label `From`.
+    /// `etcd_network_peer_received_bytes_total` by its label `From`.
     pub(super) received_bytes: Vec<(MemberId, u64)>,
 }
 
@@ -152,11 +152,11 @@ pub(super) fn add_peers(
 #[derive(Clone, Copy, Debug, Default)]
 #[allow(clippy::struct_excessive_bools)] // independent signs
 pub(super) struct AlarmSigns {
-    /// This is the highest [`TargetSample::quota_share`].
+    /// Highest [`TargetSample::quota_share`].
     pub(super) quota_share: f64,
     pub(super) has_exhausted_calls: bool,
     pub(super) has_data_loss_calls: bool,
-    /// This is false if a put was applied, or if that is unknown.
+    /// `false` if a put was applied, or if that is unknown.
     pub(super) has_no_puts: bool,
     /// Like `has_no_puts`, for the member that was scraped last. The interval of another member can start before the alarm.
     pub(super) has_no_new_puts: bool,

@@ -20,10 +20,10 @@ use crate::poll::past::{PAST_SPAN, PastHistory};
 use crate::recording::encoder::Encoder;
 use crate::recording::{Recording, RecordingEntry, RecordingMeta, frame};
 
-/// These are the spans of the time axis. Each is read with the detail that its charts can show.
+/// Spans of the time axis. Each is read with the detail that its charts can show.
 pub const PAST_SPANS: [Duration; 4] = [FINE_SPAN, Duration::from_secs(2 * 3_600), COARSE_SPAN, PAST_SPAN];
 
-/// It reads backwards from one time, so that the newest part can be shown first.
+/// A reader that goes backwards from one time, so that the newest part can be shown first.
 pub struct PastReader<'a> {
     client: &'a PrometheusClient,
     cluster: &'a ScrapedCluster,
@@ -37,7 +37,7 @@ pub struct PastReader<'a> {
     coarse_step: Option<Duration>,
 }
 
-/// This recording exists only in memory.
+/// A recording that exists only in memory.
 #[derive(Clone, Debug)]
 pub struct PastRecording {
     pub recording: Recording,

@@ -42,7 +42,7 @@ struct StepRange {
     is_at_end: bool,
 }
 
-/// This maps the end of a step to the highest number of scrapes that a target has in it.
+/// Highest number of scrapes that a target has in a step, by the end of the step.
 type ScrapeCounts = BTreeMap<i64, u64>;
 
 struct RangeReader<'a> {
@@ -52,7 +52,7 @@ struct RangeReader<'a> {
     limits: [Timestamp; 2],
     raw_scrapes: u64,
     divisions: usize,
-    /// This is the longest step with a change that was not read raw.
+    /// Longest step with a change that was not read raw.
     unread_step: Option<i64>,
 }
 

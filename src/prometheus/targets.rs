@@ -18,7 +18,7 @@ use crate::model::text::shortened;
 use crate::model::units::time_between;
 use crate::model::{MemberId, Revision};
 
-/// These are the names that [`metrics::parse`] and [`read_sample`] know.
+/// Names that [`metrics::parse`] and [`read_sample`] know.
 const METRICS: &str = "up|grpc_server_handled_total|process_(start_time_seconds|resident_memory_bytes|open_fds|max_fds)\
     |etcd_cluster_version|etcd_server_(has_leader|is_leader|is_learner|id|version|quota_backend_bytes\
     |leader_changes_seen_total|proposals_(committed_total|applied_total|pending|failed_total)|slow_apply_total|heartbeat_send_failures_total)\
@@ -59,11 +59,11 @@ pub(super) struct TargetScrape {
     pub(super) interval: Duration,
     /// After this time without a newer scrape, nothing is known about the target.
     pub(super) max_age: Duration,
-    /// This is `None` if the scrape has failed.
+    /// `None` if the scrape has failed.
     pub(super) sample: Option<Arc<TargetSample>>,
 }
 
-/// These are the scrapes of one member, from all replicas and addresses, oldest first.
+/// Scrapes of one member, from all replicas and addresses, oldest first.
 #[derive(Debug)]
 pub(super) struct MemberScrapes {
     pub(super) id: Option<MemberId>,
@@ -72,21 +72,21 @@ pub(super) struct MemberScrapes {
     pub(super) duplicates: Duplicates,
 }
 
-/// This says whether several targets had the id of a member at the same time.
+/// Whether several targets had the id of a member at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Duplicates {
     None,
-    /// They have scraped the same process, as the replicas of Prometheus do.
+    /// The targets have scraped the same process, as the replicas of Prometheus do.
     Replicas,
     /// Their processes have different start times, so they belong to two clusters with the same ids.
     OtherProcesses,
 }
 
-/// These are the series of one response, by the labels of their target. Each series keeps only etcd's own labels.
+/// Series of one response, by the labels of their target. Each series keeps only etcd's own labels.
 #[derive(Debug, Default)]
 pub(super) struct TargetSeries(BTreeMap<Labels, Vec<Series>>);
 
-/// These are consecutive scrapes of one target that had the same member.
+/// Consecutive scrapes of one target that had the same member.
 type ScrapeRun<'a> = (&'a Labels, Vec<&'a TargetScrape>);
 
 #[derive(Debug, Default)]

@@ -131,7 +131,7 @@ fn member_without_metrics_is_down_unless_its_peers_hear_from_it() {
             }
         })
     };
-    // It hangs, and its connections stay open.
+    // The member hangs, and its connections stay open.
     let down = ["6 HEALTHY", "46 DEGRADED", "46 m3 unreachable (was ok): Prometheus cannot scrape it"];
     assert_eq!(heard_until(45), down);
     let running =
@@ -187,7 +187,7 @@ fn alarms_are_inferred_from_size_and_calls() {
     for (quota_share, has_exhausted_calls, has_no_puts, was_raised, is_raised) in [
         (1.0, false, false, false, true),
         (0.95, true, false, false, true),
-        // It was defragmented and not disarmed.
+        // The member was defragmented and not disarmed.
         (0.2, true, true, true, true),
         // etcd refuses requests because its apply queue is long.
         (0.2, true, false, false, false),

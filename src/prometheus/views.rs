@@ -14,13 +14,13 @@ use super::targets::{MemberScrapes, TargetScrape};
 use crate::model::units::time_between;
 use crate::model::{ClusterView, MemberId, MemberState, MemberView};
 
-/// This is the position in the scrapes of one member.
+/// Position in the scrapes of one member.
 struct MemberCursor<'a> {
     member: &'a MemberScrapes,
     /// A member without `etcd_server_id` gets its number, because the history needs an id.
     row_id: MemberId,
     next: usize,
-    /// These are its last three successful scrapes, the newest first.
+    /// Last three successful scrapes, the newest first.
     good: [Option<(Timestamp, &'a TargetSample)>; 3],
     /// All its scrapes have failed from this time on.
     failed_since: Option<Timestamp>,
@@ -60,7 +60,7 @@ impl<'a> MemberCursor<'a> {
     }
 }
 
-/// This is what the members with current metrics say about the others.
+/// What the members with current metrics say about the others.
 struct PeerReports<'a> {
     at: Timestamp,
     reporters: Vec<(&'a MemberCursor<'a>, &'a TargetSample)>,

@@ -27,13 +27,13 @@ pub struct Encoder {
     previous_metrics: Vec<Option<Arc<MetricsSample>>>,
     full_view_at: Option<Timestamp>,
     anonymiser: Option<Anonymiser>,
-    /// This holds the last value of each of the [`STATE_KINDS`].
+    /// Last value of each of the [`STATE_KINDS`].
     states: BTreeMap<u8, Value>,
     /// Readers of version 1.1 do not know the last operation, so its records have their own kinds.
     needs_1_2: bool,
 }
 
-/// These kinds describe a state and not an event. A record is only written when the state has changed.
+/// Kinds that describe a state and not an event. A record is only written when the state has changed.
 const STATE_KINDS: [u8; 4] = [kind::PROGRESS, kind::JOURNAL, kind::LISTED, kind::COACH];
 
 impl Encoder {
@@ -54,7 +54,7 @@ impl Encoder {
     /// Returns `None` if the entry is skipped: its state has not changed, it is too large, or it cannot be anonymised.
     pub fn encode(&mut self, at: Timestamp, entry: &RecordingEntry) -> Result<Option<Vec<u8>>, String> {
         if let RecordingEntry::Started(operation) = entry {
-            // These are the requests of version 1.1, so a new one never belongs here.
+            // The requests of version 1.1, so a new one never belongs here.
             self.needs_1_2 = !matches!(
                 operation.plan.request,
                 PlanRequest::Compact(_)

@@ -25,9 +25,9 @@ const MAX_JOURNAL_OPERATIONS: usize = 200;
 #[serde(default)]
 pub struct RecordingMeta {
     pub etcdtop: String,
-    /// This is the name of the context. Without one it is empty, and the name of the cluster comes from its id.
+    /// Name of the context. Without one it is empty, and the name of the cluster comes from its id.
     pub name: String,
-    /// This is a short form of the endpoints that the user gave. It is empty if a context selects the cluster.
+    /// A short form of the endpoints that the user gave. Empty if a context selects the cluster.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub endpoints: String,
     /// The endpoints came from this flag, variable, context or file.
@@ -87,7 +87,7 @@ pub enum RecordingEntry {
     Journal(Box<OperationHistory>),
     /// The snapshot directory has these contents and this free space.
     Listed(Result<DirectoryListing, String>, Result<DirectorySpace, String>),
-    /// This snapshot was verified and has these damages.
+    /// A verified snapshot, and the damage that was found in it.
     Verified(PathBuf, Vec<String>),
     Compared(Result<HashCheck, String>),
     Coach(Box<CoachView>),

@@ -9,7 +9,7 @@
 
 use jiff::Timestamp;
 
-/// This is the major and the minor version. A reader can open all files of its major version.
+/// The major and the minor version. A reader can open all files of its major version.
 pub(crate) const VERSION: (u16, u16) = (1, 3);
 pub const MAGIC: &str = "etcdtop-recording ";
 pub(crate) const MAX_FIRST_LINE: usize = 40;
@@ -38,7 +38,7 @@ pub mod kind {
     pub(crate) const COACH: u8 = 12;
     pub(crate) const USER_ACTION: u8 = 13;
     pub(crate) const END: u8 = 14;
-    /// These replace [`STARTED`], [`OPERATION`] and [`PROGRESS`] for a deletion or a change of members. A reader of version 1.1
+    /// Kinds that replace [`STARTED`], [`OPERATION`] and [`PROGRESS`] for a deletion or a change of members. A reader of version 1.1
     /// cannot read its plan, and would apply its events to the operation before it.
     pub(crate) const STARTED_1_2: u8 = 15;
     pub(crate) const OPERATION_1_2: u8 = 16;

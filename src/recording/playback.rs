@@ -15,7 +15,7 @@ pub struct Playback {
     /// The position counts from the start of the recording.
     pub at: Duration,
     pub playing: bool,
-    /// This is an index into [`SPEEDS`].
+    /// An index into [`SPEEDS`].
     speed: usize,
 }
 
@@ -131,7 +131,7 @@ mod tests {
             (2, true, s(10), s(0), s(60), s(40)),
             (-2, true, s(10), s(0), s(60), Duration::from_millis(2_500)),
             (6, true, s(1), s(0), s(3_600), s(64)),
-            // It stops at the end, and never goes back.
+            // Playback stops at the end, and never goes back.
             (6, true, s(1), s(0), s(60), s(60)),
             (0, true, s(1), s(61), s(60), s(61)),
         ] {

@@ -52,9 +52,9 @@ pub struct RecordInfo {
     /// The payload has this many bytes.
     length: u32,
     pub kind: u8,
-    /// This time is on the clock of the host that wrote the record.
+    /// Time on the clock of the host that wrote the record.
     pub at: Timestamp,
-    /// This time counts from the start of the recording. It never goes back, even if the clock did.
+    /// Time from the start of the recording. It never goes back, even if the clock did.
     pub from_start: Duration,
 }
 
@@ -96,7 +96,7 @@ pub struct Recording {
     records: Vec<RecordInfo>,
     /// The last record ends at this offset.
     end: u64,
-    /// This many bytes were skipped because no valid record has them.
+    /// Number of bytes that were skipped because no valid record has them.
     damaged: u64,
     is_complete: bool,
     version: (u16, u16),

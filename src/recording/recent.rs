@@ -21,7 +21,7 @@ const PART_SPAN: Duration = Duration::from_secs(5 * 60);
 #[derive(Debug)]
 struct RecordingPart {
     started_at: Timestamp,
-    /// These records hold all data from before this part. Only those of the oldest part are read.
+    /// Records that hold all data from before this part. Only those of the oldest part are read.
     start: Vec<u8>,
     records: Vec<u8>,
 }

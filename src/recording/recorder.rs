@@ -21,7 +21,7 @@ use crate::model::Bytes;
 use crate::model::text::shell_quoted;
 use crate::os::files;
 
-/// This many entries can wait for the disk: the views of about a quarter of an hour.
+/// Number of entries that can wait for the disk: the views of about a quarter of an hour.
 const MAX_WAITING: usize = 1_024;
 /// Two syncs are this far apart. If the host loses power, the recording loses the records since the last sync.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,7 +58,7 @@ pub struct Recorder {
     queue: Option<SyncSender<(Timestamp, RecordingEntry)>>,
     thread: Option<JoinHandle<()>>,
     size: Arc<Mutex<RecordedSize>>,
-    /// This channel receives the reason if the recording ends because of an error.
+    /// Channel that receives the reason if the recording ends because of an error.
     failure: mpsc::Receiver<String>,
     send_failure: mpsc::Sender<String>,
     /// The clock of the host was set ahead by this much since the start. It is subtracted from the time of each record.

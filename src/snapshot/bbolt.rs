@@ -59,7 +59,7 @@ pub struct PageHeader {
     pub id: PageId,
     pub flags: u16,
     pub count: u16,
-    /// This many of the following pages belong to this one.
+    /// Number of following pages that belong to this one.
     pub overflow: u32,
 }
 
@@ -88,13 +88,13 @@ impl PageHeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MetaPage {
     pub page_size: u32,
-    /// This is the root page of the bucket that contains all other buckets.
+    /// Root page of the bucket that contains all other buckets.
     pub root: PageId,
-    /// It is `None` if the file has no free list.
+    /// `None` if the file has no free list.
     pub freelist: Option<PageId>,
-    /// This is the first page that bbolt has never used.
+    /// First page that bbolt has never used.
     pub high_water: PageId,
-    /// This transaction wrote the meta page.
+    /// Transaction that wrote the meta page.
     pub txid: u64,
 }
 
@@ -154,7 +154,7 @@ pub struct LeafElement<'a> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BranchElement<'a> {
-    /// This is the lowest key of the child page.
+    /// Lowest key of the child page.
     pub key: &'a [u8],
     pub child: PageId,
 }

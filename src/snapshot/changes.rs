@@ -8,7 +8,7 @@ use super::reader::PageReader;
 use super::tree::{Leaf, LeafVisitor, TreeWalker};
 use crate::model::Revision;
 
-/// This is one put or delete of a key.
+/// One put or delete of a key.
 #[derive(Clone, Copy, Debug)]
 pub struct StoredChange(RevisionKey);
 

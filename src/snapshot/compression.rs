@@ -35,7 +35,7 @@ const MAX_ZIP_ENTRIES: usize = 16;
 const MAX_ZIP_END_SIZE: u64 = 22 + 65_535;
 /// So many bytes of a zstd file are decoded at a time. ruzstd also holds the window, which it limits to 128 MiB.
 const ZSTD_STEP: u64 = 1 << 20;
-/// This is an empty last block with a checksum (RFC 8878, 3.1.1.2). The decoder holds back its window until a frame ends.
+/// An empty last block with a checksum (RFC 8878, 3.1.1.2). The decoder holds back its window until a frame ends.
 const ZSTD_FRAME_END: [u8; 7] = [1, 0, 0, 0, 0, 0, 0];
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -46,7 +46,7 @@ pub enum IntegrityCheck {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Damage {
     pub check: IntegrityCheck,
-    /// It is `None` if the damage does not belong to one page.
+    /// `None` if the damage does not belong to one page.
     pub page: Option<PageId>,
     pub description: String,
 }
@@ -77,7 +77,7 @@ impl fmt::Display for Damage {
 pub enum SnapshotError {
     #[error("{}: {reason}", path.display())]
     Io { path: PathBuf, reason: io::Error },
-    /// It is a directory, a device, a pipe or a socket.
+    /// The path is a directory, a device, a pipe or a socket.
     #[error("{}: not a file", path.display())]
     NotAFile { path: PathBuf },
     #[error("{}: {damage}", path.display())]

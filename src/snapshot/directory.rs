@@ -22,7 +22,7 @@ pub struct SavedSnapshot {
     pub taken_at: Timestamp,
     #[serde(alias = "side")]
     pub metadata: Option<SnapshotMetadata>,
-    /// This says why the snapshot does not count as verified.
+    /// Reason why the snapshot does not count as verified.
     pub problem: Option<String>,
     /// `problem` proves that the file is damaged. Other files may be good, so they are not removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -62,7 +62,7 @@ pub struct DirectoryListing {
     /// The newest snapshot comes first.
     #[serde(alias = "saved", default)]
     pub snapshots: Vec<SavedSnapshot>,
-    /// These snapshots are unfinished: another process is writing them, or was killed.
+    /// Unfinished snapshots: another process is writing them, or was killed.
     #[serde(alias = "parts", default)]
     pub partial_files: Vec<PathBuf>,
 }

@@ -22,7 +22,7 @@ pub const TRAILER_SIZE: usize = 32;
 const NOT_A_SNAPSHOT: &str = "this is not an etcd snapshot (nor a member/snap/db file)";
 const TRAILER_LENGTH: u64 = TRAILER_SIZE as u64;
 pub(super) const MAX_READ_SIZE: usize = 512 << 10;
-/// These powers of two give 1 KiB to 128 KiB. bbolt tries the same ones.
+/// Powers of two for 1 KiB to 128 KiB. bbolt tries the same ones.
 pub(super) const PAGE_SIZES: std::ops::RangeInclusive<u32> = 10..=17;
 
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use crate::model::stored_key::StoredKey;
 pub struct KeySearchResult {
     /// The value of a deleted key stays in the file until a compaction removes it.
     pub last_value: Option<StoredKey>,
-    /// It is set if the last change of the key was a delete.
+    /// Set if the last change of the key was a delete.
     pub delete_revision: Option<Revision>,
 }
 

@@ -12,7 +12,7 @@ use super::tree::{Leaf, LeafVisitor, TreeWalker};
 pub struct KvDigest {
     /// The count of a range request over all keys.
     pub keys: u64,
-    /// This is etcd's `HashKV`, or `None` without keys: etcd then also hashes the remains of a compaction, which differ between releases.
+    /// etcd's `HashKV`, or `None` without keys: etcd then also hashes the remains of a compaction, which differ between releases.
     pub hash: Option<u32>,
 }
 

@@ -26,7 +26,7 @@ const TOP_KEYS: usize = 10;
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct SnapshotContents {
     pub revision: Revision,
-    /// This many keys exist at the newest revision.
+    /// Number of keys that exist at the newest revision.
     pub live_keys: u64,
     /// The bucket `key` has this many entries, tombstones included.
     pub changes: u64,
@@ -38,18 +38,18 @@ pub struct SnapshotContents {
     /// Pages in use.
     pub pages: Vec<PageStats>,
     pub free_pages: u64,
-    /// This is etcd's db size, which counts all pages that were ever used.
+    /// etcd's db size, which counts all pages that were ever used.
     pub size: Bytes,
     pub in_use: Bytes,
-    /// This estimates the db size after a defragmentation.
+    /// Estimated db size after a defragmentation.
     pub after_defragmentation: Bytes,
-    /// This estimates the db size after a compaction at the newest revision and a defragmentation.
+    /// Estimated db size after a compaction at the newest revision and a defragmentation.
     pub after_compaction: Bytes,
     /// The largest prefix comes first.
     pub prefixes: Vec<PrefixStats>,
     /// Only live keys are listed.
     pub largest: Vec<KeyStats>,
-    /// These keys have the most changes.
+    /// Keys with the most changes.
     pub most_revised: Vec<KeyStats>,
     #[serde(skip)]
     pub map: PageMap,
@@ -76,7 +76,7 @@ pub struct PageStats {
     pub kind: &'static str,
     /// The count includes overflow pages.
     pub pages: u64,
-    /// This part of the pages is not empty.
+    /// Size of the part of the pages that is not empty.
     pub used: Bytes,
 }
 
@@ -86,9 +86,9 @@ pub struct PrefixStats {
     pub prefix: String,
     pub live_keys: u64,
     pub live_bytes: Bytes,
-    /// This counts all changes that were not compacted.
+    /// Number of changes that were not compacted.
     pub changes: u64,
-    /// This is the size of all changes.
+    /// Size of all changes.
     pub bytes: Bytes,
 }
 
@@ -97,7 +97,7 @@ pub struct KeyStats {
     /// Control characters are escaped, so the key is safe to print.
     pub key: String,
     pub changes: u64,
-    /// This is the size of the newest value.
+    /// Size of the newest value.
     pub bytes: Bytes,
 }
 

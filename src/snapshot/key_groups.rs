@@ -14,7 +14,7 @@ use super::tree::{Leaf, LeafVisitor, TreeWalker};
 use crate::model::keys::{GroupSizes, GroupSums, LargestSums, Summable};
 use crate::model::{Bytes, Revision};
 
-/// This is enough for 20 resources in each of 2,000 namespaces.
+/// Enough for 20 resources in each of 2,000 namespaces.
 const MAX_PREFIXES: usize = 40_000;
 const MAX_KEYS: usize = 4_000;
 const MAX_TOP_KEYS: usize = 2_000;
@@ -23,10 +23,10 @@ const MAX_TOP_KEYS: usize = 2_000;
 pub struct SnapshotGroups {
     pub revision: Revision,
     pub sums: GroupSums<GroupSizes>,
-    /// This is the size of the live value.
+    /// Largest keys, by the size of the live value.
     pub largest: LargestSums<Vec<u8>, u64>,
     pub most_revised: LargestSums<Vec<u8>, u64>,
-    /// This counts the leases of the whole snapshot.
+    /// Count for the whole snapshot.
     pub leases_without_keys: u64,
 }
 
@@ -73,7 +73,7 @@ pub fn inspect_groups(snapshot: &Snapshot, prefix: &[u8]) -> Result<SnapshotGrou
 pub struct KeyChanges {
     pub added: u64,
     pub removed: u64,
-    /// These keys have another value.
+    /// Number of keys that have another value.
     pub changed: u64,
     /// Live keys and values grew by this many bytes. The number is negative if they became smaller.
     pub bytes: i64,
@@ -132,7 +132,7 @@ pub fn diff(
     Ok(sums)
 }
 
-/// This is a put or a delete that no compaction has removed.
+/// A put or a delete that no compaction has removed.
 #[derive(Clone, Copy)]
 pub struct KeptChange<'a> {
     pub key: &'a [u8],

@@ -47,16 +47,16 @@ pub(super) fn is_in_future(at: Timestamp) -> bool {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotMetadata {
-    /// This is the file name of the snapshot, without its directory.
+    /// File name of the snapshot, without its directory.
     pub file: String,
-    /// This is the SHA-256 of the database in hex. The trailer of the snapshot has the same one.
+    /// SHA-256 of the database in hex. The trailer of the snapshot has the same one.
     pub sha256: String,
-    /// This is the SHA-256 of the whole file, as `sha256sum` prints it.
+    /// SHA-256 of the whole file, as `sha256sum` prints it.
     pub file_sha256: Option<String>,
     /// The size does not include the trailer.
     pub size: Bytes,
     pub cluster_id: Option<ClusterId>,
-    /// This is the context that selected the cluster, or else its short name. Files of earlier releases do not have it.
+    /// Context that selected the cluster, or else its short name. Files of earlier releases do not have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_name: Option<String>,
     pub taken_from: MemberId,
@@ -66,7 +66,7 @@ pub struct SnapshotMetadata {
     pub etcd_version: Option<String>,
     pub members: Vec<MetadataMember>,
     pub revision: Revision,
-    /// It is `None` after a fast verification, which does not read the whole file.
+    /// `None` after a fast verification, which does not read the whole file.
     pub status: Option<SnapshotStatus>,
     pub verified: Verification,
     /// The snapshot passed a restore drill at this time. Retention also moves the time of a removed snapshot to the newest one of its cluster.

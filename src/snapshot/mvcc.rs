@@ -28,11 +28,11 @@ impl RevisionKey {
     }
 }
 
-/// This is etcd's `mvccpb.KeyValue`.
+/// etcd's `mvccpb.KeyValue`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyValue<'a> {
     pub key: &'a [u8],
-    /// It is 0 in a tombstone.
+    /// 0 in a tombstone.
     pub mod_revision: u64,
     pub value: &'a [u8],
     pub create_revision: u64,

@@ -6,7 +6,7 @@ use super::damage::{Damage, IntegrityCheck};
 use super::file::{MAX_READ_SIZE, Snapshot};
 use crate::model::Bytes;
 
-/// This limits a page with its overflow pages. etcd limits a request, and with it a value, to 1.5 MiB by default.
+/// Size limit for a page with its overflow pages. etcd limits a request, and with it a value, to 1.5 MiB by default.
 pub(super) const MAX_PAGE_SIZE: u64 = 64 << 20;
 const MIN_READ_SIZE: usize = 16 << 10;
 /// The leaves of a tree often lie in several sequences at different places, with branches between them.

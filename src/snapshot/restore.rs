@@ -63,9 +63,9 @@ pub struct UnknownMembersError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreOptions<'a> {
-    /// This is the `--data-dir` of each member.
+    /// The `--data-dir` of each member.
     pub data_dir: &'a str,
-    /// This is the `--wal-dir` of each member, if it is not `member/wal` in the data directory.
+    /// The `--wal-dir` of each member, if it is not `member/wal` in the data directory.
     pub wal_dir: Option<&'a str>,
     /// The `--initial-cluster-token` must be new: otherwise a member with the old data can join, and become the leader.
     pub token: &'a str,
@@ -76,12 +76,12 @@ pub struct RestoreOptions<'a> {
     /// The file is a copy of `member/snap/db`, without a checksum.
     pub raw: bool,
     pub platform: Platform,
-    /// This is the newest revision in the file.
+    /// Newest revision in the file.
     pub revision: Revision,
     /// Kubernetes needs `--bump-revision` so that its caches notice the restore. The value is the time in milliseconds since 1970:
     /// then a second restore has higher revisions than the first, unless the cluster writes more than 1,000 times a second.
     pub bump_revision: i64,
-    /// It can be above `revision`: a compaction also removes tombstones.
+    /// Can be above `revision`: a compaction also removes tombstones.
     pub compact_revision: Revision,
     /// The file needs this minor release. It is `None` for 3.5 and older.
     pub release: Option<(u32, u32)>,
@@ -260,7 +260,7 @@ fn new_data(options: &RestoreOptions<'_>) -> String {
     format!("{}/new-{}", options.data_dir, options.directory_suffix)
 }
 
-/// This is one command, because a shell continues after a line that fails: without the new data, the old data must not be moved. `mv -T`
+/// Returns one command, because a shell continues after a line that fails: without the new data, the old data must not be moved. `mv -T`
 /// never moves a directory into another one.
 fn replace_data(options: &RestoreOptions<'_>) -> RestoreStep {
     let (dir, new) = (options.data_dir, new_data(options));

@@ -207,7 +207,7 @@ fn remove(snapshot: &SavedSnapshot, newest: &Path) -> Result<bool, String> {
     if let Some(last_drill_at) = metadata.map(|m| m.drill_time()) {
         let kept = SnapshotMetadata::read_valid(newest).filter(|m| m.verified != Verification::Unknown);
         if let Some(kept) = kept.filter(|m| m.drill_time() < last_drill_at) {
-            // This comes after the removal, so that a full disk has space. If it fails, a finding asks for a drill too early.
+            // After the removal, so that a full disk has space. If it fails, a finding asks for a drill too early.
             let _ = SnapshotMetadata { last_drill_at, ..kept }.store(newest);
         }
         // Without its snapshot the metadata file is useless, but also harmless.

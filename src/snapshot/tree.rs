@@ -201,7 +201,7 @@ impl<'a> TreeWalker<'a> {
         let groups: Vec<_> = subtrees.chunks(subtrees.len().div_ceil(GROUPS).max(1)).collect();
         let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(MAX_THREADS);
         let next_group = AtomicUsize::new(0);
-        // This holds the next group to collect, and the visitors of later groups that are already finished.
+        // The next group to collect, and the visitors of later groups that are already finished.
         let finished = Mutex::new((0, BTreeMap::new(), collect));
         let visit_groups = || {
             let mut reader = self.snapshot.reader();

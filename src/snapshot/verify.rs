@@ -28,13 +28,13 @@ pub struct SnapshotStatus {
     /// The hash is a CRC-32C over the name, keys and values of each bucket.
     pub hash: u32,
     pub revision: Revision,
-    /// This many keys exist at the newest revision. It is `totalKey` of etcdutl 3.6 and later.
+    /// Number of keys that exist at the newest revision: `totalKey` of etcdutl 3.6 and later.
     #[serde(rename = "totalKey")]
     pub total_key: u64,
     /// All buckets have this many entries. It is `totalKey` of etcdutl up to 3.5.
     #[serde(rename = "totalEntries")]
     pub total_entries: u64,
-    /// This is the size of all pages that were ever used.
+    /// Size of all pages that were ever used.
     #[serde(rename = "totalSize")]
     pub total_size: Bytes,
     /// The storage version is empty before etcd 3.6, as in etcdutl.
@@ -47,7 +47,7 @@ pub struct VerifyReport {
     pub status: SnapshotStatus,
     /// The damages are sorted by page.
     pub damages: Vec<Damage>,
-    /// It is `None` if the checksum was not checked, is missing or does not match.
+    /// `None` if the checksum was not checked, is missing or does not match.
     pub sha256: Option<[u8; 32]>,
 }
 
@@ -165,14 +165,14 @@ struct StatusPart<'w, 'a> {
     /// Only the bucket `key` has revisions.
     has_revisions: bool,
     summaries: Option<&'w LeafSummaries>,
-    /// It holds one summary.
+    /// Space for one summary.
     buffer: Vec<u8>,
     crc: u32,
     /// `crc` covers this many bytes.
     length: usize,
     entries: u64,
     revision: i64,
-    /// This says whether each key exists after its last change. Keys are stored as hashes, so that the memory does not depend on their length.
+    /// Whether each key exists after its last change. Keys are stored as hashes, so that the memory does not depend on their length.
     is_live: HashMap<u64, bool>,
 }
 

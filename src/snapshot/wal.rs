@@ -29,7 +29,7 @@ const MAX_RECORD_SIZE: u64 = 128 << 20;
 pub enum WalError {
     #[error("{problem} at byte {offset} of {file}")]
     Damaged { file: String, offset: u64, problem: &'static str },
-    /// This proves no damage.
+    /// No proof of damage.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -62,7 +62,7 @@ pub struct WalContents {
     pub last_term: Term,
     /// The member got a snapshot from the leader instead of the entries of each range. Both ends are included.
     pub skipped: Vec<(RaftIndex, RaftIndex)>,
-    /// This is the last put of the wanted key, outside transactions. It is `None` if a new leader has overwritten its entry.
+    /// Last put of the wanted key, outside transactions. `None` if a new leader has overwritten its entry.
     pub last_put: Option<WalPut>,
 }
 
@@ -94,7 +94,7 @@ fn read_files<'a>(directory: &Path, key: Option<&'a str>) -> Result<Option<WalRe
 struct WalReader<'a> {
     checksum: u32,
     position: WalPosition,
-    /// These two are raft indices, and 0 without such a record.
+    /// Raft index, or 0 without such a record. The same holds for `last_v2_entry`.
     last_snapshot: u64,
     last_v2_entry: u64,
     skipped: Vec<(RaftIndex, RaftIndex)>,

@@ -79,7 +79,7 @@ fn check_shape(old: &Value, new: &Value, at: &str) {
 #[test]
 fn commands_and_flags_still_exist() {
     let mut grammar = Cli::grammar();
-    // This adds the global flags to each command.
+    // Adds the global flags to each command.
     grammar.build();
     for line in stored("commands.txt").lines() {
         let (flags, names): (Vec<_>, Vec<_>) =

@@ -59,7 +59,7 @@ fn lab_shows_a_cluster_and_removes_it_on_quit() {
     assert_eq!(lab_directories(pid), 0, "the temporary directory is left");
 }
 
-/// This test starts itself in a pseudo terminal, where it panics twice: in a background thread and in the drawing thread.
+/// Starts itself in a pseudo terminal, where it panics twice: in a background thread and in the drawing thread.
 #[test]
 fn only_panic_of_drawing_thread_restores_terminal() {
     const CHILD: &str = "TEST_PANICS";

@@ -163,7 +163,7 @@ async fn snapshot_has_a_deleted_object_until_the_compaction() {
     assert_fails(&from_file(&["missing"]), 1, "is damaged");
 
     let output = wait_for("the compaction", || {
-        // It can time out and still take place.
+        // The compaction can time out and still take place.
         let _ = cluster.try_etcdctl(&["compaction", "--physical", &last.to_string()]);
         etcdctl(&["snapshot", "save", &file]);
         Some(from_file(&[key])).filter(|output| output.code != 0)

@@ -22,7 +22,7 @@ const CONTEXT: &str = "kubernetes-admin@kubernetes";
 const REFUSED: &str =
     "The connection to the server 10.77.0.1:6443 was refused - did you specify the right host or port?";
 
-/// This is a home directory with the plugin and with the script that stands in for kubectl.
+/// A home directory with the plugin and with the script that stands in for kubectl.
 struct Laptop(TempDir);
 
 impl Laptop {

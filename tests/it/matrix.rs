@@ -139,7 +139,7 @@ async fn expired_server_certificate_is_reported_with_its_date() {
     let server = certs.issue("server", &["127.0.0.1"], 2021);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("https://{}", listener.local_addr().unwrap());
-    // This is not a real etcd, because etcd does not start with an expired certificate.
+    // Not a real etcd, because etcd does not start with an expired certificate.
     let acceptor = crate::support::certs::acceptor(&server);
     let task = tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {

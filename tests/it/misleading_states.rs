@@ -127,7 +127,7 @@ async fn polled_learner_counts_no_failed_member_list_calls() {
     watch.wait_for_state("m4", MemberState::Ok).await;
     watch.next_views(7).await;
     assert_eq!(counted_calls().await, 0);
-    // This shows that etcd would have counted a call.
+    // Shows that etcd would have counted a call.
     Client::connect([&learner.url], None).await.unwrap().member_list().await.unwrap_err();
     assert_eq!(counted_calls().await, 1);
 }

@@ -185,7 +185,7 @@ async fn deleted_namespace_is_printed_as_it_was_until_the_compaction() {
     shop.write(&deletion[..1]).await;
     let last = put(&shop.cluster, "other", b"").await.to_string();
     let (file, output) = wait_for("the compaction", || {
-        // It can time out and still take place.
+        // The compaction can time out and still take place.
         let _ = shop.cluster.try_etcdctl(&["compaction", "--physical", &last]);
         let file = shop.save();
         let output = export(&file, &EVERYTHING);

@@ -26,7 +26,7 @@ pub struct OperationTest {
     pub cluster: TestCluster,
     pub endpoints: String,
     proxies: Vec<FaultProxy>,
-    // This must be the last field, because the others need the runtime while they are dropped.
+    // Must be the last field, because the others need the runtime while they are dropped.
     runtime: tokio::runtime::Runtime,
 }
 

@@ -26,7 +26,7 @@ enum Operation {
     Delete,
     Disarm,
     RecoverNoSpace,
-    /// It saves a snapshot, and restores all members from it.
+    /// Saves a snapshot, and restores all members from it.
     Restore,
     Add,
     AddVoter,
@@ -151,7 +151,7 @@ async fn each_check_finds_its_harm() {
     let harm = site.check_writes().await.unwrap_err();
     assert!(harm.contains("lacks the acknowledged write") && harm.contains(&key), "{harm}");
 
-    // This is a restart of one member while another one is down.
+    // A restart of one member while another one is down.
     site.stop(1);
     site.stop(2);
     site.timeout = Duration::from_secs(1);

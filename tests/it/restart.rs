@@ -95,7 +95,7 @@ async fn restart_with_interruptions(from: &str, to: &str) {
     cluster.restart_as(second, binaries(to)).unwrap();
     wait_until_restarted(&mut running).await;
 
-    // This is the move of the leader, unless there was an election.
+    // The move of the leader, unless there was an election.
     running.wait_for_event("the next step", |e| e["event"] == "step_started").await;
     interrupt(running, Signal::KILL).await;
     let mut running = job.start(args);

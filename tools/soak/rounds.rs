@@ -56,7 +56,7 @@ pub static ROUNDS: [Round; 4] = [
         load: LoadKind::Light,
         keys: 1_000_000,
         change: Change::Restart,
-        // This is correct until the new process listens. While it loads its data, the member is "starting", which is a note.
+        // The finding is correct until the new process listens. While it loads its data, the member is "starting", which is a note.
         allowed: &[Allowed {
             rule: "member_not_serving",
             text: "m3 refused",

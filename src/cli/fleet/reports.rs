@@ -222,7 +222,7 @@ fn run_for_all(
             }
             results.push(result);
         }
-        // This comes last, so that a slow Prometheus delays no line of a context.
+        // Last, so that a slow Prometheus delays no line of a context.
         if let Some((settings, keys)) = prometheus {
             let others =
                 prometheus_results(ScrapedFleet::read(settings).await, settings, &results, format, keys);

@@ -19,7 +19,7 @@ use crate::snapshot::SavedSnapshot;
 /// etcdtop reads at most this many bytes of an existing file.
 const MAX_FILE_SIZE: u64 = 1 << 20;
 
-/// This metric is copied from the old file if the new run failed.
+/// Metric that is copied from the old file if the new run failed.
 const LAST_SUCCESS: &str = "etcdtop_last_success_timestamp_seconds";
 
 /// Checks that the file can be written, before anything else starts.

@@ -48,7 +48,7 @@ pub(in crate::cli) struct RunReport<'a> {
     pub(in crate::cli) started_at: Timestamp,
     pub(in crate::cli) finished_at: Timestamp,
     pub(in crate::cli) seconds: f64,
-    /// This is the sum over all members.
+    /// Sum over all members.
     pub(in crate::cli) reclaimed_bytes: u64,
     pub(in crate::cli) steps: Vec<StepJson<'a>>,
     /// Skipped members, each with the reason.

@@ -31,7 +31,7 @@ struct OutputThreads {
 struct ExitWait {
     /// `None` means that there is no limit.
     until: Option<Instant>,
-    /// These signals end the wait. Without them, a signal ends the program immediately.
+    /// Signals that end the wait. Without them, a signal ends the program immediately.
     signals: Option<Signals>,
 }
 
@@ -179,7 +179,7 @@ pub(in crate::cli) fn flush() {
         let stopped = async {
             let Some(mut signals) = wait.signals else { return std::future::pending().await };
             wait_for_end(&mut signals).await;
-            // It may have arrived before the last text.
+            // The signal may have arrived before the last text.
             sleep(FLUSH_TIMEOUT).await;
         };
         tokio::select! {

@@ -58,7 +58,7 @@ impl CopyArgs {
     }
 }
 
-/// It is displayed without the parameters of an rclone connection string, which can be secrets.
+/// Destination of a copy. Displayed without the parameters of an rclone connection string, which can be secrets.
 #[derive(Clone, Debug)]
 pub enum CopyTarget {
     Directory(PathBuf),
@@ -66,7 +66,7 @@ pub enum CopyTarget {
     Rclone(String),
 }
 
-/// This cannot fail, because clap would print the text with its secrets. [`CopyTarget::check`] finds the mistakes.
+/// Never fails, because clap would print the text with its secrets. [`CopyTarget::check`] finds the mistakes.
 impl From<&str> for CopyTarget {
     fn from(text: &str) -> Self {
         match text.strip_prefix("rclone:") {

@@ -91,7 +91,7 @@ struct RestoreJson<'a> {
 pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit> {
     require_linux("snapshot restore", "copy the snapshot to the Linux host of the member, and run it there")?;
     let pods = StaticPods::new(&args.run.manifest_dir)?;
-    // This comes first, so that the user also reads it if the snapshot is gone or a flag is wrong.
+    // First, so that the user also reads it if the snapshot is gone or a flag is wrong.
     if pods.has_stopped_pods() {
         stderr_line!(
             "etcdtop: a restore has stopped static pods, and starts them when it finishes. Their manifests are in {}",

@@ -70,7 +70,7 @@ pub struct ClusterOptions<'a> {
     pub fleet_access: FleetAccess,
     /// The past of the cluster comes from this server.
     pub prometheus: Option<PrometheusSettings>,
-    /// This function reads the contexts of the config file. It is `None` if the fleet is open already.
+    /// Reads the contexts of the config file. `None` if the fleet is open already.
     pub load_fleet: Option<&'a dyn Fn() -> Result<FleetContexts>>,
 }
 
@@ -159,9 +159,9 @@ pub async fn show(
 }
 
 struct ClusterSource<'a> {
-    /// This task looks up the endpoints. It is `None` once they are known.
+    /// Task that looks up the endpoints. `None` once they are known.
     discovery: Option<JoinHandle<Result<PollOptions>>>,
-    /// This sender keeps `views` open until the poller replaces it.
+    /// Keeps `views` open until the poller replaces it.
     lookup_failures: Option<watch::Sender<Arc<ClusterView>>>,
     /// A notification ends the pause between two lookups of the endpoints.
     lookup_now: Arc<Notify>,

@@ -136,7 +136,7 @@ struct ReplayPlayer {
     thread: ReplayThread,
     display: DisplayOptions,
     lab: Option<LabFollower>,
-    /// This recording of the restarted lab is shown when the user reaches the end of the current one.
+    /// Recording of the restarted lab, shown when the user reaches the end of the current one.
     next_recording: Option<PathBuf>,
     /// The replay last moved at this time.
     moved_at: Instant,

@@ -165,7 +165,7 @@ fn is_navigation(state: &State, key: Key) -> bool {
         matches!(state.overlay, Some(Overlay::Help { .. } | Overlay::Explain { .. } | Overlay::Coach { .. }));
     state.keymap.action(key).and_then(action).is_some_and(|action| match action.id {
         Help | Explain | Faster | Slower | ShowChart | Sort | Zoom => true,
-        // It only closes the window.
+        // The key only closes the window.
         Quit => is_reading,
         GoToTime => false,
         _ => matches!(action.group, Group::Screens | Group::Move | Group::Replay),

@@ -93,12 +93,12 @@ impl DisplayStyle {
     }
 }
 
-/// These settings of the dashboard belong to one cluster. Polls do not change them.
+/// Settings of the dashboard that belong to one cluster. Polls do not change them.
 #[derive(Clone, Debug, Default)]
 pub struct SessionInfo {
-    /// This is the name of the context. It is empty without one.
+    /// Name of the context. Empty without one.
     pub name: String,
-    /// This is a short form of the endpoints that the user gave. It is empty if a context selects the cluster.
+    /// A short form of the endpoints that the user gave. Empty if a context selects the cluster.
     pub endpoints: String,
     /// Endpoints and certificates come from here, such as `--endpoints` or `kubeadm, /etc/kubernetes/pki/etcd`.
     pub origin: String,
@@ -112,7 +112,7 @@ pub struct SessionInfo {
     pub snapshot_path: PathBuf,
     /// Operations write this key to prove that writes work.
     pub proof_key: String,
-    /// These notes about settings and files follow the findings of every view.
+    /// Notes about settings and files, shown after the findings of every view.
     pub notices: Vec<Finding>,
 }
 
@@ -194,7 +194,7 @@ pub struct State {
     pub shown: Observation,
     /// The newest observation is here while the user has paused a live cluster or looks back. Polls keep it current.
     pub live: Option<Box<Observation>>,
-    /// This is the position in a recording, or in the last hour of a live cluster while the user looks back.
+    /// Position in a recording, or in the last hour of a live cluster while the user looks back.
     pub replay: Option<Box<Replay>>,
     /// If set, the screen shows all contexts instead of a cluster.
     pub fleet: Option<Box<Fleet>>,
@@ -220,7 +220,7 @@ pub struct State {
     pub is_paste: bool,
     /// The last key was enter, and the user may still hold it.
     pub(super) is_after_enter: bool,
-    /// This is the current time, also in a replay.
+    /// Current time, also in a replay.
     pub wall_time: Timestamp,
     /// `update` returns these effects when it has handled the current message.
     pub(super) effects: Vec<Effect>,

@@ -5,10 +5,10 @@ use crate::model::fleet::{ContextRow, FleetSummary, worst_first};
 
 #[derive(Clone, Debug, Default)]
 pub struct Fleet {
-    /// This path of the config file is safe to print.
+    /// Path of the config file, safe to print.
     pub file: String,
     rows: Vec<ContextRow>,
-    /// This is `None` without Prometheus.
+    /// `None` without Prometheus.
     pub prometheus: Option<PrometheusStatus>,
 }
 
@@ -23,7 +23,7 @@ pub enum PrometheusStatus {
     Failed(String),
 }
 
-/// This decides whether the user can open the fleet from the dashboard of a cluster.
+/// Whether the user can open the fleet from the dashboard of a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FleetAccess {
     /// A lab and a replay have no fleet.
@@ -33,7 +33,7 @@ pub enum FleetAccess {
     /// A flag or a variable selects one cluster.
     OneCluster,
     Available,
-    /// This dashboard was opened from the fleet. Esc goes back.
+    /// The dashboard was opened from the fleet. Esc goes back.
     OpenedFromFleet,
 }
 

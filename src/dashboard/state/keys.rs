@@ -30,7 +30,7 @@ pub struct KeyData {
     pub writes: Option<Arc<WriteReport>>,
     /// The details of the opened key are `None` if it does not exist.
     pub details: Option<(KeyGroup, Option<Box<KeyDetails>>)>,
-    /// This is `None` unless the sizes are being read.
+    /// `None` unless the sizes are being read.
     pub sizes_progress: Option<Progress>,
     pub errors: BTreeMap<KeyQuery, String>,
 }
@@ -38,7 +38,7 @@ pub struct KeyData {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
 #[strum(serialize_all = "lowercase")]
 pub enum KeyQuery {
-    /// This query reads the counts of a level, or a single key.
+    /// Reads the counts of a level, or a single key.
     Keys,
     Sizes,
     Writes,

@@ -38,12 +38,12 @@ pub trait ListRow {
     }
 }
 
-/// These rows match the filter, and are in the order on screen.
+/// Rows that match the filter, in the order on screen.
 pub struct ShownRows<'a, R: ?Sized> {
     pub rows: Vec<&'a R>,
-    /// This index into `rows` is 0 if the selected row is gone or hidden.
+    /// Index into `rows`, or 0 if the selected row is gone or hidden.
     pub position: usize,
-    /// This is false while the selected member is not in the cluster. No other member takes its place, because keys would act on that one.
+    /// `false` while the selected member is not in the cluster. No other member takes its place, because keys would act on that one.
     pub has_selection: bool,
     /// The total includes the rows that the filter hides.
     pub total: usize,

@@ -107,7 +107,7 @@ pub enum Message {
     Inspected(PathBuf, ContentsResult),
     /// A snapshot could not be read, for this reason. That says nothing about its contents.
     NotVerified(String),
-    /// This many snapshots were removed. Each failure has a line.
+    /// Number of removed snapshots, and one line for each failure.
     Removed(usize, Vec<String>),
     DeletionMeasured(DeleteTarget, Result<DeleteSize, String>),
     Recording(RecordingEvent),
@@ -126,22 +126,22 @@ pub enum PrometheusEvent {
     /// Prometheus is slow or has failed, as this line says.
     Problem(String),
     Past(Box<PastObservation>),
-    /// These rows replace all rows from Prometheus. The line names a limit of the data.
+    /// Rows that replace all rows from Prometheus, and a line that names a limit of the data.
     Fleet(Vec<ContextRow>, Option<String>),
     /// The metrics of the cluster that the user has opened were read, or the error says why not.
     Opened(Result<(), String>),
 }
 
-/// This holds the history, events and findings of the time before the start of the dashboard.
+/// History, events and findings of the time before the start of the dashboard.
 #[derive(Clone, Debug)]
 pub struct PastObservation {
     pub history: Arc<PastHistory>,
     /// All events are before this time.
     pub end: Timestamp,
     pub events: Vec<Event>,
-    /// These findings still held at the end.
+    /// Findings that still held at the end.
     pub findings_since: BTreeMap<FindingKey, Timestamp>,
-    /// This line names the cluster and the length of its history. Only the last message has it.
+    /// Line that names the cluster and the length of its history. Only the last message has it.
     pub summary: Option<String>,
     /// Each line names a limit of the data.
     pub notices: Vec<String>,

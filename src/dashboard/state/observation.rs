@@ -41,13 +41,13 @@ pub struct Observation {
     pub hashes: Option<HashCheck>,
     pub history: ClusterHistory,
     pub timeline: VecDeque<Event>,
-    /// This many events at the start of the timeline come from Prometheus.
+    /// Number of events at the start of the timeline that come from Prometheus.
     pub(super) past_event_count: usize,
-    /// These findings held when the past from Prometheus ended, each since its time.
+    /// Findings that held when the past from Prometheus ended, each since its time.
     pub(super) past_findings: Option<(Timestamp, BTreeMap<FindingKey, Timestamp>)>,
     /// While Prometheus has no samples, this is the last view with some.
     pub(super) before_gap: Option<Arc<ClusterView>>,
-    /// These round trips ignore small changes, so that their cells are not redrawn every second.
+    /// Round trips that ignore small changes, so that their cells are not redrawn every second.
     pub pings: BTreeMap<MemberId, Duration>,
     pub interval: Duration,
     pub operations: OperationsState,

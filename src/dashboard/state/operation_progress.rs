@@ -22,9 +22,9 @@ pub type Span = (Duration, Duration);
 pub struct StepProgress {
     pub action: StepAction,
     pub state: StepState,
-    /// This is the db size before a defragmentation.
+    /// The db size before a defragmentation.
     pub before: Option<Bytes>,
-    /// This is the db size after a defragmentation, or the expected one.
+    /// The db size after a defragmentation, or the expected one.
     pub after: Option<Bytes>,
     /// The step ran or will run in this span, which counts from the start of the operation.
     pub span: Option<Span>,

@@ -13,7 +13,7 @@ use crate::ops::other_operation::{LockStatus, OtherOperation};
 
 #[derive(Clone, Debug, Default)]
 pub struct OperationsState {
-    /// This is the running operation, or the last one of this session. It runs from the moment of its confirmation.
+    /// The running operation, or the last one of this session. It runs from the moment of its confirmation.
     pub operation: Option<Operation>,
     /// The operation is confirmed, but its journal is not open yet. It can still be refused.
     pub is_starting: bool,
@@ -42,7 +42,7 @@ pub fn is_outage(finding: &FindingKey) -> bool {
 pub struct OperationFollowUp {
     /// The result is not on the Overview any more: the user has read it, or a new critical finding has replaced it.
     pub is_read: bool,
-    /// These critical findings are not new since the end of the operation.
+    /// Critical findings that are not new since the end of the operation.
     pub known_findings: Vec<FindingKey>,
     /// A recovery from NOSPACE ended at this time. It is watched for some minutes.
     pub recovered_at: Option<Timestamp>,

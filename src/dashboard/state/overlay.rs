@@ -25,10 +25,10 @@ pub enum Overlay {
     GoToTime {
         input: Input,
     },
-    /// This window explains the screen (`e`), or the plan of the dialog below it (`f1`).
+    /// Explanation of the screen (`e`), or the plan of the dialog below it (`f1`).
     Explain {
         scroll: u16,
-        /// This window opens again when the explanation closes.
+        /// Window that opens again when the explanation closes.
         under: Option<Box<Overlay>>,
     },
 }

@@ -9,7 +9,7 @@ use crate::model::{Event, Severity};
 use crate::recording::reader::RecordInfo;
 use crate::recording::{Cursor, Recording, RecordingEntry};
 
-/// This many states are stored, each with several hundred kilobytes. A seek applies the entries again from the
+/// Number of stored states, each with several hundred kilobytes. A seek applies the entries again from the
 /// nearest one.
 const CHECKPOINTS: usize = 64;
 /// All stored states together use at most this many bytes. Each has the listing of the snapshots, which can be long.

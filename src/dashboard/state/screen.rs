@@ -20,7 +20,7 @@ pub enum Screen {
     Internals,
 }
 
-/// These are the screens of one cluster: all but the fleet.
+/// Screens of one cluster: all but the fleet.
 pub const SCREENS: &[Screen] = Screen::VARIANTS.split_at(1).1;
 
 impl Screen {

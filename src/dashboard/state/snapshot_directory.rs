@@ -25,7 +25,7 @@ pub struct SnapshotDirectory {
     pub listing: Option<Result<DirectoryListing, String>>,
     /// The error says why nothing can be saved.
     pub free_space: Option<Result<DirectorySpace, String>>,
-    /// This snapshot has been under verification since this time.
+    /// Snapshot that is being verified, and the start time of the verification.
     pub verifying: Option<(PathBuf, Timestamp)>,
     pub verify_results: BTreeMap<PathBuf, VerifyResult>,
 }

@@ -16,10 +16,10 @@ pub struct Toast {
     /// The text is safe to print.
     pub text: String,
     pub is_error: bool,
-    /// It answers a key, so the answer to the next key may replace it.
+    /// Whether the toast answers a key. If so, the answer to the next key may replace it.
     is_reply: bool,
     shown_at: Timestamp,
-    /// This is false until the event loop has set `shown_at`.
+    /// `false` until the event loop has set `shown_at`.
     has_started: bool,
 }
 
@@ -27,7 +27,7 @@ pub struct Toast {
 pub struct ToastQueue {
     pub current: Option<Toast>,
     waiting: VecDeque<Toast>,
-    /// This is set while `update` handles input of the user.
+    /// Set while `update` handles input of the user.
     pub(super) is_replying: bool,
 }
 

@@ -26,7 +26,7 @@ const PAST_MARGIN: Duration = Duration::from_secs(4 * 60);
 struct OpenRecording {
     thread: ReplayThread,
     start: Timestamp,
-    /// It serves the times between these two.
+    /// Start of the times that the recording serves. They last until `end`.
     first: Timestamp,
     end: Timestamp,
 }
@@ -40,7 +40,7 @@ impl OpenRecording {
 }
 
 pub(crate) enum LookBackProgress {
-    /// This is `None` when the thread has ended.
+    /// `None` when the thread has ended.
     Replay(Option<ReplayProgress>),
     Read(Result<Box<PastRecording>, String>),
 }
@@ -49,7 +49,7 @@ pub(crate) enum LookBackProgress {
 #[derive(Default)]
 pub(crate) struct LookBack {
     opened: Option<OpenRecording>,
-    /// This is set once the cluster was found in Prometheus.
+    /// Set once the cluster was found in Prometheus.
     pub(crate) source: Option<PastSource>,
     reading: Option<RecordingReceiver>,
     /// The part that is being read serves the times between these two.

@@ -43,7 +43,7 @@ pub(crate) struct OperationRunner {
     pub(crate) cluster: Option<Arc<SnapshotLister>>,
     /// The journal had this version when it was read last.
     known: Option<operation_history::JournalVersion>,
-    /// This journal must be read again: it was requested during a read, which may have been too early.
+    /// Cluster whose journal must be read again: it was requested during a read, which may have been too early.
     again: Option<ClusterId>,
 }
 

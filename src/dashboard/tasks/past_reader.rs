@@ -29,7 +29,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// After this time, a line says that Prometheus is slow.
 const SLOW_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// This is a cluster in a Prometheus.
+/// A cluster in a Prometheus.
 #[derive(Clone, Debug)]
 pub(crate) struct PastSource {
     pub(crate) settings: PrometheusSettings,

@@ -24,12 +24,12 @@ struct FleetRows {
     rows: Vec<ContextRow>,
 }
 
-/// It asks Prometheus only while [`Self::next`] is called, so not while the user has opened a cluster.
+/// Source of fleet rows that asks Prometheus only while [`Self::next`] is called, so not while the user has opened a cluster.
 pub(crate) struct PrometheusFleet {
     settings: PrometheusSettings,
     reading: Option<UnboundedReceiver<Result<FleetRows, PrometheusError>>>,
     next_at: Instant,
-    /// This is set after a failure, until the next answer.
+    /// Set after a failure, until the next answer.
     error: Option<String>,
     answer: Option<FleetRows>,
     /// The clusters at these positions have the row of a context.

@@ -49,7 +49,7 @@ impl ReplayThread {
         let (report_progress, progress) = unbounded_channel();
         let work = move || {
             let seeker = ReplaySeeker::new(&recording, new_state).with_max_memory(max_memory);
-            // It ends when the other ends of the channels are dropped.
+            // The worker ends when the other ends of the channels are dropped.
             let _ = ReplayWorker {
                 recording,
                 seeker,

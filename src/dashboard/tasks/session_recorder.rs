@@ -53,7 +53,7 @@ fn directory() -> Result<PathBuf, String> {
 
 pub struct SessionRecorder {
     recorder: Option<Recorder>,
-    /// This recording of a lab is for `lab --follow`. The user did not ask for it, so its errors are only logged.
+    /// Recording of a lab, for `lab --follow`. The user did not ask for it, so its errors are only logged.
     lab: Option<Recorder>,
     recent: RecentRecording,
     /// The clock of the host was set ahead by this much since the start.

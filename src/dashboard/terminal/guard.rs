@@ -15,7 +15,7 @@ use crossterm::terminal::{
 
 use super::{input, output, progress};
 
-/// This is set while etcdtop has changed the terminal. The panic hook and the drop must not both restore it.
+/// Set while etcdtop has changed the terminal. The panic hook and the drop must not both restore it.
 static HELD: AtomicBool = AtomicBool::new(false);
 
 /// A terminal that does not read may delay the end of the program by this time.

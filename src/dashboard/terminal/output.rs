@@ -14,7 +14,7 @@ struct OutputQueue {
     text: Vec<u8>,
     /// A new painter is set when the contents of the terminal are unknown.
     painter: Option<Painter>,
-    /// This frame is not written yet. A newer frame replaces it.
+    /// Frame that is not written yet. A newer frame replaces it.
     frame: Option<Buffer>,
     is_writing: bool,
     has_thread: bool,

@@ -174,13 +174,13 @@ pub struct Glyphs {
     /// The part of a bar that an operation has reclaimed.
     pub reclaimed: &'static str,
     pub free: &'static str,
-    /// It fills the gauge of the quota, and also leaves a gap to the next row.
+    /// Fill of the quota gauge, which also leaves a gap to the next row.
     pub gauge: &'static str,
-    /// They enclose a value that left and right change.
+    /// Marks around a value that left and right change.
     pub choice: [&'static str; 2],
     /// The names of the keys up and down, and of the keys left and right.
     pub arrow_keys: [&'static str; 2],
-    /// This glyph fills the revisions that can still be read.
+    /// Fill for the revisions that can still be read.
     pub history: &'static str,
     pub points_up: &'static str,
     pub sorted: &'static str,
@@ -188,16 +188,16 @@ pub struct Glyphs {
     /// Each level is an eighth of a cell. ASCII has three levels.
     pub levels: &'static [&'static str],
     pub dot: &'static str,
-    /// They mark the time in which a member did not respond, and the rest of a progress bar.
+    /// Marks for the time in which a member did not respond, and for the rest of a progress bar.
     pub plan: [char; 2],
     /// The order is upper left, upper right, lower left, lower right.
     pub corners: [&'static str; 4],
     pub side: &'static str,
-    /// These mark a member over time as leader, as healthy, and as having a problem.
+    /// Marks for a member over time: leader, healthy, and with a problem.
     pub phases: [char; 3],
     /// Whether the terminal's font has braille patterns.
     pub has_braille: bool,
-    /// These are for "playing" and "paused".
+    /// Marks for "playing" and "paused".
     player: [&'static str; 2],
 }
 

@@ -16,7 +16,7 @@ pub struct RepairChoice {
     /// The writes that the repair gives up. For [`Repair::StartOthers`], those of its last resort. For
     /// [`Repair::ChooseData`], those of this host.
     pub losses: Vec<Loss>,
-    /// These members may have newer data, and do not say so.
+    /// Members that may have newer data, and do not say so.
     pub unknown: Names,
 }
 
@@ -27,7 +27,7 @@ pub enum Repair {
     Mount(PathBuf),
     /// Give etcd the data with which it ran before.
     PutBack(UnusedData),
-    /// These members run, and this host cannot connect to their peer ports.
+    /// Members that run, with peer ports that this host cannot connect to.
     Reconnect(Names),
     /// Start etcd with the data that it has.
     Start,
@@ -40,28 +40,28 @@ pub enum Repair {
         members: Names,
         last_resort: NewCluster,
     },
-    /// These members run and are enough for a quorum, but have no leader.
+    /// Members that run and are enough for a quorum, but have no leader.
     DiagnoseOthers(Names),
-    /// This member has a quorum, and its cluster gives the member of this host new data.
+    /// A member that has a quorum. Its cluster gives the member of this host new data.
     Replace(Box<Peer>),
     /// The cluster of this member has a quorum, and does not list the member of this host.
     Join(Box<Peer>),
     /// The cluster waits for the first start of this member. It has these members.
     StartAsNew(Vec<MemberRecord>),
-    /// This former member runs another cluster, which has no quorum now. A start could bring the old cluster back.
+    /// A former member that runs another cluster, which has no quorum now. A start could bring the old cluster back.
     KeepStopped(UntrustedText),
     /// The member was removed, and no member of its cluster responds.
     Disable,
-    /// This member was restored, and waits for the same snapshot on this host.
+    /// A member that was restored, and waits for the same snapshot on this host.
     RestoreHere(UntrustedText),
-    /// This host was restored, and these members of the new cluster have not joined it.
+    /// Members of the new cluster that have not joined this host after its restore.
     RestoreOthers(Names),
-    /// These members have a quorum of their own. Only the user knows which writes matter.
+    /// Members that have a quorum of their own. Only the user knows which writes matter.
     KeepOneCluster {
         others: Names,
         revision: Option<Revision>,
     },
-    /// These members lack writes that this host has. If this member joins them, etcd exits or overwrites those writes.
+    /// Members that lack writes that this host has. If this member joins them, etcd exits or overwrites those writes.
     ChooseData {
         others: Vec<Peer>,
         keep_own: NewCluster,
@@ -75,7 +75,7 @@ pub enum Repair {
 #[derive(Clone, Debug, PartialEq)]
 pub struct NewCluster {
     pub source: RepairSource,
-    /// These other members run, and must stop first.
+    /// Other members that run, and must stop first.
     pub running: Names,
 }
 

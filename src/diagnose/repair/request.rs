@@ -38,7 +38,7 @@ pub enum ObjectionKind {
     /// A warning that another cluster accepts writes. A run stops if it appears after the confirmation.
     QuorumWarning,
     Block,
-    /// It blocks because this member can return to its cluster with its data. A run that has stopped anything must start it again.
+    /// Blocks because this member can return to its cluster with its data. A run that has stopped anything must start it again.
     ClusterIsBack,
 }
 

@@ -18,7 +18,7 @@ const MAX_LEARNERS: usize = 1;
 #[derive(Debug)]
 pub struct MemberStores {
     pub label: String,
-    /// It runs 3.6 already.
+    /// Whether the member runs 3.6 already.
     pub is_upgraded: bool,
     pub lists: Result<MemberLists, String>,
     pub v2: Result<V2Store, String>,
@@ -28,7 +28,7 @@ pub struct MemberStores {
 pub struct MemberLists {
     /// A 3.5 member returns this list for `MemberList`.
     pub current: Vec<MemberRecord>,
-    /// This list comes from a snapshot, or from `MemberList` of an upgraded member.
+    /// List from a snapshot, or from `MemberList` of an upgraded member.
     pub stored: Vec<MemberRecord>,
 }
 

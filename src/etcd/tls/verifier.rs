@@ -14,9 +14,9 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 #[derive(Debug)]
 pub(super) struct MemberVerifier {
     pub(super) algorithms: WebPkiSupportedAlgorithms,
-    /// This is `None` with `--insecure-skip-tls-verify`.
+    /// `None` with `--insecure-skip-tls-verify`.
     pub(super) chains: Option<Arc<WebPkiServerVerifier>>,
-    /// These are the certificates of `--cacert`.
+    /// Certificates of `--cacert`.
     pub(super) trusted: Arc<Vec<CertificateDer<'static>>>,
     /// The certificate must have a trusted issuer, but may be for any host.
     pub(super) is_any_name_accepted: bool,

@@ -34,9 +34,9 @@ pub(super) struct LogLine {
     pub(super) time: String,
     pub(super) level: LogLevel,
     pub(super) message: String,
-    /// This is the field `error`, or empty.
+    /// The field `error`, or empty.
     pub(super) error: String,
-    /// This is a text such as `, took: 2s, error: EOF`.
+    /// A text such as `, took: 2s, error: EOF`.
     pub(super) details: String,
 }
 

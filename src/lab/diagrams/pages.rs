@@ -14,7 +14,7 @@ use crate::snapshot::{PageMapSlot, Snapshot, compact_revision, inspect};
 
 /// A map has this many parts, which fill three rows of 80 columns.
 const PARTS: usize = 240;
-/// This many maps fit on a screen of 24 rows.
+/// Number of maps that fit on a screen of 24 rows.
 const MAX_MAPS: usize = 4;
 
 #[derive(Clone, Copy)]

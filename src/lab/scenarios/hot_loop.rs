@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 
-/// This is half of what the controller has written when the scenario starts.
+/// Half of what the controller has written when the scenario starts.
 const MAX_DB_SIZE: Bytes = Bytes(4 << 20);
 
 /// Returns the members whose db is too large, or of unknown size.

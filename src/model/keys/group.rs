@@ -7,10 +7,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::model::text::{printable, shell_quoted};
 
-/// These are values of `--etcd-prefix` of the API server: the default, which k3s and RKE2 also use, and those of OpenShift.
+/// Values of `--etcd-prefix` of the API server: the default, which k3s and RKE2 also use, and those of OpenShift.
 pub const KUBERNETES_ROOTS: [&str; 3] = ["/registry/", "/kubernetes.io/", "/openshift.io/"];
 
-/// These resources often have many keys. The names are those in etcd.
+/// Resources that often have many keys. The names are those in etcd.
 pub const LARGE_RESOURCES: [&str; 12] = [
     "configmaps",
     "deployments",

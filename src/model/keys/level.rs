@@ -10,7 +10,7 @@ use super::sums::{Summable, share};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyLevel {
     pub parent: KeyGroup,
-    /// This is `parent`, or a longer prefix with most of the data. The table shows the groups below it, not one large row.
+    /// `parent`, or a longer prefix with most of the data. The table shows the groups below it, not one large row.
     pub expanded: KeyGroup,
 }
 

@@ -23,7 +23,7 @@ pub enum KeyReport {
     Writes(Arc<WriteReport>),
 }
 
-/// This counts the keys of one level.
+/// Key counts of one level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyCounts {
     pub at: Timestamp,
@@ -34,7 +34,7 @@ pub struct KeyCounts {
     pub groups: Vec<(KeyGroup, u64)>,
 }
 
-/// This holds the sizes of all levels, from a snapshot.
+/// Sizes of all levels, from a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeySizes {
     pub at: Timestamp,
@@ -48,7 +48,7 @@ pub struct KeySizes {
     pub largest: Vec<(KeyGroup, Bytes)>,
     pub most_revised: Vec<(KeyGroup, u64)>,
     pub leases_without_keys: u64,
-    /// These are the writes that the snapshot has kept. They are only read under NOSPACE.
+    /// Writes that the snapshot has kept. Only read under NOSPACE.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_writes: Option<WriteReport>,
 }
@@ -57,11 +57,11 @@ pub struct KeySizes {
 pub struct GroupSizes {
     pub keys: u64,
     pub live: Bytes,
-    /// This is the size of old revisions and tombstones, which a compaction removes.
+    /// Size of old revisions and tombstones, which a compaction removes.
     pub old: Bytes,
 }
 
-/// This holds the writes of all levels, from a watch or from the revisions of a snapshot.
+/// Writes of all levels, from a watch or from the revisions of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteReport {
     /// `span` ends at this time.
@@ -69,7 +69,7 @@ pub struct WriteReport {
     pub span: Duration,
     pub member: MemberId,
     pub total: WriteCounts,
-    /// This counts the revisions that the watch did not receive, because it was at its limit or not connected. Each has at
+    /// Number of revisions that the watch did not receive, because it was at its limit or not connected. Each has at
     /// least one write. They are not in `total`.
     pub missed: u64,
     pub groups: Vec<(KeyGroup, WriteCounts)>,

@@ -13,7 +13,7 @@ use super::group::{KeyGroup, prefixes};
 pub const MAX_PATH: usize = 512;
 
 pub trait Summable: Clone + Default {
-    /// This says whether a sum grows in small steps over a long time. A new name then needs time to overtake old ones.
+    /// Whether a sum grows in small steps over a long time. A new name then needs time to overtake old ones.
     const GROWS_OVER_TIME: bool = false;
 
     fn add(&mut self, other: &Self);

@@ -9,10 +9,10 @@ use super::group::KeyGroup;
 use super::sums::Summable;
 use crate::model::{Bytes, UntrustedText};
 
-/// This many writers are counted for each group.
+/// Number of writers that are counted for each group.
 const WRITERS_PER_GROUP: usize = 8;
 pub const MAX_CANDIDATES: usize = 4;
-/// This stands in place of the name of a writer.
+/// Placeholder for the name of a writer.
 pub const UNKNOWN_WRITER: &str = "unknown";
 /// A client that takes a field once or twice is not in a fight: a user may have corrected a value.
 const MIN_TAKEOVERS: u64 = 3;
@@ -27,7 +27,7 @@ pub struct WriterName {
     pub cause: Option<UnknownCause>,
 }
 
-/// This says why writes have no known writer.
+/// Reason why writes have no known writer.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, strum::Display,
 )]
@@ -46,9 +46,9 @@ pub struct WriteCounts {
     pub creates: u64,
     pub updates: u64,
     pub deletes: u64,
-    /// This is the size of keys and values.
+    /// Size of keys and values.
     pub bytes: Bytes,
-    /// These are the most active writers with their writes, the largest number first.
+    /// Most active writers with their writes, the largest number first.
     pub managers: Vec<(UntrustedText, u64)>,
     /// As `managers`, but with bytes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -56,10 +56,10 @@ pub struct WriteCounts {
     /// As `managers`, but only the writes that took a field from another manager.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub takeovers: Vec<(UntrustedText, u64)>,
-    /// These are managers of the objects whose writes have no evidence, with the number of such writes.
+    /// Managers of the objects whose writes have no evidence, with the number of such writes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub candidates: Vec<(UntrustedText, u64)>,
-    /// This counts the puts that the API server has encrypted.
+    /// Number of puts that the API server has encrypted.
     #[serde(default)]
     pub encrypted: u64,
 }

@@ -20,7 +20,7 @@ pub struct DefragRule(String);
 struct Variables {
     size: f64,
     in_use: f64,
-    /// It is infinite without a quota.
+    /// Infinite without a quota.
     quota: f64,
 }
 

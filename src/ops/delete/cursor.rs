@@ -11,7 +11,7 @@ const MAX_WINDOW_PAGES: u64 = 16;
 const MAX_ADDED_BYTES: usize = 256;
 
 pub(super) struct PageCursor {
-    /// It is `None` after the last page.
+    /// `None` after the last page.
     start: Option<Vec<u8>>,
     window: DeleteTarget,
     target: DeleteTarget,

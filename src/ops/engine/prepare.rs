@@ -22,7 +22,7 @@ use crate::ops::{dispatch, hazards};
 pub(super) struct PreparedStep<Target> {
     /// The error means that nothing can be sent.
     pub(super) target: Result<Target, EtcdError>,
-    /// This view is from before the step.
+    /// View from before the step.
     pub(super) view: Arc<ClusterView>,
     /// When the last poll is too old, by [`ClusterApi::clock`].
     pub(super) until: Duration,

@@ -251,7 +251,7 @@ impl MemberPlanner<'_, '_> {
     fn replace(&mut self, member: MemberId, new: &NewMember) -> Result<String, PlanError> {
         let view = self.builder.input.view;
         let first = match (listed(view, member), member_at(view, &new.peer_urls)) {
-            // It may be the new member of a replacement that another host has started.
+            // The learner may be the new member of a replacement that another host has started.
             (Some(m), _) if m.learner => {
                 let reason = format!("{} is a learner: promote it, or remove it", m.label());
                 return Err(PlanError::Impossible(reason));

@@ -27,7 +27,7 @@ use crate::ops::lock;
 use crate::ops::lock::voter_for_reads;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// These leases have as many keys as a batch of a deletion.
+/// Number of leases that together have as many keys as a batch of a deletion.
 const LEASES_PER_BATCH: usize = 10;
 /// After this time without progress, the remaining leases are left to expire.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);

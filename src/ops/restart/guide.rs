@@ -210,7 +210,7 @@ impl RestartTurn {
         {
             return Waiting(DoNotRestart, format!("DO NOT RESTART {name} now: {reason}"));
         }
-        // It may be loading its data, which another restart would interrupt.
+        // The member may be loading its data, which another restart would interrupt.
         if is_away {
             return Waiting(
                 Wait,

@@ -24,7 +24,7 @@ use crate::snapshot::{
 
 pub struct RestoreChecks {
     pub all: Vec<PreflightCheck>,
-    /// It is `None` if etcdutl is missing or no longer needed.
+    /// `None` if etcdutl is missing or no longer needed.
     pub(super) etcdutl: Option<Etcdutl>,
     /// The places of writes that the new cluster lacks.
     pub(super) losses: Option<String>,

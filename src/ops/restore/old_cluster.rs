@@ -19,7 +19,7 @@ use crate::snapshot::{
 struct OldCluster {
     members: Vec<MemberRecord>,
     wal_ids: Option<(ClusterId, MemberId)>,
-    /// This is the newest revision of the old db, and how its history compares with that of the snapshot.
+    /// Newest revision of the old db, and how its history compares with that of the snapshot.
     history: Option<(Revision, HistoryComparison)>,
     remembered: Option<ClusterRecord>,
 }

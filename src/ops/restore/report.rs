@@ -26,7 +26,7 @@ pub struct RestoreReport {
     pub steps: Vec<&'static str>,
     pub checks: Vec<PreflightCheck>,
     pub steps_done: usize,
-    /// This field and the next ones are empty until the restore is done, because the id of a dry run must not be used.
+    /// Empty until the restore is done, like the next fields, because the id of a dry run must not be used.
     restore_id: Option<String>,
     revision: Option<Revision>,
     cluster_id: Option<ClusterId>,

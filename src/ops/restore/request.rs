@@ -28,7 +28,7 @@ pub struct RestoreRequest {
     pub etcdutl: Option<PathBuf>,
     /// Without `etcdutl`, the search includes this cache directory of etcdtop.
     pub cache: PathBuf,
-    /// This is set if `file` is the db of the member itself.
+    /// Set if `file` is the db of the member itself.
     pub survivor: Option<Survivor>,
     /// The printed commands reach the restored cluster with these flags.
     pub connection: ConnectionFlags,

@@ -18,7 +18,7 @@ use crate::model::upgrade::MemberRecord;
 use crate::os::files;
 use crate::snapshot::{Snapshot, SnapshotError, read_wal_ids, stored_members};
 
-/// This is a hard link in the data directory. A resumed run finds the old db by it, after the data was replaced.
+/// A hard link in the data directory. A resumed run finds the old db by it, after the data was replaced.
 const LINK: &str = "recover-quorum.db";
 
 #[derive(Debug, thiserror::Error)]

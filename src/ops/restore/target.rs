@@ -102,9 +102,9 @@ pub struct MemberRestore {
     pub(super) peer_urls: String,
     pub(super) data: DataDir,
     pub(super) wal_setting: WalSetting,
-    /// It is `None` if the WAL is in `member/wal`.
+    /// `None` if the WAL is in `member/wal`.
     pub(super) wal_dir: Option<PathBuf>,
-    /// It is `Ok(None)` if etcd has no manifest.
+    /// `Ok(None)` if etcd has no manifest.
     pub(super) etcd_pod: Result<Option<EtcdPod>, SettingsError>,
     /// The manifest of etcd, if the user has stopped the pod by hand.
     pub(super) moved_manifest: Option<PodManifest>,

@@ -14,7 +14,7 @@ pub enum WalSetting {
     /// The WAL is in `member/wal`.
     Default,
     Directory(PathBuf),
-    /// This value of `--wal-dir` is a relative path, a variable, a path that only the container has, or one with a link of another user.
+    /// A value of `--wal-dir` that is a relative path, a variable, a path that only the container has, or one with a link of another user.
     Unresolved(String),
 }
 

@@ -24,7 +24,7 @@ pub fn distribution_snapshots(host: &HostFiles, directory: &Path) -> Vec<SavedSn
 
 pub(super) struct OtherToolSearch {
     host: HostFiles,
-    /// This says for each file that was read whether it is of the cluster. The dashboard searches again and again.
+    /// For each file that was read, whether it is of the cluster. The dashboard searches again and again.
     results: BTreeMap<(ClusterId, PathBuf, FileStamp), bool>,
 }
 
@@ -108,7 +108,7 @@ mod tests {
         view.members[1].id = Some(stored_members(&Snapshot::open(FILE.as_ref()).unwrap()).unwrap()[0].id);
         assert_eq!(find(&view), Some(file.clone()));
 
-        // This decides for a file that is too large to unpack.
+        // The member name decides for a file that is too large to unpack.
         for (name, is_member) in [("m2", true), ("other", false)] {
             fs::write(db.join("etcd/name"), name).unwrap();
             assert_eq!(host.is_snapshot_of_member(&file, &view), is_member);

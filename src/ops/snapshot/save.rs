@@ -32,7 +32,7 @@ use crate::snapshot::{
     verify_streamed,
 };
 
-/// It limits the removal of the partial file after an error, because the disk may hang.
+/// Time limit for the removal of the partial file after an error, because the disk may hang.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Device and inode identify a file.
@@ -346,7 +346,7 @@ fn finalize(
 
 type RenameFn = fn(&Path, &Path) -> io::Result<()>;
 
-/// These never replace an existing file. NFS and old kernels only support the second one, s3fs and some other FUSE file systems none.
+/// Renames that never replace a file. NFS and old kernels only support the second one, s3fs and some other FUSE file systems none.
 pub(super) const SAFE_RENAMES: [RenameFn; 2] = [
     |part, file| Ok(rustix::fs::renameat_with(CWD, part, CWD, file, RenameFlags::NOREPLACE)?),
     |part, file| fs::hard_link(part, file),

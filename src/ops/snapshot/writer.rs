@@ -20,7 +20,7 @@ use crate::snapshot::{DirectorySpace, LeafScanner, LeafSummaries, TRAILER_SIZE, 
 
 /// Bytes of one write.
 const BLOCK: usize = 1 << 20;
-/// This is the number of blocks in memory. The writer fills one, writes one and scans one, while two wait.
+/// Number of blocks in memory. The writer fills one, writes one and scans one, while two wait.
 const BLOCKS: usize = 5;
 
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,7 @@ pub(super) struct DiskLimits {
     pub(super) spare: Bytes,
     /// The longest time without any progress of the disk. etcd keeps a read transaction open for the stream, and its file grows meanwhile.
     pub(super) stall: Duration,
-    /// It limits the last `fsync`, which writes most of the file if the file system does not support direct I/O.
+    /// Time limit for the last `fsync`, which writes most of the file if the file system does not support direct I/O.
     pub(super) sync: Duration,
     /// The file is standard output, which can be a pipe.
     pub(super) is_output: bool,

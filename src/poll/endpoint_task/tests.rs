@@ -58,7 +58,7 @@ async fn defragmented_member_is_not_hung_for_a_user_who_cannot_log_in_meanwhile(
     assert!(found, "{:#?}", poller.handle().view().members);
 }
 
-/// This happens after Ctrl-Z and `fg`: the member responded, but etcdtop did not run.
+/// The case after Ctrl-Z and `fg`: the member responded, but etcdtop did not run.
 #[tokio::test]
 async fn time_in_which_etcdtop_did_not_run_does_not_count() {
     let (response, mut call) = tokio::sync::oneshot::channel();

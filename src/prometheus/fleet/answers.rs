@@ -21,7 +21,7 @@ use crate::prometheus::member_rows::{
 use crate::prometheus::response::{Series, unix_time};
 use crate::prometheus::scrape_rules::has_two_processes;
 
-/// These limits stop a hostile response. 5,000 clusters stay well below them.
+/// Limits that stop a hostile response. 5,000 clusters stay well below them.
 const MAX_CLUSTERS: usize = 20_000;
 const MAX_ROWS: usize = 100_000;
 const MAX_LABEL_BYTES: usize = 6 << 20;
@@ -30,7 +30,7 @@ const MAX_LABEL_BYTES: usize = 6 << 20;
 #[allow(clippy::struct_excessive_bools)] // independent answers
 pub(super) struct MemberAnswers {
     pod: String,
-    /// This is false if only other metrics than `etcd_server_has_leader` have this instance.
+    /// `false` if only other metrics than `etcd_server_has_leader` have this instance.
     is_scraped: bool,
     has_earlier_samples: bool,
     has_mixed_processes: bool,
@@ -44,7 +44,7 @@ pub(super) struct MemberAnswers {
     pub(super) ids: Vec<MemberId>,
     pub(super) started_at: Option<Timestamp>,
     version: String,
-    /// These are the db size, the size in use and the quota.
+    /// The db size, the size in use and the quota.
     sizes: [Option<f64>; 3],
 }
 

@@ -25,7 +25,7 @@ pub(super) enum FleetQuery {
     InUse,
     Quota,
     Down,
-    /// These members had metrics within the last hour, and have none now.
+    /// Members that had metrics within the last hour, and have none now.
     MissingMetrics,
     /// The series of one member are from several processes.
     MixedProcesses,
@@ -125,7 +125,7 @@ pub(super) fn queries(settings: &PrometheusSettings) -> Vec<(FleetQuery, String)
             FleetQuery::LostPeer,
             unless_scraped(rate(",instance,To", all("etcd_network_peer_sent_failures_total")), "To"),
         ),
-        // These come last, so that they have a member that fails while the other queries run.
+        // Last, so that they have a member that fails while the other queries run.
         (FleetQuery::Down, format!("max by ({member},pod) (timestamp({up})) and on ({member}) ({is_down})")),
         (
             FleetQuery::MissingMetrics,

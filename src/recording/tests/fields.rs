@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::recording::anonymiser::{FILES, PEOPLE, SUMS, WORDS};
 
-/// These texts are removed, or their names, addresses and ids are replaced. Variants of an enum are listed by their own names.
+/// Texts that are removed, or whose names, addresses and ids are replaced. Variants of an enum are listed by their own names.
 const SEARCHED: &[&str] = &[
     // Cluster views.
     "active_peers",

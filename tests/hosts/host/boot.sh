@@ -9,7 +9,7 @@ umask 022
 root=$1 name=$2 address=$3 switch_pid=$4
 shift 4
 
-# This is still the /proc of the machine.
+# Still the /proc of the machine.
 read -r machine_pid _ </proc/self/stat
 
 in_switch() { nsenter --net="/proc/$switch_pid/ns/net" "$@"; }

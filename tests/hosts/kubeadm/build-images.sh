@@ -54,7 +54,7 @@ rm -r root
 
 add /bin "$tools/containerd/busybox"
 save pause:test '"Entrypoint": ["/bin/busybox", "sleep", "inf"]'
-# This is the default of --debug-image.
+# The default of --debug-image.
 ln -s busybox root/bin/cat
 ln -s busybox root/bin/sleep
 save docker.io/library/busybox:1.37 '"Env": ["PATH=/bin"]'

@@ -100,7 +100,7 @@ async fn commands_run_on_a_cluster_with_nospace() {
     let mut host = DocsHost::new(&cluster);
     for block in super::blocks::blocks_for("nospace") {
         if cluster.etcdctl(&["alarm", "list"]).is_empty() {
-            // This writes more revisions than a recovery keeps.
+            // Writes more revisions than a recovery keeps.
             fill_up(&cluster, "/registry/events/", 40, 6_000).await;
         }
         host.run(&block);
@@ -187,7 +187,7 @@ async fn commands_run_on_a_cluster_with_certificates() {
     eprintln!("{} commands", host.command_count);
 }
 
-/// This host cannot reach the advertised URLs, and each member has a tunnel. The certificates are valid for the
+/// The host cannot reach the advertised URLs, and each member has a tunnel. The certificates are valid for the
 /// members' own addresses and not for the tunnels, which use 127.0.0.2 here, because etcd itself connects to 127.0.0.1.
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_run_through_tunnels() {

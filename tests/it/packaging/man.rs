@@ -71,7 +71,7 @@ fn man_without_a_directory_prints_the_main_page() {
     assert!(pages().contains(&("etcdtop.1".into(), page)));
 }
 
-/// This is not wrong usage, so the exit code is 1.
+/// Not wrong usage, so the exit code is 1.
 #[test]
 fn man_with_an_invalid_directory_fails() {
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -32,7 +32,7 @@ enum HostState {
 #[derive(Debug)]
 pub struct MemberHost {
     state: HostState,
-    /// It is `None` until the member was seen in the member list.
+    /// `None` until the member was seen in the member list.
     pub id: Option<u64>,
     pub peer_url: String,
     is_voter: bool,
@@ -50,7 +50,7 @@ pub struct Site {
     pub writers: Writers,
     pub cluster: TestCluster,
     pub job: JobHost,
-    /// They have the order of the members of `cluster`.
+    /// In the order of the members of `cluster`.
     pub hosts: Vec<MemberHost>,
     /// A check fails if members that run do not answer within this time.
     pub timeout: Duration,

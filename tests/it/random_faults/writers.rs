@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 /// `delete` gets this prefix.
 pub const DELETED_PREFIX: &str = "a/";
-/// These keys follow directly after the deleted ones.
+/// Keys that follow directly after the deleted ones.
 const KEPT_PREFIX: &str = "a0";
 
 #[derive(Clone, Debug)]

@@ -13,7 +13,7 @@ use crate::support::{clean_environment, wait_timeout};
 pub struct SingleMember {
     pub cluster: TestCluster,
     pub host: RestoreHost,
-    /// These flags of a restore name the data directory and the member.
+    /// Flags of a restore that name the data directory and the member.
     pub flags: String,
 }
 

@@ -66,7 +66,7 @@ pub const DEFAULT_ARGS: [&str; 2] = ["--unsafe-no-fsync=true", "--bcrypt-cost=4"
 /// A running cluster. Its members are reserved, see `capacity`.
 pub struct TestCluster {
     cluster: LabCluster,
-    // This must be the last field, so that the next test starts after the members have stopped.
+    // Must be the last field, so that the next test starts after the members have stopped.
     _reservation: Option<Arc<Reservation>>,
 }
 

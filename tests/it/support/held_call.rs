@@ -47,7 +47,7 @@ impl HeldCall {
 pub(super) struct HoldRule {
     method: &'static str,
     text: &'static str,
-    /// It is closed when the test drops its [`HeldCall`].
+    /// Closed when the test drops its [`HeldCall`].
     has_arrived: watch::Sender<bool>,
 }
 

@@ -106,7 +106,7 @@ pub fn fill(cluster: &TestCluster, keys: usize, rounds: usize, kib: usize) {
             }
         }
     };
-    // This needs its own thread, because some callers already run in an async runtime.
+    // Needs its own thread, because some callers already run in an async runtime.
     let run = || tokio::runtime::Runtime::new().unwrap().block_on(puts);
     std::thread::scope(|s| s.spawn(run).join().unwrap());
 }

@@ -13,7 +13,7 @@ pub struct PtyProcess {
     writer: Box<dyn Write + Send>,
     pub child: Box<dyn Child + Send + Sync>,
     pub master: Box<dyn MasterPty + Send>,
-    /// This thread finishes at the end of the output.
+    /// Thread that finishes at the end of the output.
     pub reader: JoinHandle<()>,
     pub started_at: Instant,
 }

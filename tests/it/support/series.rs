@@ -22,7 +22,7 @@ pub struct MetricsServer {
     _directory: TempDir,
 }
 
-/// These are the values of one scrape.
+/// Values of one scrape.
 #[derive(Clone, Debug)]
 #[allow(clippy::struct_excessive_bools)] // independent metrics
 pub struct MemberMetrics {
@@ -52,7 +52,7 @@ impl MemberMetrics {
     }
 }
 
-/// These are samples in the text format, oldest first.
+/// Samples in the text format, oldest first.
 #[derive(Default)]
 pub struct GeneratedSeries(String);
 
@@ -145,7 +145,7 @@ impl MetricsServer {
         let server =
             LabPrometheus::run(&program, &args, port, directory.path(), Some(launcher)).await.unwrap();
         if kind == ServerKind::VictoriaMetrics && !series.0.is_empty() {
-            // It reads times in milliseconds.
+            // The server reads times in milliseconds.
             request(server.url(), "POST /api/v1/import/prometheus", &series.0.replace('\n', "000\n"));
             wait_for_import(server.url(), series.0.lines().count());
         }

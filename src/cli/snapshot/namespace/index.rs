@@ -18,23 +18,23 @@ const VOLUMES: &str = "persistentvolumes";
 
 pub(super) struct NamespaceIndex {
     namespace: String,
-    /// This is `--etcd-prefix` of the API server, with a final slash.
+    /// `--etcd-prefix` of the API server, with a final slash.
     prefix: String,
     /// The deletion of the namespace started at this revision.
     deletion_revision: Option<Revision>,
-    /// It has the namespace, its objects without the events, and all volumes.
+    /// Keys of the namespace, of its objects without the events, and of all volumes.
     keys: BTreeMap<Box<[u8]>, LastChanges>,
 }
 
 struct LastChanges {
     put: StoredChange,
-    /// It is set if a delete followed the put.
+    /// Set if a delete followed the put.
     delete_revision: Option<Revision>,
 }
 
 pub(super) struct IndexEntry<'a> {
     pub key: &'a [u8],
-    /// This is a directory in etcd, such as `services/specs`.
+    /// A directory in etcd, such as `services/specs`.
     pub resource: &'a str,
     pub name: &'a str,
     changes: &'a LastChanges,

@@ -108,7 +108,7 @@ pub(super) fn on_event(state: &mut State, event: OperationEvent) {
         state.shown.keys.sizes = None;
     }
     follow_up::on_end(state);
-    // It may say that the operation runs or stops.
+    // The reply may say that the operation runs or stops.
     state.toasts.remove_reply();
     if state.display.notifies && took > MIN_NOTIFIED {
         state.effects.push(Effect::Notify(line.clone()));

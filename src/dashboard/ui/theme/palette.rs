@@ -50,7 +50,7 @@ const ANY_BACKGROUND: ThemeColors = ThemeColors {
     ..DARK
 };
 
-/// This palette of Okabe and Ito suits all common kinds of colour blindness.
+/// Palette of Okabe and Ito, which suits all common kinds of colour blindness.
 const COLORBLIND_DARK: ThemeColors = ThemeColors {
     of_256: [249, 75, 221, 208, 116, 110],
     of_16: [Some(7), Some(12), Some(11), Some(9), Some(14), Some(6)],

@@ -16,7 +16,7 @@ use crate::model::{MemberView, VerdictKind};
 pub const HEIGHT: u16 = 2;
 /// The count includes the key for help. More keys would hide the important ones.
 const MAX_KEYS: usize = 8;
-/// This many keys of a screen fit into 80 columns beside the next step of a finding.
+/// Number of keys of a screen that fit into 80 columns beside the next step of a finding.
 const MAIN_KEYS: usize = 4;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {

@@ -175,7 +175,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let last = row(area, area.height.saturating_sub(1));
     let mut x = 0;
     if is_reason_hidden(state) {
-        // It uses the empty row, so that nothing moves during the operation.
+        // The reason uses the empty row, so that nothing moves during the operation.
         x = canvas.spans(last, 1, &[(glyph, style), (" ", style), (&v.reason, style)]);
     }
     let endpoints =

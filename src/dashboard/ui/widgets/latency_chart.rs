@@ -17,7 +17,7 @@ use crate::model::units::latency;
 use crate::model::{MemberId, MemberView};
 use crate::poll::scrapes::{LatencyPoint, MIXIN_WINDOW, ScrapeHistory};
 
-/// This is the usual scrape interval.
+/// Usual scrape interval.
 const STEP: Duration = Duration::from_secs(5);
 /// etcd measures round trips twice a minute, and the next scrape contains them. Until the next one, the value stays.
 const RTT_MAX_AGE: Duration = Duration::from_secs(40);

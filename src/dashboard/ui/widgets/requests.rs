@@ -13,7 +13,7 @@ use crate::model::units::latency;
 use crate::poll::scrapes::MIXIN_WINDOW;
 
 const MAX_METHODS: usize = 8;
-/// This threshold is that of the etcd mixin.
+/// Threshold of the etcd mixin.
 const SLOW: Duration = Duration::from_millis(150);
 
 pub struct RequestStats {

@@ -310,9 +310,9 @@ impl<'a> TimeAxis<'a> {
 pub struct TimeChart<'a> {
     pub name: &'a str,
     pub values: Values,
-    /// This function turns a value into its height, between 0 and 1.
+    /// Turns a value into its height, between 0 and 1.
     pub height: &'a dyn Fn(f64) -> f64,
-    /// This function gives the colour of a row for its height, between 0 and 1.
+    /// Returns the colour of a row for its height, between 0 and 1.
     pub style: &'a dyn Fn(f64) -> Style,
     pub notes: [String; 2],
 }
@@ -380,7 +380,7 @@ pub fn row_at_height(area: Rect, height: f64) -> u16 {
     area.height.saturating_sub(1 + rows_below.unwrap_or(0))
 }
 
-/// This mask keeps every second dot of a braille pattern.
+/// Mask that keeps every second dot of a braille pattern.
 const FEWER_DOTS: u32 = 0x95;
 
 /// Returns the pattern of two columns of dots, each with up to four from the bottom.

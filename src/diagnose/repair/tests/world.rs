@@ -21,7 +21,7 @@ pub enum DataState {
     Recovered,
     /// An old snapshot has made it a cluster of its own.
     Restored,
-    /// It has lost its data, and has started alone with its old ids.
+    /// The member has lost its data, and has started alone with its old ids.
     Emptied,
 }
 

@@ -55,7 +55,7 @@ fn wait_between_members_can_be_stopped() {
 
 #[test]
 fn no_member_is_defragmented_outside_the_window() {
-    // It starts at 08:00 and takes minutes.
+    // The operation starts at 08:00 and takes minutes.
     let window = TimeWindow::parse("07:59-08:01Z").unwrap();
     let options = |wait| RunOptions {
         window: Some(window),
@@ -86,7 +86,7 @@ fn step_that_exceeds_the_timeout_is_not_started() {
 
 #[test]
 fn member_is_not_waited_for_after_the_window() {
-    // It starts at 08:00, and the backup of m3 takes an hour.
+    // The operation starts at 08:00, and the backup of m3 takes an hour.
     let window = Some(TimeWindow::parse("07:59-08:05Z").unwrap());
     let options = RunOptions { window, ..RunOptions::default() };
     let faults = vec![(1, SimFault::OtherClientSaves(2, 3_600))];

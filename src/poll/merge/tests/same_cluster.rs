@@ -19,7 +19,7 @@ fn members_of_another_cluster_with_the_same_id_are_excluded() {
     let detail = view.members[1].detail.as_ref().unwrap().raw();
     assert!(detail.contains("http://10.0.0.2:2379 belongs to another cluster with the same id"), "{detail}");
     assert!(view.conflicts.is_empty(), "these endpoints are from the member list: {:?}", view.conflicts);
-    // They go on being compared, but never with each other alone.
+    // The endpoints are still compared, but never with each other alone.
     assert_eq!(w.0.comparable().len(), 3);
     w.report("localhost:1", ReportBody::Failed(refused()));
     assert!(w.0.comparable().is_empty());

@@ -189,7 +189,7 @@ fn written(state: &State, r: Revision) -> Option<String> {
     Some(match (exact, old.as_str()) {
         (true, "a minute") => "less than 1 min old".to_owned(),
         (true, old) => format!("{old} old"),
-        // It was written before the first poll, so nothing more exact than a minute is known.
+        // The revision was written before the first poll, so nothing more exact than a minute is known.
         (false, "a minute") => return None,
         (false, old) => format!("at least {old} old"),
     })
