@@ -34,7 +34,6 @@ mod journal_format;
 pub mod launch;
 pub mod live_cluster;
 pub mod lock;
-mod old_names;
 pub mod operation;
 pub mod operation_history;
 pub(crate) mod other_operation;

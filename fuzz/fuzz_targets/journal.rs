@@ -14,10 +14,10 @@ use libfuzzer_sys::fuzz_target;
 static CLUSTER: LazyLock<(Recording, ClusterView)> = LazyLock::new(healthy);
 
 /// A rolling defragmentation that was killed in its second step.
-const SEED: &str = r#"{"at":"2026-12-17T02:00:00Z","plan":"p1","event":"confirmed","by":"root","host":"cp1","body":{"title":"Defragmentation of m1, m2","cluster_name":"prod","request":{"defragment":{"members":[],"rule":"dbQuotaUsage > 0.8 || dbSizeFree > 200*1024*1024"}},"terms":{"window":"02:00-04:00Z"},"steps":[{"title":"defragment m1","action":{"do":"defragment","member":"8e9e05c52164694d"}},{"title":"defragment m2","action":{"do":"defragment","member":"91bc3c398fb3c146"}}]}}
-{"at":"2026-12-17T02:00:01Z","plan":"p1","event":"step_begins","step":1,"body":{"title":"defragment m1","action":{"do":"defragment","member":"8e9e05c52164694d"}}}
-{"at":"2026-12-17T02:00:02Z","plan":"p1","event":"step_ended","step":1,"action":{"do":"defragment","member":"8e9e05c52164694d"},"end":"done","figures":{"before":4096,"after":1024,"took_ms":1000}}
-{"at":"2026-12-17T02:00:03Z","plan":"p1","event":"step_begins","step":2,"body":{"title":"defragment m2","action":{"do":"defragment","member":"91bc3c398fb3c146"}}}
+const SEED: &str = r#"{"at":"2026-12-17T02:00:00Z","plan":"p1","event":"confirmed","by":"root","host":"cp1","body":{"title":"Defragmentation of m1, m2","cluster_name":"prod","request":{"defragment":{"members":[],"rule":"dbQuotaUsage > 0.8 || dbSizeFree > 200*1024*1024"}},"options":{"window":"02:00-04:00Z"},"steps":[{"title":"defragment m1","action":{"kind":"defragment","member":"8e9e05c52164694d"}},{"title":"defragment m2","action":{"kind":"defragment","member":"91bc3c398fb3c146"}}]}}
+{"at":"2026-12-17T02:00:01Z","plan":"p1","event":"step_started","step":1,"body":{"title":"defragment m1","action":{"kind":"defragment","member":"8e9e05c52164694d"}}}
+{"at":"2026-12-17T02:00:02Z","plan":"p1","event":"step_ended","step":1,"action":{"kind":"defragment","member":"8e9e05c52164694d"},"outcome":"done","stats":{"before":4096,"after":1024,"took_ms":1000}}
+{"at":"2026-12-17T02:00:03Z","plan":"p1","event":"step_started","step":2,"body":{"title":"defragment m2","action":{"kind":"defragment","member":"91bc3c398fb3c146"}}}
 "#;
 
 fuzz_target!(init: write_seeds("journal", [SEED.into()]), |data: &[u8]| {

@@ -20,8 +20,8 @@ static ANONYMISE: LazyLock<FuzzCommand> = LazyLock::new(|| {
 });
 
 fn seeds() -> [Vec<u8>; 3] {
-    let older = include_bytes!("../../tests/data/recordings/v1.0.etcdtop");
-    [plain_recording::from_file(INCLUDED_RECORDING), plain_recording::from_file(older), INCLUDED_RECORDING[..4096].to_vec()]
+    let lab = include_bytes!("../../tests/data/recordings/lab.etcdtop");
+    [plain_recording::from_file(INCLUDED_RECORDING), plain_recording::from_file(lab), INCLUDED_RECORDING[..4096].to_vec()]
 }
 
 fuzz_target!(init: write_seeds("recording", seeds()), |data: &[u8]| {

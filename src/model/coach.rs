@@ -10,10 +10,8 @@ use super::diagram::Diagram;
 #[serde(rename_all = "snake_case")]
 pub enum ScenarioState {
     /// The lab is causing the fault. The text says what it does now.
-    #[serde(alias = "prepares")]
     Preparing(String),
     #[default]
-    #[serde(alias = "runs")]
     Running,
     Solved,
     /// The goal cannot be reached any more. The text says why.
@@ -34,24 +32,17 @@ pub struct CoachEvent {
     pub at: Timestamp,
     /// The line is a text such as `m2 is the new leader, term 3 (before: m1)`.
     pub line: String,
-    /// Old recordings do not have this field.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    is_action: Option<bool>,
+    /// True for an action of the user or its refusal, and false for a change in the cluster.
+    pub is_action: bool,
 }
 
 impl CoachEvent {
     pub(crate) const fn from_change(at: Timestamp, line: String) -> Self {
-        Self { at, line, is_action: Some(false) }
+        Self { at, line, is_action: false }
     }
 
     pub(crate) const fn from_action(at: Timestamp, line: String) -> Self {
-        Self { at, line, is_action: Some(true) }
-    }
-
-    /// Returns whether it is an action of the user or its refusal, and not a change in the cluster.
-    pub(crate) fn is_action(&self) -> bool {
-        const OLD_PREFIXES: [&str; 2] = ["you: ", "refused: "];
-        self.is_action.unwrap_or_else(|| OLD_PREFIXES.iter().any(|prefix| self.line.starts_with(prefix)))
+        Self { at, line, is_action: true }
     }
 }
 
@@ -64,11 +55,9 @@ pub struct CoachView {
     /// A pager or a colleague reports this.
     pub symptom: String,
     pub step: usize,
-    #[serde(alias = "of")]
     pub step_count: usize,
     pub task: String,
     /// A screen and a place on it, such as `4 Raft: leader and term`.
-    #[serde(alias = "look")]
     pub where_to_look: String,
     /// What is still missing for the goal. `None` when the goal is reached.
     pub missing: Option<String>,
@@ -78,17 +67,13 @@ pub struct CoachView {
     /// Changes since the start of the scenario, oldest first.
     pub changed: Vec<CoachEvent>,
     pub choices: Vec<ActionChoice>,
-    #[serde(alias = "doing")]
     pub running_action: Option<String>,
     pub mistakes: Vec<String>,
-    #[serde(alias = "stand")]
     pub state: ScenarioState,
     /// The score is at most 100. Hints, mistakes and extra time reduce it.
     pub score: u32,
     /// The user could start to work on the scenario at this time.
-    #[serde(alias = "began")]
     pub started_at: Option<Timestamp>,
-    #[serde(alias = "ended")]
     pub finished_at: Option<Timestamp>,
     /// Paragraphs that say what etcd did internally, shown after the end.
     pub debrief: Vec<String>,

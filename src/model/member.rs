@@ -225,7 +225,6 @@ pub struct MemberView {
     pub endpoint: Option<Endpoint>,
     /// Further endpoints from the command line that lead to the same member.
     #[serde(default)]
-    #[serde(alias = "also_at")]
     pub other_endpoints: Vec<Endpoint>,
     #[serde(default)]
     pub client_urls: Vec<UntrustedText>,
@@ -259,15 +258,12 @@ pub struct MemberView {
     /// Last `Status` response. It stays when the member stops responding.
     pub status: Option<MemberStatus>,
     pub status_at: Option<Timestamp>,
-    #[serde(alias = "status_asked")]
     pub status_requested_at: Option<Timestamp>,
     pub metrics: Option<Arc<MetricsSample>>,
     pub metrics_at: Option<Timestamp>,
     /// The last successful scrape was requested at this time.
-    #[serde(alias = "metrics_asked")]
     pub metrics_requested_at: Option<Timestamp>,
     /// The last scrape, successful or not, was requested at this time.
-    #[serde(alias = "scrape_asked")]
     pub scrape_requested_at: Option<Timestamp>,
     pub metrics_error: Option<UntrustedText>,
     /// How far the member's clock is ahead of ours, from the `Date` headers of its responses.

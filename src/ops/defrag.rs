@@ -29,7 +29,7 @@ pub(super) const EXPLANATION: GlossaryEntry = GlossaryEntry {
 pub struct DefragOptions {
     /// An empty list means every voter.
     pub members: Vec<MemberId>,
-    #[serde(alias = "without", skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub excluded: Vec<MemberId>,
     /// Move the leader before its member is defragmented.
     pub move_leader: bool,

@@ -44,7 +44,6 @@ pub struct DeleteRequest {
     /// `None` until the keys are measured. A plan needs it.
     pub size: Option<DeleteSize>,
     /// The snapshot is saved there. Without a directory the plan has no snapshot.
-    #[serde(alias = "folder")]
     pub directory: Option<PathBuf>,
     /// Whether an interrupted operation may have deleted some of the keys.
     pub is_resumed: bool,

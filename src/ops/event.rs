@@ -27,7 +27,6 @@ pub enum Progress {
         per_second: Option<Bytes>,
     },
     /// All bytes of a snapshot are in the file. It is verified before it gets its final name.
-    #[serde(alias = "verifies")]
     Verifying,
     /// How many keys of a deletion are gone, or how many a performance check has written.
     Keys { done: u64, of: u64 },
@@ -66,7 +65,6 @@ pub enum OperationEvent {
     /// The engine waits for a condition before or after a step.
     Waiting {
         step: usize,
-        #[serde(alias = "why")]
         reason: String,
     },
     /// Only a rolling restart has it.
@@ -74,7 +72,6 @@ pub enum OperationEvent {
         step: usize,
         instruction: Instruction,
     },
-    #[serde(alias = "began")]
     StepStarted {
         step: usize,
         /// Right before the call is sent.
@@ -83,19 +80,17 @@ pub enum OperationEvent {
     /// The leader has changed, or another client saves a snapshot of a member. These are all steps in their new order.
     Reordered(Vec<Step>),
     /// The call of a step is over. The engine still waits for the condition after it.
-    #[serde(alias = "answered")]
     StepAnswered {
         step: usize,
-        #[serde(rename = "outcome", alias = "end")]
+        #[serde(rename = "outcome")]
         end: StepOutcome,
         /// Milliseconds; none if the response was lost.
         took_ms: Option<u64>,
     },
     StepEnded {
         step: usize,
-        #[serde(rename = "outcome", alias = "end")]
+        #[serde(rename = "outcome")]
         end: StepOutcome,
-        #[serde(alias = "figures")]
         stats: StepStats,
     },
     Ended(OperationOutcome),

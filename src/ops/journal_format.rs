@@ -1,5 +1,4 @@
-//! Turns plans and [`OperationEvent`]s into lines of the journal, and back. A renamed field keeps its old name as an alias, so
-//! old journals stay readable. An older build cannot read the new names, and must not use this journal.
+//! Turns plans and [`OperationEvent`]s into lines of the journal, and back.
 
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
@@ -55,14 +54,13 @@ pub(super) struct JournalStep {
 #[serde(tag = "event", rename_all = "snake_case")]
 enum StoredContent<P, S> {
     Confirmed(JournalPlan<P>),
-    #[serde(alias = "step_begins")]
     StepStarted {
         step: usize,
         body: S,
     },
     StepAnswered {
         step: usize,
-        #[serde(rename = "outcome", alias = "end")]
+        #[serde(rename = "outcome")]
         end: StepOutcome,
         took_ms: Option<u64>,
     },
@@ -70,13 +68,13 @@ enum StoredContent<P, S> {
         step: usize,
         #[serde(default, deserialize_with = "if_readable")]
         action: Option<StepAction>,
-        #[serde(rename = "outcome", alias = "end")]
+        #[serde(rename = "outcome")]
         end: StepOutcome,
-        #[serde(default, alias = "figures")]
+        #[serde(default)]
         stats: Box<StepStats>,
     },
     Ended {
-        #[serde(rename = "outcome", alias = "end")]
+        #[serde(rename = "outcome")]
         end: OperationOutcome,
     },
 }
@@ -154,22 +152,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_the_first_version_are_read_and_written_with_new_names() {
-        let stop = r#""stopped":{"cause":"program_ends","place":"before defragment m3"}"#;
-        let names = [
-            ("as_leader", "can_be_leader"),
-            ("danger", "confirm_reason"),
-            ("do", "kind"),
-            ("end", "outcome"),
-            ("figures", "stats"),
-            ("folder", "directory"),
-            ("name_to_type", "confirm_name"),
-            ("step_begins", "step_started"),
-            ("terms", "options"),
-            ("verdict", "result"),
-        ];
+    fn stored_lines_are_read_and_written_unchanged() {
         let mut steps = Vec::new();
-        for stored in include_str!("../../tests/data/first-version/8cd2d2c321664890.jsonl").lines() {
+        for stored in include_str!("../../tests/data/stopped-operation/8cd2d2c321664890.jsonl").lines() {
             let JournalLine { at, plan, content } = decode::<Plan>(stored.as_bytes()).unwrap();
             let written = match content {
                 LineContent::Plan(JournalPlan { by, host, record, body }) => {
@@ -178,11 +163,7 @@ mod tests {
                 }
                 LineContent::Event(event, _) => encode_event(at.unwrap(), &plan, &steps, &event).unwrap(),
             };
-            let stored = stored.replace(r#""cancelled":"the program ends, before defragment m3""#, stop);
-            let expected = names
-                .iter()
-                .fold(stored, |line, (old, new)| line.replace(&format!("{old:?}"), &format!("{new:?}")));
-            assert_eq!(written.unwrap(), expected);
+            assert_eq!(written.unwrap(), stored);
         }
     }
 }

@@ -16,13 +16,10 @@ use crate::model::MemberId;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StepState {
-    #[serde(alias = "ahead")]
     Pending,
     /// Running since the given time.
-    #[serde(alias = "runs")]
     Running(Timestamp),
     /// Its call is over, after this many milliseconds. The engine waits for the condition after it.
-    #[serde(alias = "settles")]
     Settling(StepOutcome, Option<u64>),
     Ended(StepOutcome, StepStats),
 }
@@ -77,9 +74,8 @@ pub struct Operation {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub times: Vec<StepTime>,
     /// Whether it stops at the next safe point.
-    #[serde(alias = "stopping")]
     pub is_stopping: bool,
-    #[serde(rename = "outcome", alias = "end")]
+    #[serde(rename = "outcome")]
     pub end: Option<(OperationOutcome, Timestamp)>,
 }
 

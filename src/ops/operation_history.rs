@@ -52,14 +52,14 @@ pub struct PastOperation {
     /// `None` if a later version wrote it in another way.
     #[serde(deserialize_with = "if_readable")]
     pub request: Option<PlanRequest>,
-    #[serde(alias = "terms", deserialize_with = "if_readable")]
+    #[serde(deserialize_with = "if_readable")]
     pub options: RunOptions,
     /// The interrupted operation that this one resumed.
     pub continues: Option<PlanId>,
     /// The steps are in the order in which they were done.
     pub steps: Vec<PastStep>,
     /// `None` while the operation runs, and if its process was killed.
-    #[serde(rename = "outcome", alias = "end")]
+    #[serde(rename = "outcome")]
     pub end: Option<OperationOutcome>,
 }
 
@@ -71,9 +71,8 @@ pub struct PastStep {
     pub subject: Subject,
     #[serde(deserialize_with = "if_readable")]
     pub action: Option<StepAction>,
-    #[serde(alias = "began")]
     pub is_started: bool,
-    #[serde(rename = "outcome", alias = "end")]
+    #[serde(rename = "outcome")]
     pub end: Option<StepOutcome>,
 }
 
@@ -190,13 +189,11 @@ pub struct OperationHistory {
     #[serde(skip)]
     pub different_data_by_selector: BTreeMap<String, Vec<MemberId>>,
     /// The process that holds the lock now. It runs the last operation.
-    #[serde(alias = "held_by")]
     pub lock_holder: Option<String>,
     /// The id of the host that has read the journal, see [`host_id`].
     #[serde(skip)]
     pub this_host: String,
     /// Partial files of interrupted snapshots that were removed when the journal was read.
-    #[serde(alias = "swept")]
     pub removed_parts: Vec<String>,
 }
 

@@ -24,13 +24,12 @@ pub enum StepOutcome {
     /// Nothing was sent, because a condition was not met.
     Skipped(String),
     /// Nothing was sent, because there was nothing left to do.
-    #[serde(alias = "needless")]
     NotNeeded(String),
 }
 
 /// Each text gives the reason for the outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
-#[serde(remote = "Self", rename_all = "snake_case")]
+#[serde(rename_all = "snake_case")]
 pub enum OperationOutcome {
     #[strum(to_string = "done")]
     Done,

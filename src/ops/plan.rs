@@ -60,7 +60,6 @@ pub struct Step {
     /// The expected db size after the step.
     pub after: Option<Bytes>,
     /// Whether the member may be defragmented while it is the leader.
-    #[serde(alias = "as_leader")]
     pub can_be_leader: bool,
     /// Shell command that does the same as the step.
     pub etcdctl: String,
@@ -81,7 +80,6 @@ pub enum CheckResult {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreflightCheck {
-    #[serde(alias = "verdict")]
     pub result: CheckResult,
     pub line: String,
 }
@@ -120,7 +118,6 @@ pub(super) fn etcdctl_for_member(view: &ClusterView, id: MemberId, arguments: &s
 pub enum OnStepFailure {
     Stop,
     /// The other steps run if their own conditions are met.
-    #[serde(alias = "go_on")]
     Continue,
 }
 
@@ -166,12 +163,10 @@ pub struct Plan {
     #[serde(skip)]
     pub different_data: Vec<MemberId>,
     /// Why the name must be typed although no check warns.
-    #[serde(alias = "danger")]
     pub confirm_reason: Option<String>,
-    #[serde(alias = "name_to_type")]
     pub confirm_name: String,
     pub after_failure: OnStepFailure,
-    #[serde(alias = "terms", default)]
+    #[serde(default)]
     pub options: RunOptions,
 }
 

@@ -37,7 +37,6 @@ pub enum PlanRequest {
     Snapshot {
         /// Without a member, the plan chooses the healthiest follower.
         member: Option<MemberId>,
-        #[serde(alias = "folder")]
         directory: PathBuf,
         /// Without a name, the file is named after the cluster, the time and the revision.
         name: Option<String>,
@@ -48,7 +47,6 @@ pub enum PlanRequest {
     /// Saves a snapshot, compacts, defragments, disarms, and tests a write.
     RecoverNoSpace {
         /// The snapshot is saved there. Without a directory the plan has no snapshot.
-        #[serde(alias = "folder")]
         directory: Option<PathBuf>,
         /// The compaction keeps this number of revisions.
         keep: u64,
@@ -65,7 +63,7 @@ pub enum PlanRequest {
 
 /// What a step does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(remote = "Self", tag = "kind", rename_all = "snake_case")]
+#[serde(tag = "kind", rename_all = "snake_case")]
 #[derive(strum::IntoStaticStr, strum::EnumDiscriminants)]
 #[strum_discriminants(name(StepKind), derive(strum::EnumIter))]
 #[strum(serialize_all = "snake_case")]
@@ -107,7 +105,6 @@ pub enum StepAction {
     /// `Maintenance.HashKV`, one voter at a time.
     HashCheck,
     /// A put and a delete of a key of etcdtop.
-    #[serde(alias = "prove_write")]
     TestWrite {
         /// `etcdtop/proof`, unless `--test-key-prefix` sets another prefix.
         key: String,

@@ -65,12 +65,10 @@ pub enum UserAction {
     /// Stop the operation after the current step.
     Stop,
     /// Start a hash check. Only old recordings have this action, because a hash check is an operation now.
-    #[serde(alias = "compare")]
     HashCheck,
     /// Verify this snapshot.
     Verify(PathBuf),
     /// Change the poll interval, in milliseconds.
-    #[serde(alias = "pace")]
     PollInterval(u64),
 }
 

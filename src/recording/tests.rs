@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use super::encoder::Encoder;
 use super::frame::{self, MAX_FIRST_LINE, kind};
 use super::reader::INCOMPLETE;
-use super::{Cursor, Recording, RecordingEntry, RecordingError, UserAction};
+use super::{Cursor, Recording, RecordingEntry, RecordingError};
 use crate::model::text::is_dangerous;
 use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
@@ -186,10 +186,10 @@ fn unknown_records_and_fields_are_skipped() {
     assert_eq!(RecordingEntry::from_json(kind::FULL_VIEW, view).unwrap().unwrap(), entries[3].1);
 }
 
-/// Do not write this file again: it proves that a file of the first version can still be read.
+/// Do not write this file again: it proves that a stored file can still be read.
 #[test]
-fn file_of_the_first_version_is_read() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/recordings/v1.0.etcdtop");
+fn stored_file_is_read() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/recordings/lab.etcdtop");
     let recording = Recording::open(path.as_ref()).unwrap();
     let read_entries = read(&recording);
     let views: Vec<_> = read_entries
@@ -444,11 +444,4 @@ fn record_with_bytes_after_the_end_of_its_stream_is_skipped() {
     let (sender, result) = std::sync::mpsc::channel();
     std::thread::spawn(move || sender.send(read(&open(bytes).unwrap())));
     assert_eq!(result.recv_timeout(std::time::Duration::from_secs(20)).unwrap(), entries);
-}
-
-#[test]
-fn user_actions_with_old_names_are_read() {
-    let read = |json| serde_json::from_str::<UserAction>(json).unwrap();
-    assert_eq!(read(r#"{"pace":250}"#), UserAction::PollInterval(250));
-    assert_eq!(read(r#""compare""#), UserAction::HashCheck);
 }

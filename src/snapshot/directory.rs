@@ -20,7 +20,6 @@ pub struct SavedSnapshot {
     pub size: Bytes,
     /// The time comes from the metadata file. It is the modification time if there is none, or if its time is in the future.
     pub taken_at: Timestamp,
-    #[serde(alias = "side")]
     pub metadata: Option<SnapshotMetadata>,
     /// Reason why the snapshot does not count as verified.
     pub problem: Option<String>,
@@ -60,10 +59,10 @@ impl SavedSnapshot {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectoryListing {
     /// The newest snapshot comes first.
-    #[serde(alias = "saved", default)]
+    #[serde(default)]
     pub snapshots: Vec<SavedSnapshot>,
     /// Unfinished snapshots: another process is writing them, or was killed.
-    #[serde(alias = "parts", default)]
+    #[serde(default)]
     pub partial_files: Vec<PathBuf>,
 }
 

@@ -423,13 +423,3 @@ proptest! {
         let _ = fast_damages(&bytes);
     }
 }
-
-#[test]
-fn listing_with_the_field_names_of_old_recordings_is_read() {
-    let listing = DirectoryListing { partial_files: vec!["a.db.part".into()], ..crate::testing::listing() };
-    let mut json = serde_json::to_string(&listing).unwrap();
-    for (new, old) in [("snapshots", "saved"), ("metadata", "side"), ("partial_files", "parts")] {
-        json = json.replace(&format!("\"{new}\":"), &format!("\"{old}\":"));
-    }
-    assert_eq!(serde_json::from_str::<DirectoryListing>(&json).unwrap(), listing);
-}

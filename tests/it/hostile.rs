@@ -264,7 +264,7 @@ fn hostile_names_in_files_control_no_terminal() {
         path("config.toml".into()),
         path("m.prom".into()),
     );
-    std::fs::copy("tests/data/recordings/v1.0.etcdtop", &recording).unwrap();
+    std::fs::copy("tests/data/recordings/lab.etcdtop", &recording).unwrap();
     let name = serde_json::to_string(&format!("prod{HOSTILE_TEXT}")).unwrap();
     std::fs::write(&config, format!("[contexts.{name}]\nendpoints = [\"127.0.0.1:1\"]\n")).unwrap();
     let context = format!("prod{HOSTILE_TEXT}");

@@ -339,7 +339,7 @@ async fn journal_has_one_writer_and_shows_interrupted_operation() {
     drop(first);
     // The process was killed during a step, in the middle of a line.
     let line = r#"{"at":"2026-11-21T08:00:00Z","plan":"p1","event":"confirmed","by":"me","body":{"title":"Roll","steps":[{"title":"defragment m1"}]}}
-{"at":"2026-11-21T08:00:01Z","plan":"p1","event":"step_begins","step":1,"body":{}}
+{"at":"2026-11-21T08:00:01Z","plan":"p1","event":"step_started","step":1,"body":{}}
 {"at":"2026-11-21T08:00"#;
     std::fs::write(directory.path().join("abc.jsonl"), line).unwrap();
     let history = operation_history::read(directory.path(), id);

@@ -146,7 +146,7 @@ fn anonymised_recording_has_no_names() {
     }
 }
 
-pub const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/recordings/v1.0.etcdtop");
+pub const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/recordings/lab.etcdtop");
 
 #[test]
 fn replay_seeks_and_plays_in_a_terminal() {

@@ -1,4 +1,4 @@
-//! Reads a journal and a snapshot that the first version of etcdtop wrote (commit c3c9a8f). Do not write these files again.
+//! Reads a stored journal and a stored snapshot. Do not write these files again.
 //! `src/recording/tests.rs` does the same with a recording.
 
 use std::path::Path;
@@ -11,11 +11,11 @@ use serde_json::Value;
 
 use crate::replay::{STORED, views};
 
-const DIRECTORY: &str = "tests/data/first-version";
+const DIRECTORY: &str = "tests/data/stopped-operation";
 
 /// A snapshot, a compaction, and a rolling defragmentation whose terminal was closed after the first member.
 #[test]
-fn journal_of_the_first_version_is_read_and_can_be_resumed() {
+fn stored_journal_is_read_and_can_be_resumed() {
     let (_, history) = operation_history::read_all(Path::new(DIRECTORY)).remove(0);
     assert_eq!((history.operations.len(), history.rates.len()), (3, 1), "{history:?}");
     for past in &history.operations {
@@ -28,7 +28,7 @@ fn journal_of_the_first_version_is_read_and_can_be_resumed() {
 }
 
 #[test]
-fn metadata_of_the_first_version_is_read_and_written_unchanged() {
+fn stored_metadata_is_read_and_written_unchanged() {
     let saved = list(Path::new(DIRECTORY)).unwrap().snapshots.remove(0);
     assert!(!saved.is_damaged, "{saved:?}");
     let stored = std::fs::read(format!("{DIRECTORY}/prod.db.json")).unwrap();

@@ -20,7 +20,7 @@ fn read_journal(view: &ClusterView, lines: &[String]) -> OperationHistory {
 fn interrupted_journal(view: &ClusterView) -> Vec<String> {
     let [a, b, c] = [0, 1, 2].map(|i| view.members[i].id.unwrap());
     let step =
-        |id| format!(r#"{{"title":"defragment {id}","action":{{"do":"defragment","member":"{id}"}}}}"#);
+        |id| format!(r#"{{"title":"defragment {id}","action":{{"kind":"defragment","member":"{id}"}}}}"#);
     let event = |rest: String| format!(r#"{{"at":"2026-11-21T08:00:00Z","plan":"p1",{rest}}}"#);
     vec![
         event(format!(
@@ -29,11 +29,11 @@ fn interrupted_journal(view: &ClusterView) -> Vec<String> {
             step(b),
             step(c)
         )),
-        event(format!(r#""event":"step_begins","step":1,"body":{}"#, step(b))),
+        event(format!(r#""event":"step_started","step":1,"body":{}"#, step(b))),
         event(format!(
-            r#""event":"step_ended","step":1,"action":{{"do":"defragment","member":"{b}"}},"end":"done","figures":{{"before":9,"after":4000,"took_ms":2000,"note":null}}"#
+            r#""event":"step_ended","step":1,"action":{{"kind":"defragment","member":"{b}"}},"outcome":"done","stats":{{"before":9,"after":4000,"took_ms":2000,"note":null}}"#
         )),
-        event(format!(r#""event":"step_begins","step":2,"body":{}"#, step(c))),
+        event(format!(r#""event":"step_started","step":2,"body":{}"#, step(c))),
     ]
 }
 
@@ -66,14 +66,14 @@ fn journal_lines_are_matched_to_steps_by_action() {
     journal.truncate(1);
     let event = |rest: String| format!(r#"{{"at":"2026-11-21T08:00:00Z","plan":"p1",{rest}}}"#);
     journal.push(event(format!(
-        r#""event":"step_ended","step":1,"action":{{"do":"defragment","member":"{b}"}},"end":{{"needless":"x"}},"figures":{{}}"#
+        r#""event":"step_ended","step":1,"action":{{"kind":"defragment","member":"{b}"}},"outcome":{{"not_needed":"x"}},"stats":{{}}"#
     )));
     // This step was not planned.
-    let move_leader = format!(r#"{{"do":"move_leader","from":"{a}","to":"{b}"}}"#);
+    let move_leader = format!(r#"{{"kind":"move_leader","from":"{a}","to":"{b}"}}"#);
     journal.push(event(format!(
-        r#""event":"step_begins","step":2,"body":{{"title":"move","action":{move_leader}}}"#
+        r#""event":"step_started","step":2,"body":{{"title":"move","action":{move_leader}}}"#
     )));
-    journal.push(event(r#""event":"step_answered","step":2,"end":"done","took_ms":5"#.into()));
+    journal.push(event(r#""event":"step_answered","step":2,"outcome":"done","took_ms":5"#.into()));
     let history = read_journal(&view, &journal);
     let open = history.resumable_operation().unwrap();
     let Ok(PlanRequest::Defragment(DefragOptions { members, .. })) = history.remaining_request(open, &view)
@@ -93,26 +93,26 @@ fn operation_is_resumable_until_later_ones_did_the_rest() {
             r#"{{"at":"2026-11-21T09:00:00Z","plan":"p2","event":"confirmed","by":"me","body":{{"title":"x","continues":{continues},"request":{request},"steps":[{steps}]}}}}"#
         ));
         if ended {
-            all.push(r#"{"at":"2026-11-21T09:00:01Z","plan":"p2","event":"ended","end":"done"}"#.into());
+            all.push(r#"{"at":"2026-11-21T09:00:01Z","plan":"p2","event":"ended","outcome":"done"}"#.into());
         }
         read_journal(&view, &all).resumable_operation().map(|p| p.plan.0.clone())
     };
     let roll = r#"{"defragment":{"members":[],"move_leader":false,"rule":null}}"#;
     let left = format!(
-        r#"{{"title":"x","action":{{"do":"defragment","member":"{}"}}}}"#,
+        r#"{{"title":"x","action":{{"kind":"defragment","member":"{}"}}}}"#,
         view.members[0].id.unwrap()
     );
-    let snapshot = r#"{"snapshot":{"member":null,"folder":"/x"}}"#;
+    let snapshot = r#"{"snapshot":{"member":null,"directory":"/x"}}"#;
     assert_eq!(later(snapshot, "null", "", true).as_deref(), Some("p1"), "a snapshot does not replace it");
     // Another defragmentation only counts for the members that it defragmented.
     assert_eq!(later(roll, "null", "", true).as_deref(), Some("p1"));
     let [a, c] = [0, 2].map(|i| view.members[i].id.unwrap());
     let ended = |n: usize, id| {
         format!(
-            r#"{{"at":"2026-11-21T09:00:00Z","plan":"p2","event":"step_ended","step":{n},"action":{{"do":"defragment","member":"{id}"}},"end":"done","figures":{{}}}}"#
+            r#"{{"at":"2026-11-21T09:00:00Z","plan":"p2","event":"step_ended","step":{n},"action":{{"kind":"defragment","member":"{id}"}},"outcome":"done","stats":{{}}}}"#
         )
     };
-    let step = |id| format!(r#"{{"title":"x","action":{{"do":"defragment","member":"{id}"}}}}"#);
+    let step = |id| format!(r#"{{"title":"x","action":{{"kind":"defragment","member":"{id}"}}}}"#);
     let mut all = interrupted_journal(&view);
     all.push(format!(
         r#"{{"at":"2026-11-21T09:00:00Z","plan":"p2","event":"confirmed","by":"me","body":{{"title":"x","request":{roll},"steps":[{},{}]}}}}"#,
@@ -199,12 +199,12 @@ fn defragmentation_without_its_last_disarm_is_resumable() {
     view.alarms = vec![crate::model::Alarm { member, kind: AlarmKind::NoSpace }];
     let event =
         |plan: &str, rest: String| format!(r#"{{"at":"2026-11-21T08:00:00Z","plan":"{plan}",{rest}}}"#);
-    let defragment = format!(r#"{{"do":"defragment","member":"{member}"}}"#);
-    let disarm = r#"{"do":"disarm","member":null,"alarm":"NOSPACE"}"#;
+    let defragment = format!(r#"{{"kind":"defragment","member":"{member}"}}"#);
+    let disarm = r#"{"kind":"disarm","member":null,"alarm":"NOSPACE"}"#;
     let done = |plan, step, action: &str| {
         event(
             plan,
-            format!(r#""event":"step_ended","step":{step},"action":{action},"end":"done","figures":{{}}"#),
+            format!(r#""event":"step_ended","step":{step},"action":{action},"outcome":"done","stats":{{}}"#),
         )
     };
     let mut journal = vec![
@@ -215,7 +215,10 @@ fn defragmentation_without_its_last_disarm_is_resumable() {
             ),
         ),
         done("p1", 1, &defragment),
-        event("p1", r#""event":"ended","end":{"cancelled":"the program ends, before b"}"#.into()),
+        event(
+            "p1",
+            r#""event":"ended","outcome":{"stopped":{"cause":"program_ends","place":"before b"}}"#.into(),
+        ),
     ];
     let history = read_journal(&view, &journal);
     assert_eq!(
@@ -235,7 +238,7 @@ fn defragmentation_without_its_last_disarm_is_resumable() {
 /// The journal line of a step that is done. `stats` are in JSON.
 fn done_step(step: usize, action: &str, stats: &str) -> String {
     format!(
-        r#"{{"at":"2026-11-21T09:00:00Z","plan":"p1","event":"step_ended","step":{step},"action":{action},"end":"done","figures":{{"before":null,"after":null,"took_ms":1,"note":null,{stats}}}}}"#
+        r#"{{"at":"2026-11-21T09:00:00Z","plan":"p1","event":"step_ended","step":{step},"action":{action},"outcome":"done","stats":{{"before":null,"after":null,"took_ms":1,"note":null,{stats}}}}}"#
     )
 }
 
@@ -250,7 +253,7 @@ fn member_with_different_data_is_known_until_a_check_finds_all_equal() {
         });
         let answers: Vec<_> = answers.collect();
         let hashes = serde_json::json!({"revision": 9, "at": "2026-11-21T09:00:00Z", "answers": answers});
-        done_step(1, r#"{"do":"hash_check"}"#, &format!(r#""hashes":{hashes}"#))
+        done_step(1, r#"{"kind":"hash_check"}"#, &format!(r#""hashes":{hashes}"#))
     };
     let mut journal = interrupted_journal(&view);
     let mut after = |hashes| {
@@ -273,7 +276,8 @@ fn last_snapshot_counts_only_while_its_file_exists() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("x.db");
     let mut journal = interrupted_journal(&view);
-    let action = format!(r#"{{"do":"snapshot","member":"{}","file":{file:?}}}"#, view.members[0].id.unwrap());
+    let action =
+        format!(r#"{{"kind":"snapshot","member":"{}","file":{file:?}}}"#, view.members[0].id.unwrap());
     journal.push(done_step(1, &action, &format!(r#""file":{file:?}"#)));
     fs::write(&file, "").unwrap();
     assert!(read_journal(&view, &journal).last_snapshot.is_some());

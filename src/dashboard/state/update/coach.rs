@@ -58,7 +58,7 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
     // The timeline of a recording also contains the user's actions and mistakes.
     let known = before.map_or(&[][..], |b| b.changed.as_slice());
     let fresh = now.changed.iter().rev().take(MAX_CHANGES).rev().filter(|c| !known.contains(c));
-    for change in fresh.filter(|c| c.is_action()) {
+    for change in fresh.filter(|c| c.is_action) {
         state.shown.add_event(Severity::Note, kind, format!("lab: {}", change.line));
     }
     for mistake in now.mistakes.iter().filter(|m| before.is_none_or(|b| !b.mistakes.contains(m))) {

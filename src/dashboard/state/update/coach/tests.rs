@@ -188,11 +188,3 @@ fn coach_window_scrolls_and_closes() {
     press(&mut s, "C j j k");
     assert!(matches!(s.overlay, Some(Overlay::Coach { scroll: 1 })), "{:?}", s.overlay);
 }
-
-#[test]
-fn action_in_an_old_recording_is_recognised_by_its_text() {
-    for (line, is_action) in [("you: start m2 again", true), ("m2 refused: nothing listens", false)] {
-        let stored = serde_json::json!({"at": test_time(), "line": line});
-        assert_eq!(serde_json::from_value::<CoachEvent>(stored).unwrap().is_action(), is_action, "{line}");
-    }
-}
