@@ -1,4 +1,4 @@
-//! Checked access to files and programs, and the system calls that differ between Linux and macOS.
+//! Checked access to files and programs, signals, and the system calls that differ between Linux and macOS.
 //!
 //! On macOS, etcdtop works with remote clusters and with files. A command that needs `/proc`, or that starts other programs, calls
 //! [`require_linux`] before it does anything.
@@ -10,6 +10,7 @@ mod linux;
 mod macos;
 mod paths;
 pub mod programs;
+pub mod signals;
 
 use std::time::Duration;
 

@@ -27,7 +27,6 @@ use super::exit::Exit;
 use super::output::{self, print, print_json, warn_if_unwritten};
 use super::runtime::{Deadline, Interruption, deadline_after, run_async, unless_interrupted, wait_for_end};
 use crate::config::{OutputFormat, Settings};
-use crate::dashboard::terminal::Signals;
 use crate::model::text::printable;
 use crate::model::units::short_duration;
 use crate::model::{ClusterId, ClusterView};
@@ -40,6 +39,7 @@ use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
 use crate::ops::planner::PlanError;
 use crate::ops::run_options::RunOptions;
+use crate::os::signals::Signals;
 use crate::poll::ClusterPoller;
 
 /// How long the end of the program waits until the cluster lock is removed.

@@ -24,7 +24,6 @@ use super::runtime::{run_async, wait_for_end};
 use super::screen;
 use crate::config::{ConfigError, Settings, parse_size};
 use crate::dashboard::state::demo::DemoGuide;
-use crate::dashboard::terminal::Signals;
 use crate::dashboard::{ClusterOptions, DisplayOptions, show_cluster};
 use crate::etcd::{ConnectionOptions, Dialer};
 use crate::lab::scenario::{MYSTERY, Scenario};
@@ -37,6 +36,7 @@ use crate::lab::{
 use crate::model::next_step::ConnectionFlags;
 use crate::model::{Bytes, Endpoint};
 use crate::os::programs;
+use crate::os::signals::Signals;
 use crate::os::{require_linux, watch_new_files};
 use crate::poll::{HUNG_TIMEOUT, PollOptions};
 use itertools::Itertools;

@@ -5,8 +5,7 @@ use std::time::Duration;
 use color_eyre::Result;
 use tokio::time::{Instant, sleep_until};
 
-use crate::dashboard::terminal::signals::stop_job;
-use crate::dashboard::terminal::{Signal, Signals};
+use crate::os::signals::{Signal, Signals, stop_job};
 
 /// Timeout for a directory that is only needed for a warning. A network disk may hang.
 pub(super) const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(5);

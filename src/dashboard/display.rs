@@ -8,8 +8,9 @@ use tokio::time::Instant;
 use super::state::State;
 use super::state::dashboard_state::DisplayStyle;
 use super::state::operation_progress::operation_share;
-use super::terminal::{Painter, Signals, TerminalGuard, TerminalInput, background, output, progress};
+use super::terminal::{Painter, TerminalGuard, TerminalInput, background, output, progress};
 use super::{PrintLine, ui};
+use crate::os::signals::Signals;
 
 pub(super) struct Terminal {
     pub(super) guard: TerminalGuard,

@@ -14,9 +14,10 @@ use super::display::{Display, Terminal};
 use super::state::burst::KeyBurst;
 use super::state::update::next_deadline;
 use super::state::{Effect, Message, State, update};
-use super::terminal::{Signal, TerminalInput, clipboard, progress, signals};
+use super::terminal::{TerminalInput, clipboard, progress};
 use crate::config::FleetContexts;
 use crate::model::units::time_between;
+use crate::os::signals::{self, Signal};
 
 #[derive(Debug)]
 pub enum ExitReason {

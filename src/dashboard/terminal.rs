@@ -1,4 +1,4 @@
-//! The only user of crossterm: terminal modes, output, input, signals and clipboard.
+//! The only user of crossterm: terminal modes, output, input and clipboard.
 
 pub(crate) mod background;
 pub(crate) mod clipboard;
@@ -8,9 +8,7 @@ pub(crate) mod input;
 pub(crate) mod output;
 pub(crate) mod paint;
 pub(crate) mod progress;
-pub(crate) mod signals;
 
 pub use guard::TerminalGuard;
 pub use input::TerminalInput;
 pub use paint::Painter;
-pub use signals::{Signal, Signals};

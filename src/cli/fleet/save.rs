@@ -23,9 +23,9 @@ use crate::cli::output::{self, format_revision, or_dash, print, print_json, tabl
 use crate::cli::runtime::{run_async, wait_for_end};
 use crate::cli::snapshot::{SaveArgs, is_directory};
 use crate::config::OutputFormat;
-use crate::dashboard::terminal::Signals;
 use crate::etcd::ConnectionOptions;
 use crate::os::programs;
+use crate::os::signals::Signals;
 use crate::snapshot::SnapshotMetadata;
 
 /// Snapshots that are saved at the same time. More would compete for the same disk and network.

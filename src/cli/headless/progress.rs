@@ -15,7 +15,6 @@ use crate::cli::connect::output_format;
 use crate::cli::output::{self, print_json, warn_if_unwritten};
 use crate::cli::runtime::Deadline;
 use crate::config::{OnHangup, OutputFormat, Settings};
-use crate::dashboard::terminal::{Signal, Signals};
 use crate::dashboard::ui::fit_columns;
 use crate::model::text::printable;
 use crate::model::units::age;
@@ -24,6 +23,7 @@ use crate::ops::operation::{Operation, StepState};
 use crate::ops::outcome::step_line;
 use crate::ops::restart::{Instruction, InstructionKind};
 use crate::ops::{OperationEvent, Progress, StopMode, StopReason, StopRequest};
+use crate::os::signals::{Signal, Signals};
 
 const HANGUP: u8 = 1;
 const INTERRUPT: u8 = 2;

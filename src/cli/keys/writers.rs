@@ -18,13 +18,13 @@ use crate::cli::output::key_groups::GroupRows;
 use crate::cli::output::{self, MAX_NAME, or_dash, print_result, table};
 use crate::cli::runtime::wait_for_end_without_suspend;
 use crate::config::{OutputFormat, Settings, parse_positive_duration};
-use crate::dashboard::terminal::Signals;
 use crate::diagnose::DiagnosisInput;
 use crate::keys::{KeyReader, KeysError, TempDirectories, WriteTally, WriteWatcher, read_kept_writes};
 use crate::model::keys::{KeyLevel, UnknownCause, WriteCounts, WriteReport, WriterName, share};
 use crate::model::text::shortened;
 use crate::model::units::{percent, span, thousands};
 use crate::model::{Bytes, ClusterView, UntrustedText};
+use crate::os::signals::Signals;
 use crate::poll::history::ClusterHistory;
 
 #[derive(Args, Debug)]

@@ -16,9 +16,9 @@ use crate::cli::output::{print, write_stdout};
 use crate::cli::runtime::wait_for_end;
 use crate::cli::screen::require_terminal;
 use crate::config::state_directory;
-use crate::dashboard::terminal::Signals;
 use crate::lab::LabError;
 use crate::lab::course::{CourseProgress, Lesson, PARTS, format_paragraphs, lessons};
+use crate::os::signals::Signals;
 
 const COLUMNS: usize = 78;
 const PART_COLUMNS: usize = COLUMNS / PARTS.len();

@@ -17,12 +17,12 @@ use crate::cli::runtime::wait_for_end;
 use crate::cli::screen;
 use crate::config::{Origin, Settings};
 use crate::dashboard::tasks::session_recorder::SessionRecorder;
-use crate::dashboard::terminal::Signals;
 use crate::dashboard::{ClusterOptions, DisplayOptions, show_cluster};
 use crate::lab::course::CourseProgress;
 use crate::lab::session::{LabSession, SessionOptions};
 use crate::model::coach::{CoachView, ScenarioState};
 use crate::model::units::span;
+use crate::os::signals::Signals;
 
 const MAX_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_METRICS_INTERVAL: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cli::runtime::{run_async, wait_for_end};
-use crate::dashboard::terminal::Signals;
+use crate::os::signals::Signals;
 
 /// One for the process, like standard output and standard error.
 static OUTPUT: OnceLock<OutputThreads> = OnceLock::new();

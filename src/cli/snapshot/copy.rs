@@ -21,12 +21,12 @@ use crate::cli::runtime::{
     DIRECTORY_TIMEOUT, Interruption, deadline_after, run_async, unless_interrupted, wait_for_end,
 };
 use crate::config::{OutputFormat, parse_positive_duration};
-use crate::dashboard::terminal::Signals;
 use crate::host::is_same_file;
 use crate::model::text::shell_quoted;
 use crate::ops::operation_history::call_with_timeout;
 use crate::ops::snapshot::copy::copy_snapshot;
 use crate::os::require_linux;
+use crate::os::signals::Signals;
 use crate::snapshot::{SnapshotMetadata, Verification, check_directory, check_trailer_and_metadata};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);

@@ -18,11 +18,11 @@ use crate::cli::runtime::{
     Interruption, deadline_after, run_async, unless_interrupted, wait_for_end_without_suspend,
 };
 use crate::config::{OutputFormat, Settings, parse_positive_duration, snapshot_dir};
-use crate::dashboard::terminal::Signals;
 use crate::lab::LabError;
 use crate::lab::drill::{DrillReport, drill};
 use crate::model::units::thousands;
 use crate::os::programs;
+use crate::os::signals::Signals;
 use crate::snapshot::{SnapshotMetadata, Verification, list};
 
 #[derive(Args, Debug)]

@@ -18,12 +18,12 @@ use crate::cli::members::find_member;
 use crate::cli::output::{print_json, warn_if_unwritten, write_stdout};
 use crate::cli::runtime::{DIRECTORY_TIMEOUT, run_async};
 use crate::config::{OutputFormat, Settings, snapshot_dir};
-use crate::dashboard::terminal::Signals;
 use crate::model::{ClusterId, ClusterView};
 use crate::ops::operation_history::call_with_timeout;
 use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
 use crate::ops::run_options::RunOptions;
 use crate::os::require_linux;
+use crate::os::signals::Signals;
 use crate::snapshot::{
     RetentionPolicy, SavedSnapshot, SnapshotMetadata, list, mark_other_clusters, mark_shared_ids, newest,
     warn_of_lower_revision,

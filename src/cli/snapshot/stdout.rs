@@ -17,13 +17,13 @@ use crate::cli::runtime::{
     DIRECTORY_TIMEOUT, Interruption, deadline_after, run_async, unless_interrupted, wait_for_end,
 };
 use crate::config::{Settings, state_directory};
-use crate::dashboard::terminal::Signals;
 use crate::keys::KeyReader;
 use crate::model::MemberView;
 use crate::ops::operation_history::{self, call_with_timeout};
 use crate::ops::plan::{CheckResult, PlanRequest, VerifyLevel};
 use crate::ops::planner::{PlanInput, plan};
 use crate::ops::snapshot::stream::write_to_output;
+use crate::os::signals::Signals;
 use crate::poll::PollOptions;
 
 pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {

@@ -12,7 +12,6 @@ use tokio::time::timeout;
 use super::join;
 use crate::config::{OnHangup, Settings, state_directory};
 use crate::dashboard::display::Terminal;
-use crate::dashboard::terminal::Signal;
 use crate::etcd::Dialer;
 use crate::lab;
 use crate::model::ClusterId;
@@ -25,6 +24,7 @@ use crate::ops::{
     AccessMode, EngineTimeouts, OperationEvent, Plan, SnapshotLister, StopMode, StopReason, StopRequest,
     confirm,
 };
+use crate::os::signals::Signal;
 use crate::poll::PollHandle;
 use crate::recording::RecordingEntry;
 
