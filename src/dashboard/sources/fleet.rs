@@ -43,7 +43,7 @@ pub async fn show(terminal: &mut Terminal, contexts: FleetContexts) -> Result<Ex
     let prometheus = contexts.common.prometheus.clone();
     fleet.prometheus = prometheus.as_ref().map(|settings| PrometheusStatus::Waiting(settings.address()));
     for warning in &contexts.common.warnings {
-        state.show_message(printable(warning), true);
+        state.show_error(printable(warning));
     }
     (state.fleet, state.screen) = (Some(Box::new(fleet)), Screen::Fleet);
     let mut source = FleetSource {
@@ -76,7 +76,7 @@ pub async fn show(terminal: &mut Terminal, contexts: FleetContexts) -> Result<Ex
             // For example, a certificate cannot be read any more. The other contexts still work.
             Err(error) => {
                 state.wall_time = Timestamp::now();
-                state.show_message(printable(&format!("{error:#}")), true);
+                state.show_error(printable(&format!("{error:#}")));
             }
         }
     }

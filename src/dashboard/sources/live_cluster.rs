@@ -312,7 +312,7 @@ impl<'a> ClusterSource<'a> {
                 view = next_value(&mut self.views) => {
                     let Some(view) = view else {
                         let text = "polling stopped after an internal error: restart etcdtop";
-                        state.show_message(text, true);
+                        state.show_error(text);
                         return Ok(Vec::new());
                     };
                     self.check_files(state, &view);
@@ -423,12 +423,12 @@ impl Source for ClusterSource<'_> {
             }
             // A recording that has just been started is not on screen yet.
             Effect::Fleet if self.recorder.is_busy() => {
-                state.show_message("a recording is starting or stopping: try again in a moment", true);
+                state.show_error("a recording is starting or stopping: try again in a moment");
             }
             Effect::Fleet => match self.load_fleet.map(|load| load()).transpose() {
                 Ok(contexts) => return Some(ExitReason::Fleet(contexts.map(Box::new))),
                 // The config file has changed since the start.
-                Err(error) => state.show_message(printable(&format!("{error:#}")), true),
+                Err(error) => state.show_error(printable(&format!("{error:#}"))),
             },
             Effect::Seek(to) => {
                 let at = state.replay.as_ref().and_then(|r| r.start().checked_add(to).ok());

@@ -76,7 +76,7 @@ pub async fn show(
     };
     update(&mut state, Message::Tick(Timestamp::now()));
     if let Some(notice) = notice {
-        state.show_message(notice, true);
+        state.show_error(notice);
     }
     let first_view = player.recording.first_view();
     for message in player.messages_until(first_view) {
@@ -184,7 +184,7 @@ impl ReplayPlayer {
         };
         replay.follows = false;
         replay.player.playing &= !is_at_end;
-        state.show_message(text, false);
+        state.show_message(text);
         Ok(Some(Vec::new()))
     }
 
@@ -208,7 +208,7 @@ impl ReplayPlayer {
                 }
             };
             changed = text.map(|text| {
-                state.show_message(text, false);
+                state.show_message(text);
                 Vec::new()
             });
         }
@@ -237,7 +237,7 @@ impl ReplayPlayer {
         state.mark = None;
         (self.recording, self.thread, self.cursor) = (next.recording, next.thread, Cursor::default());
         self.moved_at = Instant::now();
-        state.show_message("the lab was restarted: this is the new recording", false);
+        state.show_message("the lab was restarted: this is the new recording");
         self.messages_until(self.recording.length())
     }
 }

@@ -272,9 +272,14 @@ impl State {
     }
 
     /// Shows a message at the bottom for a few seconds.
-    pub(crate) fn show_message(&mut self, text: impl Into<String>, is_error: bool) {
+    pub(crate) fn show_message(&mut self, text: impl Into<String>) {
         // A replay can run faster than messages are read.
-        self.toasts.push(text.into(), is_error, self.wall_time, self.replay.is_none());
+        self.toasts.push(text.into(), false, self.wall_time, self.replay.is_none());
+    }
+
+    /// Like [`Self::show_message`], for a failure or a refusal.
+    pub(crate) fn show_error(&mut self, text: impl Into<String>) {
+        self.toasts.push(text.into(), true, self.wall_time, self.replay.is_none());
     }
 
     pub(super) fn set_wall_time(&mut self, now: Timestamp) {
@@ -284,7 +289,11 @@ impl State {
 
     /// Adds an event and also shows it at the bottom.
     pub(super) fn announce(&mut self, severity: Severity, kind: EventKind, line: String) {
-        self.show_message(line.clone(), severity > Severity::Note);
+        if severity > Severity::Note {
+            self.show_error(line.clone());
+        } else {
+            self.show_message(line.clone());
+        }
         self.shown.add_event(severity, kind, line);
     }
 

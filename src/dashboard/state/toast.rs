@@ -121,7 +121,11 @@ mod tests {
     fn message_waits_until_the_one_before_it_was_read() {
         let mut s = state_with(healthy(3));
         for (text, is_error) in [("failed", true), ("saved", false), ("removed", false), ("removed", false)] {
-            s.show_message(text, is_error);
+            if is_error {
+                s.show_error(text);
+            } else {
+                s.show_message(text);
+            }
         }
         assert_eq!(shown(&mut s), [("failed".into(), 4), ("saved".into(), 2), ("removed".into(), 4)]);
     }
@@ -129,7 +133,7 @@ mod tests {
     #[test]
     fn next_key_removes_the_message_on_screen() {
         let mut s = state_with(healthy(3));
-        s.show_message("failed", true);
+        s.show_error("failed");
         s.toasts.start(s.wall_time);
         update(&mut s, Message::Key(Key::parse("j").unwrap()));
         assert_eq!(s.toasts.current, None);
@@ -142,7 +146,7 @@ mod tests {
     #[test]
     fn key_is_answered_at_once_and_the_unread_message_returns() {
         let mut s = state_with(healthy(3));
-        s.show_message("failed", true);
+        s.show_error("failed");
         for _ in 0..2 {
             update(&mut s, Message::Key(Key::parse("t").unwrap()));
         }

@@ -97,7 +97,7 @@ fn on_change(state: &mut State, msg: Message) {
         Message::Inspected(path, found) => snapshot_directory::on_contents(state, &path, found),
         Message::NotVerified(reason) => {
             state.shown.snapshots.verifying = None;
-            state.show_message(format!("not verified: {reason}"), true);
+            state.show_error(format!("not verified: {reason}"));
         }
         Message::Removed(count, failed) => snapshot_directory::on_removal(state, count, &failed),
         Message::DeletionMeasured(target, size) => delete::on_size(state, &target, size),
@@ -210,7 +210,7 @@ fn on_key(state: &mut State, key: Key) {
 /// Refuses while an operation runs, because the operation would stop too.
 fn suspend(state: &mut State) {
     if state.running_now().is_some() {
-        state.show_message("an operation runs and would stop too: wait until it has finished", true);
+        state.show_error("an operation runs and would stop too: wait until it has finished");
     } else {
         state.effects.push(Effect::Suspend);
     }
@@ -221,10 +221,10 @@ pub(crate) const MIN_SIZE: (u16, u16) = (40, 12);
 
 fn perform(state: &mut State, id: ActionId) {
     if let Some(reason) = action(id).and_then(|a| a.disabled_reason(state)) {
-        return state.show_message(reason, true);
+        return state.show_error(reason);
     }
     match id {
-        ActionId::Quit | ActionId::Stop if state.is_paste => state.show_message(overlay::PASTE_IGNORED, true),
+        ActionId::Quit | ActionId::Stop if state.is_paste => state.show_error(overlay::PASTE_IGNORED),
         ActionId::Show(Screen::Fleet) => state.effects.push(Effect::Fleet),
         ActionId::Show(screen) => show(state, screen),
         ActionId::NextScreen => show(state, next_field(SCREENS, state.screen, 1)),
@@ -290,10 +290,7 @@ fn perform(state: &mut State, id: ActionId) {
         ActionId::Mouse => {
             state.display.mouse = !state.display.mouse;
             let on = "mouse on: click rows, headings and charts; hold shift to select text";
-            state.show_message(
-                if state.display.mouse { on } else { "mouse off: text can be selected" },
-                false,
-            );
+            state.show_message(if state.display.mouse { on } else { "mouse off: text can be selected" });
             state.effects.push(Effect::SetMouse(state.display.mouse));
         }
         ActionId::Theme => next_theme(state),
@@ -433,7 +430,7 @@ fn move_mark(state: &mut State, rows: i16) {
 fn set_interval(state: &mut State, is_faster: bool) {
     let Some(next) = state.shown.next_interval(is_faster) else { return };
     state.shown.interval = next;
-    state.show_message(format!("polling every {}", state.shown.format_interval()), false);
+    state.show_message(format!("polling every {}", state.shown.format_interval()));
     state.effects.push(Effect::SetInterval(next));
 }
 
@@ -446,7 +443,7 @@ fn next_theme(state: &mut State) {
         ThemeName::Mono => (ThemeName::Dark, "dark"),
     };
     state.display.style.theme = theme;
-    state.show_message(format!("theme {name}"), false);
+    state.show_message(format!("theme {name}"));
 }
 
 #[cfg(test)]

@@ -81,7 +81,7 @@ impl LookBack {
         let to = at.checked_add(PAST_MARGIN).unwrap_or(at).min(own_start);
         self.requested = [from, to];
         self.reading = Some(source.read(to, vec![time_between(from, to) + FINE_SPAN], false));
-        state.show_message("reading that time from Prometheus ...", false);
+        state.show_message("reading that time from Prometheus ...");
     }
 
     fn show(&mut self, opened: Result<OpenRecording>, state: &mut State) {
@@ -92,7 +92,7 @@ impl LookBack {
             }
             Err(reason) => {
                 back_to_live(state);
-                state.show_message(format!("earlier times cannot be shown: {reason}"), true);
+                state.show_error(format!("earlier times cannot be shown: {reason}"));
             }
         }
     }
@@ -139,7 +139,7 @@ impl LookBack {
             }
             None => {
                 back_to_live(state);
-                state.show_message("earlier times cannot be shown: internal error", true);
+                state.show_error("earlier times cannot be shown: internal error");
             }
         }
         Vec::new()

@@ -113,7 +113,7 @@ pub(super) fn on_menu_key(state: &mut State, key: Key) {
 /// Runs the entry that the user has read, even if the coach offers other actions now.
 fn run_chosen(state: &mut State) {
     if state.is_paste {
-        return state.show_message("this looks like pasted text: press enter again", true);
+        return state.show_error("this looks like pasted text: press enter again");
     }
     let Some(Overlay::LabMenu(menu)) = state.overlay.take() else { return };
     let Some(choice) = menu.choices.get(menu.chosen) else {
@@ -122,9 +122,9 @@ fn run_chosen(state: &mut State) {
     let coach = state.shown.coach.as_ref().filter(|c| c.state == ScenarioState::Running);
     let index = coach.and_then(|c| c.choices.iter().position(|offered| offered == choice));
     match (coach.and_then(|c| c.running_action.as_ref()), index) {
-        (Some(running), _) => state.show_message(format!("another action is running: {running}"), true),
+        (Some(running), _) => state.show_error(format!("another action is running: {running}")),
         (None, Some(i)) => state.effects.push(Effect::Lab(LabRequest::RunAction(i))),
-        (None, None) => state.show_message(format!("no longer possible: {}", choice.title), true),
+        (None, None) => state.show_error(format!("no longer possible: {}", choice.title)),
     }
 }
 

@@ -14,7 +14,7 @@ pub(super) fn request_selected(state: &mut State) {
     let selected = state.lists.selected.get(&ListId::Keys);
     if selected.is_some_and(|key| !state.keys.table.rows.iter().any(|row| row.has_key(key))) {
         list::pin_selection(state);
-        return state.show_message("the row that you selected is gone: check the new selection", true);
+        return state.show_error("the row that you selected is gone: check the new selection");
     }
     if let Some(group) = state.selected_key_group().cloned() {
         request(state, group.path, group.is_prefix);
@@ -25,9 +25,9 @@ pub(super) fn request_selected(state: &mut State) {
 pub fn request(state: &mut State, key: Vec<u8>, is_prefix: bool) {
     let target = DeleteTarget { key, is_prefix };
     if let Err(reason) = target.check() {
-        return state.show_message(reason, true);
+        return state.show_error(reason);
     }
-    state.show_message(COUNTING, false);
+    state.show_message(COUNTING);
     state.pending.deletion = Some(target.clone());
     state.effects.push(Effect::MeasureDeletion(target));
 }
@@ -40,9 +40,9 @@ pub(super) fn before_message(state: &mut State, message: &Message) {
     if matches!(message, Message::Key(_) | Message::Paste(_) | Message::Wheel(_) | Message::Click(..)) {
         state.pending.deletion = None;
         state.toasts.current.take_if(|toast| toast.text == COUNTING);
-        state.show_message(CANCELLED, false);
+        state.show_message(CANCELLED);
     } else if state.toasts.current.as_ref().is_none_or(|toast| toast.text == COUNTING) {
-        state.show_message(COUNTING, false);
+        state.show_message(COUNTING);
     }
 }
 
@@ -50,8 +50,8 @@ pub(super) fn on_size(state: &mut State, target: &DeleteTarget, size: Result<Del
     let Some(target) = state.pending.deletion.take_if(|pending| pending == target) else { return };
     state.toasts.current.take_if(|toast| toast.text == COUNTING);
     match size {
-        Err(reason) => state.show_message(reason, true),
-        Ok(_) if state.overlay.is_some() || state.lists.is_editing => state.show_message(CANCELLED, false),
+        Err(reason) => state.show_error(reason),
+        Ok(_) if state.overlay.is_some() || state.lists.is_editing => state.show_message(CANCELLED),
         Ok(size) => {
             let directory = Some(state.session.snapshot_path.clone());
             let request = DeleteRequest { target, size: Some(size), directory, is_resumed: false };

@@ -45,14 +45,12 @@ pub(super) fn on_prometheus_problem(state: &mut State, line: String) {
 pub(super) fn open(state: &mut State) {
     let Some(row) = state.contexts().selected().cloned() else { return };
     if let Err(reason) = &row.summary {
-        return state.show_message(reason, true);
+        return state.show_error(reason);
     }
     list::pin_selection(state);
     if let Some(selector) = row.selector() {
-        state.show_message(
-            format!("{} has no context: reading its metrics from Prometheus ...", row.context),
-            false,
-        );
+        state
+            .show_message(format!("{} has no context: reading its metrics from Prometheus ...", row.context));
         state.effects.push(Effect::ReadMetrics(row.context.clone(), selector.to_owned()));
     } else {
         state.effects.push(Effect::OpenContext(row.context));

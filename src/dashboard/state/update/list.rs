@@ -38,16 +38,12 @@ pub(super) fn follow_member(state: &mut State, id: MemberId, name: &str) {
     }
     if is_gone {
         let key = state.keymap.first(ActionId::NextMember);
-        state.show_message(
-            format!("{name} has left the cluster, so no member is selected: {key} selects one"),
-            false,
-        );
+        state.show_message(format!(
+            "{name} has left the cluster, so no member is selected: {key} selects one"
+        ));
     } else if is_other_selected(state) && !state.lists.is_editing {
         state.lists.filters.remove(&ListId::Members);
-        state.show_message(
-            format!("{name} does not match the filter any more, so the filter was cleared"),
-            true,
-        );
+        state.show_error(format!("{name} does not match the filter any more, so the filter was cleared"));
     }
 }
 
@@ -96,10 +92,10 @@ pub(super) fn sort_by(state: &mut State, column: Option<SortColumn>) {
     pin_selection(state);
     if let Some(column) = column {
         state.lists.sorted_by.insert(state.screen, column);
-        state.show_message(format!("sorted by {column}"), false);
+        state.show_message(format!("sorted by {column}"));
     } else {
         state.lists.sorted_by.remove(&state.screen);
-        state.show_message("default order", false);
+        state.show_message("default order");
     }
 }
 
@@ -109,7 +105,7 @@ pub(super) fn copy(state: &mut State) {
         ListId::Keys => state.selected_key_group().map(KeyGroup::shell_quoted),
         list => state.list(list).selected().map(ListRow::clipboard_text),
     };
-    let Some(text) = text else { return state.show_message("nothing is selected", true) };
-    state.show_message(format!("copied if the terminal allows it: {text}"), false);
+    let Some(text) = text else { return state.show_error("nothing is selected") };
+    state.show_message(format!("copied if the terminal allows it: {text}"));
     state.effects.push(Effect::Copy(text));
 }

@@ -35,7 +35,7 @@ pub(super) fn on_refusal(state: &mut State, reason: String) {
         }
     }
     state.shown.add_event(Severity::Warning, EventKind::Operation, format!("refused: {reason}"));
-    state.show_message(reason, true);
+    state.show_error(reason);
 }
 
 /// Stops the running operation after its current step.
@@ -46,7 +46,7 @@ pub(super) fn stop(state: &mut State) {
     };
     operation.is_stopping = true;
     let text = format!("stops {}", operation.safe_point());
-    state.show_message(text, false);
+    state.show_message(text);
     state.effects.push(Effect::StopOperation);
 }
 
@@ -76,7 +76,7 @@ pub(super) fn on_quit_key(state: &mut State, key: Key) {
     } else if stops {
         stop(state);
     } else {
-        state.show_message("quits when the operation has finished", false);
+        state.show_message("quits when the operation has finished");
     }
 }
 

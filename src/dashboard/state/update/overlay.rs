@@ -35,7 +35,7 @@ pub(super) fn on_key(state: &mut State, key: Key) {
         }
         Some(Overlay::Palette { .. }) => on_palette_key(state, key),
         Some(Overlay::Plan(_) | Overlay::Prune(_)) if key.code == KeyCode::Enter && state.is_paste => {
-            state.show_message("this looks like pasted text: press enter again", true);
+            state.show_error("this looks like pasted text: press enter again");
         }
         // All letters are for the name that confirms the plan.
         Some(Overlay::Plan(_)) if key.code == KeyCode::F(1) => explain(state),
@@ -70,7 +70,7 @@ fn on_palette_key(state: &mut State, key: Key) {
                 run(state, &entry);
             } else {
                 let reason = format!("nothing has the name {}", input.value().trim());
-                state.show_message(reason, true);
+                state.show_error(reason);
             }
         }
         KeyCode::Tab => {
@@ -92,7 +92,7 @@ fn on_palette_key(state: &mut State, key: Key) {
 fn run(state: &mut State, entry: &PaletteEntry) {
     let reason = keymap::action(entry.action()).and_then(|a| a.disabled_reason(state));
     match (entry, reason) {
-        (_, Some(reason)) => state.show_message(reason, true),
+        (_, Some(reason)) => state.show_error(reason),
         (PaletteEntry::Action(action), None) => perform(state, action.id),
         (PaletteEntry::Member(index), None) => {
             // A filter may hide the member.
@@ -105,7 +105,7 @@ fn run(state: &mut State, entry: &PaletteEntry) {
         }
         (PaletteEntry::Time(typed), None) => {
             if let Err(reason) = replay::go_to(state, typed) {
-                state.show_message(reason, true);
+                state.show_error(reason);
             }
         }
     }
@@ -118,7 +118,7 @@ pub(super) fn on_paste(state: &mut State, text: &str) {
         Some(Overlay::Plan(dialog)) => return dialog.on_paste(text),
         Some(Overlay::Prune(prune)) if prune.focus == PruneField::Name => &mut prune.confirmation.typed,
         None if state.lists.is_editing => state.lists.filters.entry(state.screen.list()).or_default(),
-        _ => return state.show_message(PASTE_IGNORED, true),
+        _ => return state.show_error(PASTE_IGNORED),
     };
     for c in text.chars().filter(|c| !c.is_control()).take(200) {
         input.handle(InputRequest::InsertChar(c));

@@ -71,7 +71,7 @@ pub(super) fn open(state: &mut State, id: ActionId) {
         (ActionId::Resume, _) => match interrupted::remaining_request(history, view) {
             Some(Ok(rest)) => return open_request(state, rest, history.resumable_operation().cloned()),
             Some(Err(reason)) => {
-                return state.show_message(format!("nothing left to resume: {reason}"), false);
+                return state.show_message(format!("nothing left to resume: {reason}"));
             }
             None => Err("there is no interrupted operation"),
         },
@@ -80,7 +80,7 @@ pub(super) fn open(state: &mut State, id: ActionId) {
     };
     match request {
         Ok(request) => open_request(state, request, None),
-        Err(reason) => state.show_message(reason, true),
+        Err(reason) => state.show_error(reason),
     }
 }
 
@@ -90,7 +90,7 @@ pub(super) fn open_request(state: &mut State, request: PlanRequest, resumed: Opt
             state.overlay = Some(Overlay::Plan(Box::new(dialog)));
             guard_against_accident(state);
         }
-        Err(error) => state.show_message(error.to_string(), true),
+        Err(error) => state.show_error(error.to_string()),
     }
 }
 
@@ -114,7 +114,7 @@ pub(super) fn plan_again(state: &mut State) {
     let (evidence, was_required) = (evidence(state), dialog.confirmation.is_required);
     let Some(Overlay::Plan(dialog)) = &mut state.overlay else { return };
     if dialog.update_checks(evidence) {
-        state.show_message("a check passes now: the plan was updated", false);
+        state.show_message("a check passes now: the plan was updated");
         guard_against_accident(state);
     } else {
         dialog.confirmation.is_required |= was_required;
@@ -158,9 +158,9 @@ pub(super) fn on_key(state: &mut State, key: Key) {
         DialogResult::Open => {}
         DialogResult::Close => {
             state.overlay = None;
-            state.show_message(CANCELLED, false);
+            state.show_message(CANCELLED);
         }
-        DialogResult::Refused(reason) => state.show_message(reason, true),
+        DialogResult::Refused(reason) => state.show_error(reason),
         DialogResult::Confirmed => {
             let (plan, typed) = (dialog.plan.clone(), dialog.confirmation.typed.value().to_owned());
             state.overlay = None;

@@ -28,7 +28,7 @@ pub(super) fn on_event(state: &mut State, event: PrometheusEvent) {
             state.toasts.current = None;
             state.effects.push(Effect::OpenMetrics);
         }
-        PrometheusEvent::Opened(Err(reason)) => state.show_message(reason, true),
+        PrometheusEvent::Opened(Err(reason)) => state.show_error(reason),
     }
 }
 

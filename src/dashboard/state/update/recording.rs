@@ -10,10 +10,10 @@ pub(super) fn on_event(state: &mut State, event: RecordingEvent) {
     match event {
         RecordingEvent::Started(path) => {
             let key = state.keymap.first(ActionId::Record);
-            state.show_message(format!("recording to {}; press {key} to stop", path.display()), false);
+            state.show_message(format!("recording to {}; press {key} to stop", path.display()));
             state.recording = Some(path);
         }
-        RecordingEvent::Refused(reason) => state.show_message(reason, true),
+        RecordingEvent::Refused(reason) => state.show_error(reason),
         RecordingEvent::Ended(path, views, size) => {
             state.recording = None;
             let path = path.display();
@@ -21,7 +21,7 @@ pub(super) fn on_event(state: &mut State, event: RecordingEvent) {
                 0 => format!("the recording was empty: {path} was removed"),
                 _ => format!("recorded {views} polls, {size}: {path}"),
             };
-            state.show_message(text, false);
+            state.show_message(text);
         }
         RecordingEvent::Failed(path, reason) => {
             state.recording = None;

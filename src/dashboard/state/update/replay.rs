@@ -101,7 +101,7 @@ pub(super) fn on_event(state: &mut State, event: ReplayEvent) {
                 (replay.player.at, replay.clock) = (at, clock);
                 if replay.player.playing && at >= replay.length && !replay.follows {
                     replay.player.playing = false;
-                    state.show_message("the end of the recording", false);
+                    state.show_message("the end of the recording");
                 }
             }
             set_time(state, clock);
@@ -221,7 +221,7 @@ pub(super) fn show_time_or_explain(state: &mut State, at: Timestamp) -> bool {
     if !is_shown {
         let start = earliest_time(state);
         let start = state.format_event_time(start);
-        state.show_message(format!("only times after {start} can be shown"), true);
+        state.show_error(format!("only times after {start} can be shown"));
     }
     is_shown
 }
@@ -328,7 +328,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
             } else {
                 format!("the speed is at its limit: {shown}")
             };
-            return state.show_message(text, !changed);
+            return if changed { state.show_message(text) } else { state.show_error(text) };
         }
         ActionId::Back10s => replay.target().saturating_sub(ten),
         ActionId::Forward10s => replay.target().saturating_add(ten),
@@ -339,7 +339,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
             Some(mark) => mark.at,
             None if replay.read < replay.length && !is_looking_back => {
                 let text = "the recording is still being read: try again in a moment";
-                return state.show_message(text, true);
+                return state.show_error(text);
             }
             None => replay.length,
         },
@@ -367,7 +367,7 @@ pub(super) fn on_time_key(state: &mut State, key: Key) {
             let typed = input.value().to_owned();
             match go_to(state, &typed) {
                 Ok(()) => {}
-                Err(reason) => state.show_message(reason, true),
+                Err(reason) => state.show_error(reason),
             }
         }
         _ => key.edit(input),

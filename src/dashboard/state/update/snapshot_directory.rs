@@ -29,11 +29,11 @@ pub(super) fn close(state: &mut State) -> bool {
 pub(super) fn verify(state: &mut State) {
     if let Some((path, _)) = &state.shown.snapshots.verifying {
         let name = name_of(path);
-        return state.show_message(format!("{name} is being verified: one at a time"), true);
+        return state.show_error(format!("{name} is being verified: one at a time"));
     }
     let Some(path) = state.selected_snapshot().map(|s| s.path.clone()) else { return };
     state.shown.snapshots.verifying = Some((path.clone(), state.shown.data_time));
-    state.show_message(format!("verifying every byte of {}", name_of(&path)), false);
+    state.show_message(format!("verifying every byte of {}", name_of(&path)));
     state.effects.push(Effect::Snapshots(SnapshotTask::Verify(path)));
 }
 
@@ -61,11 +61,11 @@ pub(super) fn on_prune_key(state: &mut State, key: Key) {
         DialogResult::Open => {}
         DialogResult::Close => {
             state.overlay = None;
-            state.show_message("cancelled: no snapshot was removed", false);
+            state.show_message("cancelled: no snapshot was removed");
         }
-        DialogResult::Refused(reason) => state.show_message(reason, true),
+        DialogResult::Refused(reason) => state.show_error(reason),
         DialogResult::Confirmed if state.session.read_only.is_some() => {
-            state.show_message("read-only: removing snapshots is not allowed", true);
+            state.show_error("read-only: removing snapshots is not allowed");
         }
         DialogResult::Confirmed => {
             let decisions = prune.decisions().map(|(s, reason)| (s.clone(), reason.map(str::to_owned)));
@@ -87,8 +87,8 @@ pub(super) fn on_verified(state: &mut State, path: PathBuf, damages: Vec<String>
     state.shown.snapshots.verifying = None;
     let name = name_of(&path);
     match damages.first() {
-        None => state.show_message(format!("{name} is valid: every byte was verified"), false),
-        Some(first) => state.show_message(format!("{name} is damaged: {first}"), true),
+        None => state.show_message(format!("{name} is valid: every byte was verified")),
+        Some(first) => state.show_error(format!("{name} is damaged: {first}")),
     }
     if let Some(saved) = state.shown.snapshots.saved().iter().find(|s| s.path == path) {
         let result =
@@ -101,7 +101,12 @@ pub(super) fn on_verified(state: &mut State, path: PathBuf, damages: Vec<String>
 
 pub(super) fn on_removal(state: &mut State, count: usize, failed: &[String]) {
     let kept = failed.first().map_or_else(String::new, |reason| format!("; not {reason}"));
-    state.show_message(format!("{count} removed{kept}"), !failed.is_empty());
+    let text = format!("{count} removed{kept}");
+    if failed.is_empty() {
+        state.show_message(text);
+    } else {
+        state.show_error(text);
+    }
     state.effects.push(Effect::Snapshots(SnapshotTask::List));
 }
 

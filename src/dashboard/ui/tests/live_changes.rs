@@ -181,7 +181,7 @@ fn cluster_without_a_context_has_a_short_name_and_shows_its_endpoint() {
 #[test]
 fn long_message_is_not_cut() {
     let mut s = state(&[healthy(3)]);
-    s.show_message(format!("{}end", "word ".repeat(25)), true);
+    s.show_error(format!("{}end", "word ".repeat(25)));
     assert!(text(&mut s, 80, 24).trim_end().ends_with("word end"));
 }
 
