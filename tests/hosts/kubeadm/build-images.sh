@@ -71,7 +71,7 @@ build() {
     --tag "docker.io/library/$1:$version" "${@:2}" "$repository"
   buildah push --signature-policy policy.json "$1:$version" "docker-archive:$output/$1.tar:docker.io/library/$1:$version"
 }
-build etcdtop
+build etcdtop --file "$repository/packaging/Dockerfile"
 build etcdtop-drill --file "$repository/packaging/drill.Dockerfile" --build-arg "ETCD_IMAGE=docker-archive:$output/etcd.tar"
 
 rm -r "$output/work"

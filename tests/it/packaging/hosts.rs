@@ -156,7 +156,7 @@ async fn drill_jobs_run_with_only_etcd_and_etcdutl() {
 
     // A pod has the environment of its image, and cannot use /tmp.
     std::fs::remove_dir(host.path("/tmp")).unwrap();
-    let image = read("Dockerfile") + &read("packaging/drill.Dockerfile");
+    let image = read("packaging/Dockerfile") + &read("packaging/drill.Dockerfile");
     let words = image.lines().filter_map(|l| l.strip_prefix("ENV ")).flat_map(str::split_whitespace);
     let env = environment(&words.filter_map(|word| word.split_once('=')).collect::<Vec<_>>());
     let start = HostCommand { etcdtop: "/usr/bin/etcdtop", capabilities: Some(&[]), env };

@@ -6,7 +6,7 @@ use super::read;
 fn instructions() -> Vec<(String, String)> {
     let mut found: Vec<(String, String)> = Vec::new();
     let mut is_continued = false;
-    for line in read("Dockerfile").lines().filter(|l| !l.trim_start().starts_with('#')) {
+    for line in read("packaging/Dockerfile").lines().filter(|l| !l.trim_start().starts_with('#')) {
         let (text, continues) = line.strip_suffix('\\').map_or((line, false), |text| (text, true));
         if is_continued {
             found.last_mut().unwrap().1 += text;

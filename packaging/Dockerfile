@@ -1,7 +1,7 @@
 # An image with one static program, the certificates of public CAs and a user. It has no shell, packages or libraries.
 #
 #   make dist
-#   docker build -t etcdtop:0.2.0 .
+#   docker build -f packaging/Dockerfile -t etcdtop:0.2.0 .
 #   docker run --rm -it --network host -v /etc/kubernetes/pki/etcd:/pki:ro --user 0:0 etcdtop:0.2.0 \
 #     --endpoints https://127.0.0.1:2379 --cacert /pki/ca.crt --cert /pki/healthcheck-client.crt --key /pki/healthcheck-client.key
 #
