@@ -89,7 +89,12 @@ async fn check_nospace(version: &str) {
         })
         .await;
     fill(&cluster, 64, 1, 1024);
-    let view = watch.wait_for_verdict(VerdictKind::ReadOnly).await;
+    // One member is enough for the verdict. The sizes of the others can be from before the writes.
+    let view = watch
+        .wait_until("the alarm on all members", |v| {
+            v.members.iter().all(|m| m.status.as_ref().is_some_and(|status| !status.errors.is_empty()))
+        })
+        .await;
     assert_eq!(assess_cluster(&view, None).headline, "READ-ONLY (NOSPACE)");
     let alarm = view.alarms.iter().find(|a| a.kind == AlarmKind::NoSpace).unwrap();
     let raiser = view.member(alarm.member).unwrap();
