@@ -250,7 +250,7 @@ async fn cluster_with_a_context_has_one_row_and_enter_connects() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-rest: Prometheus and VictoriaMetrics"]
 async fn fleet_and_replay_ignore_old_samples_of_a_federation() {
-    // Each case has its scrape interval, and the members whose samples have ended 120 s ago.
+    // Each case has its scrape interval, and the members whose samples have ended 150 s ago. VictoriaMetrics answers for 30 s ago.
     let cases = [
         ("fine", 15, &[][..], "healthy"),
         ("rare-scrapes", 120, &[], "healthy"),
@@ -262,7 +262,7 @@ async fn fleet_and_replay_ignore_old_samples_of_a_federation() {
     for kind in SERVERS {
         let (mut series, now) = (GeneratedSeries::default(), Timestamp::now().as_second());
         for (ago, (name, interval, ended, _), index) in itertools::iproduct!((-900..900).rev(), cases, 0..3) {
-            let is_before = ago >= 120;
+            let is_before = ago >= 150;
             if (ago + 30) % interval == 0 && (is_before || !ended.contains(&index)) {
                 let metrics = member(if is_before { "fine" } else { name }, index, ago).unwrap();
                 series.add(now - ago, &format!(r#"job="{name}",instance="h{index}:2381""#), &metrics);
