@@ -175,9 +175,6 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         found.add(Severity::Critical, None, format!("unreachable: {reason}"), next);
         return;
     }
-    let is_rejected = |m: &MemberView| {
-        m.state == MemberState::Tls || m.state == MemberState::Unreachable && m.remedy.is_some()
-    };
     if let Some(m) = failing().next().filter(|_| failing().all(is_rejected)) {
         let (reason, next) = reason_and_remedy(m);
         found.add(Severity::Critical, None, format!("unreachable: {reason}"), next).evidence =
@@ -245,6 +242,11 @@ fn no_leader(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         let next = "wait some seconds; then check network and disks of the members";
         found.add(Severity::Critical, None, format!("no leader: {outage}"), next);
     }
+}
+
+/// Returns whether the server was reached, but TLS failed or its user is not trusted.
+fn is_rejected(m: &MemberView) -> bool {
+    m.state == MemberState::Tls || m.state == MemberState::Unreachable && m.remedy.is_some()
 }
 
 /// A finding shows the remedy as its next step, so the reason does not repeat it.
@@ -327,7 +329,7 @@ fn advise_on_member(
     Some(match m.state {
         // The finding about the outage has the reason already.
         MemberState::NoLeader if has_outage => return None,
-        MemberState::Tls if input.view.members.iter().all(|m| m.state == MemberState::Tls) => return None,
+        _ if input.view.members.iter().all(is_rejected) => return None,
         // Slow members have a rule of their own, which looks at more than one poll. A removed member is not in
         // the member list and counts as an unmatched endpoint.
         MemberState::Ok

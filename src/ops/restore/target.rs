@@ -28,6 +28,8 @@ use crate::snapshot::{
 pub enum RestoreError {
     #[error("the data directory is unknown: use --data-dir, as etcd does")]
     UnknownDataDirectory,
+    #[error("no data directory was given. For the etcd of this host, add --data-dir={}", quoted(.0))]
+    UnnamedDataDirectory(PathBuf),
     #[error("the data directory is unknown, because {0}. Correct that, or use --data-dir")]
     Manifest(SettingsError),
     #[error(transparent)]
@@ -53,6 +55,7 @@ impl RestoreError {
     pub const fn is_usage(&self) -> bool {
         match self {
             Self::UnknownDataDirectory
+            | Self::UnnamedDataDirectory(_)
             | Self::UntrustedPath(_)
             | Self::UnknownMembers(_)
             | Self::UnknownName(_)
@@ -122,7 +125,10 @@ impl MemberRestore {
         let etcd_pod = EtcdPod::read(&request.pods);
         let pod = etcd_pod.as_ref().ok().and_then(Option::as_ref);
         let Some(path) = request.data_dir.as_deref().map(resolve).or_else(|| pod?.data_directory()) else {
-            return Err(etcd_pod.err().map_or(RestoreError::UnknownDataDirectory, RestoreError::Manifest));
+            let stored = HostFiles::this().stored_setups().find_map(|setup| setup.path("data-dir"));
+            let missing =
+                stored.map_or(RestoreError::UnknownDataDirectory, RestoreError::UnnamedDataDirectory);
+            return Err(etcd_pod.err().map_or(missing, RestoreError::Manifest));
         };
         let data = DataDir { path };
         let wal_setting = match pod.filter(|pod| pod.data_directory().as_ref() == Some(&data.path)) {

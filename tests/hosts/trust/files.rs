@@ -106,6 +106,9 @@ fn user_of_etcd_can_have_a_link_to_its_data_but_not_to_a_directory_of_root() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];
     m1.run("etcdtop snapshot save /root/a.db; systemctl stop etcd; mkdir /victim /srv; ln -s /victim /var/lib/etcd /srv/; chown -R etcd /srv");
+    m1.try_run("etcdtop snapshot restore /root/a.db")
+        .expect_code(2)
+        .expect_text("add --data-dir=/var/lib/etcd");
     let restore = "etcdtop snapshot restore /root/a.db --confirm m1 --data-dir";
     m1.try_run(&format!("{restore} /srv/victim")).expect_code(2).expect_text("is a link of another user");
     m1.run(&format!("{restore} /srv/etcd"));
