@@ -25,7 +25,11 @@ pub(super) fn check_operations(nodes: &[Host], laptop: &Host) {
         assert!(size < 150 * MIB, "{} still has {size} bytes", node.name);
     }
     save_snapshot(&terminal);
-    laptop.run("mv saved .kube/config; kubectl etcdtop snapshot get /var/lib/etcdtop/snapshots/*.db /registry/namespaces/default");
+    // The defragmentation has saved a snapshot too.
+    let newest = laptop.run("ls -t /var/lib/etcdtop/snapshots/*.db | sed -n 1p");
+    laptop.run(&format!(
+        "mv saved .kube/config; kubectl etcdtop snapshot get {newest} /registry/namespaces/default"
+    ));
     quit(&terminal, laptop);
 
     assert_eq!(laptop.run("kubectl get pods -A -l app.kubernetes.io/name=etcdtop-debug -o name"), "");
