@@ -30,11 +30,9 @@ impl Laptop {
     fn new() -> Self {
         let laptop = Self(tempfile::tempdir().unwrap());
         symlink(program(), laptop.home().join("kubectl-etcdtop")).unwrap();
-        symlink(
-            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/support/kubectl"),
-            laptop.home().join("kubectl"),
-        )
-        .unwrap();
+        // Under sudo, the original belongs to another user, and etcdtop would not run it.
+        let mut install = std::process::Command::new("install");
+        assert!(install.arg("tests/it/support/kubectl").arg(laptop.home()).status().unwrap().success());
         laptop.write("config.json", include_str!("../data/kubectl/config.json"));
         laptop.write("pods.json", &PODS.replace("etcd-cp", "etcd-m"));
         laptop
