@@ -22,8 +22,8 @@ jobs:
       options: --privileged --init
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends iproute2 python3-pip systemd
-      # etcdtop does not run an etcdutl that another user can change.
-      - run: chown root:root "$HOME"
+      # etcdtop does not run an etcdutl that another user can change, and keeps no state below a directory of another user.
+      - run: chown root:root "$HOME" . .. ../..
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
       - run: make ${{ matrix.target }}

@@ -1,7 +1,7 @@
 //! Finds the endpoint and the client certificate for the etcd of this host.
 //!
 //! Settings that root has stored come first: a distribution, then the systemd unit and the files of packages. A process counts only
-//! if these name no URL, and if `trust.rs` confirms it.
+//! if `trust.rs` confirms it. It can then add a missing URL, or TLS at the same address.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -41,7 +41,7 @@ struct Candidate {
     label: String,
     path: PathBuf,
     settings: EtcdSettings,
-    /// `None` if the settings that can be read name none.
+    /// `None` if no readable setting has a client URL.
     url: Option<String>,
 }
 
