@@ -24,6 +24,11 @@ pub fn set_direct_io(file: &File, is_direct: bool) -> bool {
     rustix::fs::fcntl_setfl(file, flags).is_ok()
 }
 
+/// Returns whether the file system has a block device. NFS, FUSE, tmpfs, Btrfs and ZFS report none.
+pub fn is_on_block_device(file: impl AsFd) -> bool {
+    rustix::fs::fstat(file).is_ok_and(|stat| rustix::fs::major(stat.st_dev) != 0)
+}
+
 /// The next reads come from the disk, where the file system allows that.
 pub fn bypass_page_cache(file: impl AsFd) {
     let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);

@@ -17,6 +17,11 @@ pub fn set_direct_io(file: &File, is_direct: bool) -> bool {
     fcntl_nocache(file, is_direct).is_ok()
 }
 
+/// The device number does not tell this on macOS.
+pub fn is_on_block_device(_file: impl AsFd) -> bool {
+    false
+}
+
 /// macOS still uses pages that are in the cache already, but a file that was written with direct I/O has few of them.
 pub fn bypass_page_cache(file: impl AsFd) {
     let _ = fcntl_nocache(file, true);

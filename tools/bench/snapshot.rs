@@ -196,8 +196,12 @@ pub async fn main() -> Result<()> {
         Ok(())
     });
     let idle = idle.await?;
-    let etcdctl_fsync = fsync_time(&endpoint, || save_with_etcdctl().map(drop)).await?;
-    let etcdtop_fsync = fsync_time(&endpoint, || save_with_etcdtop("full").map(drop)).await?;
+    let mut fsync_times: [Vec<String>; 2] = Default::default();
+    for _ in 0..3 {
+        fsync_times[0].push(fsync_time(&endpoint, || save_with_etcdctl().map(drop)).await?);
+        fsync_times[1].push(fsync_time(&endpoint, || save_with_etcdtop("full").map(drop)).await?);
+    }
+    let [etcdctl_fsync, etcdtop_fsync] = fsync_times.map(|times| times.join("; "));
     let mut cached: [Vec<TimedRun>; 4] = Default::default();
     let mut uncached: [Vec<TimedRun>; 4] = Default::default();
     for (reads, is_cached) in [(&mut uncached, false), (&mut cached, true)] {
@@ -224,6 +228,9 @@ pub async fn main() -> Result<()> {
     };
     row("snapshot save and etcdctl, --verify fast", &saves[0], &saves[1], "ratio 0.6, 32 MiB");
     row("the same, --verify full", &saves[0], &saves[2], "ratio 0.9, 32 MiB");
+    let ratios: Vec<_> =
+        saves[2].iter().zip(&saves[0]).map(|(ours, peer)| ours.seconds / peer.seconds).collect();
+    println!("| the same, ratio of each run | - | {ratios:.2?} | 0.9 |");
     println!(
         "| mean WAL fsync and longest put during a save (without one: {idle}) | {etcdctl_fsync} | {etcdtop_fsync} | not slower |"
     );

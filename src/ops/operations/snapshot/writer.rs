@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::etcd::EtcdError;
 use crate::model::Bytes;
 use crate::model::units::age;
-use crate::os::set_direct_io;
+use crate::os::{is_on_block_device, set_direct_io};
 use crate::snapshot::direct_io::{ALIGN, AlignedBuffer};
 use crate::snapshot::{DirectorySpace, LeafScanner, LeafSummaries, TRAILER_SIZE, hex, spare_space};
 
@@ -210,6 +210,9 @@ fn write_blocks(
     // Other processes share the flags of standard output, and direct I/O turns a pipe into one of packets.
     let mut is_direct = !limits.is_output && set_direct_io(&file, true);
     let is_on_disk = file.metadata().is_ok_and(|metadata| metadata.is_file());
+    // Without a sync, the next fsync of an etcd on this disk has to flush our blocks from the cache of the device.
+    // Other file systems get only one sync, because a mounted bucket uploads the whole file for each.
+    let syncs_each_block = is_on_disk && is_on_block_device(&file);
     let failed = |e| disk_error("cannot write", path, &e);
     let use_cache = |file: &File| set_direct_io(file, false);
     while let Some((block, is_last)) = to_write.blocking_recv() {
@@ -220,6 +223,9 @@ fn write_blocks(
                 file.sync_all().map_err(|e| disk_error("cannot sync", path, &e))?;
             }
             return Ok(file);
+        }
+        if syncs_each_block {
+            file.sync_data().map_err(failed)?;
         }
         let free = DirectorySpace::from_file(&file).ok().map(|space| space.free);
         if let Some(free) = free.filter(|free| is_on_disk && *free < limits.spare) {
