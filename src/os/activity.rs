@@ -1,5 +1,6 @@
 //! The work of this process that takes longer with a larger db. The command line shows it, and timeouts wait while it advances.
 
+use std::io::{self, Write};
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -64,6 +65,26 @@ impl Activity {
         self.0.done.fetch_add(bytes, Ordering::Relaxed);
         TOTAL.fetch_add(bytes, Ordering::Relaxed);
     }
+
+    /// Returns a writer that advances the activity by the bytes that `inner` accepts.
+    pub fn writer(&self, inner: impl Write) -> impl Write {
+        ActivityWriter { activity: self, inner }
+    }
+}
+
+struct ActivityWriter<'a, W> {
+    activity: &'a Activity,
+    inner: W,
+}
+
+impl<W: Write> Write for ActivityWriter<'_, W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.inner.write(bytes).inspect(|&length| self.activity.advance(length as u64))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.inner.flush()
+    }
 }
 
 impl Drop for Activity {
@@ -100,6 +121,13 @@ async fn while_changing<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn writer_counts_only_accepted_bytes() {
+        let activity = Activity::with_size("writing", 10);
+        assert!(activity.writer(&mut [0; 4][..]).write_all(&[1; 10]).is_err());
+        assert_eq!(activity.0.done(), 4);
+    }
 
     #[tokio::test]
     async fn wait_ends_only_when_the_work_stops_advancing() {

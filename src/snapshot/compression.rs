@@ -109,11 +109,11 @@ impl Compression {
                 self.command(path)
             )));
         }
-        let _activity = Activity::new(format!("unpacking {size}"));
+        let activity = Activity::with_size("unpacking", size.0);
         let unpacked = create_temporary_file(path, size)?;
         let rest = DirectorySpace::from_file(&unpacked)?.free.0.saturating_sub(size.0);
         let limit = size.0.saturating_add(MAX_UNUSED_SIZE.min(rest / 2));
-        let mut writer = BufWriter::with_capacity(256 << 10, &unpacked);
+        let mut writer = BufWriter::with_capacity(256 << 10, activity.writer(&unpacked));
         let decoded = self.decode(file, &mut writer, limit);
         writer.flush()?;
         drop(writer);
