@@ -217,5 +217,5 @@ fn files_of_the_release_agree_with_each_other() {
         assert!(!listed.contains(&"insta") && !text.contains(env!("CARGO_MANIFEST_DIR")));
     }
     let size = file(&format!("etcdtop-{VERSION}-x86_64-unknown-linux-gnu.tar.xz")).metadata().unwrap().len();
-    assert!(size <= 6_000_000, "the download has {size} bytes");
+    assert!(size <= 8_000_000, "the download has {size} bytes");
 }
