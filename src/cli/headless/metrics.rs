@@ -207,7 +207,7 @@ impl MetricsText {
             let revision = metadata.revision.0;
             self.add("etcdtop_snapshot_revision", "The revision of the newest snapshot.", revision);
         }
-        let help = "1 if the newest snapshot was verified, and how: fast, full, or drill (restored and started). After a failed drill: 0, and drill failed.";
+        let help = "1 if the newest snapshot was verified, and how: fast, full, or drill (restored and started). Otherwise 0, with no, damaged, or drill failed (the restored data differed).";
         self.add_help("etcdtop_snapshot_verified", help);
         let how = saved.metadata.as_ref().map_or("no", |metadata| metadata.verified.into());
         self.add_series("etcdtop_snapshot_verified", "how", how, u8::from(saved.is_verified()));
