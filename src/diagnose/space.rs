@@ -434,8 +434,11 @@ fn fragmentation(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     over.sort_by(|a, b| a.0.total_cmp(&b.0));
     let Some((in_use, m, free)) = over.first() else { return };
     let others = others(&over, |(_, m, _)| m.label());
-    let line =
-        format!("{}: {} of the db size is reclaimable ({free}){others}", m.label(), percent(1.0 - in_use));
+    // Between two compactions, the bars show less free space than this peak.
+    let free_now = m.status.as_ref().and_then(|s| Some(m.db_size()?.saturating_sub(s.db_size_in_use?)));
+    let limit = if free_now.is_some_and(|now| now.share_of(*free) < 0.98) { "up to " } else { "" };
+    let share = percent(1.0 - in_use);
+    let line = format!("{}: {limit}{share} of the db size is reclaimable ({free}){others}", m.label());
     let all_healthy = view.healthy_voter_count() == view.voter_count();
     let next = match over.len() {
         _ if m.learner => {

@@ -190,6 +190,15 @@ fn large_file_with_little_data_gives_a_warning_with_its_memory() {
 }
 
 #[test]
+fn reclaimable_space_of_an_earlier_poll_is_an_upper_limit() {
+    let mut history = ClusterHistory::default();
+    history.push(&changed(|v| sizes(v, 0, 1_000, 200, 2_048)));
+    let view = changed(|v| sizes(v, 0, 1_000, 400, 2_048));
+    let all = findings(&DiagnosisInput::new(&view, &history));
+    assert!(all.iter().any(|f| f.line == "m1: up to 80% of the db size is reclaimable (800 MiB)"), "{all:?}");
+}
+
+#[test]
 fn moving_a_slow_leader_is_recommended_only_with_a_faster_disk() {
     let fsyncs = |count: u64, slow: bool| {
         let fast = if slow { 0 } else { count };
