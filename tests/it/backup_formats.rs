@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use etcdtop::snapshot::SnapshotMetadata;
+use itertools::Itertools;
 
 use crate::cli::{json, run};
 use crate::support::cluster::{TestCluster, program};
@@ -36,7 +37,10 @@ async fn save_to_pipe(endpoints: String) -> Output {
 async fn snapshot_from_a_pipe_counts_for_its_cluster_and_is_never_pruned() {
     let (own, other) = (TestCluster::shared_single().await, TestCluster::shared().await);
     let saved = save_to_pipe(own.endpoints_text()).await;
-    assert!(saved.status.success(), "{}", String::from_utf8_lossy(&saved.stderr));
+    let message = String::from_utf8_lossy(&saved.stderr);
+    assert!(saved.status.success(), "{message}");
+    let sum = ring::digest::digest(&ring::digest::SHA256, &saved.stdout);
+    assert!(message.contains(&format!("{:02x}", sum.as_ref().iter().format(""))), "{message}");
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("nightly");
     fs::write(&file, gzip(&saved.stdout)).unwrap();
@@ -67,6 +71,19 @@ async fn stream_with_a_bad_checksum_exits_1_and_is_cut() {
     let message = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(1) && message.contains("does not match"), "{message}");
     assert!(output.stdout.len() < bytes.len());
+}
+
+#[test]
+fn snapshot_is_not_mixed_with_messages() {
+    let directory = tempfile::tempdir().unwrap();
+    for (redirection, code) in
+        [(">f 2>&1", 2), (">>f 2>>f", 2), ("2>&1 | cat", 2), ("&>/dev/null", 4), (">f 2>log", 4)]
+    {
+        let script = format!("set -o pipefail; \"$0\" snapshot save - --endpoints=127.0.0.1:1 {redirection}");
+        let mut shell = Command::new("bash");
+        shell.args(["-c", &script]).arg(program()).current_dir(&directory).env_clear();
+        assert_eq!(shell.output().unwrap().status.code(), Some(code), "{redirection}");
+    }
 }
 
 #[test]

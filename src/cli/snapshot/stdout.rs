@@ -8,6 +8,7 @@ use std::os::fd::AsFd;
 use color_eyre::Result;
 use color_eyre::eyre::{OptionExt, eyre};
 use itertools::Itertools;
+use rustix::fs::{FileType, fstat};
 
 use super::save::{SaveArgs, VerifyChoice};
 use crate::cli::connect::{
@@ -43,6 +44,12 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
             "standard output is a terminal: send it to a file or a pipe. With kubectl exec or ssh, do not use -t"
         ));
     }
+    if are_messages_in_output() && !args.run.dry_run {
+        return Err(usage_error!(
+            "standard error goes to the same place as standard output, so messages would damage the snapshot. \
+                Send them elsewhere, for example with 2>save.log"
+        ));
+    }
     warn(settings);
     let outcome = run_async(async {
         let mut signals = Signals::listen()?;
@@ -51,9 +58,19 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     })?;
     match outcome {
         Ok(exit) => exit,
-        Err(Interruption::Signal(number)) => Ok(Exit::Signal(number)),
+        Err(Interruption::Signal(number)) => {
+            stderr_line!("etcdtop: {}", incomplete("the save was interrupted"));
+            Ok(Exit::Signal(number))
+        }
         Err(Interruption::Timeout(_)) => Err(incomplete("the save exceeded --timeout")),
     }
+}
+
+/// `2>&1` and nohup do this. A device such as /dev/null stores nothing.
+fn are_messages_in_output() -> bool {
+    let (Ok(output), Ok(errors)) = (fstat(std::io::stdout()), fstat(std::io::stderr())) else { return false };
+    (output.st_dev, output.st_ino) == (errors.st_dev, errors.st_ino)
+        && FileType::from_raw_mode(output.st_mode) != FileType::CharacterDevice
 }
 
 fn incomplete(reason: impl std::fmt::Display) -> color_eyre::Report {
@@ -105,7 +122,7 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     };
     let (size, sha256) = written.map_err(|e| incomplete(member.error(e)))?;
     stderr_line!(
-        "etcdtop: {size} of {} went to standard output, with the right checksum (SHA-256 {sha256}). To check its pages, \
+        "etcdtop: {size} of {} went to standard output, with the right checksum. Its sha256sum is {sha256}. To check its pages, \
             use etcdtop snapshot verify on the stored file",
         member.name
     );

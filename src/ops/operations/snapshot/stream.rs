@@ -32,8 +32,8 @@ pub async fn download(
     Ok(copy(connection, writer, progress).await?.file)
 }
 
-/// Writes a snapshot of about `size` bytes to standard output, and returns its size and its SHA-256 in hex. The last bytes are only
-/// written if the checksum is right.
+/// Writes a snapshot of about `size` bytes to standard output, and returns its size and what `sha256sum` prints for it. The last
+/// bytes are only written if the checksum is right.
 pub async fn write_to_output(
     connection: &Connection,
     output: File,
@@ -42,7 +42,7 @@ pub async fn write_to_output(
     let limits = DiskLimits { is_output: true, stall: READER_TIMEOUT, ..DiskLimits::for_size(size) };
     let writer = SnapshotWriter::start(output, "standard output".into(), limits, None);
     let written = copy(connection, writer, &watch::Sender::new(Progress::Verifying)).await?;
-    Ok((Bytes(written.size), written.sha256))
+    Ok((Bytes(written.size), written.file_sha256))
 }
 
 /// Copies the stream, and waits until the file is on the disk.
