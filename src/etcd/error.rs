@@ -53,7 +53,7 @@ pub enum EtcdError {
     /// The authentication, which needs a quorum, got no response.
     #[error("no response to the authentication within {}: the member is hung, or there is no quorum", units::latency(*.after))]
     AuthTimeout { after: Duration },
-    #[error("the connection broke ({}): etcd has exited, or a tunnel leads to no etcd", printable(.reason))]
+    #[error("the connection broke ({}): etcd has exited or is hung, or a tunnel leads to no etcd", printable(.reason))]
     ConnectionLost { reason: String },
     #[error("permission denied: this call needs a user with the root role")]
     PermissionDenied,

@@ -78,7 +78,9 @@ impl Snapshot {
                 (length - TRAILER_LENGTH, Some(trailer))
             }
             _ if read_meta_pages(read, length).map_err(io)?.is_ok() => {
-                let what = format!("the file is incomplete: {length} bytes are not a whole number of pages");
+                let what = format!(
+                    "the file is incomplete, or has extra bytes: {length} bytes are not a whole number of pages"
+                );
                 return Err(damaged(Damage::new(IntegrityCheck::Size, what)));
             }
             _ => return Err(damaged(Damage::new(IntegrityCheck::Format, NOT_A_SNAPSHOT))),

@@ -240,7 +240,7 @@ impl<'a> ProgressPrinter<'a> {
             rustix::termios::tcgetwinsize(std::io::stderr()).map_or(80, |size| usize::from(size.ws_col));
         let bar = format_bar(&self.operation, self.step_started_at.elapsed(), self.settings.ascii.value);
         // A full line would wrap, and the next bar would be drawn in the wrong line.
-        let text = fit_columns(printable(&bar).chars(), width.saturating_sub(1));
+        let text = fit_bar(&printable(&bar), width.saturating_sub(1));
         output::write_stderr(&format!("\r{text}\x1b[K"));
         self.is_bar_shown = true;
     }
@@ -260,6 +260,15 @@ fn is_second_request(number: u8, since_first: Duration) -> bool {
 fn request_stop(stop: &watch::Sender<Option<StopRequest>>, request: StopRequest) {
     if stop.borrow().is_none_or(|earlier| earlier.mode < request.mode) {
         stop.send_replace(Some(request));
+    }
+}
+
+/// Shortens a line of [`format_bar`]. It removes the bar first, because the text says more.
+fn fit_bar(line: &str, width: usize) -> String {
+    let fitting = fit_columns(line.chars(), width);
+    match line.split_once("] ") {
+        Some((_, text)) if fitting != line => fit_columns(text.chars(), width),
+        _ => fitting,
     }
 }
 
@@ -328,6 +337,12 @@ mod tests {
             assert_eq!(printer.signals[0].0, signals[0], "the exit code names the first one");
         }
         assert!(is_second_request(TERMINATE, REPEAT_TIME) && !is_second_request(HANGUP, REPEAT_TIME));
+    }
+
+    #[test]
+    fn narrow_terminal_shows_the_text_without_the_bar() {
+        let line = "[#...] 0/1  save  7 MiB";
+        assert_eq!([23, 22, 9].map(|width| fit_bar(line, width)), [line, "0/1  save  7 MiB", "0/1  save"]);
     }
 
     #[test]

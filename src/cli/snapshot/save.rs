@@ -98,6 +98,12 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         stderr_line!("etcdtop: {} exists already, and etcdtop never overwrites a snapshot", file.display());
         return not_started(Exit::Refused);
     }
+    if name.as_ref().is_some_and(|name| [".gz", ".zst", ".zip", ".xz"].iter().any(|end| name.ends_with(end)))
+    {
+        stderr_line!(
+            "etcdtop: warning: the file will not be compressed. To compress it, pipe snapshot save - into gzip or zstd"
+        );
+    }
     let start = Instant::now();
     let time_left = || args.run.timeout.map(|limit| limit.saturating_sub(start.elapsed()));
     let verify = if args.verify == VerifyChoice::Fast { VerifyLevel::Fast } else { VerifyLevel::Full };

@@ -83,7 +83,7 @@ pub(super) fn run_verify(file: &Path, raw: bool, format: OutputFormat) -> Result
         print(&format!(
             "{}: valid\n{}\n{} pages of {} bytes, revision {}, {} keys\n",
             printable(&name),
-            sha256.map_or(no_sum.into(), |sum| format!("SHA-256 {sum}")),
+            sha256.map_or(no_sum.into(), |sum| format!("etcd hash {sum}")),
             thousands(snapshot.pages()),
             snapshot.meta().page_size,
             format_revision(report.status.revision),

@@ -121,7 +121,9 @@ impl PastOperation {
 
     /// Returns `in step 2 of 3, defragment m2`, or `after step 1 of 3`.
     pub fn describe_position(&self) -> String {
-        if let Some((number, step)) = self.interrupted_step() {
+        let last_started = (1..).zip(&self.steps).filter(|(_, step)| step.is_started).last();
+        let cancelled = last_started.filter(|(_, step)| !step.is_done());
+        if let Some((number, step)) = self.interrupted_step().or(cancelled) {
             let title = if step.title.is_empty() { "a step" } else { &step.title };
             return format!("in step {number} of {}, {title}", self.steps.len());
         }

@@ -114,7 +114,7 @@ fn operation_with_test_write(key: &str) -> Operation {
 /// Entries whose keys, paths and checksums identify a company.
 fn identifying_entries() -> Vec<(Timestamp, RecordingEntry)> {
     let sum = "123456789012".repeat(6)[..64].to_owned();
-    let note = format!("281 MiB in /srv/acme/x.db, revision 7, SHA-256 {}, verified full", &sum[..12]);
+    let note = format!("281 MiB in /srv/acme/x.db, revision 7, etcd hash {}, verified full", &sum[..12]);
     let mut listing = crate::testing::listing();
     for saved in &mut listing.snapshots {
         saved.stamp = (64_769, 9_437_211, 1_795_280_718_717_123_456);

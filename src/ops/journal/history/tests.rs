@@ -85,6 +85,14 @@ fn journal_lines_are_matched_to_steps_by_action() {
 }
 
 #[test]
+fn position_is_in_a_step_that_ended_without_success() {
+    let end = Some(StepOutcome::Failed("cancelled".into()));
+    let step = PastStep { title: "save".into(), is_started: true, end, ..PastStep::default() };
+    let past = PastOperation { steps: vec![step], ..PastOperation::default() };
+    assert_eq!(past.describe_position(), "in step 1 of 1, save");
+}
+
+#[test]
 fn operation_is_resumable_until_later_ones_did_the_rest() {
     let view = healthy(3);
     let later = |request: &str, continues: &str, steps: &str, ended: bool| {

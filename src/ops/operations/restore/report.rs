@@ -151,7 +151,11 @@ impl RestoreReport {
         self.next.extend(restore.request.survivor.iter().flat_map(|survivor| survivor.next_steps(flags)));
         let wal = restore.wal_dir.as_ref().map(|wal| format!(" and {}/restore-{id}", wal.display()));
         let directory = restore.data.restore_directory(&id);
-        self.next.push(format!("The old data is in {}{}.", directory.display(), wal.unwrap_or_default()));
+        self.next.push(format!(
+            "The old data, if there was any, is in {}{}.",
+            directory.display(),
+            wal.unwrap_or_default()
+        ));
         self.cluster_id = Some(restore.cluster_id());
         (self.restore_id, self.revision) = (Some(id), Some(restore.revision()));
     }

@@ -331,7 +331,7 @@ fn finalize(
     let keys =
         metadata.status.as_ref().map_or_else(String::new, |s| format!(", {} keys", thousands(s.total_key)));
     let note = format!(
-        "{} in {}, revision {}{keys}, SHA-256 {}, verified {}{sync_error}",
+        "{} in {}, revision {}{keys}, etcd hash {}, verified {}{sync_error}",
         metadata.size,
         file.display(),
         format_revision(metadata.revision),
