@@ -7,8 +7,14 @@ cat >/usr/local/bin/podman <<'END'
 #!/bin/sh
 exec /opt/supervisors/isolate.sh /opt/tools/podman/root/usr/bin/podman "$@"
 END
-chmod +x /usr/local/bin/podman
-ldconfig -X /opt/tools/podman/root/usr/lib/*-linux-gnu
+cat >/usr/local/bin/iptables <<'END'
+#!/bin/sh
+XTABLES_LIBDIR=$(echo /opt/tools/iptables/root/usr/lib/*/xtables) exec /opt/tools/iptables/bin/iptables-legacy "$@"
+END
+# For the firewall plugin of Podman.
+ln -s /opt/tools/iptables/root/usr/sbin/ip6tables-legacy /usr/local/bin/ip6tables
+chmod +x /usr/local/bin/{podman,iptables}
+ldconfig -X /opt/tools/{podman,iptables}/root/usr/lib/*-linux-gnu
 ln -s /opt/tools/engines/usr/{bin/{docker,conmon},sbin/{dockerd,docker-proxy}} /opt/tools/containerd/bin/* /usr/local/bin/
 mkdir -p /usr/local/lib/docker/cli-plugins /etc/containers /var/tmp
 ln -s /opt/tools/compose/bin/docker-compose /usr/local/lib/docker/cli-plugins/
