@@ -338,16 +338,17 @@ impl StatusPoller {
     async fn request_members(&mut self, connection: &Connection, member: MemberId, is_learner: bool) {
         let is_first = self.members_requested_at.replace(Instant::now()).is_none();
         let limit = self.scaled_timeout(Duration::from_secs(1));
-        // A proxy sends each call to another member.
-        let again = async { if is_first { connection.status(limit).await.ok() } else { None } };
+        // A proxy sends each call to its next member. With two members, one `Status` beside the list can reach the same member again.
+        let reaches_other =
+            || async { is_first && connection.status(limit).await.is_ok_and(|s| s.member_id != member) };
         // A member that answers only `Status` keeps its last list. A learner refuses this call, and from 3.6 on it
         // counts as a failed call (FailedPrecondition), which raises alerts.
         let list =
             async { if is_learner { Err(EtcdError::Learner) } else { connection.members(limit).await } };
-        let (again, list) = tokio::join!(again, list);
+        let (first_differs, second_differs, list) = tokio::join!(reaches_other(), reaches_other(), list);
         // etcd's gRPC proxy returns itself without an id (`grpcproxy/cluster.go`), or the list of a member.
         let has_ids = !list.as_ref().is_ok_and(|list| list.iter().any(|m| m.id == MemberId(0)));
-        if !has_ids || again.is_some_and(|status| status.member_id != member) {
+        if !has_ids || first_differs || second_differs {
             self.reports.send(ReportBody::Proxy).await;
         }
         if has_ids {

@@ -55,11 +55,14 @@ async fn member_that_is_unreachable_from_this_host_is_not_down() {
         output.all()
     );
 
-    // A proxy that returns the real member list looks like a member.
-    let proxy = GrpcProxy::start(&cluster, "");
-    let refused =
-        job.expect_exit(3, &["compact", "--keep", "0", "--yes", "--endpoints", &proxy.address]).await;
-    assert!(refused.err.contains("is a gRPC proxy: use the members' own endpoints"), "{}", refused.all());
+    // A proxy that returns the real member list looks like a member. With two members, every second call reaches the same one.
+    let proxy = GrpcProxy::start(&cluster, &followers.join(","), "");
+    // The order of the calls differs from run to run.
+    for _ in 0..8 {
+        let refused =
+            job.expect_exit(3, &["compact", "--keep", "0", "--yes", "--endpoints", &proxy.address]).await;
+        assert!(refused.err.contains("is a gRPC proxy: use the members' own endpoints"), "{}", refused.all());
+    }
 
     // When the advertised URLs can be reached, all members can be defragmented.
     for proxy in &advertised {
@@ -76,19 +79,29 @@ struct GrpcProxy {
 
 impl GrpcProxy {
     /// `advertised` is the only member in the member list of the proxy. If it is empty, the proxy returns the real member list.
-    fn start(cluster: &TestCluster, advertised: &str) -> Self {
+    fn start(cluster: &TestCluster, endpoints: &str, advertised: &str) -> Self {
         let address = format!("127.0.0.1:{}", free_port());
         let mut command = Command::new(&cluster.binaries().etcd);
         command
             .args(["grpc-proxy", "start"])
-            .arg(format!("--endpoints={}", cluster.endpoints_text()))
+            .arg(format!("--endpoints={endpoints}"))
             .arg(format!("--listen-addr={address}"))
             .arg(format!("--advertise-client-url={advertised}"))
             .stdout(Stdio::null())
             .stderr(Stdio::null());
         let child = command.spawn().unwrap();
-        wait_for("the proxy to start", || std::net::TcpStream::connect(&address).ok());
-        Self { address, child }
+        let proxy = Self { address, child };
+        // The proxy listens before it has all its connections.
+        let mut reached = std::collections::BTreeSet::new();
+        wait_for("the proxy to reach each member", || {
+            std::net::TcpStream::connect(&proxy.address).ok()?;
+            let mut etcdctl = Command::new(&cluster.binaries().etcdctl);
+            etcdctl.args(["endpoint", "status", "-w", "json", "--endpoints", &proxy.address]);
+            let status: serde_json::Value = serde_json::from_slice(&etcdctl.output().ok()?.stdout).ok()?;
+            reached.insert(status[0]["Status"]["header"]["member_id"].as_u64()?);
+            (reached.len() == endpoints.split(',').count()).then_some(())
+        });
+        proxy
     }
 }
 
@@ -102,7 +115,7 @@ impl Drop for GrpcProxy {
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_go_through_grpc_proxy() {
     let cluster = TestCluster::shared().await;
-    let proxy = GrpcProxy::start(cluster, "10.0.0.9:23790");
+    let proxy = GrpcProxy::start(cluster, &cluster.endpoints_text(), "10.0.0.9:23790");
     let health = json(&run_blocking(&["health", "-o", "json", "--endpoints", &proxy.address]).await);
     assert_eq!(health["members"][0]["healthy"], true, "{health}");
     assert!(health["reason"].as_str().unwrap().contains("is a gRPC proxy"), "{health}");
