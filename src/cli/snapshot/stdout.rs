@@ -59,9 +59,12 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     match outcome {
         Ok(exit) => exit,
         Err(Interruption::Signal(number)) => {
-            stderr_line!("etcdtop: {}", incomplete("the save was interrupted"));
+            if !args.run.dry_run {
+                stderr_line!("etcdtop: {}", incomplete("the save was interrupted"));
+            }
             Ok(Exit::Signal(number))
         }
+        Err(Interruption::Timeout(_)) if args.run.dry_run => Err(eyre!("the dry run exceeded --timeout")),
         Err(Interruption::Timeout(_)) => Err(incomplete("the save exceeded --timeout")),
     }
 }
