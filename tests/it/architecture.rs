@@ -103,7 +103,7 @@ pub fn sources(below: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(below).unwrap() {
         let path = entry.unwrap().path();
-        // `make fuzz` generates code there.
+        // `make fuzz` generates code in its build directory.
         if path.is_dir() && !path.ends_with("tests/fuzz/target") {
             found.extend(sources(&path));
         } else if path.extension().is_some_and(|e| e == "rs") {
