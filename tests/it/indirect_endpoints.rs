@@ -29,6 +29,11 @@ async fn member_that_is_unreachable_from_this_host_is_not_down() {
     for (i, proxy) in advertised.iter().enumerate() {
         proxy.set(ProxyFault::Cut);
         proxy.set_target(address(&cluster, i));
+        // A cluster works before its followers are connected to each other.
+        wait_for("the member to connect to both peers", || {
+            let is_peer = |line: &&str| line.starts_with("etcd_network_active_peers") && line.ends_with(" 1");
+            (cluster.metrics(i)?.lines().filter(is_peer).count() == 2).then_some(())
+        });
     }
     cluster.etcdctl(&["put", "a", "1"]);
     cluster.etcdctl(&["put", "a", "2"]);

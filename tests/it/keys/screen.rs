@@ -1,8 +1,5 @@
 //! The Keys screen in a terminal.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-
 use etcdtop::model::Bytes;
 use etcdtop::sandbox::SandboxOptions;
 
@@ -15,11 +12,7 @@ use crate::support::writes::client;
 
 pub(super) fn wait_for_watchers(cluster: &TestCluster, count: u32) {
     wait_for(&format!("{count} watchers"), || {
-        let mut stream = TcpStream::connect(cluster.endpoints_text().trim_start_matches("http://")).ok()?;
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").ok()?;
-        let mut text = String::new();
-        stream.read_to_string(&mut text).ok()?;
-        text.contains(&format!("\netcd_debugging_mvcc_watcher_total {count}\n")).then_some(())
+        cluster.metrics(0)?.contains(&format!("\netcd_debugging_mvcc_watcher_total {count}\n")).then_some(())
     });
 }
 

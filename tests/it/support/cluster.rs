@@ -1,5 +1,7 @@
 //! Real clusters for tests. If an etcd binary is missing, the error says how to install it.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -184,6 +186,16 @@ impl TestCluster {
     /// Runs the etcdctl of this cluster's version and returns its standard output. Panics with the error if it fails.
     pub fn etcdctl(&self, args: &[&str]) -> String {
         self.try_etcdctl(args).unwrap_or_else(|e| panic!("etcdctl {args:?}: {e}"))
+    }
+
+    /// Returns the response of a member without TLS to `GET /metrics`.
+    pub fn metrics(&self, member: usize) -> Option<String> {
+        let address = self.members()[member].client.raw().trim_start_matches("http://");
+        let mut stream = TcpStream::connect(address).ok()?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").ok()?;
+        let mut text = String::new();
+        stream.read_to_string(&mut text).ok()?;
+        Some(text)
     }
 
     /// Waits until all members report the same leader, and returns its index.
