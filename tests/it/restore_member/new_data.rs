@@ -145,3 +145,19 @@ async fn openshift_is_referred_to_its_own_restore() {
         "create the new data",
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn printed_check_passes_for_a_member_with_a_loopback_peer_url() {
+    let mut member = SingleMember::newest().await;
+    member.put("key", "saved");
+    member.save("prod.db");
+    let old_status = member.shell("etcdtop status").stdout;
+    member.stop();
+    let (report, commands) = member.restore("--yes");
+    member.restart().await;
+    let mut lines = report["next"].as_array().unwrap().iter();
+    let promise = lines.find_map(|line| line.as_str()?.split('"').nth(1)).unwrap();
+    let output = member.shell(&commands[0]);
+    assert!(String::from_utf8_lossy(&output.stdout).contains(promise), "{promise}: {output:?}");
+    assert!(!String::from_utf8_lossy(&old_status).contains(promise));
+}

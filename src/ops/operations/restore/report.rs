@@ -13,7 +13,7 @@ use crate::host::static_pods::API_SERVER;
 use crate::model::revisions::format_revision;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::units::thousands;
-use crate::model::{ClusterId, Revision};
+use crate::model::{ClusterId, Endpoint, Revision};
 use crate::ops::plan::PreflightCheck;
 use crate::snapshot::Platform;
 
@@ -130,9 +130,15 @@ impl RestoreReport {
         let start =
             if moves_pods { String::new() } else { format!("etcd keeps its old settings. Now {start}. ") };
         let when = if restore.members.len() > 1 { "When all members run," } else { "Then" };
-        self.next
-            .push(format!("{start}{when} this must say \"{} runs with the restored data\":", restore.name));
-        self.next.push(format!("  {}", flags.etcdtop("diagnose")));
+        // diagnose finds the member of this host by its peer URL, and each host has the same loopback URLs.
+        let is_loopback = |url| Endpoint::parse(url).is_ok_and(|url| url.is_loopback());
+        let (check, proof) = if restore.peer_urls.split(',').all(is_loopback) {
+            ("status", format!("id {}", restore.cluster_id()))
+        } else {
+            ("diagnose", format!("{} runs with the restored data", restore.name))
+        };
+        self.next.push(format!("{start}{when} this must say \"{proof}\":"));
+        self.next.push(format!("  {}", flags.etcdtop(check)));
         for (text, command) in restore.state.steps(flags) {
             self.next.push(text.into());
             self.next.push(format!("  {command}"));
