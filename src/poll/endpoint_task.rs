@@ -339,8 +339,9 @@ impl StatusPoller {
         let is_first = self.members_requested_at.replace(Instant::now()).is_none();
         let limit = self.scaled_timeout(Duration::from_secs(1));
         // A proxy sends each call to its next member. The list call can take the turn of the only other member, so `Status` is sent twice.
-        let reaches_other =
-            || async { is_first && connection.status(limit).await.is_ok_and(|s| s.member_id != member) };
+        let reaches_other = || async {
+            is_first && Box::pin(connection.status(limit)).await.is_ok_and(|s| s.member_id != member)
+        };
         // A member that answers only `Status` keeps its last list. A learner refuses this call, and from 3.6 on it
         // counts as a failed call (FailedPrecondition), which raises alerts.
         let list =
