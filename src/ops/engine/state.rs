@@ -41,6 +41,8 @@ pub struct Engine<C, J, F> {
     pub(in crate::ops) started_at: Duration,
     /// The members when the plan's compaction had ended.
     pub(in crate::ops) after_compaction: Option<Arc<ClusterView>>,
+    /// The members when the engine had stopped waiting for their new size in use.
+    pub(in crate::ops) after_in_use_wait: Option<Arc<ClusterView>>,
     pub(in crate::ops) restart_turn: RestartTurn,
     /// The defragmentations that have ended, for the cluster lock.
     pub(in crate::ops) ended_defragmentations: Vec<AnnouncedStep>,
@@ -102,6 +104,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             stop,
             progress,
             after_compaction: None,
+            after_in_use_wait: None,
             restart_turn: RestartTurn::default(),
             ended_defragmentations: Vec::new(),
             announced_at: None,

@@ -370,7 +370,7 @@ fn rule_is_evaluated_right_before_each_step() {
 /// etcd updates the figure only when clients write. It is waited for only if the rule depends on it.
 #[test]
 fn rule_waits_for_new_size_in_use_after_compaction() {
-    let run = |rule: &str| {
+    let run_with = |rule: &str, faults| {
         let rule = Some(DefragRule::parse(rule).unwrap());
         let request =
             PlanRequest::Defragment(DefragOptions { rule, compact: Some(10), ..DefragOptions::default() });
@@ -378,8 +378,9 @@ fn rule_waits_for_new_size_in_use_after_compaction() {
         for m in &mut view.members {
             m.metrics_mut().backend_commit = Some(Histogram { buckets: vec![(f64::INFINITY, 7)] });
         }
-        run_plan_with(&RunOptions::default(), None, &request, view, Vec::new())
+        run_plan_with(&RunOptions::default(), None, &request, view, faults)
     };
+    let run = |rule| run_with(rule, Vec::new());
     let waited = |events: &[OperationEvent]| {
         events.iter().any(
             |e| matches!(e, OperationEvent::Waiting { reason, .. } if reason.contains("does not report yet how much is in use")),
@@ -411,6 +412,11 @@ fn rule_waits_for_new_size_in_use_after_compaction() {
     assert_eq!((end, log.calls.len(), waited(&events)), (OperationOutcome::Done, 0, true), "{events:?}");
     let (end, log, events) = run("dbSizeFree > 0");
     assert_eq!((end, log.calls.len(), waited(&events)), (OperationOutcome::Done, 3, false), "{events:?}");
+    // The old value can rise before it falls.
+    for moment in 1..20 {
+        let (_, log, events) = run_with("dbSizeFree > 0", vec![(moment, SimFault::PendingPages(1))]);
+        assert!(log.calls.len() == 3 || waited(&events), "{moment}: {events:?}");
+    }
 }
 
 #[test]

@@ -147,6 +147,10 @@ impl SimCluster {
             SimFault::SlowMetrics(ms) => self.metrics_latency = Duration::from_millis(ms),
             SimFault::StopRequested(mode) => self.request_stop(mode),
             SimFault::OtherClientDefragments(i) => self.defragment(self.view.members[i % n].id.unwrap()),
+            SimFault::PendingPages(i) => {
+                let status = self.view.members[i % n].status.as_mut().unwrap();
+                status.db_size_in_use = status.db_size;
+            }
             SimFault::OtherClientSaves(i, seconds) => {
                 let (i, _) = *self.saved.get_or_insert((i % n, self.clock + Duration::from_secs(seconds)));
                 self.view.members[i].metrics_mut().snapshots_started = Some(1);

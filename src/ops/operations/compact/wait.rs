@@ -43,7 +43,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         {
             // No client writes, so etcd does not update the value. `skip_by_rule` explains that.
             Err(WaitError::NotMet(_)) => Ok(compacted),
-            other => other,
+            other => other.inspect(|view| self.after_in_use_wait = Some(Arc::clone(view))),
         }
     }
 }

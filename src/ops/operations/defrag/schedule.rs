@@ -184,6 +184,11 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             RuleResult::False(mut reason) => {
                 let is_old = compacted.is_some_and(|then| !is_in_use_updated(then, m));
                 if is_old && depends_on_in_use(plan, m) {
+                    // The engine did not wait for a member if the rule was already true. The old value can rise before it falls.
+                    let earlier = self.after_in_use_wait.as_ref().and_then(|view| view.member(id));
+                    if earlier.is_some_and(|then| matches!(rule.evaluate(then, quota), RuleResult::True)) {
+                        return None;
+                    }
                     reason += "; the size in use may be from before the compaction: run this again after a client has written";
                 }
                 Some(StepOutcome::NotNeeded(reason))
