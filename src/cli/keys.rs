@@ -99,7 +99,7 @@ struct KeyFindingJson {
 
 pub(super) fn run(global: &GlobalArgs, args: &KeysArgs) -> Result<Exit> {
     with_reader(global, async |settings, reader| {
-        let member = reader.connect().await?;
+        let member = Activity::new("connecting").run(reader.connect()).await?;
         if args.list {
             print_names(&member, args, output_format(settings)).await?;
         } else if args.sizes {

@@ -24,6 +24,7 @@ use crate::model::keys::{KeyLevel, UnknownCause, WriteCounts, WriteReport, Write
 use crate::model::text::shortened;
 use crate::model::units::{percent, span, thousands};
 use crate::model::{Bytes, ClusterView, UntrustedText};
+use crate::os::activity::Activity;
 use crate::os::signals::Signals;
 use crate::poll::history::ClusterHistory;
 
@@ -128,7 +129,7 @@ async fn read_kept(
     settings: &Settings,
     args: &WritersArgs,
 ) -> Result<WriteReport, KeysError> {
-    let member = reader.connect().await?;
+    let member = Activity::new("connecting").run(reader.connect()).await?;
     let size = member.db_size.map_or_else(String::new, |size| format!(" ({size})"));
     stderr_line!(
         "etcdtop: NOSPACE stops all puts. Reading a snapshot of {}{size} to find who wrote before; Ctrl-C skips this",
