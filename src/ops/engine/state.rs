@@ -41,7 +41,9 @@ pub struct Engine<C, J, F> {
     pub(in crate::ops) started_at: Duration,
     /// The members when the plan's compaction had ended.
     pub(in crate::ops) after_compaction: Option<Arc<ClusterView>>,
-    /// The members when the engine had stopped waiting for their new size in use.
+    /// The wait for the end of the plan's compaction has timed out.
+    pub(in crate::ops) may_be_compacting: bool,
+    /// The result of [`Self::wait_for_in_use`], if the plan has a rule.
     pub(in crate::ops) after_in_use_wait: Option<Arc<ClusterView>>,
     pub(in crate::ops) restart_turn: RestartTurn,
     /// The defragmentations that have ended, for the cluster lock.
@@ -104,6 +106,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             stop,
             progress,
             after_compaction: None,
+            may_be_compacting: false,
             after_in_use_wait: None,
             restart_turn: RestartTurn::default(),
             ended_defragmentations: Vec::new(),

@@ -417,6 +417,21 @@ fn rule_waits_for_new_size_in_use_after_compaction() {
         let (_, log, events) = run_with("dbSizeFree > 0", vec![(moment, SimFault::PendingPages(1))]);
         assert!(log.calls.len() == 3 || waited(&events), "{moment}: {events:?}");
     }
+    // It rises while the engine waits in vain for other members.
+    let rule = "dbSizeFree > 400*1024*1024";
+    let calls = run(rule).1.calls;
+    assert_eq!(run_with(rule, vec![(15, SimFault::PendingPages(calls[0]))]).1.calls, calls);
+}
+
+#[test]
+fn false_rule_names_a_compaction_that_has_not_ended() {
+    let rule = Some(DefragRule::parse("dbSizeFree > 400*1024*1024").unwrap());
+    let request =
+        PlanRequest::Defragment(DefragOptions { rule, compact: Some(10), ..DefragOptions::default() });
+    let mut view = healthy(3);
+    view.members[1].metrics_mut().compactions = Some(1);
+    let (_, _, events) = run_plan_with(&RunOptions::default(), None, &request, view, Vec::new());
+    assert!(format!("{events:?}").contains("the compaction may still be running"), "{events:?}");
 }
 
 #[test]

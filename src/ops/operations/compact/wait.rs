@@ -22,7 +22,10 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         match self.wait_for(condition, PollScope::StatusAndMetrics, timeout, 1).await {
             Ok(compacted) => self.wait_for_in_use(compacted).await,
             // The compaction still runs, or a member does not report it: a defragmentation reclaims less then, and does no harm.
-            Err(WaitError::NotMet(_)) => Ok(self.cluster.refresh_view(PollScope::Status).await),
+            Err(WaitError::NotMet(_)) => {
+                self.may_be_compacting = true;
+                Ok(self.cluster.refresh_view(PollScope::Status).await)
+            }
             Err(error) => Err(error),
         }
     }
@@ -39,11 +42,13 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         }
         let condition =
             |plan: &Plan, view: &ClusterView| check_in_use(&compacted, view, |m| depends_on_in_use(plan, m));
-        match self.wait_for(condition, PollScope::StatusAndMetrics, self.timeouts.condition_timeout, 1).await
-        {
+        let timeout = self.timeouts.condition_timeout;
+        let view = match self.wait_for(condition, PollScope::StatusAndMetrics, timeout, 1).await {
             // No client writes, so etcd does not update the value. `skip_by_rule` explains that.
-            Err(WaitError::NotMet(_)) => Ok(compacted),
-            other => other.inspect(|view| self.after_in_use_wait = Some(Arc::clone(view))),
-        }
+            Err(WaitError::NotMet(_)) => compacted,
+            other => other?,
+        };
+        self.after_in_use_wait = Some(Arc::clone(&view));
+        Ok(view)
     }
 }

@@ -190,6 +190,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                         return None;
                     }
                     reason += "; the size in use may be from before the compaction: run this again after a client has written";
+                } else if self.may_be_compacting && depends_on_in_use(plan, m) {
+                    reason += "; the compaction may still be running: run this again later";
                 }
                 Some(StepOutcome::NotNeeded(reason))
             }
