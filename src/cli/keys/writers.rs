@@ -140,7 +140,7 @@ async fn read_kept(
 
 async fn watch(mut watcher: WriteWatcher, duration: Duration, tally: &mut WriteTally) -> Result<Exit> {
     let started_at = Instant::now();
-    tally.append(&watcher.next_second().await?);
+    tally.append(&Activity::new("connecting").run(watcher.next_second()).await?);
     stderr_line!("etcdtop: watching for {}", span(duration));
     let mut exit = Exit::Done;
     while started_at.elapsed() < duration {
