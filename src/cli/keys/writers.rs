@@ -100,7 +100,7 @@ pub(in crate::cli) fn run(global: &GlobalArgs, args: &WritersArgs) -> Result<Exi
         let mut kept = None;
         let watcher = WriteWatcher::new(reader.clone(), args.prefix.as_bytes());
         let read = async {
-            let exit = watch(watcher, args.duration, &mut tally).await?;
+            let exit = Box::pin(watch(watcher, args.duration, &mut tally)).await?;
             if reader.poll.view().has_no_space() {
                 match read_kept(&reader, settings, args).await {
                     Ok(report) => kept = Some(report),
