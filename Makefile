@@ -69,7 +69,7 @@ test-recoveries: rust ## run 200 random sequences of partitions and recoveries o
 	@tools/scripts/fetch-hosts-tools hosts
 	@RECOVERY_SEEDS=$(or $(SEEDS),1-200) $(CARGO) test --locked --test hosts -- --nocapture random_recoveries::
 
-test-kubernetes: dist ## run the tests on a real kubeadm control plane; needs Debian, root, cgroup v1 and 35 minutes
+test-kubernetes: dist ## run the tests on a real kubeadm control plane; needs Debian, root, cgroup v1, an idle machine and 35 minutes
 	@tools/scripts/fetch-tools etcd-3.6 etcd-3.7 prometheus
 	@tools/scripts/fetch-hosts-tools kubernetes
 	@$(CARGO) test --locked --test hosts -- --ignored --test-threads=1 kubernetes:: supervisors::
@@ -118,7 +118,7 @@ bench-size: rust ## measure three members of 1, 4 and 8 GiB, and seven distant m
 	@for gib in 1 4 8; do $(BENCH) size $$gib 3 0 || exit; done
 	@$(BENCH) size 1 7 200
 
-soak: rust ## poll healthy clusters of all versions for 45 minutes; a finding above a note is an error; needs Debian
+soak: rust ## poll healthy clusters of all versions for 45 minutes; a finding above a note is an error; needs Debian and an idle machine
 	@tools/scripts/fetch-tools etcd-3.4 etcd-3.5 etcd-3.6 etcd-3.7
 	@$(BUILD_TOOLS)
 	@$(TOOLS) soak
