@@ -417,7 +417,7 @@ fn rule_waits_for_new_size_in_use_after_compaction() {
         let (_, log, events) = run_with("dbSizeFree > 0", vec![(moment, SimFault::PendingPages(1))]);
         assert!(log.calls.len() == 3 || waited(&events), "{moment}: {events:?}");
     }
-    // It rises while the engine waits in vain for other members.
+    // The old value rises, and the wait for the other members times out.
     let rule = "dbSizeFree > 400*1024*1024";
     let calls = run(rule).1.calls;
     assert_eq!(run_with(rule, vec![(15, SimFault::PendingPages(calls[0]))]).1.calls, calls);
