@@ -54,7 +54,7 @@ put() {
 install_files() {
   case "$(uname -s) $(uname -m)" in
     "Linux x86_64" | "Linux aarch64") name=etcdtop-$version-$(uname -m)-unknown-linux-gnu ;;
-    *) die "there is no program for $(uname -s) on $(uname -m). Build it from source: cargo install --path ." ;;
+    *) die "there is no program for $(uname -s) on $(uname -m). Build it from source: cargo install --locked --path ." ;;
   esac
   have sha256sum || die "sha256sum is missing, so the archive cannot be verified. Install coreutils."
   umask 022
