@@ -237,10 +237,12 @@ impl<'a> TreeWalker<'a> {
             }
         };
         std::thread::scope(|scope| {
-            for _ in 1..threads.min(groups.len()) {
-                scope.spawn(visit_groups);
-            }
+            let others: Vec<_> = (1..threads.min(groups.len())).map(|_| scope.spawn(visit_groups)).collect();
             visit_groups();
+            // The scope does not wait for thread-local destructors, so the fuzzer could report their memory as a leak.
+            for thread in others {
+                thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            }
         });
     }
 
