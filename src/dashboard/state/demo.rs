@@ -49,7 +49,8 @@ impl DemoGuide {
         // The guide asks for the snapshot last.
         shown.findings.retain(|f| f.key.rule != RuleId::NoBackup);
         if self.action() == Some(ActionId::Compact) {
-            for finding in shown.findings.iter_mut().filter(|f| f.key.rule == RuleId::Fragmented) {
+            let fragmented = shown.findings.iter_mut().filter(|f| f.key.rule == RuleId::Fragmented);
+            for finding in fragmented.filter(|f| f.next.action() == Some(&Action::Defragment)) {
                 finding.next =
                     NextStep::with_action("compact first, then defragment", Action::Compact(1_000));
             }

@@ -4,6 +4,7 @@ use itertools::{Itertools, iproduct};
 use ratatui::style::Modifier;
 
 use super::*;
+use crate::dashboard::state::demo::DemoGuide;
 use crate::model::RaftIndex;
 use crate::ops::journal::operation::Operation;
 use crate::testing::{running_defrag, sample_coach_view};
@@ -220,5 +221,21 @@ fn no_sentence_is_cut_at_80_columns() {
         press(&mut s, keys);
         let shown = text(&mut s, 80, 24);
         assert!(*name == "hostile" || !shown.lines().any(cut_at_end), "{name}, {keys}:\n{shown}");
+    }
+}
+
+#[test]
+fn demo_advises_a_compaction_only_while_all_members_are_healthy() {
+    let refused = with_state(healthy(3), 1, MemberState::Refused, "nothing listens on 10.0.0.2:2379");
+    for (mut view, is_advised) in [(healthy(3), true), (hung(), false), (refused, false)] {
+        for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
+            (status.db_size, status.db_size_in_use) = (Some(Bytes(400 << 20)), Some(Bytes(40 << 20)));
+        }
+        let mut s = state(&[]);
+        s.session.demo = Some(DemoGuide::new(None));
+        update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+        let screen = text(&mut s, 120, 40);
+        assert!(screen.contains("of the db size is reclaimable"), "{screen}");
+        assert_eq!(screen.contains("compact first"), is_advised, "{screen}");
     }
 }
