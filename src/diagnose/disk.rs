@@ -205,6 +205,10 @@ impl SlowWrites<'_> {
         self.severity > Severity::Note && !self.is_over
     }
 
+    fn can_explain_hang(&self) -> bool {
+        self.is_problem() || !self.is_over && self.spread.p99 > STALL
+    }
+
     fn describe(&self) -> String {
         if self.is_over {
             "is fast again".into()
@@ -256,6 +260,8 @@ fn report(input: &DiagnosisInput<'_>, found: &mut FindingCollector, kind: &Write
     let running =
         input.view.members.iter().filter(|m| m.state.is_responding() || m.state == MemberState::Hung);
     let judged = running.filter_map(|m| kind.judge(input, m));
+    // "Not urgent" and "fast again" can be wrong for a hung member: etcd measures a write only when it ends.
+    let judged = judged.filter(|writes| writes.member.state.is_responding() || writes.can_explain_hang());
     // The line has only the worst value, so a member with 14 ms must not stand beside one with a stall.
     let mut slow = judged.max_set_by_key(|writes| {
         (writes.is_problem(), writes.is_over, writes.severity > Severity::Note || writes.spread.p99 > STALL)

@@ -235,3 +235,18 @@ fn earlier_stalls_are_a_guess_that_keeps_the_general_advice() {
         assert_eq!(found[0].clues[0].contains("a guess"), stalls == 3);
     }
 }
+
+#[test]
+fn disk_of_a_hung_member_is_named_only_if_it_has_stalled() {
+    for (is_hung, seconds, is_named) in [(false, 0.032, true), (true, 0.032, false), (true, 2.048, true)] {
+        let found = found(&history_of(60, 5, |s, view| {
+            let (m, count) = (&mut view.members[1], s.unsigned_abs() * 20);
+            let buckets = vec![(seconds / 2.0, 0), (seconds, count), (f64::INFINITY, count)];
+            m.metrics_mut().wal_fsync = Some(Histogram { buckets });
+            if is_hung && s > 50 {
+                m.state = MemberState::Hung;
+            }
+        }));
+        assert_eq!(found.iter().any(|f| f.key.rule == RuleId::FsyncSlow), is_named, "{found:#?}");
+    }
+}
