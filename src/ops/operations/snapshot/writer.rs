@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ring::digest::{Context, SHA256};
 use tokio::sync::mpsc;
@@ -22,6 +22,8 @@ use crate::snapshot::{DirectorySpace, LeafScanner, LeafSummaries, TRAILER_SIZE, 
 const BLOCK: usize = 1 << 20;
 /// Number of blocks in memory. The writer fills one, writes one and scans one, while two wait.
 const BLOCKS: usize = 5;
+/// The longest pause after a block. All pauses add at most about 10 s for each GiB.
+const MAX_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DiskLimits {
@@ -216,6 +218,7 @@ fn write_blocks(
     let failed = |e| disk_error("cannot write", path, &e);
     let use_cache = |file: &File| set_direct_io(file, false);
     while let Some((block, is_last)) = to_write.blocking_recv() {
+        let started_at = Instant::now();
         write(&mut file, block.bytes(), &mut is_direct, use_cache).map_err(failed)?;
         if is_last {
             let _ = written.send(block);
@@ -226,6 +229,8 @@ fn write_blocks(
         }
         if syncs_each_block {
             file.sync_data().map_err(failed)?;
+            // Leave the disk to etcd for half of the time. A container cannot see whether etcd uses this disk.
+            std::thread::sleep(started_at.elapsed().min(MAX_PAUSE));
         }
         let free = DirectorySpace::from_file(&file).ok().map(|space| space.free);
         if let Some(free) = free.filter(|free| is_on_disk && *free < limits.spare) {
