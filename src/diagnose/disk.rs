@@ -205,12 +205,15 @@ impl SlowWrites<'_> {
         self.severity > Severity::Note && !self.is_over
     }
 
-    fn can_explain_hang(&self) -> bool {
-        self.is_problem() || !self.is_over && self.spread.p99 > STALL
+    /// Fast writes prove nothing about a hung member, because etcd measures a write only when it ends.
+    fn is_hung(&self) -> bool {
+        self.member.state == MemberState::Hung
     }
 
     fn describe(&self) -> String {
-        if self.is_over {
+        if self.is_hung() && !self.is_problem() {
+            format!("took up to {}", latency(self.slowest))
+        } else if self.is_over {
             "is fast again".into()
         } else if self.is_idle {
             format!("took {} (p99 since start)", latency(self.spread.p99))
@@ -260,8 +263,7 @@ fn report(input: &DiagnosisInput<'_>, found: &mut FindingCollector, kind: &Write
     let running =
         input.view.members.iter().filter(|m| m.state.is_responding() || m.state == MemberState::Hung);
     let judged = running.filter_map(|m| kind.judge(input, m));
-    // "Not urgent" and "fast again" can be wrong for a hung member: etcd measures a write only when it ends.
-    let judged = judged.filter(|writes| writes.member.state.is_responding() || writes.can_explain_hang());
+    let judged = judged.filter(|writes| !writes.is_hung() || writes.is_problem() || writes.stall_count > 0);
     // The line has only the worst value, so a member with 14 ms must not stand beside one with a stall.
     let mut slow = judged.max_set_by_key(|writes| {
         (writes.is_problem(), writes.is_over, writes.severity > Severity::Note || writes.spread.p99 > STALL)
@@ -279,7 +281,7 @@ fn report(input: &DiagnosisInput<'_>, found: &mut FindingCollector, kind: &Write
         (worst.severity, advise(input, kind, &slow))
     } else if worst.is_over {
         (Severity::Note, "find out what has used the disk in the last 5 min".into())
-    } else if worst.spread.p99 > STALL {
+    } else if worst.spread.p99 > STALL || worst.is_hung() {
         (Severity::Note, format!("if it stalls again, {REMEDY}").into())
     } else {
         let good = latency(kind.thresholds.note);
@@ -301,7 +303,7 @@ fn report(input: &DiagnosisInput<'_>, found: &mut FindingCollector, kind: &Write
 
 fn advise(input: &DiagnosisInput<'_>, kind: &WriteKind, slow: &[SlowWrites<'_>]) -> NextStep {
     const PAUSE: Duration = Duration::from_secs(60);
-    if slow.iter().all(|writes| kind.is_fast(input, writes.member, PAUSE)) {
+    if slow.iter().all(|writes| !writes.is_hung() && kind.is_fast(input, writes.member, PAUSE)) {
         return format!("it has been fast for {}; if it stalls again, {REMEDY}", age(PAUSE)).into();
     }
     if slow.iter().all(|writes| writes.is_idle) {

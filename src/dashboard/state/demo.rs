@@ -50,6 +50,7 @@ impl DemoGuide {
         shown.findings.retain(|f| f.key.rule != RuleId::NoBackup);
         if self.action() == Some(ActionId::Compact) {
             let fragmented = shown.findings.iter_mut().filter(|f| f.key.rule == RuleId::Fragmented);
+            // Keep other advice, such as to wait for a hung member.
             for finding in fragmented.filter(|f| f.next.action() == Some(&Action::Defragment)) {
                 finding.next =
                     NextStep::with_action("compact first, then defragment", Action::Compact(1_000));

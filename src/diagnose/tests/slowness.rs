@@ -237,16 +237,31 @@ fn earlier_stalls_are_a_guess_that_keeps_the_general_advice() {
 }
 
 #[test]
-fn disk_of_a_hung_member_is_named_only_if_it_has_stalled() {
-    for (is_hung, seconds, is_named) in [(false, 0.032, true), (true, 0.032, false), (true, 2.048, true)] {
-        let found = found(&history_of(60, 5, |s, view| {
-            let (m, count) = (&mut view.members[1], s.unsigned_abs() * 20);
-            let buckets = vec![(seconds / 2.0, 0), (seconds, count), (f64::INFINITY, count)];
-            m.metrics_mut().wal_fsync = Some(Histogram { buckets });
-            if is_hung && s > 50 {
-                m.state = MemberState::Hung;
-            }
-        }));
-        assert_eq!(found.iter().any(|f| f.key.rule == RuleId::FsyncSlow), is_named, "{found:#?}");
+fn disk_of_a_hung_member_is_never_called_fast() {
+    for (stalls, seconds, if_responding, if_hung) in [
+        (0, 60, "not urgent", None),
+        (1, 60, "not urgent", Some("took up to")),
+        (40, 90, "it has been fast", Some("takes")),
+        (40, 160, "is fast again", Some("took up to")),
+    ] {
+        let text = |is_hung: bool| {
+            let found = found(&history_of(seconds, 5, |s, view| {
+                let (m, fast) = (&mut view.members[1], s.unsigned_abs() * 20);
+                let all = fast + if s >= 10 { stalls } else { 0 };
+                let buckets =
+                    vec![(0.016, 0), (0.032, fast), (1.024, fast), (2.048, all), (f64::INFINITY, all)];
+                m.metrics_mut().wal_fsync = Some(Histogram { buckets });
+                if is_hung && s > seconds - 10 {
+                    m.state = MemberState::Hung;
+                }
+            }));
+            found.iter().find(|f| f.key.rule == RuleId::FsyncSlow).map(|f| format!("{}; {}", f.line, f.next))
+        };
+        let (responding, hung) = (text(false).unwrap(), text(true));
+        assert!(responding.contains(if_responding), "{responding}");
+        assert_eq!(hung.is_some(), if_hung.is_some(), "{hung:?}");
+        if let Some((hung, expected)) = hung.zip(if_hung) {
+            assert!(hung.contains(expected) && !hung.contains(if_responding), "{hung}");
+        }
     }
 }

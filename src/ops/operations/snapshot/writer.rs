@@ -229,7 +229,8 @@ fn write_blocks(
         }
         if syncs_each_block {
             file.sync_data().map_err(failed)?;
-            // Leave the disk to etcd for half of the time. A container cannot see whether etcd uses this disk.
+            // Leave the disk to etcd for up to half of the time.
+            // Pause on every disk, because a container cannot see which disk etcd uses.
             std::thread::sleep(started_at.elapsed().min(MAX_PAUSE));
         }
         let free = DirectorySpace::from_file(&file).ok().map(|space| space.free);
