@@ -245,7 +245,9 @@ pub(super) fn lasting_stall(input: &DiagnosisInput<'_>, m: &MemberView) -> Optio
 
 /// Returns whether the disk of a member has stalled in the last 15 minutes, and is fast again.
 pub(super) fn has_recovered(input: &DiagnosisInput<'_>, m: &MemberView) -> bool {
-    input.undisturbed_window(m, SCRAPES_SPAN).is_some_and(|window| Stalls::within(window).is_harmful(window))
+    let window = input.undisturbed_window(m, SCRAPES_SPAN);
+    m.state != MemberState::Hung
+        && window.is_some_and(|window| Stalls::within(window).is_harmful(window))
         && LOG.is_fast(input, m, RECOVERY_TIME)
 }
 
@@ -270,7 +272,9 @@ fn report(input: &DiagnosisInput<'_>, found: &mut FindingCollector, kind: &Write
     });
     slow.sort_by_key(|writes| {
         let is_slow_leader = writes.is_problem() && writes.member.role == Role::Leader;
-        std::cmp::Reverse((writes.severity, is_slow_leader, writes.spread.p99))
+        // The text for the first member must be true for all, and a hung member is not known to be fast.
+        let is_unproven = writes.is_hung() && !writes.is_problem();
+        std::cmp::Reverse((is_unproven, writes.severity, is_slow_leader, writes.spread.p99))
     });
     let Some(worst) = slow.first() else { return };
     let m = worst.member;

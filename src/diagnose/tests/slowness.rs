@@ -1,5 +1,7 @@
 //! Slow members: one steady finding that names the cause.
 
+use itertools::iproduct;
+
 use super::history::{found, history_of};
 use crate::diagnose::{DiagnosisInput, Finding, FlapFilter, RuleId, findings};
 use crate::model::cpu::CpuWait;
@@ -236,26 +238,33 @@ fn earlier_stalls_are_a_guess_that_keeps_the_general_advice() {
     }
 }
 
+/// The fsyncs take 30 ms, but `stalls` of them took 2 s, ten seconds after the start.
+fn fsyncs_with_stalls(second: i64, stalls: u64) -> Histogram {
+    let fast = second.unsigned_abs() * 20;
+    let all = fast + if second >= 10 { stalls } else { 0 };
+    Histogram { buckets: vec![(0.016, 0), (0.032, fast), (1.024, fast), (2.048, all), (f64::INFINITY, all)] }
+}
+
 #[test]
 fn disk_of_a_hung_member_is_never_called_fast() {
-    for (stalls, seconds, if_responding, if_hung) in [
+    let cases = [
         (0, 60, "not urgent", None),
         (1, 60, "not urgent", Some("took up to")),
         (40, 90, "it has been fast", Some("takes")),
         (40, 160, "is fast again", Some("took up to")),
-    ] {
+    ];
+    for ((stalls, seconds, if_responding, if_hung), slow_members) in iproduct!(cases, [1..2, 0..3]) {
         let text = |is_hung: bool| {
             let found = found(&history_of(seconds, 5, |s, view| {
-                let (m, fast) = (&mut view.members[1], s.unsigned_abs() * 20);
-                let all = fast + if s >= 10 { stalls } else { 0 };
-                let buckets =
-                    vec![(0.016, 0), (0.032, fast), (1.024, fast), (2.048, all), (f64::INFINITY, all)];
-                m.metrics_mut().wal_fsync = Some(Histogram { buckets });
+                for m in &mut view.members[slow_members.clone()] {
+                    m.metrics_mut().wal_fsync = Some(fsyncs_with_stalls(s, stalls));
+                }
                 if is_hung && s > seconds - 10 {
-                    m.state = MemberState::Hung;
+                    view.members[1].state = MemberState::Hung;
                 }
             }));
-            found.iter().find(|f| f.key.rule == RuleId::FsyncSlow).map(|f| format!("{}; {}", f.line, f.next))
+            let finding = found.iter().find(|f| f.key.rule == RuleId::FsyncSlow);
+            finding.map(|f| format!("{}; {}", f.line, f.next)).filter(|text| text.contains("m2"))
         };
         let (responding, hung) = (text(false).unwrap(), text(true));
         assert!(responding.contains(if_responding), "{responding}");
@@ -263,5 +272,21 @@ fn disk_of_a_hung_member_is_never_called_fast() {
         if let Some((hung, expected)) = hung.zip(if_hung) {
             assert!(hung.contains(expected) && !hung.contains(if_responding), "{hung}");
         }
+    }
+}
+
+#[test]
+fn leader_changes_are_not_over_while_the_member_with_stalls_is_hung() {
+    for state in [MemberState::Ok, MemberState::Hung] {
+        let found = found(&history_of(160, 5, |s, view| {
+            let m = &mut view.members[1];
+            m.metrics_mut().wal_fsync = Some(fsyncs_with_stalls(s, 40));
+            m.metrics_mut().leader_changes = Some(if s >= 10 { 4 } else { 0 });
+            if s > 150 {
+                m.state = state;
+            }
+        }));
+        let finding = found.iter().find(|f| f.line.contains("4 leader changes")).unwrap();
+        assert_eq!(finding.is_over, state == MemberState::Ok, "{finding:#?}");
     }
 }
