@@ -245,10 +245,13 @@ pub(super) fn lasting_stall(input: &DiagnosisInput<'_>, m: &MemberView) -> Optio
 
 /// Returns whether the disk of a member has stalled in the last 15 minutes, and is fast again.
 pub(super) fn has_recovered(input: &DiagnosisInput<'_>, m: &MemberView) -> bool {
-    let window = input.undisturbed_window(m, SCRAPES_SPAN);
-    m.state != MemberState::Hung
-        && window.is_some_and(|window| Stalls::within(window).is_harmful(window))
-        && LOG.is_fast(input, m, RECOVERY_TIME)
+    // The members can share a disk, so the stalls are not over while a member with stalls is hung.
+    let mut hung = input.view.members.iter().filter(|m| m.state == MemberState::Hung);
+    has_stalled(input, m) && LOG.is_fast(input, m, RECOVERY_TIME) && !hung.any(|m| has_stalled(input, m))
+}
+
+fn has_stalled(input: &DiagnosisInput<'_>, m: &MemberView) -> bool {
+    input.undisturbed_window(m, SCRAPES_SPAN).is_some_and(|window| Stalls::within(window).is_harmful(window))
 }
 
 fn fsync(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
@@ -268,11 +271,12 @@ fn report(input: &DiagnosisInput<'_>, found: &mut FindingCollector, kind: &Write
     let judged = judged.filter(|writes| !writes.is_hung() || writes.is_problem() || writes.stall_count > 0);
     // The line has only the worst value, so a member with 14 ms must not stand beside one with a stall.
     let mut slow = judged.max_set_by_key(|writes| {
-        (writes.is_problem(), writes.is_over, writes.severity > Severity::Note || writes.spread.p99 > STALL)
+        let has_stall = writes.severity > Severity::Note || writes.spread.p99 > STALL || writes.is_hung();
+        (writes.is_problem(), writes.is_over, has_stall)
     });
     slow.sort_by_key(|writes| {
         let is_slow_leader = writes.is_problem() && writes.member.role == Role::Leader;
-        // The text for the first member must be true for all, and a hung member is not known to be fast.
+        // The first member gives the text, and it must not call a hung member fast.
         let is_unproven = writes.is_hung() && !writes.is_problem();
         std::cmp::Reverse((is_unproven, writes.severity, is_slow_leader, writes.spread.p99))
     });

@@ -276,17 +276,32 @@ fn disk_of_a_hung_member_is_never_called_fast() {
 }
 
 #[test]
-fn leader_changes_are_not_over_while_the_member_with_stalls_is_hung() {
-    for state in [MemberState::Ok, MemberState::Hung] {
+fn stall_of_a_hung_member_is_not_attributed_to_other_members() {
+    let found = found(&history_of(60, 5, |s, view| {
+        for (m, stalls) in view.members.iter_mut().zip([0, 1, 0]) {
+            m.metrics_mut().wal_fsync = Some(fsyncs_with_stalls(s, stalls));
+        }
+        if s > 50 {
+            view.members[1].state = MemberState::Hung;
+        }
+    }));
+    let finding = found.iter().find(|f| f.key.rule == RuleId::FsyncSlow).unwrap();
+    assert!(finding.line.starts_with("m2: ") && finding.members.len() == 1, "{finding:#?}");
+}
+
+#[test]
+fn leader_changes_are_not_over_while_a_member_with_stalls_is_hung() {
+    for (slow_members, is_over) in [(0..1, true), (1..2, false), (0..3, false)] {
         let found = found(&history_of(160, 5, |s, view| {
-            let m = &mut view.members[1];
-            m.metrics_mut().wal_fsync = Some(fsyncs_with_stalls(s, 40));
-            m.metrics_mut().leader_changes = Some(if s >= 10 { 4 } else { 0 });
+            for m in &mut view.members[slow_members.clone()] {
+                m.metrics_mut().wal_fsync = Some(fsyncs_with_stalls(s, 40));
+                m.metrics_mut().leader_changes = Some(if s >= 10 { 4 } else { 0 });
+            }
             if s > 150 {
-                m.state = state;
+                view.members[1].state = MemberState::Hung;
             }
         }));
         let finding = found.iter().find(|f| f.line.contains("4 leader changes")).unwrap();
-        assert_eq!(finding.is_over, state == MemberState::Ok, "{finding:#?}");
+        assert_eq!(finding.is_over, is_over, "{slow_members:?}: {finding:#?}");
     }
 }
