@@ -37,6 +37,7 @@ const LOST_PEER: &[Kind] =
 const WITHOUT_LEADER: &[Kind] = &[
     Rule(RuleId::ProposalsFailed),
     Rule(RuleId::ProposalsPending),
+    Rule(RuleId::RequestsFailed),
     Log(Cause::NoLeader),
     Log(Cause::RequestsTimeOut),
     Log(Cause::SlowReads),
@@ -209,10 +210,27 @@ fn is_outage(finding: &Finding) -> bool {
     )
 }
 
+/// Returns whether etcd refuses a gRPC method under the alarm that a rule reports. Source: its capped and corrupt appliers.
+fn is_refused_by_alarm(rule: RuleId, method: &str) -> bool {
+    match rule {
+        RuleId::AlarmNospace => matches!(method, "KV/Put" | "KV/Txn" | "Lease/LeaseGrant"),
+        RuleId::AlarmCorrupt => matches!(
+            method,
+            "KV/Put" | "KV/Txn" | "KV/DeleteRange" | "KV/Compact" | "Lease/LeaseGrant" | "Lease/LeaseRevoke"
+        ),
+        _ => false,
+    }
+}
+
 fn explains(cause: &Finding, effect: &Finding) -> bool {
     let is_problem = |f: &Finding| f.severity > Severity::Note && !f.is_over;
     if is_problem(effect) && !is_problem(cause) {
         return false;
+    }
+    if effect.key.rule == RuleId::RequestsFailed
+        && effect.key.subject.as_deref().is_some_and(|method| is_refused_by_alarm(cause.key.rule, method))
+    {
+        return true;
     }
     // The metrics of all members give a better next step than the log of one.
     if cause.key.rule == RuleId::LogWarning && effect.key.rule == RuleId::FsyncSlow && is_problem(effect) {

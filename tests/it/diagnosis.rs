@@ -105,9 +105,9 @@ async fn full_quota_and_failed_requests_are_found() {
     while put_unless_full(&mut kv, "more", &value).await.is_some() {}
     let alarm = diagnosis_watch.wait_for_finding("alarm_nospace", |_| true).await;
     assert_eq!((alarm.severity, alarm.next.action()), (Severity::Critical, Some(&Action::Recover)));
-    let failed =
-        diagnosis_watch.wait_for_finding("requests_failed", |f| f.severity == Severity::Critical).await;
-    assert!(failed.line.contains("KV/Put"), "{failed:?}");
+    let has_failed_puts =
+        |line: &String| line.starts_with("explains: ") && line.contains("KV/Put calls fail");
+    diagnosis_watch.wait_for_finding("alarm_nospace", |f| f.evidence.iter().any(has_failed_puts)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 
 use super::history::{at, found, history_of, severities};
 use crate::model::metrics::{GrpcMethod, MethodStats};
-use crate::model::{Alarm, AlarmKind, Bytes, Revision, Severity};
+use crate::model::{Alarm, AlarmKind, Bytes, MemberState, Revision, Severity};
 
 const HOUR: i64 = 3_600;
 
@@ -73,7 +73,7 @@ fn failures_under_nospace_end_with_the_alarm() {
         })
     };
     for (seconds, method, expected) in [
-        (190, "KV/Put", vec![Severity::Critical]),
+        (190, "KV/Put", vec![]),
         (205, "KV/Put", vec![Severity::Note]),
         (190, "Lease/LeaseGrant", vec![]),
         (205, "Lease/LeaseGrant", vec![]),
@@ -81,5 +81,32 @@ fn failures_under_nospace_end_with_the_alarm() {
     ] {
         let found = found(&cluster(seconds, method));
         assert_eq!(severities(&found, "requests_failed"), expected, "{method} after {seconds} s: {found:#?}");
+    }
+}
+
+#[test]
+fn failed_calls_are_part_of_the_finding_that_explains_them() {
+    for (alarm, method, cause) in [
+        (Some(AlarmKind::NoSpace), "KV/Put", "alarm_nospace"),
+        (Some(AlarmKind::NoSpace), "KV/DeleteRange", "requests_failed"),
+        (Some(AlarmKind::Corrupt), "KV/DeleteRange", "alarm_corrupt"),
+        (Some(AlarmKind::Corrupt), "Maintenance/Status", "requests_failed"),
+        (None, "KV/Range", "no_leader"),
+    ] {
+        let found = found(&history_of(60, 5, |s, view| {
+            if let Some(kind) = alarm {
+                view.alarms = vec![Alarm { member: view.members[0].id.unwrap(), kind }];
+            } else {
+                view.leader = None;
+                for m in &mut view.members {
+                    (m.state, m.status.as_mut().unwrap().leader) = (MemberState::NoLeader, None);
+                }
+            }
+            let failed = s.unsigned_abs();
+            let stats = MethodStats { handled: failed, failed, handling: None, stream: false };
+            view.members[1].metrics_mut().methods = vec![(GrpcMethod(method.into()), stats)];
+        }));
+        let finding = found.iter().find(|f| f.parts().iter().any(|part| part.line.contains(method)));
+        assert_eq!(finding.unwrap().key.rule.as_str(), cause, "{method}: {found:#?}");
     }
 }
