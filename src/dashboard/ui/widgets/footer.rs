@@ -155,6 +155,9 @@ impl KeyLabel {
     fn new(state: &State, action: &Action) -> Option<Self> {
         let word = match (action.id, state.shown.operations.running()) {
             (ActionId::PlayPause, _) if state.is_paused() => "back to now".to_owned(),
+            (ActionId::PlayPause, _) if state.replay.as_ref().is_some_and(|replay| replay.player.playing) => {
+                "pause".to_owned()
+            }
             (ActionId::Stop, Some(running)) => {
                 format!("{} {}", action.footer?, operation::stop_point(running))
             }
