@@ -60,7 +60,7 @@ impl PlanBuilder<'_> {
         let down: Vec<_> = self.voters().into_iter().filter(is_down).collect();
         let out_of_reach = self.input.view.out_of_reach_names();
         if !down.is_empty() {
-            self.warn(format!("no response from {}: it compacts when it is back", join_labels(down)));
+            self.warn(format!("no response from {}: a member compacts when it is back", join_labels(down)));
         } else if out_of_reach.is_empty() {
             self.pass("every voter responds");
         } else {
