@@ -12,7 +12,7 @@ use super::data_files::DataReader;
 use super::files::HostFiles;
 use super::log::without_exit;
 use super::manifest::PodManifest;
-use super::old_error::forget_error_of_former_files;
+use super::old_error::{DataFileTimes, forget_error_of_former_files};
 use super::process::{DB_FILE, HostProcess};
 use super::repair_evidence::{MemberFiles, RememberedState, is_literal};
 use super::seen_process::SeenProcess;
@@ -204,6 +204,9 @@ impl HostFiles {
             etcd.denied_file = self.denied_file(&setup);
             etcd.supervisor = process.is_none().then(|| self.supervisor(setup.kind, view.at)).flatten();
         }
+        let data = etcd.data_dir.as_ref().map(|path| DataDir { path: self.path(path) });
+        let file_times =
+            data.as_ref().map(|data| DataFileTimes::read(&data.database(), &self.wal_of(&setup, data)));
         if !row.state.is_healthy() {
             etcd.setting_places = self.setting_places(&setup);
             let log = self.log_of(&setup);
@@ -218,10 +221,8 @@ impl HostFiles {
                 setup.container.as_ref().map_or_else(|| self.oom_kills(), Container::oom_kills)
             };
         }
-        let Some(data) = etcd.data_dir.as_ref().map(|path| DataDir { path: self.path(path) }) else {
-            return Some(etcd);
-        };
-        let wal = setup.path("wal-dir").map_or_else(|| data.wal(), |path| self.path(path));
+        let Some((data, file_times)) = data.zip(file_times) else { return Some(etcd) };
+        let wal = self.wal_of(&setup, &data);
         etcd.disk_free = [&data.path, &wal].into_iter().filter_map(|path| free_space(path)).min();
         etcd.has_deleted_db =
             process.is_some() && !data.database().exists() && data.has_etcd_with_deleted_database();
@@ -260,7 +261,7 @@ impl HostFiles {
                 stored.first().filter(|_| !is_served && setup.peer_urls().all(is_literal)).cloned();
             if let Some(log) = &mut etcd.log {
                 let changed_at = self.settings_changed_at().filter(|at| !etcd.has_process && *at <= view.at);
-                forget_error_of_former_files(log, &data.database(), &wal);
+                forget_error_of_former_files(log, &file_times);
                 forget_old_error(log, evidence.own.data, changed_at, view.at);
                 apply_exit_error(log, &mut evidence);
             }
@@ -323,13 +324,17 @@ impl HostFiles {
         trust.trusted_servers().find(|p| p.name == name && trust.has_host_network(p) && has_db(p))
     }
 
+    fn wal_of(&self, setup: &EtcdSetup, data: &DataDir) -> PathBuf {
+        setup.path("wal-dir").map_or_else(|| data.wal(), |path| self.path(path))
+    }
+
     /// Adds what only the recent log shows: the member was removed before its db had that, or its db is too old for its WAL.
     pub fn apply_logged_error(&self, setup: &EtcdSetup, data: &DataDir, evidence: &mut RepairEvidence) {
+        let file_times = DataFileTimes::read(&data.database(), &self.wal_of(setup, data));
         let Some(mut log) = self.log_of(setup).filter(|log| log.last_line_at > data.restored_at()) else {
             return;
         };
-        let wal = setup.path("wal-dir").map_or_else(|| data.wal(), |path| self.path(path));
-        forget_error_of_former_files(&mut log, &data.database(), &wal);
+        forget_error_of_former_files(&mut log, &file_times);
         forget_old_error(&mut log, evidence.own.data, self.settings_changed_at(), Timestamp::now());
         let known = log.exit_error.as_ref().and_then(|error| error.known);
         if known.is_some_and(|known| known.row().remedy == Remedy::Membership || known == Cause::DbBehindWal)

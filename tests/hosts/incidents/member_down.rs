@@ -296,6 +296,32 @@ fn member_with_old_data_or_without_membership_joins_again() {
 }
 
 #[test]
+fn start_during_the_diagnosis_does_not_hide_the_error_of_a_crash_loop() {
+    let cluster = EtcdHosts::start();
+    let m3 = &cluster.hosts[2];
+    restart_after(m3, "echo ETCD_SNAPSHOT_COUNT=10 >>/etc/default/etcd");
+    wait_until_healthy(&cluster.hosts);
+    put_keys(m3, "key", 20);
+    restart_after(m3, "rm /var/lib/etcd/member/snap/db");
+    wait_for_crash_loop(m3);
+    m3.write(
+        "/etc/systemd/system/etcd.service",
+        "[Service]\nUser=etcd\nEnvironmentFile=/etc/default/etcd\nExecStart=/usr/local/bin/etcd\n",
+    );
+    // etcd starts again, and changes its files, while etcdtop waits for the log.
+    m3.write(
+        "/usr/local/bin/journalctl",
+        r#"#!/bin/bash
+           [[ $* == *--lines=3000*--unit=etcd.service* ]] || exit 0
+           log=$(cat /root/journal) exits=$(wc -l </var/log/etcd.exits)
+           until (($(wc -l </var/log/etcd.exits) > exits + 2)); do sleep 0.1; done
+           echo "$log""#,
+    );
+    m3.run("chmod 755 /usr/local/bin/journalctl; mv /var/log/etcd.log /root/journal");
+    diagnose(m3).expect("its db is missing", "systemctl stop etcd");
+}
+
+#[test]
 fn replaced_server_certificate_is_noticed_on_an_open_connection() {
     let cluster = EtcdHosts::start();
     let [m1, m2, _] = &cluster.hosts;
