@@ -37,7 +37,6 @@ const LOST_PEER: &[Kind] =
 const WITHOUT_LEADER: &[Kind] = &[
     Rule(RuleId::ProposalsFailed),
     Rule(RuleId::ProposalsPending),
-    Rule(RuleId::RequestsFailed),
     Log(Cause::NoLeader),
     Log(Cause::RequestsTimeOut),
     Log(Cause::SlowReads),
@@ -110,12 +109,15 @@ const fn effects_of_rule(rule: RuleId) -> Effects {
         ],
         LeaderChanges => &[(AnyMember, &[Log(Cause::LeaderChanges)])],
         LocalMemberDown => &[
-            (AsPeer, LOST_PEER), (SameMember, WITHOUT_LEADER),
+            (AsPeer, LOST_PEER), (SameMember, WITHOUT_LEADER), (SameMember, &[Rule(RequestsFailed)]),
             (SameMember, &[Rule(PeerUrlDiffers), Rule(TlsSetting), Rule(UrlUnusable), Log(Cause::SlowRequests)]),
         ],
-        MemberNotServing => &[(AsPeer, LOST_PEER), (AsPeer, &[Waiting]), (SameMember, WITHOUT_LEADER), (SameMember, SLOWNESS)],
+        MemberNotServing => &[
+            (AsPeer, LOST_PEER), (AsPeer, &[Waiting]), (SameMember, WITHOUT_LEADER), (SameMember, SLOWNESS),
+            (SameMember, &[Rule(RequestsFailed)]),
+        ],
         MemberDefragmented => &[(SameMember, SLOWNESS)],
-        NoLeader | QuorumLost => &[(AnyMember, WITHOUT_LEADER)],
+        NoLeader | QuorumLost => &[(AnyMember, WITHOUT_LEADER), (AnyMember, &[Rule(RequestsFailed)])],
         OpenFiles => &[(SameMember, &[Log(Cause::TooFewFiles)])],
         PeerCertificateWrong => &[
             (SameMember, CUT_OFF), (SameMember, &[Rule(CertificateFileExpires)]), (AsPeer, LOST_PEER), (AnyMember, REJECTED_PEER),

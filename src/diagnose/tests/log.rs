@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::history::{history_of, severities};
 use crate::diagnose::{DiagnosisInput, Finding, LogDetail, RuleId, findings};
 use crate::model::Severity::{self, Critical, Note, Warning};
 use crate::model::local_etcd::{LocalEtcd, LocalRestore, OomKills};
@@ -12,6 +13,7 @@ use crate::model::log::LogEvent::{self, Failed, Ready, Started, Stopped};
 use crate::model::log::{LogError, LogReport, Tally, WarningGroup};
 use crate::model::member_log::MemberLog;
 use crate::model::messages::Cause;
+use crate::model::metrics::{GrpcMethod, MethodStats};
 use crate::model::next_step::ConnectionFlag;
 use crate::model::{ClusterView, MemberId, MemberState};
 use crate::poll::history::ClusterHistory;
@@ -137,6 +139,28 @@ fn problem_that_has_ended_does_not_count() {
     assert_eq!(severity(group(Cause::ClockDrift, GOES_ON, 0), &[(2, Started)]), None);
     for cause in [Cause::NoLeader, Cause::QuotaFull] {
         assert_eq!(severity(group(cause, GOES_ON, 0), &[]), None);
+    }
+}
+
+#[test]
+fn warning_about_a_peer_does_not_hide_failed_calls() {
+    let m1 = healthy(3).members[0].id;
+    for cause in [Cause::PeerRefuses, Cause::PeerUnreachable] {
+        let (mut view, history) = history_of(60, 5, |s, view| {
+            // The history ends at the time of the log.
+            view.at = ago(60 - s.unsigned_abs());
+            for m in &mut view.members {
+                (m.status_at, m.metrics_at) = (Some(view.at), Some(view.at));
+            }
+            let failed = s.unsigned_abs();
+            let stats = MethodStats { handled: failed, failed, handling: None, stream: false };
+            view.members[2].metrics_mut().methods = vec![(GrpcMethod("KV/Put".into()), stats)];
+        });
+        let warning = WarningGroup { peer: m1, ..group(cause, GOES_ON, 0) };
+        view.members[2].log = Some(Arc::new(Ok(log(&[warning], &[]))));
+        let found = findings(&DiagnosisInput::new(&view, &history));
+        assert_eq!(severities(&found, "requests_failed"), [Critical], "{cause:?}: {found:#?}");
+        assert_eq!(severities(&found, "log_warning"), [Warning], "{cause:?}: {found:#?}");
     }
 }
 
