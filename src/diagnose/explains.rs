@@ -20,7 +20,7 @@ enum Kind {
 enum Scope {
     /// Only on members that the cause is about.
     SameMember,
-    /// On at least one member of the cause, if the cause is more than a note.
+    /// On at least one member of the cause.
     SharedMember,
     /// On any member that complains only about members of the cause.
     AsPeer,
@@ -184,9 +184,7 @@ fn is_in_scope(scope: Scope, cause: &Finding, effect: &Finding) -> bool {
     let has_all = |members: &[_]| !members.is_empty() && members.iter().all(|m| cause.members.contains(m));
     match scope {
         SameMember => has_all(&effect.members),
-        SharedMember => {
-            cause.severity > Severity::Note && effect.members.iter().any(|m| cause.members.contains(m))
-        }
+        SharedMember => effect.members.iter().any(|m| cause.members.contains(m)),
         AsPeer => has_all(&effect.peers),
         IfProblem => cause.severity > Severity::Note,
         AnyMember => true,

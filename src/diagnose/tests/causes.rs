@@ -39,10 +39,17 @@ fn cause_gets_the_severity_of_its_effect_and_keeps_both_parts() {
 
 #[test]
 fn slow_fsync_and_slow_commit_are_one_finding_if_they_share_a_member() {
-    let mut commit = finding(RuleId::CommitSlow, 1, Warning);
-    commit.members.push(MemberKey::Id(MemberId(2)));
-    for (member, count) in [(2, 1), (3, 2)] {
-        assert_eq!(merge(vec![finding(RuleId::FsyncSlow, member, Warning), commit.clone()]).len(), count);
+    for (of_fsync, of_commit, member, count) in [
+        (Warning, Warning, 2, 1),
+        (Warning, Warning, 3, 2),
+        (Note, Note, 2, 1),
+        (Note, Note, 3, 2),
+        (Note, Warning, 2, 2),
+    ] {
+        let mut commit = finding(RuleId::CommitSlow, 1, of_commit);
+        commit.members.push(MemberKey::Id(MemberId(2)));
+        let merged = merge(vec![finding(RuleId::FsyncSlow, member, of_fsync), commit]);
+        assert_eq!(merged.len(), count, "{merged:#?}");
     }
 }
 
