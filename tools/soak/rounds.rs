@@ -1,5 +1,7 @@
 //! The rounds of a soak test, and the findings above a note that each one allows.
 
+use std::time::Duration;
+
 use etcdtop::diagnose::Finding;
 use etcdtop::lab::LoadKind;
 use etcdtop::model::Severity;
@@ -31,15 +33,22 @@ pub struct Allowed {
     /// A part of the text of the finding.
     pub text: &'static str,
     pub max_severity: Severity,
+    pub max_duration: Duration,
 }
 
 impl Allowed {
-    pub fn covers(&self, finding: &Finding) -> bool {
+    /// Returns whether the finding is allowed after it has lasted for `duration`.
+    pub fn covers(&self, finding: &Finding, duration: Duration) -> bool {
         finding.key.rule.as_str() == self.rule
             && finding.line.contains(self.text)
             && finding.severity <= self.max_severity
+            && duration <= self.max_duration
     }
 }
+
+/// A leader that shuts down first transfers its leadership. The members report no leader for some milliseconds,
+/// and a poll can see that. The finding stays until the next poll, about one second later.
+const LEADER_TRANSFER: Duration = Duration::from_secs(2);
 
 pub static ROUNDS: [Round; 4] = [
     Round { name: "idle", load: LoadKind::None, keys: 0, change: Change::None, allowed: &[] },
@@ -56,12 +65,27 @@ pub static ROUNDS: [Round; 4] = [
         load: LoadKind::Light,
         keys: 1_000_000,
         change: Change::Restart,
-        // The finding is correct until the new process listens. While it loads its data, the member is "starting", which is a note.
-        allowed: &[Allowed {
-            rule: "member_not_serving",
-            text: "m3 refused",
-            max_severity: Severity::Critical,
-        }],
+        allowed: &[
+            // This is correct until the new process listens. While it loads its data, the member is "starting", which is a note.
+            Allowed {
+                rule: "member_not_serving",
+                text: "m3 refused",
+                max_severity: Severity::Critical,
+                max_duration: Duration::MAX,
+            },
+            Allowed {
+                rule: "member_not_serving",
+                text: "has no leader",
+                max_severity: Severity::Critical,
+                max_duration: LEADER_TRANSFER,
+            },
+            Allowed {
+                rule: "no_leader",
+                text: "",
+                max_severity: Severity::Critical,
+                max_duration: LEADER_TRANSFER,
+            },
+        ],
     },
 ];
 
@@ -91,9 +115,12 @@ impl Route {
         match self {
             Self::Members | Self::Balancer => &[],
             // Behind a proxy, members cannot be distinguished: docs/reference/findings.md documents a warning.
-            Self::GrpcProxy => {
-                &[Allowed { rule: "grpc_proxy", text: "is a gRPC proxy", max_severity: Severity::Warning }]
-            }
+            Self::GrpcProxy => &[Allowed {
+                rule: "grpc_proxy",
+                text: "is a gRPC proxy",
+                max_severity: Severity::Warning,
+                max_duration: Duration::MAX,
+            }],
         }
     }
 }

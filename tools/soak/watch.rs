@@ -65,6 +65,14 @@ fn summary(finding: &Finding) -> (Severity, String) {
     (finding.severity, words.collect())
 }
 
+/// A finding in the previous view.
+struct Shown {
+    summary: (Severity, String),
+    /// When the finding got this summary.
+    since: Instant,
+    is_expected: bool,
+}
+
 /// Polls for `length`. `allowed` contains the findings above a note that are accepted.
 pub async fn watch(
     access: ConnectionOptions,
@@ -88,7 +96,7 @@ pub async fn watch(
     let (mut history, mut flap_filter, mut report) =
         (ClusterHistory::default(), FlapFilter::default(), Report::default());
     let mut views = poll.views();
-    let mut previous: BTreeMap<FindingKey, (Severity, String)> = BTreeMap::new();
+    let mut previous: BTreeMap<FindingKey, Shown> = BTreeMap::new();
     let end = Instant::now() + length;
     while let Ok(Ok(())) = timeout(end.saturating_duration_since(Instant::now()), views.changed()).await {
         let view = views.borrow_and_update().clone();
@@ -97,14 +105,16 @@ pub async fn watch(
         report.views += 1;
         let mut current = BTreeMap::new();
         for f in found {
-            let is_expected =
-                f.severity == Severity::Note || allowed.iter().copied().flatten().any(|a| a.covers(&f));
             let before = previous.get(&f.key);
             let summary = summary(&f);
-            if before != Some(&summary) {
+            let unchanged = before.filter(|shown| shown.summary == summary);
+            let since = unchanged.map_or_else(Instant::now, |shown| shown.since);
+            let is_expected = f.severity == Severity::Note
+                || allowed.iter().copied().flatten().any(|a| a.covers(&f, since.elapsed()));
+            if unchanged.is_none_or(|shown| shown.is_expected != is_expected) {
                 report.add(&f, before.is_none(), is_expected, history.span());
             }
-            current.insert(f.key, summary);
+            current.insert(f.key, Shown { summary, since, is_expected });
         }
         previous = current;
     }
