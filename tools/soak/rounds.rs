@@ -46,9 +46,9 @@ impl Allowed {
     }
 }
 
-/// A leader that shuts down first transfers its leadership. The members report no leader for some milliseconds,
+/// etcd moves the leader before that member shuts down. The members report no leader for some milliseconds,
 /// and a poll can see that. The finding stays until the next poll, about one second later.
-const LEADER_TRANSFER: Duration = Duration::from_secs(2);
+const LEADER_MOVE: Duration = Duration::from_secs(2);
 
 pub static ROUNDS: [Round; 4] = [
     Round { name: "idle", load: LoadKind::None, keys: 0, change: Change::None, allowed: &[] },
@@ -77,13 +77,13 @@ pub static ROUNDS: [Round; 4] = [
                 rule: "member_not_serving",
                 text: "has no leader",
                 max_severity: Severity::Critical,
-                max_duration: LEADER_TRANSFER,
+                max_duration: LEADER_MOVE,
             },
             Allowed {
                 rule: "no_leader",
                 text: "",
                 max_severity: Severity::Critical,
-                max_duration: LEADER_TRANSFER,
+                max_duration: LEADER_MOVE,
             },
         ],
     },
