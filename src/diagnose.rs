@@ -18,6 +18,7 @@ mod keys;
 mod large_writes;
 mod live_keys;
 mod local_member;
+mod local_risks;
 mod log;
 mod lost_data;
 mod membership;
@@ -337,6 +338,7 @@ pub static RULE_GROUPS: &[RuleGroup] = &[
     RuleGroup { title: "Lost data and split clusters", rules: lost_data::RULES },
     RuleGroup { title: "The member of this host", rules: log::RESTART_RULES },
     RuleGroup { title: "The member of this host", rules: local_member::RULES },
+    RuleGroup { title: "The member of this host", rules: local_risks::RULES },
     RuleGroup { title: "Outage", rules: peer_ports::RULES },
     RuleGroup { title: "Outage", rules: outage::RULES },
     RuleGroup { title: "Data that differs", rules: hashes::RULES },

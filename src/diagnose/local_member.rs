@@ -1,4 +1,4 @@
-//! Rules about the member of this host that need no response from it.
+//! Why the member of this host is down. The rule needs no response from it.
 
 use std::time::Duration;
 
@@ -6,7 +6,6 @@ use itertools::Itertools;
 
 use super::FlapPolicy::Immediate;
 use super::finding::MemberKey;
-use super::membership::expiry;
 use super::peer_ports::{has_certificate_cause, has_unknown_name};
 use super::repair::{
     ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise, check_new_cluster,
@@ -17,8 +16,8 @@ use super::{
     Chart, DiagnosisInput, FindingCollector, Rule, RuleId, lost_data, member_command, missing_voters,
 };
 use crate::model::host::WAL_SEGMENT;
+use crate::model::installation::Recovery;
 use crate::model::installation::supervisor::SupervisorReport;
-use crate::model::installation::{Installation, Recovery};
 use crate::model::local_etcd::{CertificateFile, CertificateRole, DataReport, LocalEtcd, PortState};
 use crate::model::log::LogError;
 use crate::model::messages::{self, MORE_MEMORY};
@@ -28,43 +27,18 @@ use crate::model::text::quoted_path;
 use crate::model::units::{age, time_between};
 use crate::model::{MemberState, MemberView, Revision, Severity};
 
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: RuleId::LocalMemberDown,
-        when: "the member of this host is not healthy, and its log, its data, its peer certificate or a peer port shows why: critical",
-        source: "the errors in etcd's source; docs/reference/messages.md lists them",
-        from: "the settings, log, WAL, db and certificates on this host; the log of the kernel; the replies of the other members; the snapshots",
-        meaning: "A member that exits at its start cannot say why to a client. etcdtop reads the evidence on its host, and \
+pub(super) const RULES: &[Rule] = &[Rule {
+    id: RuleId::LocalMemberDown,
+    when: "the member of this host is not healthy, and its log, its data, its peer certificate or a peer port shows why: critical",
+    source: "the errors in etcd's source; docs/reference/messages.md lists them",
+    from: "the settings, log, WAL, db and certificates on this host; the log of the kernel; the replies of the other members; the snapshots",
+    meaning: "A member that exits at its start cannot say why to a client. etcdtop reads the evidence on its host, and \
             changes nothing. Errors of the host or of the settings leave the data intact. A member with damaged or lost \
             data needs new data: from the other members if they have a quorum, else from the newest copy that this host knows.",
-        flap_policy: Immediate,
-        chart: Chart::None,
-        find: member_down,
-    },
-    Rule {
-        id: RuleId::UnsafeSetting,
-        when: "the settings of this host have --force-new-cluster: critical, or a warning for an only member. A container has no volume for its data: note",
-        source: "",
-        from: "the settings of etcd on this host; MemberList",
-        meaning: "With --force-new-cluster, each start removes all other members, and \
-            loses the writes that this member has missed.",
-        flap_policy: Immediate,
-        chart: Chart::None,
-        find: unsafe_settings,
-    },
-    Rule {
-        id: RuleId::CertificateFileExpires,
-        when: "the peer certificate of this host, or the certificate with which its API server connects to etcd, expires \
-            in less than 30 days: warning; 7 days: critical",
-        source: "",
-        from: "the files that etcd and the static pod of the API server name",
-        meaning: "A client sees only the server certificate. With an expired peer certificate, the member cannot connect \
-            to the others again. With an expired client certificate, the API server is down although etcd is healthy.",
-        flap_policy: Immediate,
-        chart: Chart::None,
-        find: certificate_files,
-    },
-];
+    flap_policy: Immediate,
+    chart: Chart::None,
+    find: member_down,
+}];
 
 struct Cause {
     /// The text follows the name of the member.
@@ -461,45 +435,4 @@ fn peer_certificate_problem(input: &DiagnosisInput<'_>, file: &CertificateFile) 
     };
     let text = format!("cannot join: its peer certificate {} {problem}", file.path);
     Some(Cause { text, next: next.into() })
-}
-
-fn unsafe_settings(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let Some(etcd) = input.view.local_etcd.as_deref() else { return };
-    let Some(row) = input.view.row_of(etcd) else { return };
-    let is_alone = input.view.member_count() == 1;
-    if etcd.has_force_new_cluster {
-        let line = format!("{} has --force-new-cluster: each start removes all other members", etcd.name);
-        let severity = if is_alone { Severity::Warning } else { Severity::Critical };
-        found.add(severity, row.id, line, REMOVE_FORCE_FLAG);
-    }
-    let unmounted =
-        || etcd.containers.iter().map(|c| &c.installation).filter(|c| c.unmounted_data_dir.is_some());
-    // The advice stops a member.
-    if input.view.members.iter().all(|m| m.state.is_healthy())
-        && let Some(advice) = unmounted().find_map(Installation::volume_advice)
-    {
-        let names = unmounted().map(|c| c.fill("{container}", &[])).join(", ");
-        let line = format!("no volume has the data of {names}: a new container starts empty");
-        found.add(Severity::Note, None, line, format!("for one member at a time: {advice}"));
-    }
-}
-
-fn certificate_files(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let Some(etcd) = input.view.local_etcd.as_deref() else { return };
-    let row = input.view.row_of(etcd);
-    for file in etcd.certificates.iter().unique_by(|file| &file.path) {
-        let user = match file.role {
-            // The rule `certificate_expires` reports the certificate of a handshake that has succeeded.
-            CertificateRole::Server if row.is_some_and(|m| m.certificate.is_some()) => continue,
-            CertificateRole::Server => "the server certificate",
-            CertificateRole::Peer => "the peer certificate",
-            CertificateRole::ApiServer => "the API server's certificate for etcd",
-        };
-        let Some((severity, expires)) = expiry(input, file.not_after) else { continue };
-        let next = etcd.installation.file_renewal_advice(file);
-        let f = found.add(severity, None, format!("{user} {expires}: {}", file.path), next);
-        f.key.subject = Some(file.path.to_string());
-        f.members.extend(row.filter(|_| file.role == CertificateRole::Peer).map(super::MemberKey::of));
-        f.evidence.push(format!("valid until {}; warning below 30 days, critical below 7", file.not_after));
-    }
 }
