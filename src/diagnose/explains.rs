@@ -37,6 +37,7 @@ const LOST_PEER: &[Kind] =
 const WITHOUT_LEADER: &[Kind] = &[
     Rule(RuleId::ProposalsFailed),
     Rule(RuleId::ProposalsPending),
+    Rule(RuleId::RequestsFailed),
     Log(Cause::NoLeader),
     Log(Cause::RequestsTimeOut),
     Log(Cause::SlowReads),
@@ -109,15 +110,14 @@ const fn effects_of_rule(rule: RuleId) -> Effects {
         ],
         LeaderChanges => &[(AnyMember, &[Log(Cause::LeaderChanges)])],
         LocalMemberDown => &[
-            (AsPeer, LOST_PEER), (SameMember, WITHOUT_LEADER), (SameMember, &[Rule(RequestsFailed)]),
+            (AsPeer, LOST_PEER), (SameMember, WITHOUT_LEADER),
             (SameMember, &[Rule(PeerUrlDiffers), Rule(TlsSetting), Rule(UrlUnusable), Log(Cause::SlowRequests)]),
         ],
         MemberNotServing => &[
             (AsPeer, LOST_PEER), (AsPeer, &[Waiting]), (SameMember, WITHOUT_LEADER), (SameMember, SLOWNESS),
-            (SameMember, &[Rule(RequestsFailed)]),
         ],
         MemberDefragmented => &[(SameMember, SLOWNESS)],
-        NoLeader | QuorumLost => &[(AnyMember, WITHOUT_LEADER), (AnyMember, &[Rule(RequestsFailed)])],
+        NoLeader | QuorumLost => &[(AnyMember, WITHOUT_LEADER)],
         OpenFiles => &[(SameMember, &[Log(Cause::TooFewFiles)])],
         PeerCertificateWrong => &[
             (SameMember, CUT_OFF), (SameMember, &[Rule(CertificateFileExpires)]), (AsPeer, LOST_PEER), (AnyMember, REJECTED_PEER),
@@ -167,7 +167,11 @@ const fn effects_of_message(cause: Cause) -> Effects {
         Cause::SlowRequests => &[(SameMember, &[Rule(RuleId::SlowApplies), Rule(RuleId::RequestsSlow)])],
         Cause::PeerNameUnknown => &[(SameMember, &[Log(Cause::PeerCertificateAddress)])],
         Cause::OwnCertificateInvalid => &[(SameMember, &[Log(Cause::ClientDistrusts)])],
-        Cause::NoLeader | Cause::PeerRefuses | Cause::PeerUnreachable => &[(SameMember, WITHOUT_LEADER)],
+        Cause::NoLeader => &[(SameMember, WITHOUT_LEADER)],
+        // A member that cannot reach one peer still serves its clients. So this does not explain failed calls or proposals.
+        Cause::PeerRefuses | Cause::PeerUnreachable => {
+            &[(SameMember, &[Log(Cause::NoLeader), Log(Cause::RequestsTimeOut), Log(Cause::SlowReads)])]
+        }
         _ => &[],
     }
 }

@@ -143,7 +143,7 @@ fn problem_that_has_ended_does_not_count() {
 }
 
 #[test]
-fn warning_about_a_peer_does_not_hide_failed_calls() {
+fn warning_about_a_peer_does_not_hide_failed_calls_or_pending_proposals() {
     let m1 = healthy(3).members[0].id;
     for cause in [Cause::PeerRefuses, Cause::PeerUnreachable] {
         let (mut view, history) = history_of(60, 5, |s, view| {
@@ -155,11 +155,13 @@ fn warning_about_a_peer_does_not_hide_failed_calls() {
             let failed = s.unsigned_abs();
             let stats = MethodStats { handled: failed, failed, handling: None, stream: false };
             view.members[2].metrics_mut().methods = vec![(GrpcMethod("KV/Put".into()), stats)];
+            view.members[2].metrics_mut().proposals_pending = Some(500);
         });
         let warning = WarningGroup { peer: m1, ..group(cause, GOES_ON, 0) };
         view.members[2].log = Some(Arc::new(Ok(log(&[warning], &[]))));
         let found = findings(&DiagnosisInput::new(&view, &history));
         assert_eq!(severities(&found, "requests_failed"), [Critical], "{cause:?}: {found:#?}");
+        assert_eq!(severities(&found, "proposals_pending"), [Note], "{cause:?}: {found:#?}");
         assert_eq!(severities(&found, "log_warning"), [Warning], "{cause:?}: {found:#?}");
     }
 }
