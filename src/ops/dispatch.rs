@@ -73,7 +73,7 @@ pub fn dialog_title(plan: &Plan) -> String {
     let cluster = &plan.cluster_name;
     match &plan.request {
         PlanRequest::Defragment(DefragOptions { members, .. }) if members.len() == 1 => {
-            format!("Defragment {}", plan.confirm_name)
+            format!("Defragment {}", plan.subject.only_member().unwrap_or("one member"))
         }
         PlanRequest::Defragment(options) if options.members.is_empty() => {
             format!("Defragment all members of {cluster}")

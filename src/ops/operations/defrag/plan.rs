@@ -71,12 +71,14 @@ impl<'a> PlanBuilder<'a> {
             self.compact_first(keep);
         }
         let targets = self.targets(options);
-        self.plan.title = match targets.as_slice() {
-            [one] if options.members.len() == 1 => {
-                let id = one.id.map_or_else(String::new, |id| id.to_string());
-                self.plan.confirm_name = name_to_type(&one.label(), &id);
-                self.plan.subject = Subject::members([one.label()]);
-                format!("Defragmentation of {}", one.label())
+        self.plan.title = match options.members[..] {
+            [id] => {
+                let name = self.input.view.name_of(id);
+                if !targets.is_empty() {
+                    self.plan.confirm_name = name_to_type(&name, &id.to_string());
+                }
+                self.plan.subject = Subject::members([name.clone()]);
+                format!("Defragmentation of {name}")
             }
             _ => format!("Rolling defragmentation of {}", self.input.cluster_name),
         };
@@ -394,6 +396,18 @@ mod tests {
     use super::*;
     use crate::model::MemberState;
     use crate::testing::{defrag_plan, healthy, with_state};
+
+    #[test]
+    fn title_names_the_member_that_cannot_be_defragmented() {
+        for state in [MemberState::Hung, MemberState::Refused] {
+            let view = with_state(healthy(3), 1, state, "");
+            let options =
+                DefragOptions { members: Vec::from_iter(view.members[1].id), ..DefragOptions::default() };
+            let plan = defrag_plan(&view, &PlanRequest::Defragment(options));
+            assert_eq!(plan.title, "Defragmentation of m2");
+            assert_eq!(crate::ops::dispatch::dialog_title(&plan), "Defragment m2");
+        }
+    }
 
     #[test]
     fn only_a_member_that_was_asked_for_and_is_down_is_missing() {
