@@ -206,6 +206,9 @@ pub(super) async fn send(call: &CallContext<'_>, action: &StepAction) -> Result<
 }
 
 /// Returns the outcome of a call whose response was lost, as soon as the members show it.
+///
+/// [`StepOutcome::Unknown`] means that the call has finished, and that more polls will not show how. The engine then releases
+/// the cluster lock.
 pub(super) fn resolve(action: &StepAction, lost: &LostCall<'_>) -> Option<StepOutcome> {
     match action {
         StepAction::Compact { revision } => compact::checks::resolve(lost, *revision),
@@ -213,6 +216,7 @@ pub(super) fn resolve(action: &StepAction, lost: &LostCall<'_>) -> Option<StepOu
         StepAction::MoveLeader { to, .. } => move_leader::plan::resolve(lost, *to),
         StepAction::Disarm { member, alarm, .. } => disarm::checks::resolve(lost, *member, *alarm),
         StepAction::Member { change } => member::checks::resolve(lost, change),
+        StepAction::Delete { .. } => delete::plan::resolve(lost),
         StepAction::CheckPerf { options } => {
             Some(lost.fail(&format!("its keys expire within {}", span(options.max_ttl()))))
         }
@@ -220,7 +224,6 @@ pub(super) fn resolve(action: &StepAction, lost: &LostCall<'_>) -> Option<StepOu
         StepAction::Snapshot { .. }
         | StepAction::HashCheck
         | StepAction::TestWrite { .. }
-        | StepAction::Delete { .. }
         | StepAction::Restart { .. } => None,
     }
 }

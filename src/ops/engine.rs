@@ -50,7 +50,11 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         };
         let ended = OperationEvent::Ended(end.clone());
         let _ = self.write(&ended).await;
-        self.cluster.finish(&end).await;
+        // While etcd may still carry out a call, other processes must not start one. Then the lock stays until it expires.
+        // `resolve_outcome` has already released it if the call has finished.
+        if !matches!(end, OperationOutcome::Unknown(_)) {
+            self.cluster.release_lock().await;
+        }
         (self.report)(ended);
         end
     }

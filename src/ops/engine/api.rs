@@ -10,7 +10,6 @@ use tokio::sync::watch;
 use super::announcement::Announcement;
 use super::event::{Progress, StopRequest};
 use super::lock::LockError;
-use super::outcome::OperationOutcome;
 use crate::etcd::{EtcdError, Permit};
 use crate::model::hashes::HashCheck;
 use crate::model::{ClusterView, MemberId, RecordMark};
@@ -87,8 +86,8 @@ pub trait ClusterApi: Send {
     fn cancel(&mut self) -> impl Future<Output = Option<CallOutput>> + Send {
         std::future::ready(None)
     }
-    /// The engine calls it once, after the last action.
-    fn finish(&mut self, _: &OperationOutcome) -> impl Future<Output = ()> + Send {
+    /// Removes the cluster lock, if this process holds it. No action may follow.
+    fn release_lock(&mut self) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
     fn sleep(&mut self, time: Duration) -> impl Future<Output = ()> + Send;

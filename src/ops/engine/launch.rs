@@ -8,6 +8,7 @@ use thiserror::Error;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinError, JoinHandle, JoinSet, spawn_blocking};
 
+use super::api::ClusterApi;
 use super::live_cluster::LiveCluster;
 use super::lock::{self, ClusterLock, LockError};
 use crate::config::{Settings, env};

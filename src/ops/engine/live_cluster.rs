@@ -11,7 +11,6 @@ use super::api::{CallOutput, CallResult, ClusterApi, PollScope};
 use super::call::CallContext;
 use super::event::{Progress, StopRequest};
 use super::lock::{ClusterLock, LockError, reachable_voters};
-use super::outcome::OperationOutcome;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
 use crate::model::{ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView, RecordMark};
 use crate::ops::dispatch;
@@ -97,12 +96,6 @@ impl LiveCluster {
             {
                 (m.state, m.lag) = (MemberState::Ok, Some(committed.0.saturating_sub(applied)));
             }
-        }
-    }
-
-    pub(in crate::ops) async fn release_lock(&mut self) {
-        if let Some(lock) = self.lock.take() {
-            lock.release().await;
         }
     }
 
@@ -288,12 +281,10 @@ impl ClusterApi for LiveCluster {
         self.save.cancel().await
     }
 
-    async fn finish(&mut self, end: &OperationOutcome) {
-        if let OperationOutcome::Unknown(_) = end {
-            // While etcd may still carry out a call, other processes must not start one. The lock expires.
-            self.lock = None;
+    async fn release_lock(&mut self) {
+        if let Some(lock) = self.lock.take() {
+            lock.release().await;
         }
-        self.release_lock().await;
     }
 
     async fn sleep(&mut self, time: Duration) {

@@ -116,7 +116,7 @@ pub(in crate::ops) fn new_metrics(m: &MemberView) -> Option<&MetricsSample> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Bytes, MemberState};
+    use crate::model::{Alarm, AlarmKind, Bytes, MemberState};
     use crate::testing::{healthy, test_time};
 
     const DEADLINE: EtcdError = EtcdError::Timeout { after: Duration::from_secs(600) };
@@ -153,6 +153,23 @@ mod tests {
         let mut pending = PendingCall::new(&action, view.members[1].id, DEADLINE, s(0));
         pending.observe(&view, s(1));
         assert!(pending.has_expired(s(11)));
+    }
+
+    #[test]
+    fn corrupt_alarm_ends_the_wait_for_a_deletion() {
+        let mut view = healthy(3);
+        let request = crate::testing::delete_request(b"jobs/");
+        let action = StepAction::Delete { target: request.target, size: request.size.unwrap() };
+        let mut pending = PendingCall::new(&action, view.leader, DEADLINE, s(0));
+        pending.observe(&view, s(0));
+        assert_eq!(resolve(&pending, &action, &view, &view, s(10)), None);
+        view.alarms.push(Alarm { member: view.leader.unwrap(), kind: AlarmKind::Corrupt });
+        assert_eq!(resolve(&pending, &action, &view, &view, s(9)), None);
+        let outcome = resolve(&pending, &action, &view, &view, s(10));
+        assert!(
+            matches!(&outcome, Some(StepOutcome::Unknown(reason)) if reason.contains("CORRUPT")),
+            "{outcome:?}"
+        );
     }
 
     #[test]
@@ -222,7 +239,34 @@ mod tests {
     }
 
     #[test]
-    fn old_metrics_show_no_outcome() {
+    fn wait_for_a_defragmentation_ends_whichever_counter_is_missing() {
+        let counted = with_counters(false, 1);
+        let (mut no_metrics, mut no_counter) = (counted.clone(), counted.clone());
+        no_metrics.members[1].metrics = None;
+        no_counter.members[1].metrics_mut().defragmentations = None;
+        let member = counted.members[1].id.unwrap();
+        let action = StepAction::Defragment { member };
+        let mut pending = PendingCall::new(&action, Some(member), DEADLINE, s(0));
+        pending.observe(&counted, s(0));
+        for missing in [&no_metrics, &no_counter] {
+            for (before, now, ends_at) in
+                [(missing, missing, 10), (missing, &counted, 10), (&counted, missing, 70)]
+            {
+                assert_eq!(resolve(&pending, &action, before, now, s(ends_at - 1)), None);
+                let outcome = resolve(&pending, &action, before, now, s(ends_at));
+                assert!(matches!(outcome, Some(StepOutcome::Unknown(_))), "{outcome:?}");
+            }
+            let hung = crate::testing::with_state(missing.clone(), 1, MemberState::Hung, "");
+            assert_eq!(resolve(&pending, &action, missing, &with_counters(true, 1), s(900)), None);
+            let mut after_hang = pending.clone();
+            after_hang.observe(&hung, s(899));
+            after_hang.observe(missing, s(900));
+            assert_eq!(resolve(&after_hang, &action, missing, missing, s(900)), None);
+        }
+    }
+
+    #[test]
+    fn old_metrics_do_not_prove_a_failure() {
         let before = with_counters(false, 0);
         let member = before.members[1].id.unwrap();
         let action = StepAction::Defragment { member };
@@ -230,7 +274,8 @@ mod tests {
         let mut after = with_counters(false, 0);
         after.members[1].metrics_requested_at = None;
         pending.observe(&after, s(0));
-        assert_eq!(resolve(&pending, &action, &before, &after, s(900)), None);
+        let outcome = resolve(&pending, &action, &before, &after, s(900));
+        assert!(matches!(outcome, Some(StepOutcome::Unknown(_))), "{outcome:?}");
         let compact = StepAction::Compact { revision: crate::model::Revision(9) };
         for m in &mut after.members {
             m.metrics_requested_at = None;

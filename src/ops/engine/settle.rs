@@ -76,6 +76,10 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             if let Some(end) =
                 dispatch::resolve(&action, &LostCall { call: &pending, before, now: &view, at })
             {
+                if matches!(end, StepOutcome::Unknown(_)) {
+                    // The call has finished, so the next run need not wait until the lock expires.
+                    self.cluster.release_lock().await;
+                }
                 return end;
             }
             if action.properties().lost_response == LostResponse::Fail {

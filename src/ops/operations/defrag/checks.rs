@@ -1,5 +1,7 @@
 //! What must be true before a member is defragmented, and what shows that it was. No I/O.
 
+use std::time::Duration;
+
 use crate::model::host::TIMED_OUT;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState};
 use crate::ops::engine::outcome::StepOutcome;
@@ -84,6 +86,9 @@ pub(in crate::ops) fn find_unplanned_leader(step: &Step, view: &ClusterView) -> 
     })
 }
 
+/// Additional wait for the outcome of a lost call, if `/metrics` worked before the call and fails now.
+const METRICS_TIMEOUT: Duration = Duration::from_secs(60);
+
 pub(in crate::ops) fn resolve(lost: &LostCall<'_>, member: MemberId) -> Option<StepOutcome> {
     let Some(now) = lost.now.member(member) else { return Some(lost.fail("the member was removed")) };
     let before = lost.before.member(member)?;
@@ -92,13 +97,12 @@ pub(in crate::ops) fn resolve(lost: &LostCall<'_>, member: MemberId) -> Option<S
     }
     let label = now.label();
     let has_shrunk = before.db_size().zip(now.db_size()).is_some_and(|(before, now)| now < before);
-    let Some((old, new)) = new_metrics(before).zip(new_metrics(now)) else {
-        // Without counters only the size is left. A snapshot from the leader makes the file smaller too, but a member that had
-        // caught up gets none.
-        return has_shrunk.then_some(StepOutcome::Done);
-    };
-    let counts = old.defragmentations.zip(new.defragmentations);
-    if !old.same_process(new) || counts.is_some_and(|(old, new)| new < old) {
+    let (old, new) = (new_metrics(before), new_metrics(now));
+    let old_count = old.and_then(|metrics| metrics.defragmentations);
+    let counts = old_count.zip(new.and_then(|metrics| metrics.defragmentations));
+    if old.zip(new).is_some_and(|(old, new)| !old.same_process(new))
+        || counts.is_some_and(|(old, new)| new < old)
+    {
         // The counters restart with the process, and a defragmentation that it was doing is lost.
         if has_shrunk {
             return Some(StepOutcome::Done);
@@ -108,10 +112,19 @@ pub(in crate::ops) fn resolve(lost: &LostCall<'_>, member: MemberId) -> Option<S
     }
     match counts {
         Some((old, new)) if new > old => Some(StepOutcome::Done),
-        Some(_) if new.defrag_inflight != Some(true) => {
-            lost.fail_if_expired(&format!("{label} did not defragment"))
+        // A snapshot from the leader makes the file smaller too, but a member that had caught up gets none.
+        None if has_shrunk => Some(StepOutcome::Done),
+        _ if new.is_some_and(|metrics| metrics.defrag_inflight == Some(true)) => None,
+        Some(_) => lost.fail_if_expired(&format!("{label} did not defragment")),
+        // Status waits for the locks that etcd's `backend.defrag` holds. If the member keeps responding, the call has finished:
+        // it failed, or it reclaimed nothing.
+        None => {
+            let wait = if old_count.is_some() { METRICS_TIMEOUT } else { Duration::ZERO };
+            let error = &lost.call.error;
+            let reason = format!(
+                "{error}; {label} responds again, but its file is not smaller; it is safe to try again"
+            );
+            lost.call.has_expired(lost.at.saturating_sub(wait)).then_some(StepOutcome::Unknown(reason))
         }
-        Some(_) => None,
-        None => has_shrunk.then_some(StepOutcome::Done),
     }
 }

@@ -4,6 +4,8 @@ use super::{DeleteRequest, DeleteSize, DeleteTarget, format_keys, reclaim_comman
 use crate::model::revisions::format_revision;
 use crate::model::units::thousands;
 use crate::model::{ClusterId, ClusterView};
+use crate::ops::engine::outcome::StepOutcome;
+use crate::ops::engine::pending_call::LostCall;
 use crate::ops::journal::history::PastOperation;
 use crate::ops::journal::resume::NothingLeft;
 use crate::ops::operations::snapshot::VerifyLevel;
@@ -114,6 +116,13 @@ pub(in crate::ops) fn remaining(
 
 pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView) -> Condition {
     all([has_leader(view, cluster), no_corrupt(view)])
+}
+
+/// No poll shows the outcome of a deletion, so the engine sends it again. Under CORRUPT it cannot do that.
+pub(in crate::ops) fn resolve(lost: &LostCall<'_>) -> Option<StepOutcome> {
+    let Condition::Failed(refusal) = no_corrupt(lost.now) else { return None };
+    let reason = format!("{}; some of the keys may still exist; {refusal}", lost.call.error);
+    lost.call.has_expired(lost.at).then_some(StepOutcome::Unknown(reason))
 }
 
 /// The snapshot before a deletion must contain the counted keys, so its member must have applied their revision.
