@@ -232,8 +232,9 @@ fn ended_findings(state: &mut State, view: &ClusterView, findings: &[Finding]) -
         let is_replaced = key.rule == RuleId::QuotaNearlyFull
             && findings.iter().any(|f| f.key.rule == RuleId::AlarmNospace);
         if is_gone && !is_replaced {
-            let ago = if is_delayed { String::new() } else { format!(" {} ago", age(absence)) };
-            events.push(finding_event(view, key, Severity::Note, format!("ended{ago}: {}", finding.line)));
+            // The time comes last, because a narrow pane shows only the start of the line.
+            let ago = if is_delayed { String::new() } else { format!("; last seen {} ago", age(absence)) };
+            events.push(finding_event(view, key, Severity::Note, format!("ended: {}{ago}", finding.line)));
         }
         !is_gone
     });

@@ -38,6 +38,21 @@ fn advice_that_can_wait_is_one_row_and_absent_in_the_lab() {
 }
 
 #[test]
+fn event_about_an_ended_finding_starts_with_that_finding() {
+    let mut mixed = cluster_without_findings(3);
+    mixed.members[1].status.as_mut().unwrap().version = "3.5.33".into();
+    let mut s = state(&[]);
+    for second in 0..120 {
+        feed(&mut s, second, if second < 30 { mixed.clone() } else { cluster_without_findings(3) });
+    }
+    let lines: Vec<_> = s.shown.timeline.iter().map(|event| &event.line).collect();
+    assert!(
+        lines.iter().any(|line| line.starts_with("ended: ") && line.ends_with("1 min ago")),
+        "{lines:#?}"
+    );
+}
+
+#[test]
 fn cursor_goes_to_the_failing_member_once() {
     let mut s = state(&[healthy(3), hung()]);
     assert_eq!(selected(&s), "m2");

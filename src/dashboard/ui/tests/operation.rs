@@ -102,6 +102,26 @@ fn rolling_defragmentation_matches_stored_screens() {
 }
 
 #[test]
+fn ping_of_others_counts_only_since_the_start_of_the_operation() {
+    for (slow_second, is_shown) in [(-5, false), (1, true)] {
+        let mut s = state(&[]);
+        for second in -10..=2 {
+            let mut view = view(second * 1_000);
+            if second == slow_second {
+                view.members[0].latency = Some(Duration::from_secs(3));
+            }
+            update(&mut s, Message::Tick(view.at));
+            send(&mut s, RecordingEntry::View(Arc::new(view)));
+            if second == 0 {
+                send(&mut s, RecordingEntry::Started(Box::new(Operation::new(running_defrag().plan, at(0)))));
+            }
+        }
+        let shown = text(&mut s, 120, 40);
+        assert_eq!(shown.contains("3.0 s highest"), is_shown, "{shown}");
+    }
+}
+
+#[test]
 fn recovery_shows_each_step() {
     for (width, height) in [(80, 24), (120, 40)] {
         let mut s = state(&[healthy(3), no_space()]);

@@ -103,8 +103,9 @@ fn others(
     let values = peaks(state.shown.view.members.iter().filter_map(|m| m.id).map(|id| {
         let own = progress.defragmentation_of(Some(id)).and_then(|(_, step)| silence(progress, step));
         let is_own = |at| own.is_some_and(|[from, to]| from <= at && time_between(to, at) <= POLL_DELAY);
-        let pings =
-            axis.samples(id).filter(|s| !is_own(s.at)).filter_map(|s| Some((s.at, s.latency?.as_secs_f64())));
+        // An earlier defragmentation would look like an effect of this operation.
+        let samples = axis.samples(id).filter(|s| s.at >= progress.started_at && !is_own(s.at));
+        let pings = samples.filter_map(|s| Some((s.at, s.latency?.as_secs_f64())));
         axis.highest(pings, state.shown.interval * 2)
     }));
     let now = newest(&values).map(Duration::from_secs_f64);
