@@ -13,11 +13,10 @@ use etcdtop::ops::journal::{Journal, OperationOutcome, StepOutcome};
 use etcdtop::ops::plan::{DefragOptions, KeepRevisions, Plan, PlanRequest, StepAction, VerifyLevel};
 use etcdtop::sandbox::SandboxOptions;
 
-use crate::support::cluster::{TestCluster, fast_election_args, test_each_version};
+use crate::support::cluster::{TestCluster, fast_election_args};
 use crate::support::held_call::HeldCall;
-use crate::support::job::JobHost;
 use crate::support::operate::{OperationResult, fill, plan, run_with_events};
-use crate::support::proxy::{FaultProxy, ProxyFault, behind_proxies, endpoints_of, peer_proxies};
+use crate::support::proxy::{FaultProxy, ProxyFault, behind_proxies, peer_proxies};
 use crate::support::stalled_defragmentation::StalledDefragmentation;
 use crate::support::watch::PollWatch;
 use crate::support::{wait_for_async, wait_timeout};
@@ -263,31 +262,6 @@ async fn faults_during_a_defragmentation_give_a_known_outcome() {
         }
     }
 }
-
-async fn restart_without_metrics(version: &str) {
-    let options = SandboxOptions { version: Some(version.into()), ..SandboxOptions::default() };
-    let (mut cluster, proxies) = behind_proxies(options).await;
-    fill(&cluster, 16, 1, 512);
-    let job = JobHost::new(endpoints_of(&proxies));
-    let call = HeldCall::new(&proxies, "Defragment");
-    let follower = (cluster.leader() + 1) % 3;
-    let name = cluster.members()[follower].name.clone();
-    let command = ["defrag", "--yes", "--member", &name, "--metrics-interval=0"];
-    let running = job.start(&command);
-    let stalled = StalledDefragmentation::from_call(&cluster, call).await;
-    // etcdtop relies on this: a member does not respond during its defragmentation.
-    let error = cluster.try_etcdctl(&["endpoint", "status", "--command-timeout=2s"]).unwrap_err();
-    let endpoint = cluster.members()[follower].client.raw();
-    assert!(error.contains(&format!("{endpoint} (context deadline exceeded)")), "{error}");
-    cluster.restart(follower).unwrap();
-    drop(stalled);
-    let (code, last, err) = running.wait_for_exit().await;
-    assert!(code == 5 && err.contains(&format!("{name} responds again")), "{last}\n{err}");
-    // The cluster lock must not block the next run, on any host.
-    JobHost::new(endpoints_of(&proxies)).expect_exit(0, &command).await;
-}
-
-test_each_version!(wait_without_metrics_ends_when_the_restarted_member_responds, restart_without_metrics);
 
 /// Writes so many revisions that their compaction takes some seconds.
 fn write_revisions(cluster: &TestCluster) {

@@ -71,3 +71,4 @@ mod support;
 mod this_host;
 mod unhealthy_clusters;
 mod upgrades;
+mod without_metrics;

@@ -100,6 +100,13 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                         pending = PendingCall::new(&action, called.via, error, at);
                     }
                     Err(EtcdError::NotSent(_) | EtcdError::NoLeader) => {}
+                    // etcd may have carried out the first call.
+                    Err(error) if matches!(action, StepAction::Compact { .. }) => {
+                        return StepOutcome::Unknown(format!(
+                            "{}; a second call failed: {error}",
+                            pending.error
+                        ));
+                    }
                     Err(error) => return StepOutcome::Failed(error.to_string()),
                 }
             }
