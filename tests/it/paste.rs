@@ -99,3 +99,15 @@ fn held_keys_and_fast_typing_over_a_slow_link_work() {
         p.wait(expected);
     }
 }
+
+/// Otherwise a delayed etcdtop reads the last letter of a name and enter at once, and refuses them as a paste.
+#[test]
+#[ignore = "make test-rest: script"]
+fn typing_waits_for_a_slow_reader_in_a_second_terminal() {
+    let slow_reader = "stty raw; echo ready; sleep 0.5; exec cat";
+    let mut p = Pty::program(80, 24, "script", &["-q", "-c", slow_reader, "/dev/null"], &[]);
+    p.wait("ready");
+    p.keys("x");
+    let reader = children(p.pid())[0];
+    assert_eq!(std::fs::read_to_string(format!("/proc/{reader}/comm")).unwrap(), "cat\n");
+}

@@ -1,5 +1,6 @@
 //! Runs etcdtop in a pseudo terminal, and reads its screen, output and exit code.
 
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -9,6 +10,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, OFlags};
 
 use super::cluster::program;
+use super::process::children;
 use super::pty_process::{PtyProcess, size};
 use super::{wait_for, wait_timeout};
 
@@ -22,6 +24,35 @@ fn key_length(keys: &str) -> usize {
         [0x1b, b'O', ..] => 3,
         _ => keys.chars().next().map_or(0, char::len_utf8),
     }
+}
+
+fn has_unread_input(terminal: &Path) -> bool {
+    let flags = OFlags::RDONLY | OFlags::NOCTTY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let Ok(device) = rustix::fs::open(terminal, flags, Mode::empty()) else { return false };
+    let mut polled = [PollFd::new(&device, PollFlags::IN)];
+    poll(&mut polled, Some(&Timespec::default())).is_ok() && polled[0].revents() == PollFlags::IN
+}
+
+/// Whether the terminal of this process has unread input, or a thread that handles input is busy.
+fn is_handling_input(pid: i32) -> bool {
+    let stdin = std::fs::read_link(format!("/proc/{pid}/fd/0")).unwrap_or_default();
+    if !stdin.starts_with("/dev/pts") {
+        return false;
+    }
+    let threads: Vec<_> =
+        std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().collect();
+    // The reader wakes the main thread before it sleeps, so the main thread is checked last.
+    has_unread_input(&stdin) || threads.iter().rev().any(|thread| is_busy_input_thread(&thread.path()))
+}
+
+/// In etcdtop, only the event loop and the reader of the terminal have the name of the program. In the state R a thread runs or
+/// waits for a CPU. In the state D it waits for the disk, for example after a page fault.
+fn is_busy_input_thread(thread: &Path) -> bool {
+    let stat = std::fs::read_to_string(thread.join("stat")).unwrap_or_default();
+    ["(etcdtop) ", "(kubectl-etcdtop) ", "(script) "]
+        .into_iter()
+        .filter_map(|name| stat.split_once(name))
+        .any(|(_, state)| state.starts_with(['R', 'D']))
 }
 
 pub struct Pty {
@@ -127,28 +158,19 @@ impl Pty {
         self.process.write(bytes).unwrap();
         // A program that is stopped or busy with something else does not read.
         let deadline = Instant::now() + Duration::from_secs(5);
-        while (self.has_unread_input() || self.is_handling_input()) && Instant::now() < deadline {
+        while self.has_pending_input() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(1));
         }
         std::thread::sleep(KEY_PAUSE);
     }
 
-    fn has_unread_input(&self) -> bool {
-        let flags = OFlags::RDONLY | OFlags::NOCTTY | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let Ok(device) = rustix::fs::open(self.device(), flags, Mode::empty()) else { return false };
-        let mut polled = [PollFd::new(&device, PollFlags::IN)];
-        poll(&mut polled, Some(&Timespec::default())).is_ok() && polled[0].revents() == PollFlags::IN
-    }
-
-    /// Whether the event loop or the thread that reads the terminal runs or waits for a CPU. Other threads have other names.
-    fn is_handling_input(&self) -> bool {
-        let Some(pid) = self.process.master.process_group_leader() else { return false };
-        let threads: Vec<_> =
-            std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().collect();
-        // The reader wakes the main thread before it sleeps, so the main thread is checked last.
-        threads.iter().rev().any(|thread| {
-            std::fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains("(etcdtop) R"))
-        })
+    /// Follows the input from this terminal to etcdtop, which can be the child of a shell or of `script`. The checks have the
+    /// same order as the input, so that they cannot miss it.
+    fn has_pending_input(&self) -> bool {
+        has_unread_input(&self.device())
+            || self.process.master.process_group_leader().is_some_and(|leader| {
+                is_handling_input(leader) || children(leader).into_iter().any(is_handling_input)
+            })
     }
 
     pub fn screen(&self) -> String {
@@ -258,7 +280,7 @@ impl Pty {
         !self.is_cooked() && self.output.lock().unwrap().parser.screen().alternate_screen()
     }
 
-    pub fn device(&self) -> std::path::PathBuf {
+    pub fn device(&self) -> PathBuf {
         self.process.master.tty_name().unwrap()
     }
 
@@ -277,5 +299,11 @@ impl Pty {
 impl Drop for Pty {
     fn drop(&mut self) {
         self.resume_reading();
+        // If the test waited for something else, such as a call or a file, only the screen says why it did not come.
+        if std::thread::panicking()
+            && let Ok(output) = self.output.lock()
+        {
+            eprintln!("the last screen:\n{}", output.frame);
+        }
     }
 }
