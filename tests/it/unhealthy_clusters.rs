@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client};
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client, PutOptions};
 use etcdtop::model::{Bytes, MemberView};
 use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
@@ -141,6 +141,27 @@ async fn corrupt_alarm_of_the_whole_cluster_is_shown_and_disarmed() {
     job.expect_exit(0, &["alarms", "disarm", "--confirm", &name]).await;
     cluster.etcdctl(&["put", "k", "v"]);
 }
+
+/// Under CORRUPT etcd revokes no lease, so the key of an expired lock stays.
+async fn disarm_corrupt_with_expired_lock(version: &str) {
+    let cluster = one_member(version, None).await;
+    let mut client = Client::connect([cluster.endpoints_text()], None).await.unwrap();
+    let lease = client.lease_grant(20, None).await.unwrap().id();
+    client.put("etcdtop/lock", "another host", Some(PutOptions::new().with_lease(lease))).await.unwrap();
+    client.alarm(AlarmAction::Activate, AlarmType::Corrupt, None).await.unwrap();
+    let expiry = async {
+        while client.lease_time_to_live(lease, None).await.unwrap().ttl() >= 0 {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    tokio::time::timeout(wait_timeout(), expiry).await.unwrap();
+    assert!(cluster.etcdctl(&["get", "etcdtop/lock"]).contains("another host"));
+    let job = JobHost::new(cluster.endpoints_text());
+    job.expect_exit(0, &["alarms", "disarm", "--confirm", &cluster.short_name()]).await;
+    cluster.etcdctl(&["put", "k", "v"]);
+}
+
+test_each_version!(expired_lock_does_not_block_disarming_corrupt, disarm_corrupt_with_expired_lock);
 
 /// A command waits for some time before it refuses a plan.
 #[tokio::test(flavor = "multi_thread")]
