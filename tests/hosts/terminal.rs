@@ -1,7 +1,11 @@
 //! A program in a terminal of 120x40 on a host.
 
+use std::time::Duration;
+
 use crate::host::Host;
 use crate::wait_for;
+
+const KEY_PAUSE: Duration = Duration::from_millis(200);
 
 pub struct HostTerminal<'a>(&'a Host);
 
@@ -18,8 +22,18 @@ impl<'a> HostTerminal<'a> {
     /// Types the characters one at a time, because the dashboard ignores pasted text. `\r` is the enter key.
     pub fn type_text(&self, text: &str) {
         for key in text.bytes() {
-            self.0.run(&format!(r"printf '\x{key:02x}' >keys; sleep 0.2"));
+            self.0.run(&format!(r"printf '\x{key:02x}' >keys"));
+            std::thread::sleep(KEY_PAUSE);
         }
+    }
+
+    /// Confirms the open plan with this name.
+    pub fn confirm(&self, name: &str) {
+        self.type_text(name);
+        // The pause must start after etcdtop has read the name. Otherwise the Enter key can look like pasted text.
+        self.wait(&format!("press enter: {name}"));
+        std::thread::sleep(KEY_PAUSE);
+        self.type_text("\r");
     }
 
     /// Returns the screen when it has the text.

@@ -121,7 +121,7 @@ fn dashboard_replaces_a_server_of_k3s() {
     terminal.wait("m3-5e1f0a7c");
     terminal.type_text("GM");
     terminal.wait("remove member m3");
-    terminal.type_text(&format!("{id}\r"));
+    terminal.confirm(&id);
     terminal.wait(WAITING);
     terminal.wait("systemctl start k3s");
     m3.run(&steps(&plan, k3s).join("\n"));

@@ -40,6 +40,7 @@ fn new_cluster_with_firewalls_and_copied_certificates() {
     m1.run("systemctl stop etcd");
     m1.try_run("etcdtop recover quorum --dry-run").expect_code(3).expect_text("etcd runs on m2, m3: open");
     restart_after(m1, "true");
+    wait_for_log(m1, "now serving peer");
     run_on(&cluster.hosts, "ip rule delete sport 2380 blackhole");
 
     only_problem(diagnose(m2)).expect("peer.crt lacks its address 10.77.0.2", "issue a certificate");

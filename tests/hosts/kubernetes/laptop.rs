@@ -17,8 +17,7 @@ pub(super) fn check_operations(nodes: &[Host], laptop: &Host) {
 
     terminal.type_text("D");
     let plan = terminal.wait("can interrupt etcdtop's connection");
-    terminal.type_text(text_after(&plan, "Type ").split(' ').next().unwrap());
-    terminal.type_text("\r");
+    terminal.confirm(text_after(&plan, "Type ").split(' ').next().unwrap());
     terminal.wait("Rolling defragmentation  done");
     for node in nodes {
         let size: u64 = node.run("stat -c %s /var/lib/etcd/member/snap/db").parse().unwrap();
