@@ -34,8 +34,9 @@ fn has_unread_input(terminal: &Path) -> bool {
 }
 
 /// Whether the terminal of this process has unread input, or a thread that handles input is busy.
-fn is_handling_input(pid: i32) -> bool {
+fn process_has_pending_input(pid: i32) -> bool {
     let stdin = std::fs::read_link(format!("/proc/{pid}/fd/0")).unwrap_or_default();
+    // Other files, such as /dev/null, are always readable.
     if !stdin.starts_with("/dev/pts") {
         return false;
     }
@@ -45,8 +46,8 @@ fn is_handling_input(pid: i32) -> bool {
     has_unread_input(&stdin) || threads.iter().rev().any(|thread| is_busy_input_thread(&thread.path()))
 }
 
-/// In etcdtop, only the event loop and the reader of the terminal have the name of the program. In the state R a thread runs or
-/// waits for a CPU. In the state D it waits for the disk, for example after a page fault.
+/// The threads that handle input have the name of their program. `script` copies the input to its second terminal.
+/// In the state R a thread runs or waits for a CPU. In the state D it waits for the disk, for example after a page fault.
 fn is_busy_input_thread(thread: &Path) -> bool {
     let stat = std::fs::read_to_string(thread.join("stat")).unwrap_or_default();
     ["(etcdtop) ", "(kubectl-etcdtop) ", "(script) "]
@@ -169,7 +170,8 @@ impl Pty {
     fn has_pending_input(&self) -> bool {
         has_unread_input(&self.device())
             || self.process.master.process_group_leader().is_some_and(|leader| {
-                is_handling_input(leader) || children(leader).into_iter().any(is_handling_input)
+                process_has_pending_input(leader)
+                    || children(leader).into_iter().any(process_has_pending_input)
             })
     }
 
@@ -299,7 +301,7 @@ impl Pty {
 impl Drop for Pty {
     fn drop(&mut self) {
         self.resume_reading();
-        // If the test waited for something else, such as a call or a file, only the screen says why it did not come.
+        // If a wait for a call or a file times out, the screen often shows why.
         if std::thread::panicking()
             && let Ok(output) = self.output.lock()
         {
