@@ -4,7 +4,6 @@
 #![allow(clippy::unwrap_used)] // the panic of `unwrap` names the line of the test
 
 mod architecture;
-mod background;
 mod backup_formats;
 mod backups;
 mod blocked_output;

@@ -1,4 +1,6 @@
 //! The theme follows the background that the terminal reports.
+//!
+//! These tests must reply for the terminal within the one second that etcdtop allows.
 
 use crate::support::pty::Pty;
 use crate::support::wait_for;
