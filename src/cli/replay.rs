@@ -5,6 +5,7 @@ mod summary;
 mod writes;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
 use color_eyre::Result;
@@ -25,6 +26,8 @@ use crate::recording::{Anonymiser, Cursor, Recording, RecordingEntry};
 /// A real incident, included in the program.
 const INCLUDED: &[u8] = include_bytes!("../../assets/incident.etcdtop");
 const INCLUDED_NAME: &str = "the recording that comes with etcdtop";
+/// `--follow` checks this often whether the recording has started.
+const OPEN_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Args, Debug)]
 pub struct ReplayArgs {
@@ -84,10 +87,29 @@ fn open(global: &GlobalArgs, args: &ReplayArgs) -> Result<(Settings, Recording)>
     }
     let settings = settings_without_cluster(global)?;
     let recording = match &args.file {
+        Some(file) if args.follow => {
+            let notice = format!("waiting for the first poll in {}", file.display());
+            wait_for_recording(&notice, || Ok(Recording::open_if_started(file)?))?
+        }
         Some(file) => Recording::open(file)?,
         None => Recording::from_bytes(INCLUDED_NAME, INCLUDED.into())?,
     };
     Ok((settings, recording))
+}
+
+/// Calls `open` until it returns a value or fails. Prints `notice` if the user has to wait.
+pub(super) fn wait_for_recording<T>(notice: &str, mut open: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+    if let Some(opened) = open()? {
+        return Ok(opened);
+    }
+    screen::require_terminal()?;
+    stderr_line!("etcdtop: {notice}; press Ctrl-C to stop");
+    loop {
+        std::thread::sleep(OPEN_INTERVAL);
+        if let Some(opened) = open()? {
+            return Ok(opened);
+        }
+    }
 }
 
 /// Shows a recording on the dashboard.

@@ -42,7 +42,7 @@ pub enum RecordingError {
         path.display(), version.0, version.1, VERSION.0
     )]
     Newer { path: PathBuf, version: (u16, u16) },
-    #[error("{} has no cluster view: the recording ended before the first poll", .0.display())]
+    #[error("{} has no recorded poll, so there is nothing to show", .0.display())]
     Empty(PathBuf),
 }
 
@@ -113,6 +113,14 @@ impl Recording {
         Self::read(path.to_owned(), RecordingBytes::File(file))
     }
 
+    /// Works like [`Self::open`] for a file that another etcdtop is writing. Returns `None` before its first poll.
+    pub(crate) fn open_if_started(path: &Path) -> Result<Option<Self>, RecordingError> {
+        match Self::open(path) {
+            Err(RecordingError::Empty(_)) => Ok(None),
+            opened => opened.map(Some),
+        }
+    }
+
     /// Opens a recording in memory.
     pub fn from_bytes(name: &str, bytes: Arc<[u8]>) -> Result<Self, RecordingError> {
         Self::read(name.into(), RecordingBytes::Bytes(bytes))
@@ -123,7 +131,8 @@ impl Recording {
         let n =
             source.read(&mut start, 0).map_err(|reason| RecordingError::Io { path: path.clone(), reason })?;
         let Some((version, end)) = read_first_line(&start[..n]) else {
-            return Err(RecordingError::Foreign(path));
+            // A recorder creates the file before it writes the first line.
+            return Err(if n == 0 { RecordingError::Empty(path) } else { RecordingError::Foreign(path) });
         };
         if version.0 > VERSION.0 {
             return Err(RecordingError::Newer { path, version });

@@ -1,5 +1,9 @@
-//! `etcdtop lab --follow`: shows a lab that runs in another terminal, and the next one after a restart.
+//! `--follow`: shows a lab or a recording of another terminal, and the next lab after a restart.
 
+use std::io::Write;
+use std::path::Path;
+
+use etcdtop::recording::frame::first_line;
 use rustix::process::Signal;
 
 use crate::replay::etcdtop;
@@ -9,14 +13,77 @@ use crate::support::process::{children, send};
 use crate::support::pty::Pty;
 use crate::support::wait_for;
 
+/// Writes a recording in the same steps as a recorder. Starts a follower at each step before the first poll.
+fn follow_from_each_step(file: &Path, start_follower: impl Fn() -> Pty) -> Vec<Pty> {
+    let bytes = include_bytes!("../../assets/incident.etcdtop");
+    let (line, records) = bytes.split_at(first_line().len());
+    let (part_of_a_record, rest) = records.split_at(20);
+    let mut file = std::fs::File::create_new(file).unwrap();
+    let mut followers = Vec::new();
+    for step in [line, part_of_a_record, rest] {
+        followers.push(start_follower());
+        file.write_all(step).unwrap();
+    }
+    followers
+}
+
+fn waiting_follower(args: &[&str], env: &[(&str, &str)]) -> Pty {
+    let follower = Pty::with_env(120, 40, args, env);
+    let screen = follower.wait_until("a message", |screen| screen.len() >= "etcdtop: waiting for".len());
+    assert!(screen.starts_with("etcdtop: waiting for"), "{screen}");
+    follower
+}
+
+#[test]
+fn replay_follower_waits_for_the_first_poll() {
+    let temp = tempfile::tempdir().unwrap();
+    let file = temp.path().join("recording");
+    let args = ["replay", "--follow", file.to_str().unwrap()];
+    for follower in follow_from_each_step(&file, || waiting_follower(&args, &[])) {
+        follower.wait(" REPLAY ");
+    }
+}
+
+#[test]
+fn replay_follower_exits_if_the_empty_recording_is_removed() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut follower = waiting_follower(&["replay", "--follow", file.path().to_str().unwrap()], &[]);
+    drop(file);
+    assert!(!follower.exit().success());
+    follower.wait("cannot be read");
+}
+
+#[test]
+fn lab_follower_waits_for_the_lab_and_its_first_poll() {
+    let _reservation = reserve_blocking(1);
+    let temp = tempfile::tempdir().unwrap();
+    let env = [("TMPDIR", temp.path().to_str().unwrap())];
+    let start_follower = || waiting_follower(&["lab", "--follow"], &env);
+    let mut interrupted = start_follower();
+    interrupted.keys("\x03");
+    assert!(!interrupted.exit().success() && interrupted.is_restored());
+    let before_the_lab = start_follower();
+    // Without a dashboard the lab writes no recording, so the test can write one slowly.
+    let mut lab = Pty::with_env(120, 40, &["lab", "--no-dashboard", "--members=1", "--load=none"], &env);
+    lab.wait("Ctrl-C stops the lab");
+    let before_the_file = start_follower();
+    let directory = temp.path().read_dir().unwrap().next().unwrap().unwrap().path();
+    let before_the_poll = follow_from_each_step(&directory.join("recording"), start_follower);
+    for follower in before_the_poll.into_iter().chain([before_the_lab, before_the_file]) {
+        follower.wait(" REPLAY ");
+    }
+    lab.keys("\x03");
+    assert!(lab.exit().success());
+}
+
 #[test]
 fn lab_can_be_followed_from_another_terminal() {
     let _reservation = reserve_blocking(4);
     let temp = tempfile::tempdir().unwrap();
     let env = [("TMPDIR", temp.path().to_str().unwrap())];
-    let no_lab = etcdtop(&["lab", "--follow"]).env("TMPDIR", temp.path()).output().unwrap();
-    let stderr = String::from_utf8_lossy(&no_lab.stderr).into_owned();
-    assert!(!no_lab.status.success() && stderr.contains("there is no lab to follow"), "{stderr}");
+    let in_script = etcdtop(&["lab", "--follow"]).env("TMPDIR", temp.path()).output().unwrap();
+    let stderr = String::from_utf8_lossy(&in_script.stderr).into_owned();
+    assert!(!in_script.status.success() && stderr.contains("needs a terminal"), "{stderr}");
     let etcd = StableEtcd::new();
     let mut lab = etcd.pty(120, 40, &["lab", "--load", "light"], &env);
     lab.wait("HEALTHY");

@@ -1,7 +1,6 @@
 //! `etcdtop lab --follow`: shows the recording of a lab that runs in another terminal.
 
 use color_eyre::Result;
-use color_eyre::eyre::eyre;
 
 use crate::cli::connect::settings_without_cluster;
 use crate::cli::exit::Exit;
@@ -15,18 +14,26 @@ use crate::sandbox;
 
 pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
     let settings = settings_without_cluster(global)?;
+    let notice = "waiting for `etcdtop lab` to open its dashboard";
+    replay::show(&settings, replay::wait_for_recording(notice, open_lab)?)
+}
+
+/// Returns `None` until a lab has recorded its first poll.
+fn open_lab() -> Result<Option<ReplayOptions>> {
     let mut labs = sandbox::running();
     labs.retain(|(_, directory)| directory.join(LAB_RECORDING).exists());
     match labs.as_slice() {
+        [] => Ok(None),
         [(_, directory)] => {
-            let recording = Recording::open(&directory.join(LAB_RECORDING))?;
+            let file = directory.join(LAB_RECORDING);
             let lab = LabFollower::new(directory);
-            replay::show(&settings, ReplayOptions { follow: true, lab, ..ReplayOptions::new(recording) })
+            let opened = Recording::open_if_started(&file);
+            // The lab has just ended, or restarts in another directory.
+            if lab.is_none() || !file.exists() {
+                return Ok(None);
+            }
+            Ok(opened?.map(|recording| ReplayOptions { follow: true, lab, ..ReplayOptions::new(recording) }))
         }
-        [] => Err(eyre!(
-            "there is no lab to follow: start one with etcdtop lab in another terminal; for a lab with \
-                --no-dashboard use etcdtop --endpoints"
-        )),
         several => {
             let named = several.iter().map(|(pid, directory)| {
                 let file = shell_quoted(&directory.join(LAB_RECORDING).display().to_string());
