@@ -60,8 +60,17 @@ pub struct PlanDialog {
     pub can_save_snapshot: bool,
     pub(super) resumed: Option<PastOperation>,
     typing: Typing,
-    /// The options stay as they are once the user has changed one.
-    is_edited: bool,
+    user_change: UserChange,
+}
+
+/// The largest change that the user has made in a dialog. Newer evidence does not undo it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum UserChange {
+    Nothing,
+    /// The selection stays on its field.
+    Selection,
+    /// The selection and all options stay as they are.
+    Option,
 }
 
 impl PlanDialog {
@@ -122,8 +131,8 @@ impl PlanDialog {
         match key.code {
             KeyCode::Esc => return DialogResult::Close,
             KeyCode::Enter => return self.on_enter(),
-            KeyCode::Tab | KeyCode::Down => self.select(next_field(&self.fields(), self.focus, 1)),
-            KeyCode::BackTab | KeyCode::Up => self.select(next_field(&self.fields(), self.focus, -1)),
+            KeyCode::Tab | KeyCode::Down => self.move_focus(1),
+            KeyCode::BackTab | KeyCode::Up => self.move_focus(-1),
             KeyCode::Right | KeyCode::Char(' ') if is_on_option => {
                 self.edit(|this| this.change(this.focus, 1));
             }
@@ -159,6 +168,11 @@ impl PlanDialog {
             return DialogResult::Open;
         }
         self.confirmation.on_enter()
+    }
+
+    fn move_focus(&mut self, by: isize) {
+        self.select(next_field(&self.fields(), self.focus, by));
+        self.user_change = self.user_change.max(UserChange::Selection);
     }
 
     const fn select(&mut self, field: PlanField) {
@@ -204,7 +218,7 @@ impl PlanDialog {
     /// Makes a new plan after a change by the user.
     fn edit(&mut self, change: impl FnOnce(&mut Self)) {
         change(self);
-        (self.is_edited, self.typing) = (true, Typing::Nothing);
+        (self.user_change, self.typing) = (UserChange::Option, Typing::Nothing);
         self.make_plan();
     }
 

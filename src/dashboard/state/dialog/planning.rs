@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tui_input::Input;
 
-use super::{PlanDialog, PlanField, Typing};
+use super::{PlanDialog, PlanField, Typing, UserChange};
 use crate::dashboard::state::confirmation::Confirmation;
 use crate::diagnose::upgrade::check_restart;
 use crate::model::text::printable;
@@ -36,7 +36,7 @@ impl PlanDialog {
             focus: PlanField::Name,
             confirmation: Confirmation::default(),
             typing: Typing::Nothing,
-            is_edited: false,
+            user_change: UserChange::Nothing,
             request,
             evidence,
             resumed,
@@ -175,14 +175,14 @@ impl PlanDialog {
         let has_lost_member = self.has_lost_member(&evidence.view);
         let mut new = Self { evidence, ..self.clone() };
         new.make_plan();
-        if !new.is_edited {
+        if new.user_change != UserChange::Option {
             new.choose_safe_options();
         }
         let was_blocked = self.count(CheckResult::Block) > 0;
         let is_blocked = new.count(CheckResult::Block) > 0;
         let has_cleared =
             !is_blocked && (was_blocked || new.count(CheckResult::Warn) < self.count(CheckResult::Warn));
-        if !new.fields().contains(&new.focus) || has_cleared && !new.is_edited {
+        if !new.fields().contains(&new.focus) || has_cleared && new.user_change == UserChange::Nothing {
             new.select_first_field();
         }
         if has_cleared || was_blocked || has_older_probes || is_blocked && has_lost_member {

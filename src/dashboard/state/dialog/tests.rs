@@ -211,6 +211,22 @@ fn member_that_fails_blocks_the_open_plan() {
 }
 
 #[test]
+fn cleared_check_does_not_move_the_selection_of_the_user() {
+    let mut unknown_lag = healthy(3);
+    for m in &mut unknown_lag.members {
+        (m.status_requested_at, m.status_at, m.lag) = (None, None, None);
+    }
+    for view in [unknown_lag, with_state(healthy(3), 1, MemberState::Hung, "why")] {
+        let mut s = prod(view, 9 * GIB);
+        press(&mut s, "D up");
+        assert_ne!(problems(&s), [""; 0]);
+        let selected = dialog(&s).focus;
+        update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(3)))));
+        assert_eq!((problems(&s), dialog(&s).focus), (Vec::new(), selected));
+    }
+}
+
+#[test]
 fn safe_options_follow_late_evidence_unless_the_user_has_chosen() {
     for (keys, has_snapshot) in [("c", true), ("c up space space", false), ("c p", false)] {
         let mut s = prod(healthy(3), 0);
