@@ -19,10 +19,6 @@ use crate::support::proxy::{FaultProxy, ProxyFault, behind_proxies, endpoints_of
 use crate::support::pty::Pty;
 use crate::support::wait_timeout;
 
-fn is_step_start(event: &Value) -> bool {
-    event["event"] == "step_started"
-}
-
 pub fn leader_name(cluster: &TestCluster) -> String {
     cluster.members()[cluster.leader()].name.clone()
 }
@@ -281,12 +277,14 @@ async fn second_run_is_refused_while_the_first_is_running() {
 /// The current step finishes, and the journal says where the operation stopped.
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_stops_rolling_defragmentation_after_the_step() {
-    let cluster = TestCluster::new().await;
+    let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
     fill(&cluster, 4, 12, 100);
-    let job = JobHost::new(cluster.endpoints_text());
-    let mut running = job.start(&["defrag", "--yes", "--wait", "30s", "--timeout", "60s"]);
-    running.wait_for_event("the start of the first step", is_step_start).await;
+    let job = JobHost::new(endpoints_of(&proxies));
+    let mut call = HeldCall::new(&proxies, "Defragment");
+    let running = job.start(&["defrag", "--yes", "--wait", "30s", "--timeout", "60s"]);
+    call.wait().await;
     send(running.pid(), Signal::TERM);
+    drop(call);
     let (code, last, err) = running.wait_for_exit().await;
     assert_eq!((code, &last["result"]), (143, &"stopped".into()), "{last}\n{err}");
     let states: Vec<_> =
@@ -454,9 +452,10 @@ async fn terminal_run_asks_for_confirmation_and_shows_progress() {
         let mut confirmed = Pty::with_env(100, 40, &args, &env);
         confirmed.wait("and press Enter:");
         confirmed.keys(&format!("{name}\r"));
-        confirmed.wait("] 1/3");
         confirmed.wait("reclaimed");
         assert_eq!(confirmed.exit().exit_code(), 0);
+        // The next step replaces this bar, so it can be gone before the test reads the screen.
+        assert!(String::from_utf8_lossy(&confirmed.bytes()).contains("] 1/3"));
     })
     .await
     .unwrap();

@@ -336,6 +336,7 @@ fn signal_during_a_step_ends_operation_after_it() {
         let mut p = test.etcdtop();
         let stalled = test.stall_defragmentation(&mut p);
         send(p.pid(), signal);
+        p.wait("its current step is finished first");
         drop(stalled);
         p.exit();
         let journal = test.journal();

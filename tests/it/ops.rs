@@ -33,7 +33,12 @@ async fn compaction_and_rolling_defragmentation_shrink_every_file() {
     watch.wait_for_verdict(VerdictKind::Healthy).await;
     fill(&cluster, 4, 12, 512);
     let journals = tempfile::tempdir().unwrap();
-    let view = watch.wait_until("the written revisions", |v| v.revision.is_some_and(|r| r.0 > 48)).await;
+    // The revision of the view is the highest one. A delayed member can still have its size from before the writes.
+    let is_filled = |view: &ClusterView| {
+        let mut sizes = view.members.iter().map(|m| m.status.as_ref()?.db_size);
+        view.revision.is_some_and(|r| r.0 > 48) && sizes.all(|size| size > Some(Bytes(16 << 20)))
+    };
+    let view = watch.wait_until("the written revisions", is_filled).await;
     let before: Vec<_> = ["m1", "m2", "m3"].map(|n| size_of(&view, n)).to_vec();
     let ran = run(
         &dialer(&cluster),
