@@ -117,7 +117,9 @@ fn killed_scenario_leaves_no_process_and_no_directory() {
 fn scenario_killed_during_preparation_leaves_nothing() {
     let _reservation = reserve_blocking(3);
     let mut p = Pty::etcdtop(120, 40, &["lab", "fragmentation"]);
-    p.wait("preparing");
+    // The coach appears no later than the members.
+    let screen = p.wait_until("the lab", |s| s.contains("preparing") || s.contains(" members healthy"));
+    assert!(screen.contains("Coach: "), "{screen}");
     let pid = p.pid();
     let (members, directories) = (members(pid), directories(pid));
     assert_eq!((members.len(), directories.len()), (3, 1));

@@ -220,6 +220,10 @@ impl<'a> ClusterSource<'a> {
             journal_read_at: Instant::now(),
             directory_listed_at: Instant::now(),
         };
+        if let Some(coach) = &mut this.coach {
+            // Show the coach at once. Its next update may come only after the lab is prepared.
+            coach.mark_changed();
+        }
         this.recorder.start(state);
         match options.target {
             PollTarget::Ready(poll) => this.start_polling(poll),
