@@ -19,6 +19,7 @@ use self::sources::{fleet, live_cluster, replay};
 use self::state::dashboard_state::{Background, DisplayStyle, SymbolSet};
 use self::state::{Keymap, KeymapError};
 use crate::config::{ColorChoice, FleetContexts, Settings};
+use crate::os::signals::Signals;
 
 /// Prints a line after the terminal was restored. It must not wait for a terminal that does not read.
 pub type PrintLine = fn(&str);
@@ -63,13 +64,15 @@ impl DisplayOptions {
 }
 
 /// Shows a cluster, and the fleet if the user opens it, until the user leaves.
+/// A signal that is already waiting in `signals` ends the dashboard too.
 /// Fails when the terminal cannot be used, or the cluster cannot be polled.
 pub(crate) async fn show_cluster(
     display: DisplayOptions,
     options: ClusterOptions<'_>,
+    signals: &mut Signals,
     print: PrintLine,
 ) -> Result<ExitReason> {
-    let mut terminal = Terminal::acquire(print, display.style)?;
+    let mut terminal = Terminal::acquire(signals, print, display.style)?;
     match Box::pin(live_cluster::show(&mut terminal, display, options)).await? {
         ExitReason::Fleet(Some(contexts)) => Box::pin(fleet::show(&mut terminal, *contexts)).await,
         reason => Ok(reason),
@@ -79,7 +82,9 @@ pub(crate) async fn show_cluster(
 /// Shows all contexts of the config file, and each context that the user opens, until the user leaves.
 /// Fails when the terminal or the keys of the config file cannot be used.
 pub(crate) async fn show_fleet(contexts: FleetContexts, print: PrintLine) -> Result<ExitReason> {
-    let mut terminal = Terminal::acquire(print, DisplayOptions::from_settings(&contexts.common)?.style)?;
+    let style = DisplayOptions::from_settings(&contexts.common)?.style;
+    let mut signals = Signals::listen()?;
+    let mut terminal = Terminal::acquire(&mut signals, print, style)?;
     Box::pin(fleet::show(&mut terminal, contexts)).await
 }
 
@@ -90,6 +95,7 @@ pub(crate) async fn show_recording(
     options: ReplayOptions,
     print: PrintLine,
 ) -> Result<ExitReason> {
-    let mut terminal = Terminal::acquire(print, display.style)?;
+    let mut signals = Signals::listen()?;
+    let mut terminal = Terminal::acquire(&mut signals, print, display.style)?;
     Box::pin(replay::show(&mut terminal, display, options)).await
 }

@@ -9,6 +9,7 @@ use super::global_args::GlobalArgs;
 use super::runtime::run_with_workers;
 use super::screen::{print_last_line, recorder, require_terminal, show};
 use crate::dashboard::{ClusterOptions, DisplayOptions, show_cluster};
+use crate::os::signals::Signals;
 
 pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
     require_terminal()?;
@@ -20,5 +21,7 @@ pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
     options.fleet_access = fleet::fleet_access(global, &settings);
     options.load_fleet = Some(&load_fleet);
     // One cluster needs one worker. A second one would cost memory, and CPU for waking it.
-    run_with_workers(1, show(show_cluster(display, options, print_last_line)))
+    run_with_workers(1, async {
+        show(show_cluster(display, options, &mut Signals::listen()?, print_last_line)).await
+    })
 }

@@ -111,7 +111,13 @@ pub(super) fn run(global: &GlobalArgs, args: &LabArgs) -> Result<Exit> {
     if let Some(name) = &args.scenario {
         let runner = ScenarioRunner::new(global, settings, args, launcher);
         return run_async(async {
-            if name == COURSE { course::run(&runner).await } else { Ok(runner.play(name, None).await?.0) }
+            // One listener for the whole command: a new one would miss a signal that came between two labs.
+            let signals = &mut Signals::listen()?;
+            if name == COURSE {
+                course::run(&runner, signals).await
+            } else {
+                Ok(runner.play(name, None, signals).await?.0)
+            }
         });
     }
     run_async(run_cluster(global, &settings, args, launcher))
@@ -177,7 +183,7 @@ async fn run_cluster(
         options.recorder = recorder.with_lab(directory);
         options.session.notices.extend(prometheus.as_ref().map(PrometheusOfLab::notice));
         let display = DisplayOptions::from_settings(settings)?;
-        screen::show(show_cluster(display, options, screen::print_last_line)).await
+        screen::show(show_cluster(display, options, &mut signals, screen::print_last_line)).await
     };
     drop((load, prometheus));
     drop(cluster);

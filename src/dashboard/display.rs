@@ -7,18 +7,17 @@ use super::state::dashboard_state::DisplayStyle;
 use super::terminal::{TerminalGuard, TerminalInput, background};
 use crate::os::signals::Signals;
 
-pub(super) struct Terminal {
+pub(super) struct Terminal<'a> {
     pub(super) guard: TerminalGuard,
-    pub(super) signals: Signals,
+    pub(super) signals: &'a mut Signals,
     pub(super) input: TerminalInput,
     print: PrintLine,
 }
 
-impl Terminal {
+impl<'a> Terminal<'a> {
     /// Switches the terminal to the full screen, and asks for its background if `style` depends on it.
-    pub(super) fn acquire(print: PrintLine, style: DisplayStyle) -> Result<Self> {
-        // The signals are registered before the guard, so that a signal from now on ends the loop, which restores the terminal.
-        let signals = Signals::listen()?;
+    /// The caller already listens for signals, so no signal can kill the program before it has restored the terminal.
+    pub(super) fn acquire(signals: &'a mut Signals, print: PrintLine, style: DisplayStyle) -> Result<Self> {
         let guard = TerminalGuard::acquire()?;
         if style.needs_background() {
             background::query();

@@ -94,7 +94,7 @@ struct EventLoop<'a, S> {
 
 /// Shows a source until the user leaves it.
 pub(super) async fn run<S: Source>(
-    terminal: &mut Terminal,
+    terminal: &mut Terminal<'_>,
     state: &mut State,
     source: &mut S,
 ) -> Result<ExitReason> {

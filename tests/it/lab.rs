@@ -12,7 +12,7 @@ use rustix::process::Signal;
 
 use crate::support::capacity::{Reservation, reserve_blocking};
 use crate::support::cluster::TestCluster;
-use crate::support::process::{is_alive, members, send};
+use crate::support::process::{children, is_alive, members, send};
 use crate::support::pty::Pty;
 use crate::support::{clean_environment, wait_for};
 
@@ -194,6 +194,29 @@ fn scenario_can_be_restarted() {
     p.keys("q");
     assert!(p.exit().success());
     assert!(p.screen().contains("tour: not solved"), "{}", p.screen());
+}
+
+/// Ends the dashboard of a lab with `keys`, and sends SIGTERM before the lab has removed its cluster.
+fn terminate_during_cleanup(p: &mut Pty, keys: &str) {
+    // etcdtop waits for the process that removes the directory.
+    let members = members(p.pid());
+    let cleanup = children(p.pid()).into_iter().find(|child| !members.contains(child)).unwrap();
+    send(cleanup, Signal::STOP);
+    p.keys(keys);
+    wait_for("the members to stop", || members.iter().all(|m| !is_alive(*m)).then_some(()));
+    send(p.pid(), Signal::TERM);
+    send(cleanup, Signal::CONT);
+    assert_eq!(p.exit().exit_code(), 143);
+}
+
+#[test]
+fn signal_during_a_restart_ends_the_lab() {
+    let _reservation = reserve_blocking(3);
+    let mut p = Pty::etcdtop(120, 40, &["lab", "tour"]);
+    p.wait("2 hints left");
+    p.keys("A");
+    p.wait("restart the scenario");
+    terminate_during_cleanup(&mut p, "G\r");
 }
 
 #[test]

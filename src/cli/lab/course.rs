@@ -31,7 +31,7 @@ In a plan, up and down select an option, and space changes it. To start the
 plan, type the name if it asks for one, and press enter.
 When the coach says SOLVED, press C to read what etcd did. Then esc, and q.";
 
-pub(super) async fn run(runner: &ScenarioRunner<'_>) -> Result<Exit> {
+pub(super) async fn run(runner: &ScenarioRunner<'_>, signals: &mut Signals) -> Result<Exit> {
     if runner.global.record.is_some() {
         return Err(usage_error!("--record needs one scenario, such as etcdtop lab tour --record FILE"));
     }
@@ -47,11 +47,11 @@ pub(super) async fn run(runner: &ScenarioRunner<'_>) -> Result<Exit> {
         if require_terminal().is_err() {
             return Ok(Exit::Done);
         }
-        let (number, lesson) = match choose(next).await? {
+        let (number, lesson) = match choose(next, signals).await? {
             Continue(chosen) => chosen,
             Break(exit) => return Ok(exit),
         };
-        match teach(runner, number, lesson, &file).await? {
+        match teach(runner, number, lesson, &file, signals).await? {
             Continue(true) => last = number,
             // The same lesson is offered again.
             Continue(false) => last = number - 1,
@@ -60,11 +60,14 @@ pub(super) async fn run(runner: &ScenarioRunner<'_>) -> Result<Exit> {
     }
 }
 
-async fn choose(next: Option<usize>) -> Result<ControlFlow<Exit, (usize, &'static Lesson)>> {
+async fn choose(
+    next: Option<usize>,
+    signals: &mut Signals,
+) -> Result<ControlFlow<Exit, (usize, &'static Lesson)>> {
     let offer =
         next.map_or_else(|| "Type".to_owned(), |number| format!("Press enter for lesson {number}, or type"));
     loop {
-        let line = match ask(&format!("{offer} the number of a lesson, or q to quit:")).await? {
+        let line = match ask(&format!("{offer} the number of a lesson, or q to quit:"), signals).await? {
             Continue(line) => line,
             Break(exit) => return Ok(Break(exit)),
         };
@@ -82,21 +85,22 @@ async fn teach(
     number: usize,
     lesson: &Lesson,
     file: &Path,
+    signals: &mut Signals,
 ) -> Result<ControlFlow<Exit, bool>> {
     let title = find_scenario(lesson.scenario)?.title;
     // The page starts at the top, so that a class sees nothing else.
     write_stdout("\x1b[H\x1b[2J")?;
     print(&format!("Lesson {number}: {title}\n\n{}\n\n{KEYS}\n\n", format_paragraphs(lesson.introduction)))?;
-    if let Break(exit) = ask("Press enter to start:").await? {
+    if let Break(exit) = ask("Press enter to start:", signals).await? {
         return Ok(Break(exit));
     }
-    let is_solved = match runner.play(lesson.scenario, Some(file)).await {
+    let is_solved = match runner.play(lesson.scenario, Some(file), signals).await {
         Ok((Exit::Done, is_solved)) => is_solved,
         Ok((exit, _)) => return Ok(Break(exit)),
         // One lesson needs a second etcd. The others still work.
         Err(error) if error.is::<SandboxError>() => {
             print(&format!("\nThis lesson cannot start: {error}\n"))?;
-            return Ok(ask("Press enter for the list of lessons:").await?.map_continue(|_| false));
+            return Ok(ask("Press enter for the list of lessons:", signals).await?.map_continue(|_| false));
         }
         Err(error) => return Err(error),
     };
@@ -106,18 +110,17 @@ async fn teach(
             "Lesson {number} is solved. A question:\n\n{}\n\n",
             format_paragraphs(lesson.question)
         ))?;
-        if let Break(exit) = ask("Press enter for the answer:").await? {
+        if let Break(exit) = ask("Press enter for the answer:", signals).await? {
             return Ok(Break(exit));
         }
         print(&format!("\n{}\n\n", format_paragraphs(lesson.answer)))?;
-        return Ok(ask("Press enter for the list of lessons:").await?.map_continue(|_| true));
+        return Ok(ask("Press enter for the list of lessons:", signals).await?.map_continue(|_| true));
     }
     Ok(Continue(false))
 }
 
 /// Reads one line. `q`, the end of the input and a signal end the course.
-async fn ask(prompt: &str) -> Result<ControlFlow<Exit, String>> {
-    let mut signals = Signals::listen()?;
+async fn ask(prompt: &str, signals: &mut Signals) -> Result<ControlFlow<Exit, String>> {
     print(&format!("{prompt} "))?;
     let (sender, line) = oneshot::channel();
     std::thread::spawn(move || sender.send(stdin().lines().next()));
@@ -127,7 +130,7 @@ async fn ask(prompt: &str) -> Result<ControlFlow<Exit, String>> {
             Ok(Some(Ok(line))) => return Ok(Continue(line.trim().to_owned())),
             _ => Exit::Done,
         },
-        number = wait_for_end(&mut signals) => Exit::Signal(number),
+        number = wait_for_end(signals) => Exit::Signal(number),
     };
     print("\n")?;
     Ok(Break(exit))

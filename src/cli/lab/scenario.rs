@@ -50,7 +50,12 @@ impl<'a> ScenarioRunner<'a> {
 
     /// Runs a scenario until the user quits, and also returns whether it was solved. A restart assigns new members. The score
     /// is added to the file `progress` as soon as the scenario is solved.
-    pub(super) async fn play(&self, name: &str, progress: Option<&Path>) -> Result<(Exit, bool)> {
+    pub(super) async fn play(
+        &self,
+        name: &str,
+        progress: Option<&Path>,
+        signals: &mut Signals,
+    ) -> Result<(Exit, bool)> {
         let mut is_solved = false;
         let mut round = 0;
         loop {
@@ -62,13 +67,12 @@ impl<'a> ScenarioRunner<'a> {
             let file = self.global.record.as_ref().map(|file| file_for_round(file, round));
             let recorder = screen::recorder(file)?;
             stderr_line!("etcdtop: starting {} members of etcd ...", options.scenario.cluster.members);
-            let mut signals = Signals::listen()?;
             let (session, prometheus) = tokio::select! {
                 started = Box::pin(self.start(&options)) => started?,
-                number = wait_for_end(&mut signals) => return Ok((Exit::Signal(number), is_solved)),
+                number = wait_for_end(signals) => return Ok((Exit::Signal(number), is_solved)),
             };
             let saved = progress.map(|file| tokio::spawn(save_score(session.coach.clone(), file.to_owned())));
-            let exit = Box::pin(show(&self.settings, &session, recorder, prometheus)).await;
+            let exit = Box::pin(show(&self.settings, &session, recorder, prometheus, signals)).await;
             let coach = session.coach.borrow().clone();
             let is_restart_requested = session.is_restart_requested();
             session.stop().await;
@@ -124,6 +128,7 @@ async fn show(
     session: &LabSession,
     recorder: SessionRecorder,
     prometheus: Option<PrometheusOfLab>,
+    signals: &mut Signals,
 ) -> Result<Exit> {
     let interval = settings.interval.value.min(MAX_INTERVAL);
     // Goals are checked with the polled data, so settings for another cluster must not turn scrapes off.
@@ -137,7 +142,7 @@ async fn show(
     options.session.notices.extend(prometheus.as_ref().map(PrometheusOfLab::notice));
     options.recorder = recorder.with_lab(directory);
     let display = DisplayOptions::from_settings(settings)?;
-    screen::show(show_cluster(display, options, screen::print_last_line)).await
+    screen::show(show_cluster(display, options, signals, screen::print_last_line)).await
 }
 
 /// The result, printed after the dashboard was closed.

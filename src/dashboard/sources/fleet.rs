@@ -31,7 +31,7 @@ use crate::model::text::printable;
 const BACKGROUND_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Shows the fleet, and each context that the user opens, until the user leaves.
-pub async fn show(terminal: &mut Terminal, contexts: FleetContexts) -> Result<ExitReason> {
+pub async fn show(terminal: &mut Terminal<'_>, contexts: FleetContexts) -> Result<ExitReason> {
     let display = DisplayOptions::from_settings(&contexts.common)?;
     raise_file_limit();
     let mut state = first_state(&contexts, &display);
@@ -101,7 +101,7 @@ fn first_row(context: &FleetContext, now: Timestamp) -> ContextRow {
 /// Shows the dashboard of one context. It starts with the members that the fleet knows: the endpoint in the config file may be that
 /// of a member that is hung.
 async fn show_context(
-    terminal: &mut Terminal,
+    terminal: &mut Terminal<'_>,
     display: DisplayOptions,
     settings: &Settings,
     known_members: Vec<ListedMember>,

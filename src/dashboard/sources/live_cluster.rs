@@ -144,7 +144,7 @@ impl<'a> ClusterOptions<'a> {
 }
 
 pub async fn show(
-    terminal: &mut Terminal,
+    terminal: &mut Terminal<'_>,
     display: DisplayOptions,
     options: ClusterOptions<'_>,
 ) -> Result<ExitReason> {
@@ -348,7 +348,7 @@ impl<'a> ClusterSource<'a> {
 
     /// Brings the running step and the recording to their end, and prints the result. A terminal that was closed changes nothing
     /// about that.
-    async fn finish(mut self, state: &State, terminal: &mut Terminal) {
+    async fn finish(mut self, state: &State, terminal: &mut Terminal<'_>) {
         drop(self.keys);
         let operation = &state.newest().operations.operation;
         // The user left while the operation ran.

@@ -57,7 +57,7 @@ impl ReplayOptions {
 }
 
 pub async fn show(
-    terminal: &mut Terminal,
+    terminal: &mut Terminal<'_>,
     display: DisplayOptions,
     options: ReplayOptions,
 ) -> Result<ExitReason> {

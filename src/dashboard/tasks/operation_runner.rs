@@ -178,7 +178,7 @@ impl OperationRunner {
 
     /// Ends the operation after the terminal was closed or a signal came: the running step is always finished, the other steps
     /// only with `on_hangup = "finish"`. A second signal cancels a snapshot, which changes nothing. `operation` is the one on screen.
-    pub(crate) async fn finish(&mut self, mut operation: Option<Operation>, terminal: &mut Terminal) {
+    pub(crate) async fn finish(&mut self, mut operation: Option<Operation>, terminal: &mut Terminal<'_>) {
         // The stop comes before the terminal is restored: that may take time, and the next step must not start meanwhile.
         if self.on_hangup == OnHangup::Step {
             self.stop(StopReason::ProgramEnds, StopMode::SafePoint);

@@ -10,7 +10,7 @@ use etcdtop::lab::scenarios::TABLE;
 use etcdtop::lab::sources::CodeSource;
 use rustix::process::Signal;
 
-use super::lab;
+use super::{lab, terminate_during_cleanup};
 use crate::support::capacity::reserve_blocking;
 use crate::support::cluster::{NEWEST, binaries};
 use crate::support::process::send;
@@ -45,6 +45,18 @@ fn solve_reads(p: &mut Pty) {
     p.wait("step 2 of 2");
     choose_action(p, '4');
     p.wait("SOLVED");
+}
+
+#[test]
+fn signal_after_a_lesson_ends_the_course() {
+    let (_reservation, state) = (reserve_blocking(3), tempfile::tempdir().unwrap());
+    let mut p = start_course(state.path(), &[]);
+    p.wait("Press enter for lesson 1,");
+    p.keys("\n");
+    p.wait("Press enter to start");
+    p.keys("\n");
+    p.wait("hints left");
+    terminate_during_cleanup(&mut p, "q");
 }
 
 #[test]
