@@ -74,6 +74,11 @@ impl ToastQueue {
         }
     }
 
+    /// Removes the message about background work that has ended. The answer to a later key stays.
+    pub(super) fn remove_progress(&mut self) {
+        self.current.take_if(|toast| !toast.is_reply);
+    }
+
     fn show_next(&mut self) {
         self.current = self.waiting.pop_front().map(|next| Toast { has_started: false, ..next });
     }

@@ -116,7 +116,7 @@ pub(super) fn on_event(state: &mut State, event: ReplayEvent) {
         }
         (ReplayEvent::Restarted(start), _) => change_recording(state, *start),
         (ReplayEvent::Found(found, at, clock), _) => finish_seek(state, *found, at, clock),
-        (ReplayEvent::PastRead, _) => state.toasts.current = None,
+        (ReplayEvent::PastRead, _) => state.toasts.remove_progress(),
         (ReplayEvent::Failed(reason), _) => {
             back_to_live(state);
             state.show_error(format!("earlier times cannot be shown: {reason}"));
@@ -144,14 +144,10 @@ pub(crate) fn finish_seek(state: &mut State, found: Observation, at: Duration, c
     state.shown = found;
     state.update_key_table();
     set_time(state, clock);
-    match &state.live {
-        // The newest observation also has the events from before the last hour.
-        Some(live) => {
-            let is_known = |e: &&Event| e.at <= state.shown.display_time;
-            state.shown.timeline = live.timeline.iter().filter(is_known).cloned().collect();
-        }
-        // The message belongs to another time.
-        None => state.toasts.current = None,
+    // The newest observation also has the events from before the last hour.
+    if let Some(live) = &state.live {
+        let is_known = |e: &&Event| e.at <= state.shown.display_time;
+        state.shown.timeline = live.timeline.iter().filter(is_known).cloned().collect();
     }
 }
 

@@ -208,6 +208,21 @@ fn goes(s: &mut State, keys: &str) -> Option<u64> {
 }
 
 #[test]
+fn answer_to_a_key_stays_when_a_slow_seek_ends() {
+    let found = ReplayEvent::Found(Box::new(at(54).shown), Duration::from_secs(54), test_time());
+    for event in [found, ReplayEvent::PastRead] {
+        let mut s = at(64);
+        s.show_message("a message about the time before the seek");
+        s.toasts.start(s.wall_time);
+        press(&mut s, ",");
+        assert_eq!(s.toasts.current, None);
+        press(&mut s, "D");
+        update(&mut s, Message::Replay(event));
+        assert!(text(&mut s, 80, 24).contains("not available in a replay"));
+    }
+}
+
+#[test]
 fn keys_seek_in_the_replay() {
     for (keys, to) in [
         (".", Some(74)),
