@@ -69,7 +69,7 @@ groups:
           summary: No restore drill of {{ $labels.cluster }} has passed in the last 15 days.
           description: Read the log of etcdtop-drill, and check that it still starts.
 
-      # If several hosts start together, one runs for up to an hour, and the others are refused. That is no failure.
+      # The job of another host may still succeed: it starts up to 30 minutes later, and runs for up to an hour.
       - alert: EtcdtopDefragmentationFailed
         expr: cluster_command_instance:etcdtop_run_exit_code:newest{command="defrag"} > 0 < 128 != 5
         for: 90m

@@ -8,7 +8,7 @@ use color_eyre::Result;
 use super::connect::settings;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
-use super::headless::args::{ChangeArgs, parse_share};
+use super::headless::args::{ChangeArgs, LeaderArgs, parse_share};
 use super::headless::{self, PlanCommand};
 use super::members::find_member;
 use crate::config::{parse_duration, parse_positive_duration, parse_size};
@@ -31,7 +31,7 @@ pub struct DefragArgs {
     /// All members of the cluster; with --cluster=false only those of --endpoints
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = ArgAction::Set, value_name = "BOOL", hide_possible_values = true, conflicts_with = "member")]
     cluster: bool,
-    /// Only members that match this condition on dbSize, dbSizeInUse, dbSizeFree, dbQuota, dbQuotaUsage
+    /// Only members that match this condition on dbSize, dbSizeInUse, dbSizeFree, dbQuota, dbQuotaUsage, dbFragmented
     #[arg(long, value_name = "EXPR", value_hint = ValueHint::Other, value_parser = DefragRule::parse)]
     rule: Option<DefragRule>,
     /// For the rule: the quota of members that do not report it (before 3.6, without /metrics)
@@ -43,9 +43,8 @@ pub struct DefragArgs {
     /// Number of revisions that the compaction keeps
     #[arg(long, value_name = "N", default_value_t = 1_000)]
     keep: u64,
-    /// Move the leader to the best other voter before the leader is defragmented
-    #[arg(long)]
-    move_leader: bool,
+    #[command(flatten)]
+    leader: LeaderArgs,
     /// Pause between two members, and after a leader change
     #[arg(long, value_name = "DURATION", value_hint = ValueHint::Other, value_parser = parse_duration)]
     wait: Option<Duration>,
@@ -92,7 +91,7 @@ pub(super) fn run(global: &GlobalArgs, args: &DefragArgs) -> Result<Exit> {
         Ok(PlanRequest::Defragment(DefragOptions {
             members,
             excluded: find_members(view, &args.exclude)?,
-            move_leader: args.move_leader,
+            move_leader: args.leader.move_leader,
             rule: args.rule.clone(),
             quota: args.quota,
             compact: args.compaction.then_some(args.keep),

@@ -11,12 +11,13 @@ use color_eyre::Result;
 use super::connect::settings;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
-use super::headless::args::{ChangeArgs, parse_share};
+use super::headless::args::{ChangeArgs, LeaderArgs, parse_share};
 use super::headless::{self, PlanCommand};
 use super::snapshot::is_missing;
 use crate::config::{Settings, parse_positive_duration, snapshot_dir};
 use crate::ops::engine::run_options::{Permille, RunOptions};
 use crate::ops::plan::PlanRequest;
+use crate::snapshot::check_directory;
 
 #[derive(Debug, Subcommand)]
 pub enum RecoverCommand {
@@ -34,6 +35,8 @@ pub struct RecoverArgs {
     /// Do not save a snapshot first
     #[arg(long)]
     no_snapshot: bool,
+    #[command(flatten)]
+    leader: LeaderArgs,
     /// Disarm NOSPACE only if every db is below this share of its quota
     #[arg(long, value_name = "SHARE", default_value = "0.9", value_hint = ValueHint::Other, value_parser = parse_share)]
     disarm_threshold: Permille,
@@ -56,8 +59,20 @@ pub(super) fn run(global: &GlobalArgs, command: &RecoverCommand) -> Result<Exit>
         ..args.change.options()
     };
     let command = PlanCommand { name: "recover nospace", args: &args.change, options };
-    let directory = if args.no_snapshot { None } else { Some(snapshot_directory(&settings)?) };
-    headless::run(&settings, &command, |_| Ok(PlanRequest::RecoverNoSpace { directory, keep: args.keep }))
+    let mut directory = if args.no_snapshot { None } else { Some(snapshot_directory(&settings)?) };
+    // A read-only pod has no default directory. A directory that the user has named must work.
+    if settings.snapshot_dir.is_none()
+        && let Some(Err(error)) = directory.as_deref().map(check_directory)
+    {
+        stderr_line!(
+            "etcdtop: warning: no snapshot is saved first: {error}. To save one, set --snapshot-dir"
+        );
+        directory = None;
+    }
+    let move_leader = args.leader.move_leader;
+    headless::run(&settings, &command, |_| {
+        Ok(PlanRequest::RecoverNoSpace { directory, keep: args.keep, move_leader })
+    })
 }
 
 /// The directory for the snapshot of a command that has `--no-snapshot`.

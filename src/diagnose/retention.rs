@@ -62,7 +62,7 @@ fn metrics<'a>(input: &DiagnosisInput<'a>) -> impl Iterator<Item = &'a MetricsSa
 pub(super) fn share_of_old_revisions(input: &DiagnosisInput<'_>) -> Option<f64> {
     let (kept, _) = kept_revisions(input)?;
     let keys = metrics(input).filter_map(|sample| sample.keys).max()?;
-    let share = |m: &MemberView| Some(m.status.as_ref()?.db_size_in_use?.share_of(m.quota().bytes()?));
+    let share = |m: &MemberView| Some(m.in_use()?.share_of(m.quota().bytes()?));
     input.view.responding().filter_map(share).max_by(f64::total_cmp).filter(|_| kept / 2 > keys)
 }
 

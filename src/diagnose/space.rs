@@ -8,7 +8,7 @@ use super::FlapPolicy::Immediate;
 use super::SizeThreshold::{PercentOfDbSize, PercentOfQuota};
 use super::forecast::{ForecastResult, forecast};
 use super::retention::{self, FULL_IN_USE, LongRetention, MOSTLY_IN_USE};
-use super::thresholds::{IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING, to_share};
+use super::thresholds::{self, IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING, to_share};
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, SizeThreshold, live_keys, others};
 use crate::model::cluster::FULL_SHARE;
 use crate::model::hashes::{HashCheck, HashCheckResult};
@@ -96,7 +96,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::Fragmented,
         when: "less than half of the file is in use, and the file is above 200 MiB or half of the quota: warning; more than \
-            200 MiB and a quarter of the file are free, or only a learner is fragmented: note; no finding if the \
+            200 MiB and a quarter of the file are free, or 5% of the quota in a nearly full db, or only a learner is fragmented: note; no finding if the \
             finding about the quota already advises a defragmentation",
         source: "etcd's alert etcdDatabaseHighFragmentationRatio, which ignores a file with less than 100 MiB in use",
         from: "Status.dbSizeInUse, Status.dbSize: their largest difference within 15 min",
@@ -209,14 +209,14 @@ fn no_space(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 /// Returns `None` unless a db is full, and free pages fill most of it.
 pub(super) fn describe_free_pages(input: &DiagnosisInput<'_>) -> Option<String> {
     let full = quota_use(input).into_iter().next().filter(|fill| fill.share >= FULL_SHARE)?;
-    let in_use = full.member.status.as_ref()?.db_size_in_use?;
+    let in_use = full.member.in_use()?;
     (in_use.share_of(full.quota) < MOSTLY_IN_USE)
         .then(|| format!("{} uses only {in_use} of its {} db", full.member.label(), full.size))
 }
 
 /// Returns what fills the db, and the next step, if a recovery alone does not help for long.
 fn explain_no_space(input: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> Option<(String, NextStep)> {
-    let in_use = full.member.status.as_ref()?.db_size_in_use?;
+    let in_use = full.member.in_use()?;
     let share = in_use.share_of(full.quota);
     // Free pages fill it, or its quota is smaller than that of the others.
     if share < MOSTLY_IN_USE || input.view.advise_larger_quota(full.size).is_some() {
@@ -236,7 +236,7 @@ fn explain_no_space(input: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> Option<(
 
 /// Returns a text such as `m1: db 1.45 GiB, 45 MiB in use, quota 2.00 GiB`.
 fn describe_sizes(m: &MemberView, size: Bytes) -> String {
-    let in_use = m.status.as_ref().and_then(|s| s.db_size_in_use).map(|in_use| format!("{in_use} in use"));
+    let in_use = m.in_use().map(|in_use| format!("{in_use} in use"));
     let quota = m.quota().bytes().map(|quota| format!("quota {quota}"));
     [Some(format!("{}: db {size}", m.label())), in_use, quota].into_iter().flatten().join(", ")
 }
@@ -264,7 +264,7 @@ fn advise_on_space(input: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> NextStep 
     if let Some(next) = input.view.advise_larger_quota(full.size) {
         return next.into();
     }
-    let in_use = full.member.status.as_ref().and_then(|s| s.db_size_in_use).unwrap_or(full.size);
+    let in_use = full.member.in_use().unwrap_or(full.size);
     if in_use.share_of(full.quota) < FULL_IN_USE {
         let free = full.size.saturating_sub(in_use);
         return defragment(&format!("defragment one member at a time: that frees {free}"));
@@ -379,7 +379,7 @@ fn quota_soon(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 /// value would cross the threshold again and again. Only a defragmentation makes the file smaller, and older values do
 /// not count after it.
 fn max_reclaimable(input: &DiagnosisInput<'_>, m: &MemberView, size: Bytes) -> Option<Bytes> {
-    let now = size.saturating_sub(m.status.as_ref()?.db_size_in_use?);
+    let now = size.saturating_sub(m.in_use()?);
     let samples =
         m.id.and_then(|id| input.history.ring(id)).into_iter().flat_map(|ring| ring.fine().iter().rev());
     let sizes = samples.map_while(|s| Some((s.db_size.filter(|old| *old <= size)?, s.in_use)));
@@ -393,16 +393,10 @@ fn defragment(text: &str) -> NextStep {
 
 const DEFRAGMENT_LATER: &str = "defragment when all members are healthy again";
 
-/// Returns the severity for a db of `size` with `free` reclaimable bytes. Less in use is never less severe.
+/// Returns the severity for a db of `size` with `free` reclaimable bytes.
 fn fragmentation_severity(m: &MemberView, size: Bytes, free: Bytes) -> Option<Severity> {
-    let in_use = size.saturating_sub(free).share_of(size);
-    // The smallest file for which the alert of the etcd mixin can fire has 200 MiB.
-    let is_large = size.0 > 200 * MIB || m.quota().bytes().is_some_and(|quota| size.share_of(quota) > 0.5);
-    if is_large && in_use < to_share(IN_USE_WARNING) {
-        return Some(if m.learner { Severity::Note } else { Severity::Warning });
-    }
-    // A large file always has some free pages.
-    (free.0 > 200 * MIB && in_use < to_share(IN_USE_NOTE)).then_some(Severity::Note)
+    let severity = thresholds::fragmentation(size, size.saturating_sub(free), m.quota().bytes())?;
+    Some(if m.learner { Severity::Note } else { severity })
 }
 
 /// Returns whether the finding about the quota or about NOSPACE already leads to a defragmentation.
@@ -445,11 +439,7 @@ fn fragmentation(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             let first: String = view.installation().learner_advice("promote it first");
             format!("{first}: etcd does not defragment learners").into()
         }
-        _ if !all_healthy && view.voters().all(|m| m.state.is_healthy() || m.is_hidden()) => format!(
-            "defragment it alone: {}",
-            view.connection.etcdtop(&format!("defrag --member {}", m.argument()))
-        )
-        .into(),
+        _ if view.lacks_only_hidden_voters() => defragment("defragment on each host, one at a time"),
         _ if !all_healthy && !view.out_of_reach_names().is_empty() => {
             "use --endpoints with a tunnel or another URL for each member, then defragment".into()
         }
@@ -489,7 +479,7 @@ fn sizes_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 /// No real etcd reports more in use than allocated, so neither value is reliable.
 fn contradiction(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for (m, size) in sizes(input) {
-        if let Some(in_use) = m.status.as_ref().and_then(|s| s.db_size_in_use).filter(|b| *b > size) {
+        if let Some(in_use) = m.in_use().filter(|b| *b > size) {
             let line = format!("{} reports {in_use} in use, but a db size of {size}", m.label());
             let next = "do not rely on its sizes; check the file on its disk";
             found.add(Severity::Warning, m.id, line, next);

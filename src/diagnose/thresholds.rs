@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::model::Severity;
 use crate::model::member::MAX_LAG;
 use crate::model::metrics::LatencySummary;
 use crate::model::units::latency;
+use crate::model::{Bytes, Severity};
 
 /// Db size above which a finding is a warning, in percent of the quota. From etcd-defrag.
 pub const QUOTA_WARNING: u8 = 80;
@@ -15,6 +15,25 @@ pub const QUOTA_CRITICAL: u8 = 95;
 /// Less in use, in percent of the db size, is worse. 50 is from etcd's alert `etcdDatabaseHighFragmentationRatio`.
 pub const IN_USE_NOTE: u8 = 75;
 pub const IN_USE_WARNING: u8 = 50;
+
+/// Returns how urgent a defragmentation is. Less in use is never less urgent.
+///
+/// The findings and the rule `dbFragmented` of the nightly job share this function, so the job ends every such finding.
+pub fn fragmentation(size: Bytes, in_use: Bytes, quota: Option<Bytes>) -> Option<Severity> {
+    /// The smallest file for which the alert of the etcd mixin can fire.
+    const LARGE: Bytes = Bytes(200 << 20);
+    let quota = quota.unwrap_or(Bytes(u64::MAX));
+    let free = size.saturating_sub(in_use);
+    let is_large = size > LARGE || size.share_of(quota) > 0.5;
+    let is_mostly_free = is_large && in_use.share_of(size) < to_share(IN_USE_WARNING);
+    let limit = to_share(QUOTA_WARNING);
+    if is_mostly_free || size.share_of(quota) > limit && in_use.share_of(quota) <= limit {
+        return Some(Severity::Warning);
+    }
+    // A large file always has some free pages.
+    let is_worth_it = free > LARGE && in_use.share_of(size) < to_share(IN_USE_NOTE);
+    (is_worth_it || size.share_of(quota) > limit && free.share_of(quota) > 0.05).then_some(Severity::Note)
+}
 
 /// Entries above which a growing lag is a warning.
 pub const GROWING_LAG_WARNING: u64 = 100;
@@ -26,7 +45,7 @@ pub const LAG_CRITICAL: u64 = 10_000;
 /// Delays often come in bursts. They are over after this time without one.
 pub(super) const RECOVERY_TIME: Duration = Duration::from_secs(120);
 
-pub(super) fn to_share(percent: u8) -> f64 {
+pub fn to_share(percent: u8) -> f64 {
     f64::from(percent) / 100.0
 }
 

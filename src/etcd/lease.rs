@@ -146,12 +146,17 @@ impl Connection {
 
     /// Returns whether the lease has expired although etcd still has the key. (Under CORRUPT etcd removes no expired keys.)
     pub(crate) async fn is_lock_expired(&self) -> Result<bool, EtcdError> {
+        Ok(self.lock_seconds_left().await?.is_some_and(|seconds| seconds <= 0))
+    }
+
+    /// Returns the time until the lock expires, or `None` if the cluster is not locked.
+    pub(crate) async fn lock_seconds_left(&self) -> Result<Option<i64>, EtcdError> {
         let seconds_left = async {
             let reply = self.kv().get(KEY, None).await?;
             let Some(lease) = reply.kvs().first().map(etcd_client::KeyValue::lease) else { return Ok(None) };
             self.leases().time_to_live(lease, None).await.map(|reply| Some(reply.ttl()))
         };
-        Ok(self.call(LOCK_TIMEOUT, seconds_left).await?.is_some_and(|seconds| seconds <= 0))
+        self.call(LOCK_TIMEOUT, seconds_left).await
     }
 
     /// Returns whether the lease still existed.

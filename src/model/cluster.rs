@@ -329,6 +329,12 @@ impl ClusterView {
         join_labels(self.members.iter().filter(|m| m.state == MemberState::OutOfReach))
     }
 
+    /// Returns whether some voters are hidden, and all others are healthy.
+    pub(crate) fn lacks_only_hidden_voters(&self) -> bool {
+        self.voters().any(MemberView::is_hidden)
+            && self.voters().all(|m| m.state.is_healthy() || m.is_hidden())
+    }
+
     /// Returns a member whose pod kubectl cannot reach. Its `detail` and `remedy` are about Kubernetes, not about etcd.
     pub(crate) fn unreached_pod(&self) -> Option<&MemberView> {
         self.members.iter().find(|m| m.state == MemberState::OutOfReach && m.is_in_pod())
@@ -434,6 +440,15 @@ impl ClusterView {
             |m: &MemberView| m.state.is_responding() && m.db_size().is_some() && m.quota() != Quota::Unknown;
         self.alarm_raisers(AlarmKind::NoSpace).all(is_known)
             && self.fullest_db().is_some_and(|(size, quota)| size.share_of(quota) < FULL_SHARE)
+    }
+
+    /// Returns how many revisions a compaction keeps by default: 1,000, or fewer if it would then remove little.
+    pub(crate) fn revisions_to_keep(&self) -> u64 {
+        // If the compact revision is unknown, the cluster was probably never compacted. The plan assumes the same.
+        let compacted = self.compact_revision.map_or(0, |r| r.0.max(0));
+        super::revisions::revisions_to_keep(
+            self.revision.map_or(u64::MAX, |current| current.0.abs_diff(compacted)),
+        )
     }
 
     /// Returns [`Bytes::max_work_time`] of the largest db.

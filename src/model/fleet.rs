@@ -135,7 +135,7 @@ impl ClusterSummary {
             leader: view.leader.map(|id| view.name_of(id)),
             versions: view.versions().iter().join(", "),
             db: fullest.and_then(super::MemberView::db_size),
-            in_use: fullest.and_then(|m| m.status.as_ref()?.db_size_in_use),
+            in_use: fullest.and_then(|m| m.in_use()),
             quota: fullest.and_then(|m| m.quota().bytes()),
             revision: view.revision,
             rate: None,

@@ -296,6 +296,8 @@ pub(crate) const ONLY_GRPC: &str = "its client port serves only gRPC";
 
 /// Largest normal lag, in entries. etcd calls an apply gap of 5,000 slow; a healthy follower under load lags by a few hundred.
 pub const MAX_LAG: u64 = 1_000;
+/// The default of etcd's `--quota-backend-bytes`.
+pub const DEFAULT_QUOTA: Bytes = Bytes(2 << 30);
 
 /// Returns a text such as `m1, m3`. The result is empty if there is no member.
 pub fn join_labels<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> String {
@@ -363,6 +365,11 @@ impl MemberView {
     pub(crate) fn state_with_detail(&self) -> String {
         let state = self.state.label();
         self.detail.as_ref().map_or_else(|| state.to_owned(), |detail| format!("{state}: {detail}"))
+    }
+
+    /// Returns the part of the db size that is not reclaimable.
+    pub(crate) fn in_use(&self) -> Option<Bytes> {
+        self.status.as_ref()?.db_size_in_use
     }
 
     /// Returns whether this host cannot reach its client URLs, but other members are connected to it.

@@ -54,6 +54,15 @@ impl ConnectionFlags {
         self.command_line(program, &self.etcdtop, arguments)
     }
 
+    /// A command line of etcdtop with `endpoint` in place of the endpoints that the user has named.
+    pub(crate) fn etcdtop_at(&self, endpoint: &str, arguments: &str) -> String {
+        let mut flags = self.etcdtop.to_vec();
+        for flag in flags.iter_mut().filter(|flag| flag.name == "endpoints") {
+            flag.value = endpoint.into();
+        }
+        self.command_line("etcdtop", &flags, arguments)
+    }
+
     /// A command line of etcdtop that works only on the host of a member. There is none for a `StatefulSet`: on its nodes, etcdtop would
     /// find the etcd of the control plane.
     pub(crate) fn etcdtop_on_host(&self, arguments: &str) -> Option<String> {

@@ -57,7 +57,9 @@ pub(super) fn add_steps(builder: &mut PlanBuilder<'_>, request: &PlanRequest) ->
             builder.snapshot(*member, directory, name.as_deref(), *verify)?;
         }
         PlanRequest::HashCheck => builder.hash_check(),
-        PlanRequest::RecoverNoSpace { directory, keep } => builder.recover(directory.as_deref(), *keep)?,
+        PlanRequest::RecoverNoSpace { directory, keep, .. } => {
+            builder.recover(directory.as_deref(), *keep)?
+        }
         PlanRequest::Delete(request) => builder.delete(request)?,
         PlanRequest::Member(request) => builder.change_members(request)?,
         PlanRequest::CheckPerf { options, usage } => {
@@ -127,9 +129,7 @@ pub(super) fn remaining_request(
         PlanRequest::Disarm => disarm::plan::remaining(view),
         request @ PlanRequest::Snapshot { .. } => snapshot::plan::remaining(past, request),
         PlanRequest::HashCheck => Ok(PlanRequest::HashCheck),
-        PlanRequest::RecoverNoSpace { directory, keep } => {
-            recovery::plan::remaining(past, view, directory, keep)
-        }
+        request @ PlanRequest::RecoverNoSpace { .. } => recovery::plan::remaining(past, view, request),
         PlanRequest::Delete(request) => delete::plan::remaining(past, request),
         PlanRequest::Member(request) => member::plan::remaining(view, request),
         PlanRequest::CheckPerf { .. } => Err(NothingLeft("its keys expire by themselves".into())),

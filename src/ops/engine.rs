@@ -29,7 +29,10 @@ use self::prepare::{PreparedStep, StepPhase};
 pub use self::state::Engine;
 use self::state::WaitError;
 use super::journal::JournalWriter;
+use super::operations::defrag::checks::find_full_quota;
+use super::operations::defrag::leader::LeaderChoice;
 use super::operations::defrag::schedule::RollingState;
+use super::plan::{DefragOptions, PlanRequest, StepAction};
 use super::table::properties::SafePoint;
 use crate::etcd::EtcdError;
 use crate::model::ClusterView;
@@ -42,14 +45,12 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     pub async fn run(mut self, by: &str) -> OperationOutcome {
         self.cluster.follow_stop(self.stop.clone());
         let plan = &self.plan.clone();
-        let record = if plan.needs_journal() { self.cluster.record_mark().await } else { None };
+        let record = if plan.changes_cluster() { self.cluster.record_mark().await } else { None };
         let written = self.journal.write_plan(self.cluster.now(), plan, by, record).await;
-        let end = match written.inspect_err(|e| tracing::error!("{}: {e}", plan.id)) {
-            Err(e) if plan.needs_journal() => OperationOutcome::Failed(format!("nothing was started: {e}")),
-            _ => self.run_steps().await,
-        };
+        self.check_journal(written);
+        let end = self.run_steps().await;
         let ended = OperationEvent::Ended(end.clone());
-        let _ = self.write(&ended).await;
+        self.write(&ended).await;
         // While etcd may still carry out a call, other processes must not start one. Then the lock stays until it expires.
         // `resolve_outcome` has already released it if the call has finished.
         if !matches!(end, OperationOutcome::Unknown(_)) {
@@ -67,6 +68,17 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 return end;
             }
             self.current += 1;
+        }
+        // A nightly job must not report success while the db runs into its quota.
+        if let PlanRequest::Defragment(options @ DefragOptions { rule: Some(_), .. }) = &self.plan.request {
+            let view = self.cluster.refresh_view(PollScope::Status).await;
+            self.plan.missing.extend(find_full_quota(&view, options));
+        }
+        if !self.plan.missing.is_empty() {
+            rolling.finish(OperationOutcome::CheckFailed(format!(
+                "done in part: {}",
+                self.plan.missing.join("; ")
+            )));
         }
         rolling.worst.unwrap_or(OperationOutcome::Done)
     }
@@ -93,6 +105,9 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let missed = match end {
             StepOutcome::Done => {
                 rolling.has_started |= self.step().action.is_rolling();
+                if let Some(member) = self.step().action.defragmented_member() {
+                    self.longest_stall = self.longest_stall.max(Some((unavailable, member)));
+                }
                 if let Some(reason) = self.check_stall(unavailable) {
                     rolling.finish(OperationOutcome::CheckFailed(reason));
                 }
@@ -102,6 +117,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             StepOutcome::Unknown(reason) => {
                 return Some(OperationOutcome::Unknown(format!("{title}: {reason}")));
             }
+            // The defragmentation goes on without a move that the user has not asked for.
+            _ if self.is_move_before_defrag() && self.plan.request.leader_move().is_none() => return None,
             StepOutcome::Skipped(reason) => OperationOutcome::CheckFailed(format!("{title}: {reason}")),
             StepOutcome::Failed(reason) => OperationOutcome::Failed(format!("{title}: {reason}")),
         };
@@ -121,7 +138,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let prepared = self.prepare(StepPhase::Pending).await;
         self.check_stop()?;
         let prepared = prepared?;
-        self.start_step().await?;
+        self.start_step().await;
         match self.send(prepared).await {
             Ok((before, called)) => self.conclude(&before, called).await,
             Err(error) => {
@@ -188,7 +205,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         };
         let unavailable = self.cluster.clock().saturating_sub(sent_at);
         let answered = OperationEvent::StepAnswered { step: self.current, end: end.clone(), took_ms };
-        let journal_error = self.write(&answered).await.err();
+        self.write(&answered).await;
         (self.report)(answered);
         // The sizes after the step come from the same poll as the condition after it.
         let settled = match end {
@@ -203,12 +220,16 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             Ok(view) => Arc::clone(view),
             Err(_) => self.cluster.refresh_view(PollScope::Status).await,
         };
+        if end == StepOutcome::Done && output.note.is_none() {
+            output.note = self.describe_result(before, &after);
+        }
+        let notes = [output.note, self.journal_error.take().map(|e| format!("warning: {e}"))];
         let db_size_in = |view: &ClusterView| view.member(self.step().action.member()?)?.db_size();
         let stats = StepStats {
             before: db_size_in(before),
             after: db_size_in(&after),
             took_ms,
-            note: output.note.or(journal_error.map(|e| e.to_string())),
+            note: notes.into_iter().flatten().reduce(|first, second| format!("{first}; {second}")),
             file: output.file,
             hashes: output.hashes,
             perf: output.perf,
@@ -233,6 +254,18 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             Err(WaitError::Ended(end)) => end,
         };
         Err(WaitError::Ended(stopped))
+    }
+
+    /// Returns what a compaction has freed, or why the leader was moved or not.
+    fn describe_result(&self, before: &ClusterView, after: &ClusterView) -> Option<String> {
+        match (&self.step().action, self.choose_for_leader(before)) {
+            (_, Some(LeaderChoice::Stay(note))) => Some(note),
+            _ if self.is_move_before_defrag() => self.step().note.clone(),
+            (StepAction::Compact { .. }, _) if self.pending().is_empty() => {
+                self.describe_freed(before, after)
+            }
+            _ => None,
+        }
     }
 
     fn stopped(&self, cause: StopReason, place: &str) -> OperationOutcome {

@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 use thiserror::Error;
 
@@ -36,7 +35,7 @@ pub use crate::ops::engine::outcome::{OperationOutcome, StepOutcome, StepStats, 
 /// Why the journal cannot be opened or written.
 #[derive(Debug, Error)]
 pub enum JournalError {
-    #[error("the journal {} cannot be written: {reason}; no step starts without it. To use another directory, set XDG_STATE_HOME, for example to /run", path.display())]
+    #[error("the journal {} cannot be written: {reason}. If this run is interrupted, it cannot be resumed", path.display())]
     Io { path: PathBuf, reason: io::Error },
     #[error("another etcdtop on this host is changing this cluster ({holder}); wait until it has finished")]
     Locked {
@@ -77,19 +76,6 @@ impl Journal {
         Self::open_with(directory, cluster, &snapshot_lock_of(directory, cluster))
     }
 
-    /// Finds out whether [`Self::open`] is allowed to write, and creates nothing.
-    pub fn check(directory: &Path, cluster: ClusterId) -> Result<(), JournalError> {
-        let path = path_of(directory, cluster);
-        let existing = path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
-        let allowed = if existing != path && !existing.is_dir() {
-            Err(Errno::NOTDIR)
-        } else {
-            accessat(CWD, existing, Access::WRITE_OK, AtFlags::EACCESS)
-        };
-        let allowed = PathRule::Own.check(&path).and(allowed.map_err(Into::into));
-        allowed.map_err(|reason| JournalError::Io { path, reason })
-    }
-
     fn open_with(directory: &Path, cluster: ClusterId, lock_path: &Path) -> Result<Self, JournalError> {
         let path = path_of(directory, cluster);
         let failed = |reason| JournalError::Io { path: path.clone(), reason };
@@ -108,7 +94,7 @@ impl Journal {
         Ok(Self { path, file: Some(Arc::new(file)), lock: Some(lock) })
     }
 
-    /// A journal that stores nothing, for a plan that needs none if [`Self::open`] fails.
+    /// A journal that stores nothing, for the case that [`Self::open`] fails.
     pub(in crate::ops) fn without_file() -> Self {
         Self { path: PathBuf::new(), file: None, lock: None }
     }
@@ -129,8 +115,7 @@ impl Journal {
     }
 }
 
-/// Where the engine writes what it does. Tests have a simulated one. Each call waits until its line is on the disk. After an error,
-/// what the line announces must not be done.
+/// Where the engine writes what it does. Tests have a simulated one. Each call waits until its line is on the disk.
 pub trait JournalWriter: Send {
     /// `by` is the user who confirmed the plan, see [`current_user`].
     fn write_plan(

@@ -21,7 +21,7 @@ use super::engine::run_options::RunOptions;
 pub use super::operations::compact::KeepRevisions;
 pub use super::operations::defrag::DefragOptions;
 pub use super::operations::snapshot::VerifyLevel;
-use super::table::properties::ClusterChange;
+use super::table::StepKind;
 pub use super::table::{PlanRequest, StepAction};
 
 use crate::model::{Bytes, ClusterId, ClusterView, MemberId};
@@ -71,8 +71,6 @@ pub struct Step {
     pub before: Option<Bytes>,
     /// The expected db size after the step.
     pub after: Option<Bytes>,
-    /// Whether the member may be defragmented while it is the leader.
-    pub can_be_leader: bool,
     /// Shell command that does the same as the step.
     pub etcdctl: String,
     /// Remark beside the title, such as the quorum after the step.
@@ -82,17 +80,7 @@ pub struct Step {
 
 impl Step {
     pub(super) fn new(action: StepAction, subject: Subject, title: String, etcdctl: String) -> Self {
-        Self {
-            action,
-            title,
-            subject,
-            estimate: None,
-            before: None,
-            after: None,
-            can_be_leader: false,
-            etcdctl,
-            note: None,
-        }
+        Self { action, title, subject, estimate: None, before: None, after: None, etcdctl, note: None }
     }
 }
 
@@ -170,13 +158,16 @@ pub struct Plan {
     pub instructions: Vec<String>,
     /// What is not done, and why: `m4: a learner cannot be defragmented`.
     pub skipped: Vec<String>,
-    /// Members that were asked for by name and are down. They are in `skipped`, too.
+    /// Parts of the job that the plan cannot do, each with its next step. The operation is then only done in part.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<String>,
     pub checks: Vec<PreflightCheck>,
     /// The last hash check has named these members. No file stores them, because a resumed plan is made again.
     #[serde(skip)]
     pub different_data: Vec<MemberId>,
+    /// Whether another operation blocks the plan.
+    #[serde(skip)]
+    pub is_locked_out: bool,
     /// Why the name must be typed although no check warns.
     pub confirm_reason: Option<String>,
     pub confirm_name: String,
@@ -216,9 +207,8 @@ impl Plan {
         self.steps.iter().any(|s| s.action.is_exclusive())
     }
 
-    /// Returns whether a step may only start when it is in the journal. Other plans are possible with a full disk.
-    pub(crate) fn needs_journal(&self) -> bool {
-        self.steps.iter().any(|s| s.action.properties().change == ClusterChange::Lasting)
+    pub(crate) fn has_step(&self, kind: StepKind) -> bool {
+        self.steps.iter().any(|step| step.action.kind() == kind)
     }
 
     /// Returns the sum over all steps, or `None` if one is unknown.

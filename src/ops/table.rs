@@ -12,8 +12,7 @@ use serde::{Deserialize, Serialize};
 use strum::IntoEnumIterator;
 
 use self::properties::{
-    ClientImpact, ClusterChange, LostResponse, RequestProperties, Route, SafePoint, Scope, SnapshotFirst,
-    StepProperties,
+    ClientImpact, LostResponse, RequestProperties, Route, SafePoint, Scope, SnapshotFirst, StepProperties,
 };
 use super::engine::run_options::Permille;
 use super::operations;
@@ -53,6 +52,8 @@ pub enum PlanRequest {
         directory: Option<PathBuf>,
         /// The compaction keeps this number of revisions.
         keep: u64,
+        /// See [`DefragOptions::move_leader`].
+        move_leader: Option<bool>,
     },
     Delete(DeleteRequest),
     Member(MemberRequest),
@@ -149,6 +150,15 @@ impl PlanRequest {
         matches!(self.properties().scope, Scope::Members)
     }
 
+    /// Returns [`DefragOptions::move_leader`] of a request that defragments.
+    pub(crate) const fn leader_move(&self) -> Option<bool> {
+        match self {
+            Self::Defragment(DefragOptions { move_leader, .. })
+            | Self::RecoverNoSpace { move_leader, .. } => *move_leader,
+            _ => None,
+        }
+    }
+
     /// Returns the directory into which the request saves a snapshot.
     pub fn snapshot_directory(&self) -> Option<&Path> {
         match self {
@@ -173,24 +183,23 @@ impl StepKind {
     #[rustfmt::skip]
     pub(crate) const fn properties(self) -> StepProperties {
         use ClientImpact::{Rolling, Unaffected, Wait};
-        use ClusterChange::{Lasting, Leader, Nothing};
         use LostResponse::{CheckAndResend, Fail, Poll, Resend};
         use Route::{AnyVoter, CurrentLeader, NoCall, OtherVoter, OwnMember, RespondingVoter};
         use SafePoint::{AfterBatch, AfterCleanup, AfterStep, Now, NowWithoutFile};
-        let                     (label,            change,  clients,    route,           lost_response,  safe_point,     needs_metrics) = match self {
-            Self::Compact    => ("compact",        Lasting, Wait,       AnyVoter,        Resend,         AfterStep,      true),
-            Self::Defragment => ("defragment",     Lasting, Rolling,    OwnMember,       Poll,           AfterStep,      true),
-            Self::MoveLeader => ("make leader",    Leader,  Rolling,    CurrentLeader,   Poll,           AfterStep,      false),
-            Self::Disarm     => ("disarm",         Lasting, Unaffected, AnyVoter,        Poll,           AfterStep,      false),
-            Self::Snapshot   => ("save snapshot",  Nothing, Unaffected, OwnMember,       Fail,           NowWithoutFile, false),
-            Self::HashCheck  => ("hash check",     Nothing, Wait,       RespondingVoter, Fail,           Now,            false),
-            Self::TestWrite  => ("test write",     Lasting, Unaffected, AnyVoter,        Resend,         AfterStep,      false),
-            Self::Delete     => ("delete keys",    Lasting, Wait,       AnyVoter,        CheckAndResend, AfterBatch,     false),
-            Self::Member     => ("change members", Lasting, Unaffected, OtherVoter,      Poll,           AfterStep,      false),
-            Self::CheckPerf  => ("test write",     Lasting, Wait,       AnyVoter,        Fail,           AfterCleanup,   false),
-            Self::Restart    => ("restart",        Lasting, Unaffected, NoCall,          Fail,           Now,            false),
+        let                     (label,            clients,    route,           lost_response,  safe_point,     needs_metrics) = match self {
+            Self::Compact    => ("compact",        Wait,       AnyVoter,        Resend,         AfterStep,      true),
+            Self::Defragment => ("defragment",     Rolling,    OwnMember,       Poll,           AfterStep,      true),
+            Self::MoveLeader => ("make leader",    Rolling,    CurrentLeader,   Poll,           AfterStep,      false),
+            Self::Disarm     => ("disarm",         Unaffected, AnyVoter,        Poll,           AfterStep,      false),
+            Self::Snapshot   => ("save snapshot",  Unaffected, OwnMember,       Fail,           NowWithoutFile, false),
+            Self::HashCheck  => ("hash check",     Wait,       RespondingVoter, Fail,           Now,            false),
+            Self::TestWrite  => ("test write",     Unaffected, AnyVoter,        Resend,         AfterStep,      false),
+            Self::Delete     => ("delete keys",    Wait,       AnyVoter,        CheckAndResend, AfterBatch,     false),
+            Self::Member     => ("change members", Unaffected, OtherVoter,      Poll,           AfterStep,      false),
+            Self::CheckPerf  => ("test write",     Wait,       AnyVoter,        Fail,           AfterCleanup,   false),
+            Self::Restart    => ("restart",        Unaffected, NoCall,          Fail,           Now,            false),
         };
-        StepProperties { label, change, clients, route, lost_response, safe_point, needs_metrics }
+        StepProperties { label, clients, route, lost_response, safe_point, needs_metrics }
     }
 
     pub(crate) const fn explanation(self) -> &'static GlossaryEntry {
@@ -276,7 +285,7 @@ impl StepAction {
 
     /// Returns `false` for a step that only reads. A move of the leader is a change.
     pub(crate) fn changes_cluster(&self) -> bool {
-        self.properties().change != ClusterChange::Nothing
+        !matches!(self, Self::Snapshot { .. } | Self::HashCheck)
     }
 
     /// Returns whether it needs the cluster lock and is refused in read-only mode, because it changes the cluster or makes writes wait.

@@ -10,19 +10,20 @@ use crate::model::{ClusterView, MemberId, MemberView};
 const MAX_MESSAGE_AGE: SignedDuration = SignedDuration::from_secs(2);
 
 impl PollHandle {
-    /// Returns the hidden followers that answer at their peer URLs. They are not asked if the metrics of the leader can tell more.
-    pub(crate) async fn ask_hidden_followers(&self) -> Vec<MemberId> {
+    /// Returns the voters that answer at their peer URLs. They are not asked if the metrics of the leader can tell more.
+    /// Through a tunnel none answers. Then it returns all voters, because their open connections are the only evidence.
+    pub(crate) async fn ask_peer_ports(&self) -> Vec<MemberId> {
         let view = self.view();
         if view.responding().any(|m| m.id == view.leader && m.metrics_error.is_none()) {
             return Vec::new();
         }
-        let followers = view.voters().filter(|m| m.is_hidden() && m.id != view.leader);
         let ask = async |m: &MemberView| if self.local.answers_peers(&view, m).await { m.id } else { None };
-        join_all(followers.map(ask)).await.into_iter().flatten().collect()
+        let answered: Vec<_> = join_all(view.voters().map(ask)).await.into_iter().flatten().collect();
+        if answered.is_empty() { view.voters().filter_map(|m| m.id).collect() } else { answered }
     }
 }
 
-/// Sets [`MemberView::is_confirmed`]. `answered` is the result of [`PollHandle::ask_hidden_followers`].
+/// Sets [`MemberView::is_confirmed`]. `answered` is the result of [`PollHandle::ask_peer_ports`].
 pub(crate) fn confirm_hidden(view: &mut ClusterView, answered: &[MemberId], now: Timestamp) {
     let is_fresh = |at: Timestamp| at <= now && now.duration_since(at) <= MAX_MESSAGE_AGE;
     for m in view.members.iter_mut().filter(|m| m.is_hidden()) {

@@ -255,7 +255,7 @@ fn check_cron_jobs(nodes: &[Host]) {
         job.node.run(&format!("etcdtop snapshot get {file} /registry/namespaces/etcdtop"));
     }
 
-    // The rule of the job asks for 200 MiB that can be reclaimed.
+    // The rule of the job asks for a fragmented db above 200 MiB.
     fragment(first);
     let defrag = run_cron_job(nodes, "defrag");
     assert_eq!(defrag.last_json()["result"], "done", "{}", defrag.log);

@@ -96,14 +96,12 @@ fn full_wal_disk_blocks_a_performance_check_without_the_right_to_inspect_etcd() 
 }
 
 #[test]
-fn read_only_root_is_found_by_a_dry_run_and_has_a_way() {
+fn read_only_root_is_a_warning() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];
     m1.run(&etcdctl(m1, "put key value"));
     m1.run("mkdir -p /var/lib/etcdtop; mount --bind -o ro /var/lib/etcdtop /var/lib/etcdtop");
-    let failed = m1.try_run("etcdtop compact --keep 0 --dry-run").expect_code(1);
-    assert!(failed.err.contains("set XDG_STATE_HOME, for example to /run"), "{failed}");
-    m1.run("XDG_STATE_HOME=/run etcdtop compact --keep 0 --yes");
+    m1.try_run("etcdtop compact --keep 0 --yes").expect_code(0).expect_text("it cannot be resumed");
 }
 
 #[test]

@@ -411,7 +411,9 @@ async fn faults_during_a_recovery_give_a_known_outcome() {
             let view = test.wait_healthy().await;
             let leader = test.index(&view, view.leader.unwrap());
             let journals = tempfile::tempdir().unwrap();
-            let new_plan = plan(&PlanRequest::RecoverNoSpace { directory: None, keep: 2 }, &view).unwrap();
+            let new_plan =
+                plan(&PlanRequest::RecoverNoSpace { directory: None, keep: 2, move_leader: None }, &view)
+                    .unwrap();
             let (id, call) = (new_plan.cluster, HeldCall::with_text(&test.clients, method, text));
             let what = format!("{fault:?} of the leader at {method}");
             let ran =
@@ -435,7 +437,7 @@ async fn faults_during_a_recovery_give_a_known_outcome() {
             if ran.outcome != OperationOutcome::Done {
                 // The remaining steps succeed when the cluster is healthy.
                 let second_plan = plan(
-                    &PlanRequest::RecoverNoSpace { directory: None, keep: 2 },
+                    &PlanRequest::RecoverNoSpace { directory: None, keep: 2, move_leader: None },
                     &test.wait_healthy().await,
                 );
                 if let Ok(second_plan) = second_plan {

@@ -250,7 +250,7 @@ async fn unknown_outcome_exits_5_within_the_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn second_run_is_refused_while_the_first_is_running() {
+async fn second_run_changes_nothing_while_the_first_is_running() {
     let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
     let job = JobHost::new(endpoints_of(&proxies));
     let mut call = HeldCall::new(&proxies, "Defragment");
@@ -260,9 +260,9 @@ async fn second_run_is_refused_while_the_first_is_running() {
     let (other_host, third_host) =
         (JobHost::new(cluster.endpoints_text()), JobHost::new(cluster.endpoints_text()));
     let (second, third, fourth) = tokio::join!(
-        job.expect_exit(3, &["defrag", "--yes"]),
-        other_host.expect_exit(3, &["compact", "--keep", "1", "--yes", "--test-key-prefix", "other/"]),
-        third_host.expect_exit(3, &["defrag", "--yes"])
+        job.expect_exit(0, &["defrag", "--yes"]),
+        other_host.expect_exit(3, &["compact", "--keep", "1", "--dry-run", "--test-key-prefix", "other/"]),
+        third_host.expect_exit(3, &["move-leader", "m1", "--yes"])
     );
     assert!(second.err.contains(&format!("process {}", first.pid())), "{}", second.all());
     assert!(third.err.contains("Rolling defragmentation of"), "{}", third.all());

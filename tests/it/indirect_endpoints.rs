@@ -46,8 +46,9 @@ async fn member_that_is_unreachable_from_this_host_is_not_down() {
     job.expect_exit(0, &["diagnose", "--for", "0s"]).await;
     job.expect_exit(0, &["snapshot", "save"]).await;
     job.expect_exit(0, &["compact", "--keep", "0", "--yes"]).await;
-    let refused = job.expect_exit(3, &["defrag", "--yes"]).await;
-    assert!(refused.err.contains("add a tunnel"), "{}", refused.all());
+    let tunnel = address(&cluster, cluster.follower());
+    let done = job.expect_exit(0, &["defrag", "--yes", "--endpoints", &tunnel]).await;
+    assert!(done.err.contains("this host cannot reach"), "{}", done.all());
 
     // There are tunnels only to the followers. Both report the leader.
     let leader = cluster.leader();

@@ -44,6 +44,7 @@ mod metric_table;
 mod misleading_states;
 mod mixin;
 mod namespace_export;
+mod nightly_defrag;
 mod nightly_snapshots;
 mod operating;
 mod ops;

@@ -475,41 +475,20 @@ fn full_disk_fails_the_snapshot_and_leaves_no_file() {
 
 #[test]
 #[ignore = "make test-rest: user namespaces"]
-fn no_step_starts_while_the_disk_of_the_journal_is_full() {
+fn defragmentation_runs_while_the_disk_of_the_journal_is_full() {
     let test = OperationTest::new();
     let journals = test.home.path().join("etcdtop");
     let mut p =
         test.etcdtop_on_a_small_disk(&journals, "64k", "head -c 1m /dev/zero > junk 2>/dev/null; true");
     test.open_defragmentation(&mut p);
     p.keys("\r");
-    p.wait_words("journal cannot be written: No space left on device");
-    p.keys("q");
+    p.wait_words("done in");
+    p.wait_words("cannot be written: No space left on device");
+    p.keys("qw");
     assert!(p.exit().success());
     let is_defragmented = ["m1", "m2", "m3"].iter().any(|m| {
         let log = std::fs::read_to_string(test.cluster.directory().join(format!("{m}.log"))).unwrap();
         log.contains("defragment")
     });
-    assert!(!is_defragmented, "a member was defragmented");
-}
-
-/// The host with the full disk can be the host of the leader, so this operation must work without a journal.
-#[test]
-#[ignore = "make test-rest: user namespaces"]
-fn leader_can_be_moved_while_the_disk_of_the_journal_is_full() {
-    let test = OperationTest::new();
-    let journals = test.home.path().join("etcdtop");
-    let mut p =
-        test.etcdtop_on_a_small_disk(&journals, "64k", "head -c 1m /dev/zero > junk 2>/dev/null; true");
-    p.wait_until("three healthy members", |s| s.contains("3 of 3 members healthy"));
-    let leader = test.cluster.leader();
-    // The row of the first member is selected.
-    if leader == 0 {
-        p.keys("j");
-    }
-    p.open_plan("L", "3 checks passed");
-    p.keys("\r");
-    p.wait_until("the end of the operation", |s| s.lines().last().is_some_and(|l| l.contains(": done")));
-    assert_ne!(test.cluster.leader(), leader);
-    p.keys("q");
-    assert!(p.exit().success());
+    assert!(is_defragmented, "no member was defragmented");
 }

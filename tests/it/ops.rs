@@ -64,14 +64,11 @@ async fn compaction_and_rolling_defragmentation_shrink_every_file() {
     }
     assert!(is_updated(&view), "{view:#?}");
     let leader = view.leader.unwrap();
-    let request = PlanRequest::Defragment(DefragOptions { move_leader: true, ..DefragOptions::default() });
+    let request =
+        PlanRequest::Defragment(DefragOptions { move_leader: Some(true), ..DefragOptions::default() });
     let new_plan = plan(&request, &view).unwrap();
     assert!(
-        matches!(new_plan.steps[2].action, StepAction::MoveLeader { from, .. } if from == leader),
-        "{new_plan:#?}"
-    );
-    assert!(
-        matches!(new_plan.steps[3].action, StepAction::Defragment { member } if member == leader),
+        matches!(new_plan.steps[2].action, StepAction::Defragment { member } if member == leader),
         "{new_plan:#?}"
     );
     let ran = run(&dialer(&cluster), &watch, new_plan, EngineTimeouts::default(), journals.path()).await;
@@ -142,8 +139,11 @@ async fn recover_from_nospace(version: &str) {
     let has_next = refusal.contains("etcdtop recover nospace") || refusal.contains("compact and defragment");
     assert!(refusal.contains("of its quota") && has_next, "{version}: {refusal}");
     let directory = tempfile::tempdir().unwrap();
-    let request =
-        PlanRequest::RecoverNoSpace { directory: Some(directory.path().join("snapshots")), keep: 2 };
+    let request = PlanRequest::RecoverNoSpace {
+        directory: Some(directory.path().join("snapshots")),
+        keep: 2,
+        move_leader: None,
+    };
     let new_plan = plan(&request, &view).unwrap();
     let ran = run(&dialer(&cluster), &watch, new_plan, EngineTimeouts::default(), directory.path()).await;
     assert_eq!(ran.outcome, OperationOutcome::Done, "{version}: {:#?}", ran.events);
@@ -173,7 +173,8 @@ async fn recovery_is_refused_if_live_data_fills_the_quota() {
         fill(&cluster, 600, 1, 40);
         let view = watch.wait_for_verdict(VerdictKind::ReadOnly).await;
         let new_plan =
-            plan(&PlanRequest::RecoverNoSpace { directory: None, keep: 1_000_000 }, &view).unwrap();
+            plan(&PlanRequest::RecoverNoSpace { directory: None, keep: 1_000_000, move_leader: None }, &view)
+                .unwrap();
         let block = new_plan.blocking_checks().next().map(str::to_owned);
         if let Some(block) = block {
             assert!(block.contains("are in use") && block.contains("--quota-backend-bytes"), "{block}");

@@ -42,7 +42,8 @@ async fn member_that_becomes_the_leader_is_moved_and_defragmented_last() {
     let cluster = TestCluster::new().await;
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     let view = watch.wait_for_verdict(VerdictKind::Healthy).await;
-    let request = PlanRequest::Defragment(DefragOptions { move_leader: true, ..DefragOptions::default() });
+    let request =
+        PlanRequest::Defragment(DefragOptions { move_leader: Some(true), ..DefragOptions::default() });
     let plan = plan(&request, &view).unwrap();
     let planned: Vec<_> = plan.steps.iter().filter_map(|s| s.action.defragmented_member()).collect();
     let is_second_leader = || cluster.members()[cluster.leader()].name == view.name_of(planned[1]);

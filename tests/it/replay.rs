@@ -375,7 +375,7 @@ impl RecordedDashboard {
     async fn defragment(&mut self, cluster: &TestCluster, watch: &PollWatch, journals: &Path) {
         let mut live = watch.poll().views();
         let request =
-            PlanRequest::Defragment(DefragOptions { move_leader: true, ..DefragOptions::default() });
+            PlanRequest::Defragment(DefragOptions { move_leader: Some(true), ..DefragOptions::default() });
         let plan = plan(&request, &self.state.shown.view).unwrap();
         let operation = Operation::new(plan.clone(), self.state.shown.data_time);
         self.handle(RecordingEntry::Started(Box::new(operation)));

@@ -73,7 +73,7 @@ async fn recovery_runs_with_one_of_five_voters_down() {
 
 /// A learner can raise NOSPACE like a voter, but it cannot be defragmented.
 #[tokio::test(flavor = "multi_thread")]
-async fn full_learner_blocks_recovery() {
+async fn full_learner_keeps_the_alarm_until_it_is_removed() {
     let cluster = one_member(NEWEST, Some(QUOTA)).await;
     let quota = format!("--quota-backend-bytes={}", QUOTA.0);
     let learner = Learner::join_with(&cluster, &[&quota]);
@@ -88,9 +88,9 @@ async fn full_learner_blocks_recovery() {
     };
     tokio::time::timeout(wait_timeout(), is_full).await.unwrap();
     let job = JobHost::new(format!("{},{}", cluster.endpoints_text(), learner.url));
-    let refused = job.expect_exit(3, &recover_args()).await;
-    assert!(refused.err.contains("m4 is a learner, cannot be defragmented"), "{}", refused.all());
-    assert!(job.journal().is_empty(), "nothing was started");
+    let failed = job.expect_exit(1, &recover_args()).await;
+    assert!(failed.err.contains("m4 is a learner, cannot be defragmented"), "{}", failed.all());
+    assert!(cluster.etcdctl(&["alarm", "list"]).contains("NOSPACE"));
     let listed = cluster.etcdctl(&["member", "list"]);
     let id = listed.lines().find(|l| l.contains("m4")).unwrap().split(',').next().unwrap().to_owned();
     cluster.etcdctl(&["member", "remove", &id]);

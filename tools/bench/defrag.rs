@@ -179,7 +179,8 @@ async fn run_etcdctl(cluster: &Sandbox, poll: &ClusterPoller) -> Result<Measurem
 async fn run_etcdtop(cluster: &Sandbox, poll: &ClusterPoller, move_leader: bool) -> Result<Measurement> {
     let view = wait_healthy(poll).await?;
     let input = PlanInput { last_snapshot: Some(view.at), ..PlanInput::new(&view, "bench", "k") };
-    let request = PlanRequest::Defragment(DefragOptions { move_leader, ..DefragOptions::default() });
+    let request =
+        PlanRequest::Defragment(DefragOptions { move_leader: Some(move_leader), ..DefragOptions::default() });
     let plan = planner::plan(&request, input)?;
     let id = plan.cluster;
     let confirmed = confirm(plan, &AccessMode::ReadWrite, "bench")?;

@@ -83,7 +83,7 @@ spec:
                 - defrag
                 - --yes
                 - --timeout=1h
-                - --rule=(dbQuotaUsage > 0.8 && dbSizeFree > 32*1024*1024) || dbSizeFree > 200*1024*1024
+                - --rule=dbFragmented
                 - --metrics-file=/var/lib/etcdtop/defrag.prom
                 - --output=jsonl
               securityContext:

@@ -66,6 +66,14 @@ impl ChangeArgs {
     }
 }
 
+/// The flag of the commands that defragment.
+#[derive(Args, Debug)]
+pub struct LeaderArgs {
+    /// Move the leader before its defragmentation: true or false [default: only if it would stall for over 3 s]
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide_possible_values = true)]
+    pub(in crate::cli) move_leader: Option<bool>,
+}
+
 /// Parses a share between 0 and 1, such as `0.9`.
 pub(in crate::cli) fn parse_share(text: &str) -> Result<Permille> {
     let Ok(share @ 0.001..=1.0) = text.trim().parse::<f64>() else {

@@ -15,6 +15,7 @@ use crate::model::AlarmKind;
 use crate::model::next_step::ConnectionFlags;
 use crate::model::text::{printable_lines, shell_quoted};
 use crate::model::units::{age, bytes, latency};
+use crate::ops::journal::operation::Operation;
 use crate::ops::operations::member::MemberChange;
 use crate::ops::plan::{CheckResult, Plan, PreflightCheck, Step, StepAction};
 use crate::ops::table::properties::Scope;
@@ -104,6 +105,9 @@ fn format_plan(plan: &Plan) -> String {
     for line in &plan.skipped {
         out.push_str(&format!("skipped: {line}\n"));
     }
+    for line in &plan.missing {
+        out.push_str(&format!("not done: {line}\n"));
+    }
     if !plan.instructions.is_empty() && plan.blocking_checks().next().is_none() {
         out.push_str(&format!("{}:\n", plan.instructions_heading()));
         for line in plan.instructions.iter().flat_map(|text| output::wrap_note(text, Some(width - 2))) {
@@ -161,7 +165,8 @@ pub(super) fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String 
     if let (Some(plan), None) = (&run.plan, &run.operation) {
         // Standard error already has the reason of a refusal. If there was nothing to do, no table is printed, so that
         // cron sends no mail.
-        let is_quiet = report.result == RunResult::NothingToDo || run.is_plan_shown;
+        let is_quiet =
+            matches!(report.result, RunResult::NothingToDo | RunResult::Skipped) || run.is_plan_shown;
         return if is_quiet { String::new() } else { format_plan(plan) + &run.old_snapshots.describe() };
     }
     let rows = report.steps.iter().map(result_row);
@@ -175,6 +180,9 @@ pub(super) fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String 
         return String::new();
     }
     let mut out = table(&["STEP", "WHAT", "RESULT", "BEFORE", "AFTER", "TOOK"], rows, &[0, 3, 4, 5]);
+    for note in run.operation.iter().flat_map(Operation::result_notes) {
+        out.push_str(&format!("{note}\n"));
+    }
     if report.reclaimed_bytes > 0 {
         let duration = latency(Duration::from_secs_f64(report.seconds));
         out.push_str(&format!("reclaimed {} in {duration}\n", bytes(report.reclaimed_bytes)));

@@ -51,9 +51,9 @@ pub(in crate::cli) enum NewestSnapshot {
     Unknown,
 }
 
-/// Writes the result of a run. A dry run is not a success, so the old values stay.
+/// Writes the result of a run. A dry run or a skipped run is not a success, so the old values stay.
 pub(in crate::cli) fn write(file: &Path, report: &RunReport<'_>, newest: &NewestSnapshot) {
-    if report.result != RunResult::Planned {
+    if !matches!(report.result, RunResult::Planned | RunResult::Skipped) {
         update(file, |before| format_metrics(report, newest, before));
     }
 }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::old_snapshots::OldSnapshots;
 use super::report::{self, EventJson, RunEvent};
-use super::{CommandRun, NotStarted, PlanCommand, confirmation, print_note};
+use super::{CommandRun, NotStarted, PlanCommand, confirmation, other_job, print_note};
 use crate::cli::connect::{access, is_reachable, output_format, poll_cluster, refusal_of_changed_cluster};
 use crate::cli::output::{print_json, warn_if_unwritten};
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
@@ -26,7 +26,6 @@ use crate::etcd::Dialer;
 use crate::model::ClusterView;
 use crate::model::units::short_duration;
 use crate::ops::engine::launch::{self, PreparedOperation, access_mode};
-use crate::ops::journal::Journal;
 use crate::ops::journal::history;
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::journal::other_operation::{LockStatus, read_lock};
@@ -104,16 +103,18 @@ pub(super) async fn confirm_plan(
     }
     run.plan = Some(plan.clone());
     let mode = access_mode(settings);
+    if plan.blocking_checks().next().is_none() {
+        for check in plan.checks.iter().filter(|c| c.result == CheckResult::Warn) {
+            print_note(&plan, &format!("etcdtop: warning: {}", check.line));
+        }
+    }
     match refusal(&plan, &mode) {
-        Some(ConfirmError::NothingToDo(reason)) => return Err(NotStarted::NothingToDo(reason)),
+        Some(ConfirmError::NothingToDo(reason)) if plan.missing.is_empty() => {
+            return Err(NotStarted::NothingToDo(reason));
+        }
+        Some(ConfirmError::NothingToDo(_)) => return Err(NotStarted::Failed(plan.missing.join("; "))),
         Some(refusal) => return Err(NotStarted::Refused(refusal.to_string())),
         None => {}
-    }
-    for check in plan.checks.iter().filter(|c| c.result == CheckResult::Warn) {
-        print_note(&plan, &format!("etcdtop: warning: {}", check.line));
-    }
-    if plan.needs_journal() {
-        Journal::check(&directory, plan.cluster).map_err(launch::LaunchError::from)?;
     }
     if command.args.run.dry_run {
         return Err(NotStarted::DryRun);
@@ -132,7 +133,7 @@ pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, 
     let limit = SNAPSHOT_TIMEOUT + poll.handle().view().max_work_time();
     let prepared = launch::prepare(confirmed, directory, dialer, poll.handle(), limit, on_wait);
     let prepared = Activity::new("taking the locks").run(Box::pin(prepared)).await?;
-    if let Some(warning) = &prepared.warning {
+    for warning in &prepared.warnings {
         print_note(prepared.confirmed.plan(), &format!("etcdtop: warning: {warning}"));
     }
     // This process holds the lock, so partial files of interrupted snapshots are not in use.
@@ -182,12 +183,13 @@ async fn plan_when_steady(
     poll: &ClusterPoller,
     request: &PlanRequest,
     directory: &Path,
-) -> Result<(Plan, OperationHistory, OldSnapshots), PlanError> {
+) -> Result<(Plan, OperationHistory, OldSnapshots), NotStarted> {
     let mut views = poll.views();
     let lister = SnapshotLister::new(poll.handle());
-    let until = Instant::now() + if command.args.run.dry_run { Duration::ZERO } else { STEADY_TIMEOUT };
+    let mut until = Instant::now() + if command.args.run.dry_run { Duration::ZERO } else { STEADY_TIMEOUT };
     let mut reported = String::new();
     let mut extra_polls = 0..LAG_POLLS;
+    let mut can_wait_for_job = other_job::can_wait(command, request);
     loop {
         let mut view = Arc::clone(&views.borrow_and_update());
         if request.properties().reads_disks {
@@ -195,13 +197,19 @@ async fn plan_when_steady(
         }
         if request.is_member_operation() {
             view = poll.handle().probe_peer_urls(poll.handle().inspect_host(view).await).await;
-        } else if matches!(request, PlanRequest::Defragment(options) if !options.members.is_empty())
-            && !view.out_of_reach_names().is_empty()
-        {
+        } else if request.properties().reads_disks && !view.out_of_reach_names().is_empty() {
             // The engine needs the peer certificate to ask hidden followers.
             view = poll.handle().inspect_host(view).await;
         }
         let made = plan(settings, command, &view, &poll.handle(), &lister, request, directory).await;
+        if can_wait_for_job
+            && let Ok((plan, ..)) = &made
+            && plan.is_locked_out
+        {
+            can_wait_for_job = other_job::wait(plan, &poll.handle(), directory).await?;
+            until = Instant::now() + STEADY_TIMEOUT;
+            continue;
+        }
         let is_refused = match &made {
             Ok((plan, ..)) => plan.blocking_checks().next().is_some(),
             Err(error) => matches!(error, PlanError::Impossible(_)),
@@ -209,11 +217,13 @@ async fn plan_when_steady(
         if is_refused && awaits_lag(&view) && extra_polls.next().is_some() && views.changed().await.is_ok() {
             continue;
         }
-        let Condition::NotYet(Refusal { reason, .. }) = conditions::is_steady(&view) else { return made };
+        let Condition::NotYet(Refusal { reason, .. }) = conditions::is_steady(&view) else {
+            return Ok(made?);
+        };
         // `timeout_at` returns a view that is already there, also after the deadline.
         let can_wait = is_refused && Instant::now() < until;
         if !can_wait || !matches!(timeout_at(until, views.changed()).await, Ok(Ok(()))) {
-            return made;
+            return Ok(made?);
         }
         let words = without_numbers(&reason);
         if reported != words {

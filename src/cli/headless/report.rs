@@ -19,6 +19,8 @@ pub(in crate::cli) enum RunResult {
     Done,
     /// The cluster is already in the requested state.
     NothingToDo,
+    /// Another process is doing the same job.
+    Skipped,
     Planned,
     /// A check refused the plan. Nothing was changed.
     Refused,

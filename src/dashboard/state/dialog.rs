@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 
 use tui_input::{Input, InputRequest};
 
-pub(super) use self::planning::revisions_to_keep;
 use super::confirmation::{Confirmation, DialogResult, next_field};
 use super::key::{Key, KeyCode, MAX_PASTED_CHARS};
 use crate::model::{MemberView, Role};
 use crate::ops::journal::history::PastOperation;
+use crate::ops::operations::defrag::leader::can_move_leader;
 use crate::ops::plan::evidence::PlanEvidence;
-use crate::ops::plan::{KeepRevisions, Plan, PlanRequest, VerifyLevel};
+use crate::ops::plan::{DefragOptions, KeepRevisions, Plan, PlanRequest, VerifyLevel};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::SnapshotFirst;
 
@@ -78,13 +78,14 @@ impl PlanDialog {
         let view = &self.evidence.view;
         let mut defragmented =
             self.plan.steps.iter().filter_map(|s| view.member(s.action.defragmented_member()?));
-        let can_move_leader = view.voter_count() > 1 && defragmented.any(|m| m.role == Role::Leader);
         let mut fields: Vec<_> = self.texts.keys().copied().collect();
         match self.request {
             _ if self.keep().is_some() => fields.push(PlanField::Keep),
             PlanRequest::Snapshot { .. } => fields.extend([PlanField::Source, PlanField::Verify]),
-            PlanRequest::Defragment(_) if can_move_leader => fields.push(PlanField::MoveLeader),
             _ => {}
+        }
+        if can_move_leader(view) && defragmented.any(|m| m.role == Role::Leader) {
+            fields.push(PlanField::MoveLeader);
         }
         if self.request.properties().snapshot_first != SnapshotFirst::Never {
             fields.push(PlanField::SnapshotFirst);
@@ -240,7 +241,11 @@ impl PlanDialog {
             (PlanField::Verify, PlanRequest::Snapshot { verify, .. }) => {
                 *verify = next_field(&[VerifyLevel::Full, VerifyLevel::Fast], *verify, by);
             }
-            (PlanField::MoveLeader, PlanRequest::Defragment(options)) => options.move_leader ^= true,
+            (
+                PlanField::MoveLeader,
+                PlanRequest::Defragment(DefragOptions { move_leader, .. })
+                | PlanRequest::RecoverNoSpace { move_leader, .. },
+            ) => *move_leader = next_field(&[None, Some(true), Some(false)], *move_leader, by),
             (PlanField::SnapshotFirst, _) => self.has_snapshot ^= true,
             _ => {}
         }

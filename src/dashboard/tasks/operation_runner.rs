@@ -162,7 +162,7 @@ impl OperationRunner {
                 let mut shown = Operation::new(prepared.confirmed.plan().clone(), now);
                 shown
                     .log
-                    .extend(prepared.warning.clone().map(|warning| (now, format!("warning: {warning}"))));
+                    .extend(prepared.warnings.iter().map(|warning| (now, format!("warning: {warning}"))));
                 let running = launch(prepared, EngineTimeouts::default());
                 if let Some(stop) = self.early_stop.take() {
                     // The stop arrives in time, because the engine writes the plan into the journal before it looks at its first step.

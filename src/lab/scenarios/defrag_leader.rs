@@ -46,11 +46,11 @@ pub(super) static SCENARIO: Scenario = Scenario {
     check_symptom: check_healthy,
     steps: &[
         ScenarioStep {
-            task: "Select the leader {A} (n). Defragment it (d) with \"move it first\" off. How long do its clients wait?",
+            task: "Select the leader {A} (n). Defragment it (d) with Leader set to \"stay\". How long do its clients wait?",
             where_to_look: "the coach: how long clients waited; 1 Overview: the bar of {A}",
             hints: &[
                 "Select {A}.",
-                "Press d on {A}. Up and down select \"Leader\", and space changes it. Type {A}, and press enter.",
+                "Press d on {A}. Up and down select \"Leader\", and left and right change it. Type {A}, and press enter.",
             ],
             goal: |lab| require(find_defrag(lab, A, lab.defrags()).is_some(), "{A} is not defragmented yet"),
         },
@@ -61,11 +61,11 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: |lab| require(lab.is_leader(B), "{B} is not the leader yet"),
         },
         ScenarioStep {
-            task: "Defragment {B} (d) with \"move it first\" on. Do its clients still wait?",
+            task: "Defragment {B} (d) with Leader set to \"move\". Do its clients still wait?",
             where_to_look: "the coach: how long clients waited",
             hints: &[
                 "Only its own clients depend on a follower.",
-                "Press d on {B}. Up and down select \"Leader\", and space changes it. Type {B}, and press enter.",
+                "Press d on {B}. Up and down select \"Leader\", and left and right change it. Type {B}, and press enter.",
             ],
             goal: check_follower_defragmented,
         },
@@ -97,7 +97,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             ],
         ),
         (
-            "Moving the leader costs an election: writes stop for tens to hundreds of milliseconds. Do it \
+            "Moving the leader costs an election: writes that are on their way can fail. Do it \
                 if a defragmentation takes longer than the shortest lease, or if the member might fail. \
                 Always check which clients use the member, and that no other member is down.",
             &[

@@ -3,7 +3,7 @@ use crate::model::metrics::Histogram;
 use crate::model::{Alarm, Bytes, Revision};
 use crate::model::{AlarmKind, MemberId, MemberState};
 use crate::ops::engine::run_options::Permille;
-use crate::ops::operations::compact::checks::check_in_use;
+use crate::ops::operations::compact::checks::is_in_use_updated;
 use crate::ops::operations::defrag::checks::can_defragment;
 use crate::ops::plan::VerifyLevel;
 use crate::ops::plan::conditions::Condition::{Failed, Met, NotYet};
@@ -167,19 +167,15 @@ fn size_in_use_is_updated_three_commits_after_compaction() {
         view
     };
     let compacted = with_commits([10, 20, 30]);
-    let check = |now: &ClusterView| check_in_use(&compacted, now, |_| true);
-    assert_eq!(check(&with_commits([13, 23, 33])), Met);
+    let is_updated = |now: &ClusterView| is_in_use_updated(&compacted, &now.members[1]);
+    assert!(is_updated(&with_commits([13, 23, 33])));
     let mut now = with_commits([13, 22, 33]);
-    assert!(matches!(check(&now), NotYet(refusal) if refusal.reason.starts_with("m2 does not report yet")));
-    assert_eq!(check_in_use(&compacted, &now, |m| m.label() != "m2"), Met, "it is not needed there");
+    assert!(!is_updated(&now));
     // The member was restarted.
     now.members[1].metrics_mut().started_at = Some(jiff::Timestamp::UNIX_EPOCH);
-    assert_eq!(check(&now), Met);
-    let mut without_metrics = with_commits([13, 22, 33]);
-    without_metrics.members[1].metrics = None;
-    assert_eq!(check(&without_metrics), Met, "there is nothing to wait for");
-    let hung = with_state(with_commits([13, 22, 33]), 1, MemberState::Hung, "accepts TCP");
-    assert_eq!(check(&hung), Met, "another condition checks that");
+    assert!(is_updated(&now));
+    now.members[1].metrics = None;
+    assert!(is_updated(&now), "there is nothing to wait for");
 }
 
 #[test]

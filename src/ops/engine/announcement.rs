@@ -13,6 +13,7 @@ use crate::model::{Bytes, MemberId};
 use crate::ops::journal::JournalWriter;
 use crate::ops::journal::operation::{StepState, StepTime};
 use crate::ops::plan::{Step, StepAction, Subject};
+use crate::ops::table::StepKind;
 
 /// The third line of the lock, in JSON. It has no text, because any client can write the lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +21,7 @@ use crate::ops::plan::{Step, StepAction, Subject};
 pub struct Announcement {
     /// Whether the operation changes or restarts members. It then waits for the user, and puts no load on the cluster.
     pub is_member_operation: bool,
+    pub has_compaction: bool,
     /// The defragmentations of the operation, in their order.
     pub defragmentations: Vec<AnnouncedStep>,
 }
@@ -103,7 +105,9 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         defragmentations
             .extend(current.into_iter().chain(self.pending().iter().filter_map(AnnouncedStep::pending)));
         let is_member_operation = self.plan.request.is_member_operation();
-        self.cluster.announce_step(title, &Announcement { is_member_operation, defragmentations }).await;
+        let has_compaction = self.plan.has_step(StepKind::Compact);
+        let announcement = Announcement { is_member_operation, has_compaction, defragmentations };
+        self.cluster.announce_step(title, &announcement).await;
     }
 
     /// Shows the result of a defragmentation to other processes at once, because the next step may have to wait.

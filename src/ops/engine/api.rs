@@ -68,6 +68,10 @@ pub trait ClusterApi: Send {
     fn announce_step(&mut self, _: &str, _: &Announcement) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
+    /// Makes every member commit its db, and changes no key. Returns false if etcd refuses that, as under an alarm.
+    fn cause_commit(&mut self) -> impl Future<Output = bool> + Send {
+        std::future::ready(false)
+    }
     /// Connects to the member that is to carry an action out. The action itself is not sent yet.
     fn connect(
         &mut self,

@@ -44,8 +44,8 @@ pub struct RunningOperation {
 /// A confirmed plan that holds every lock that it needs.
 pub struct PreparedOperation {
     pub confirmed: ConfirmedPlan,
-    /// Why it runs without the cluster lock, if it does.
-    pub warning: Option<String>,
+    /// Why it runs without the journal or without the cluster lock.
+    pub warnings: Vec<String>,
     live_cluster: LiveCluster,
     journal: Journal,
     /// The task that watches the members that the plan adds.
@@ -72,7 +72,7 @@ pub(crate) fn access_mode(settings: &Settings) -> AccessMode {
 /// waits for `snapshot_timeout` at most until another process of this host has saved its own; `on_wait` gets the name of that.
 ///
 /// # Errors
-/// Why the plan cannot start: a lock that is held, or a journal that cannot be written.
+/// Fails if another process holds a lock.
 pub async fn prepare(
     confirmed: ConfirmedPlan,
     directory: PathBuf,
@@ -83,7 +83,6 @@ pub async fn prepare(
 ) -> Result<PreparedOperation, LaunchError> {
     let plan = confirmed.plan();
     let cluster = plan.cluster;
-    let needs_journal = plan.needs_journal();
     let is_exclusive = plan.is_exclusive();
     let deadline = Instant::now() + snapshot_timeout;
     let opened = spawn_blocking(move || {
@@ -93,34 +92,30 @@ pub async fn prepare(
             wait_for_snapshot_journal(&directory, cluster, deadline, on_wait)
         };
         let journal = match opened {
-            Err(JournalError::Io { path, reason }) if !needs_journal => {
-                let warning = format!("the journal {} cannot be written: {reason}", path.display());
-                return Ok((Journal::without_file(), Vec::new(), Some(warning)));
+            Err(error @ JournalError::Io { .. }) => {
+                return Ok((Journal::without_file(), Vec::new(), vec![error.to_string()]));
             }
             opened => opened?,
         };
         // No other process of this host writes it now: all its operations have ended. Other hosts may share the directory.
         let history = history::read(&directory, cluster);
         let of_host = history.operations.into_iter().filter(|past| past.host == history.this_host);
-        Ok((journal, of_host.map(|past| past.plan).collect(), None))
+        Ok((journal, of_host.map(|past| past.plan).collect(), Vec::new()))
     });
     let opened: Result<_, JournalError> = opened.await.map_err(LaunchError::Internal)?;
-    let (journal, ended, mut warning) = opened?;
+    let (journal, ended, mut warnings) = opened?;
     let mut lock = None;
     if is_exclusive {
         let owner = describe_owner(&confirmed.plan().title);
         let taken = ClusterLock::acquire(dialer.clone(), poll.clone(), &confirmed, &owner, ended, lock::TTL);
         let (held, problem) = Box::pin(taken).await?;
         lock = Some(held);
-        warning = warning.or(problem.map(|e| e.to_string()));
+        warnings.extend(problem.map(|e| e.to_string()));
     }
     let changes_members = confirmed.plan().steps.iter().any(|s| s.action.member_change().is_some());
     let new_members = changes_members.then(|| poll.follow_new_members(confirmed.plan().joining_urls()));
-    let live_cluster = LiveCluster::new(dialer, cluster, poll)
-        .with_lock(lock)
-        .with_member_changes(changes_members)
-        .with_request(&confirmed.plan().request);
-    Ok(PreparedOperation { confirmed, warning, live_cluster, journal, new_members })
+    let live_cluster = LiveCluster::new(dialer, cluster, poll).with_lock(lock).with_plan(confirmed.plan());
+    Ok(PreparedOperation { confirmed, warnings, live_cluster, journal, new_members })
 }
 
 /// Blocks its thread while another process of this host saves a snapshot, until `deadline`.

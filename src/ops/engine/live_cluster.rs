@@ -18,7 +18,8 @@ use crate::ops::operations::member::call::verify_member_list;
 use crate::ops::operations::member::checks::is_applied;
 use crate::ops::operations::snapshot::list::SnapshotLister;
 use crate::ops::operations::snapshot::save::SaveHandle;
-use crate::ops::plan::{PlanRequest, StepAction};
+use crate::ops::plan::{Plan, StepAction};
+use crate::ops::table::StepKind;
 use crate::ops::table::properties::Route;
 use crate::os::time_since_boot;
 use crate::poll::PollHandle;
@@ -36,7 +37,8 @@ pub struct LiveCluster {
     save: SaveHandle,
     lock: Option<ClusterLock>,
     changes_members: bool,
-    defragments_named_members: bool,
+    defragments: bool,
+    answering_peers: Vec<MemberId>,
     stop: Option<watch::Receiver<Option<StopRequest>>>,
 }
 
@@ -50,7 +52,8 @@ impl LiveCluster {
             save: SaveHandle::default(),
             lock: None,
             changes_members: false,
-            defragments_named_members: false,
+            defragments: false,
+            answering_peers: Vec::new(),
             stop: None,
         }
     }
@@ -61,23 +64,17 @@ impl LiveCluster {
         Self { lock, ..self }
     }
 
-    /// Only a plan that changes members needs [`Self::scrape_learners`].
+    /// Only a plan that changes members needs [`Self::scrape_learners`], and only a defragmentation counts hidden voters.
     #[must_use]
-    pub(in crate::ops) fn with_member_changes(self, changes_members: bool) -> Self {
-        Self { changes_members, ..self }
-    }
-
-    /// Only a defragmentation of named members counts hidden voters.
-    #[must_use]
-    pub(in crate::ops) fn with_request(self, request: &PlanRequest) -> Self {
-        let is_named = matches!(request, PlanRequest::Defragment(options) if !options.members.is_empty());
-        Self { defragments_named_members: is_named, ..self }
+    pub(in crate::ops) fn with_plan(self, plan: &Plan) -> Self {
+        let changes_members = plan.has_step(StepKind::Member);
+        Self { changes_members, defragments: plan.has_step(StepKind::Defragment), ..self }
     }
 
     /// Only the lock shows that another job defragments a hidden member. Under NOSPACE there is none, and the plan has warned of that.
     fn counts_hidden_voters(&self) -> bool {
         let view = self.poll.view();
-        self.defragments_named_members
+        self.defragments
             && view.voters().any(MemberView::is_hidden)
             && (view.has_no_space() || self.lock.as_ref().is_some_and(ClusterLock::was_written))
     }
@@ -197,12 +194,12 @@ impl ClusterApi for LiveCluster {
     }
 
     async fn refresh_view(&mut self, scope: PollScope) -> Arc<ClusterView> {
-        let (scope, answered) = if self.counts_hidden_voters() {
-            (PollScope::StatusAndMetrics, Some(Box::pin(self.poll.ask_hidden_followers()).await))
-        } else {
-            (scope, None)
-        };
-
+        let counts_hidden = self.counts_hidden_voters();
+        // A closed peer port takes seconds, so the last poll before a call uses the answers of the poll before it.
+        if counts_hidden && scope == PollScope::StatusAndMetrics {
+            self.answering_peers = Box::pin(self.poll.ask_peer_ports()).await;
+        }
+        let scope = if counts_hidden { PollScope::StatusAndMetrics } else { scope };
         let since = Timestamp::now();
         let is_complete = |view: &Arc<ClusterView>| is_poll_complete(view, since, scope);
         let mut view = match self.poll.refresh(scope, POLL_TIMEOUT, is_complete).await {
@@ -210,8 +207,8 @@ impl ClusterApi for LiveCluster {
             Some(view) => Arc::new(without_old_data(&view, since)),
             None => Arc::new(without_old_data(&self.poll.view(), since)),
         };
-        if let Some(answered) = answered {
-            confirm_hidden(Arc::make_mut(&mut view), &answered, Timestamp::now());
+        if counts_hidden {
+            confirm_hidden(Arc::make_mut(&mut view), &self.answering_peers, Timestamp::now());
         }
         if self.changes_members && self.dialer.options().user.is_some() {
             Box::pin(self.scrape_learners(Arc::make_mut(&mut view))).await;
@@ -230,6 +227,11 @@ impl ClusterApi for LiveCluster {
         if let Some(lock) = &self.lock {
             lock.announce(title, announcement).await;
         }
+    }
+
+    async fn cause_commit(&mut self) -> bool {
+        let Some(lock) = &self.lock else { return false };
+        lock.write_empty_lease().await.is_ok()
     }
 
     async fn connect(&mut self, action: &StepAction) -> Result<CallTarget, EtcdError> {

@@ -89,7 +89,7 @@ pub(in crate::ops) fn reachable_voters(view: &ClusterView) -> Vec<&MemberView> {
 }
 
 /// Returns a healthy follower, or else the leader. A voter with a lag is the last choice: its reads wait until it has caught up.
-pub(in crate::ops) fn voter_for_reads(view: &ClusterView) -> Option<&MemberView> {
+pub(crate) fn voter_for_reads(view: &ClusterView) -> Option<&MemberView> {
     reachable_voters(view).into_iter().max_by_key(|m| lag(view, m).is_none_or(|lag| lag <= MAX_LAG))
 }
 
@@ -223,6 +223,16 @@ impl ClusterLock {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Grants and revokes a lease without keys. That writes to the db of every member, and makes no revision.
+    pub(super) async fn write_empty_lease(&self) -> Result<(), EtcdError> {
+        with_timeout(async {
+            let connection = self.holder.connect().await?;
+            let lease = connection.grant_lease(&self.holder.permit, TTL).await?;
+            connection.revoke_lease(&self.holder.permit, lease).await
+        })
+        .await
     }
 
     /// Removes the lock. If that fails, the lock expires.

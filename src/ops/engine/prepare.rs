@@ -13,7 +13,7 @@ use crate::model::ClusterView;
 use crate::model::units::age;
 use crate::ops::dispatch;
 use crate::ops::journal::JournalWriter;
-use crate::ops::operations::defrag::checks::{find_full_disk, find_unplanned_leader, snapshot_of};
+use crate::ops::operations::defrag::checks::{find_full_disk, snapshot_of};
 use crate::ops::operations::delete::plan::has_keys_to_delete;
 use crate::ops::plan::conditions::{Condition, all};
 use crate::ops::plan::hazards;
@@ -133,16 +133,15 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             return Err(Obstacle::Snapshot);
         }
         // The leader is not moved for a step that is not needed.
-        if let Some(skipped) = self.skip_by_rule(step, &view).filter(|_| !preparation.is_started) {
-            return Ok((view, Some(skipped)));
+        if !preparation.is_started
+            && let Some(reason) = self.find_needless(&view)
+        {
+            return Ok((view, Some(StepOutcome::NotNeeded(reason))));
         }
-        if self.move_leader_last(&view).is_some() {
+        if self.postpone_leader(&view).is_some() {
             return Err(Obstacle::Temporary);
         }
-        match find_unplanned_leader(step, &view) {
-            Some(reason) => Err(WaitError::NotMet(reason).into()),
-            None => Ok((view, None)),
-        }
+        Ok((view, None))
     }
 
     /// Makes sure that this process holds the cluster lock, and names the step in it.
@@ -199,11 +198,11 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         Ok(())
     }
 
-    /// Moves a member that has become the leader to the end. Fails after too many attempts.
+    /// Postpones the defragmentation of the leader if it is too early. Fails after too many attempts.
     async fn wait_for_next_attempt(&mut self, preparation: &mut Preparation) -> Result<(), WaitError> {
         self.check_stop()?;
         let view = self.cluster.refresh_view(PollScope::Status).await;
-        if let Some(order) = self.move_leader_last(&view) {
+        if let Some(order) = self.postpone_leader(&view) {
             preparation.reorders += 1;
             // Each time that leadership comes back to a member the plan gets one step more.
             let added = self.steps.len().saturating_sub(self.plan.steps.len());

@@ -27,7 +27,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let condition = |plan: &Plan, view: &ClusterView| match (&plan.request, &action, view.leader) {
             // An election may have chosen another member since. That is as good for a rolling defragmentation or restart.
             (
-                PlanRequest::Defragment(_) | PlanRequest::Restart(_),
+                PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. } | PlanRequest::Restart(_),
                 StepAction::MoveLeader { from, .. },
                 Some(to),
             ) => dispatch::check_after(plan.cluster, &StepAction::MoveLeader { from: *from, to }, view),

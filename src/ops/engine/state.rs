@@ -11,8 +11,8 @@ use super::event::{EngineTimeouts, OperationEvent, Progress, StopMode, StopReque
 use super::lock::LockError;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats, StopReason};
 use crate::etcd::{EtcdError, Permit};
-use crate::model::ClusterView;
 use crate::model::units::age;
+use crate::model::{ClusterView, MemberId};
 use crate::ops::journal::{JournalError, JournalWriter};
 use crate::ops::operations::restart::RestartTurn;
 use crate::ops::plan::conditions::{Condition, MAX_LAG, lag};
@@ -41,10 +41,13 @@ pub struct Engine<C, J, F> {
     pub(in crate::ops) started_at: Duration,
     /// The members when the plan's compaction had ended.
     pub(in crate::ops) after_compaction: Option<Arc<ClusterView>>,
-    /// The wait for the end of the plan's compaction has timed out.
-    pub(in crate::ops) may_be_compacting: bool,
-    /// The result of [`Self::wait_for_in_use`], if the plan has a rule.
-    pub(in crate::ops) after_in_use_wait: Option<Arc<ClusterView>>,
+    /// The members may still count pages as in use that the plan's compaction has freed.
+    pub(in crate::ops) is_in_use_stale: bool,
+    /// The longest defragmentation of this operation, and its member.
+    pub(in crate::ops) longest_stall: Option<(Duration, MemberId)>,
+    /// The first failed write of the journal, until a step has reported it.
+    pub(in crate::ops) journal_error: Option<JournalError>,
+    pub(in crate::ops) has_journal_failed: bool,
     pub(in crate::ops) restart_turn: RestartTurn,
     /// The defragmentations that have ended, for the cluster lock.
     pub(in crate::ops) ended_defragmentations: Vec<AnnouncedStep>,
@@ -58,7 +61,7 @@ pub(in crate::ops) enum WaitError {
     NotMet(String),
     /// Neither this step nor any other that blocks clients may start any more.
     TooLate(String),
-    /// The step ends without a call, see [`Engine::skip_by_rule`].
+    /// The step ends without a call, see [`Engine::find_needless`].
     Skipped(StepOutcome),
     Stopped(StopReason),
     /// The operation ends here.
@@ -106,8 +109,10 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             stop,
             progress,
             after_compaction: None,
-            may_be_compacting: false,
-            after_in_use_wait: None,
+            is_in_use_stale: false,
+            longest_stall: None,
+            journal_error: None,
+            has_journal_failed: false,
             restart_turn: RestartTurn::default(),
             ended_defragmentations: Vec::new(),
             announced_at: None,
@@ -129,16 +134,11 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         (self.report)(OperationEvent::Reordered(self.steps.clone()));
     }
 
-    pub(in crate::ops) async fn start_step(&mut self) -> Result<(), WaitError> {
+    pub(in crate::ops) async fn start_step(&mut self) {
         let started = OperationEvent::StepStarted { step: self.current, at: self.cluster.now() };
-        if let Err(e) = self.write(&started).await
-            && self.plan.needs_journal()
-        {
-            return Err(WaitError::Ended(OperationOutcome::CheckFailed(e.to_string())));
-        }
+        self.write(&started).await;
         (self.report)(started);
         self.progress.send_replace(Progress::default());
-        Ok(())
     }
 
     pub(super) fn stop_reason(&self) -> Option<StopReason> {
@@ -182,15 +182,21 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     pub(in crate::ops) async fn end_step(&mut self, end: StepOutcome, stats: StepStats) -> StepOutcome {
         let ended = OperationEvent::StepEnded { step: self.current, end: end.clone(), stats: stats.clone() };
         (self.report)(ended.clone());
-        let _ = self.write(&ended).await;
+        self.write(&ended).await;
         self.announce_outcome(&end, &stats).await;
         end
     }
 
-    /// The caller may ignore an error about something that has happened: the next step cannot be announced then.
-    pub(super) async fn write(&mut self, event: &OperationEvent) -> Result<(), JournalError> {
+    /// The operation goes on after an error: a full disk is often the reason for it.
+    pub(super) async fn write(&mut self, event: &OperationEvent) {
         let written = self.journal.write_event(self.cluster.now(), &self.plan.id, &self.steps, event).await;
-        written.inspect_err(|e| tracing::error!("{}: {e}", self.plan.id))
+        self.check_journal(written);
+    }
+
+    pub(super) fn check_journal(&mut self, written: Result<(), JournalError>) {
+        if written.is_err() && !self.has_journal_failed {
+            (self.journal_error, self.has_journal_failed) = (written.err(), true);
+        }
     }
 
     /// Polls the members, unless [`StopMode::Abandon`] is requested meanwhile.

@@ -8,7 +8,7 @@ use super::run_options::{RunOptions, TimeWindow};
 use super::*;
 use crate::etcd::Permit;
 use crate::model::metrics::Histogram;
-use crate::model::{Alarm, AlarmKind, MemberState};
+use crate::model::{Alarm, AlarmKind, Bytes, MemberState};
 use crate::ops::operations::defrag::rule::DefragRule;
 use crate::ops::plan::StepAction;
 use crate::ops::plan::conditions::Condition;
@@ -20,6 +20,8 @@ use tokio::sync::watch;
 mod sim;
 
 mod schedule_tests;
+
+mod leader_tests;
 
 mod member_tests;
 
@@ -56,7 +58,7 @@ proptest! {
     #[test]
     fn rolling_defragmentation_is_safe_with_any_faults(
         members in 1_usize..10,
-        move_leader: bool,
+        move_leader: Option<bool>,
         faults in prop::collection::vec((1_u32..60, fault()), 0..6),
     ) {
         let (end, log, events) = defragment_all(members, move_leader, faults);
@@ -82,7 +84,7 @@ proptest! {
     fn recovery_is_safe_with_any_faults(
         faults in prop::collection::vec((1_u32..60, fault()), 0..6),
     ) {
-        let request = PlanRequest::RecoverNoSpace { directory: None, keep: 1_000 };
+        let request = PlanRequest::RecoverNoSpace { directory: None, keep: 1_000, move_leader: None };
         let (end, log, events) = run_plan(&request, full_cluster(), faults);
         prop_assert!(log.violations.is_empty(), "{:?}\n{:?}", log.violations, log.journal);
         prop_assert_eq!(events.last(), Some(&OperationEvent::Ended(end)));
@@ -144,7 +146,7 @@ proptest! {
         let can_defragment = has_leader && can_spare && !alarms.contains(&AlarmKind::Corrupt);
         let (request, is_possible) = match request {
             0 => (PlanRequest::Defragment(DefragOptions::default()), can_defragment),
-            1 => (PlanRequest::RecoverNoSpace { directory: None, keep: 1_000 }, can_defragment && is_full),
+            1 => (PlanRequest::RecoverNoSpace { directory: None, keep: 1_000, move_leader: None }, can_defragment && is_full),
             2 => (PlanRequest::Disarm, has_leader && !alarms.is_empty()),
             3 => (
                 PlanRequest::MoveLeader { to: last.id.unwrap() },
@@ -175,18 +177,6 @@ fn slow_members_are_defragmented() {
         let (end, log, _) = defragment_all(3, false, vec![(1, slow)]);
         assert_eq!((end, log.defragmented.len()), (OperationOutcome::Done, 3), "{slow:?}: {:?}", log.journal);
     }
-}
-
-#[test]
-fn leader_moves_although_journal_cannot_be_written() {
-    let view = healthy(3);
-    let to = view.members[1].id.unwrap();
-    let (end, log, events) =
-        run_plan(&PlanRequest::MoveLeader { to }, view, vec![(0, SimFault::JournalFull)]);
-    assert_eq!(end, OperationOutcome::Done, "{:?}", log.journal);
-    let has_note =
-        |e: &OperationEvent| matches!(e, OperationEvent::StepEnded { stats, .. } if stats.note.is_some());
-    assert!(events.iter().any(has_note), "{events:?}");
 }
 
 #[test]
@@ -289,13 +279,12 @@ fn hung_member_stops_the_rolling_defragmentation() {
 }
 
 #[test]
-fn no_step_starts_without_its_journal_entry() {
-    let (end, log, _) = defragment_all(3, false, vec![(1, SimFault::JournalFull)]);
-    assert!(matches!(&end, OperationOutcome::CheckFailed(reason) if reason.contains("journal")), "{end:?}");
-    assert!(log.calls.is_empty());
-    // The entries are: confirmed, then three for each step. The last start is the eighth.
-    let (end, log, _) = defragment_all(3, false, vec![(8, SimFault::JournalFull)]);
-    assert_eq!((end, log.calls.len()), (OperationOutcome::Done, 3), "{:?}", log.journal);
+fn full_journal_is_a_warning() {
+    for entries in [0, 1, 5] {
+        let (end, log, events) = defragment_all(3, false, vec![(entries, SimFault::JournalFull)]);
+        assert_eq!((end, log.calls.len()), (OperationOutcome::Done, 3));
+        assert!(format!("{events:?}").contains("it cannot be resumed"), "{events:?}");
+    }
 }
 
 fn defragment_with(
@@ -367,71 +356,24 @@ fn rule_is_evaluated_right_before_each_step() {
     assert_eq!(events.iter().filter(is_skipped).count(), 1, "{events:?}");
 }
 
-/// etcd updates the figure only when clients write. It is waited for only if the rule depends on it.
 #[test]
-fn rule_waits_for_new_size_in_use_after_compaction() {
-    let run_with = |rule: &str, faults| {
+fn rule_skips_no_member_because_of_a_size_from_before_the_compaction() {
+    let calls = |rule: &str, view: &ClusterView| {
         let rule = Some(DefragRule::parse(rule).unwrap());
-        let request =
-            PlanRequest::Defragment(DefragOptions { rule, compact: Some(10), ..DefragOptions::default() });
-        let mut view = healthy(3);
-        for m in &mut view.members {
-            m.metrics_mut().backend_commit = Some(Histogram { buckets: vec![(f64::INFINITY, 7)] });
-        }
-        run_plan_with(&RunOptions::default(), None, &request, view, faults)
+        let options = DefragOptions { rule, compact: Some(10), ..DefragOptions::default() };
+        let (end, log, _) = run_plan(&PlanRequest::Defragment(options), view.clone(), Vec::new());
+        assert_eq!(end, OperationOutcome::Done);
+        log.calls.len()
     };
-    let run = |rule| run_with(rule, Vec::new());
-    let waited = |events: &[OperationEvent]| {
-        events.iter().any(
-            |e| matches!(e, OperationEvent::Waiting { reason, .. } if reason.contains("does not report yet how much is in use")),
-        )
-    };
-    let explained = |events: &[OperationEvent]| {
-        let reasons = events.iter().filter_map(|e| match e {
-            OperationEvent::StepEnded { end: StepOutcome::NotNeeded(reason), .. } => {
-                Some(reason.contains("may be from before the compaction"))
-            }
-            _ => None,
-        });
-        reasons.collect::<Vec<_>>()
-    };
-    // No client writes in this simulation, so the figure stays old, and the reason says so.
-    let (end, log, events) = run("dbSizeFree > 400*1024*1024");
-    assert_eq!((end, log.calls.len(), waited(&events)), (OperationOutcome::Done, 1, true), "{events:?}");
-    assert_eq!(explained(&events), [true; 2]);
-    // The result does not depend on the size in use.
-    let (end, log, events) = run("dbSize > 900*1024*1024*1024");
-    assert_eq!((end, log.calls.len(), waited(&events)), (OperationOutcome::Done, 0, false), "{events:?}");
-    assert_eq!(explained(&events), [false; 3]);
-    let (end, log, events) =
-        run("dbSize > 0 && dbSizeInUse > 900*1024*1024*1024 && dbSizeInUse < 901*1024*1024*1024");
-    assert_eq!((end, log.calls.len(), waited(&events)), (OperationOutcome::Done, 0, false), "{events:?}");
-    // Only true in between.
-    let between = "dbSizeInUse > 100*1024*1024 && dbSizeInUse < 200*1024*1024";
-    let (end, log, events) = run(between);
-    assert_eq!((end, log.calls.len(), waited(&events)), (OperationOutcome::Done, 0, true), "{events:?}");
-    let (end, log, events) = run("dbSizeFree > 0");
-    assert_eq!((end, log.calls.len(), waited(&events)), (OperationOutcome::Done, 3, false), "{events:?}");
-    // The old value can rise before it falls.
-    for moment in 1..20 {
-        let (_, log, events) = run_with("dbSizeFree > 0", vec![(moment, SimFault::PendingPages(1))]);
-        assert!(log.calls.len() == 3 || waited(&events), "{moment}: {events:?}");
+    let mut without_commits = healthy(3);
+    without_commits.members[1].metrics_mut().backend_commit =
+        Some(Histogram { buckets: vec![(f64::INFINITY, 7)] });
+    let mut still_compacting = healthy(3);
+    still_compacting.members[1].metrics_mut().compactions = Some(1);
+    assert_eq!(calls("dbSizeInUse < 1024", &healthy(3)), 0);
+    for view in [without_commits, still_compacting, full_cluster()] {
+        assert_eq!([calls("dbSizeInUse < 1024", &view), calls("dbSize < 1024", &view)], [3, 0]);
     }
-    // The old value rises, and the wait for the other members times out.
-    let rule = "dbSizeFree > 400*1024*1024";
-    let calls = run(rule).1.calls;
-    assert_eq!(run_with(rule, vec![(15, SimFault::PendingPages(calls[0]))]).1.calls, calls);
-}
-
-#[test]
-fn false_rule_names_a_compaction_that_has_not_ended() {
-    let rule = Some(DefragRule::parse("dbSizeFree > 400*1024*1024").unwrap());
-    let request =
-        PlanRequest::Defragment(DefragOptions { rule, compact: Some(10), ..DefragOptions::default() });
-    let mut view = healthy(3);
-    view.members[1].metrics_mut().compactions = Some(1);
-    let (_, _, events) = run_plan_with(&RunOptions::default(), None, &request, view, Vec::new());
-    assert!(format!("{events:?}").contains("the compaction may still be running"), "{events:?}");
 }
 
 #[test]
@@ -456,7 +398,8 @@ fn outcome_of_abandoned_call_is_unknown() {
 
 #[test]
 fn recovery_ends_if_its_snapshot_fails() {
-    let request = PlanRequest::RecoverNoSpace { directory: Some("/nowhere".into()), keep: 1_000 };
+    let request =
+        PlanRequest::RecoverNoSpace { directory: Some("/nowhere".into()), keep: 1_000, move_leader: None };
     let (end, log, _) = run_plan(&request, full_cluster(), vec![(2, SimFault::RefusedCall)]);
     assert!(
         matches!(&end, OperationOutcome::Failed(reason) if reason.starts_with("save a snapshot")),
@@ -468,7 +411,7 @@ fn recovery_ends_if_its_snapshot_fails() {
 
 #[test]
 fn recovery_continues_after_one_member_failed() {
-    let request = PlanRequest::RecoverNoSpace { directory: None, keep: 1_000 };
+    let request = PlanRequest::RecoverNoSpace { directory: None, keep: 1_000, move_leader: None };
     // Poll, compaction and polls, then the call for the first member.
     let (end, log, _) = run_plan(&request, full_cluster(), vec![(6, SimFault::RefusedCall)]);
     assert!(
@@ -480,16 +423,11 @@ fn recovery_continues_after_one_member_failed() {
 }
 
 #[test]
-fn new_leader_is_not_defragmented_if_the_plan_has_no_leader() {
-    // The plan has only one follower, which becomes the leader before its step.
-    let view = healthy(3);
-    let member = view.members[1].id.unwrap();
-    let request =
-        PlanRequest::Defragment(DefragOptions { members: vec![member], ..DefragOptions::default() });
-    let (end, log, _) = run_plan(&request, view, vec![(1, SimFault::NewLeader(1))]);
-    assert!(
-        matches!(&end, OperationOutcome::CheckFailed(reason) if reason.contains("is now the leader")),
-        "{end:?}"
-    );
-    assert!(log.calls.is_empty());
+fn run_without_a_member_that_was_asked_for_is_done_in_part() {
+    let view = unhealthy_cluster(5, 0, &[4], MemberState::Refused, &[]);
+    let members = view.members[3..].iter().filter_map(|m| m.id).collect();
+    let request = PlanRequest::Defragment(DefragOptions { members, ..DefragOptions::default() });
+    let (end, log, _) = run_plan(&request, view, Vec::new());
+    assert!(end.to_string().contains("done in part: the connection to m5 is refused"), "{end}");
+    assert_eq!(log.calls, [3]);
 }

@@ -11,6 +11,7 @@ use crate::ops::engine::outcome::{OperationOutcome, StepOutcome, StepStats, step
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::restart::Instruction;
 use crate::ops::plan::{Plan, PlanRequest, Step};
+use crate::ops::table::StepKind;
 use crate::ops::table::properties::SafePoint;
 
 /// How far a step is.
@@ -193,12 +194,20 @@ impl Operation {
         }
     }
 
+    /// Returns the notes that belong to the result: what a compaction has freed, and the choice for the leader.
+    pub(crate) fn result_notes(&self) -> impl Iterator<Item = &str> {
+        self.steps.iter().filter_map(|(step, state)| match state {
+            StepState::Ended(_, stats)
+                if step.action.is_rolling() || step.action.kind() == StepKind::Compact =>
+            {
+                stats.note.as_deref()
+            }
+            _ => None,
+        })
+    }
+
     /// Returns what the last [`OperationEvent::Reordered`] means.
     pub(crate) fn describe_order(&self) -> String {
-        if !self.plan.request.is_member_operation() {
-            return "new order: the leader comes last; a member that is sending a snapshot comes later"
-                .into();
-        }
         let left = self.steps.iter().filter(|(_, state)| state.outcome().is_none());
         format!("new order: {}", itertools::join(left.map(|(step, _)| &step.title), ", "))
     }

@@ -19,6 +19,7 @@ use crate::ops::engine::lock::{is_from_snapshot, reachable_voters, removal_advic
 use crate::ops::journal;
 use crate::ops::plan::conditions::{Refusal, WAIT};
 use crate::ops::plan::{PlanId, PlanRequest};
+use crate::ops::table::StepKind;
 use crate::poll::PollHandle;
 
 /// A plan is made without the lock after this time. The engine checks the lock again before its first step.
@@ -56,7 +57,7 @@ pub struct OtherOperation {
     /// The journal gives no sizes and no times.
     pub announcement: Announcement,
     /// `false` if only the journal shows the operation.
-    has_lock: bool,
+    pub has_lock: bool,
 }
 
 /// Describes this process and its operation for the value of the cluster lock. [`OtherOperation::parse`] reads the text.
@@ -123,6 +124,7 @@ impl OtherOperation {
             plan: Some(past.plan.clone()),
             announcement: Announcement {
                 is_member_operation: past.request.as_ref().is_some_and(PlanRequest::is_member_operation),
+                has_compaction: past.has_done_kind(StepKind::Compact),
                 defragmentations: past.steps.iter().filter_map(to_announced).collect(),
             },
             has_lock: false,
@@ -212,7 +214,7 @@ mod tests {
     fn defragmentations_in_the_lock_are_read_back() {
         let defragmentations =
             vec![AnnouncedStep::new(crate::model::MemberId(7), AnnouncedState::Running); 9];
-        let announcement = Announcement { is_member_operation: false, defragmentations };
+        let announcement = Announcement { defragmentations, ..Announcement::default() };
         let step = crate::ops::engine::lock::describe_step("defragment\nm2", &announcement);
         assert_eq!(OtherOperation::parse(&format!("holder\n{step}")).announcement, announcement);
         assert_eq!(OtherOperation::parse("holder\nstep\n{").announcement, Announcement::default());

@@ -2,6 +2,7 @@
 
 pub(in crate::ops) mod checks;
 mod disk_space;
+pub(crate) mod leader;
 pub(in crate::ops) mod plan;
 pub mod rule;
 pub(in crate::ops) mod schedule;
@@ -32,8 +33,8 @@ pub struct DefragOptions {
     pub members: Vec<MemberId>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub excluded: Vec<MemberId>,
-    /// Move the leader before its member is defragmented.
-    pub move_leader: bool,
+    /// Whether the leader is moved before its defragmentation. `None` moves it if its stall will be long.
+    pub move_leader: Option<bool>,
     /// Defragment only members for which this is true when it is their turn.
     pub rule: Option<DefragRule>,
     /// The quota that the rule assumes for members that do not report theirs.

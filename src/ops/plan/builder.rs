@@ -136,6 +136,7 @@ impl<'a> PlanBuilder<'a> {
             missing: Vec::new(),
             checks: Vec::new(),
             different_data: input.different_data.into(),
+            is_locked_out: input.running_operation.is_some(),
             confirm_reason: None,
             confirm_name: confirmation_name(input.view, cluster, input.cluster_name),
             after_failure: OnStepFailure::Stop,
@@ -211,11 +212,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     pub(in crate::ops) fn compacts(&self) -> bool {
-        self.has_step(StepKind::Compact)
-    }
-
-    pub(in crate::ops) fn has_step(&self, kind: StepKind) -> bool {
-        self.plan.steps.iter().any(|step| step.action.kind() == kind)
+        self.plan.has_step(StepKind::Compact)
     }
 
     pub(in crate::ops) fn voters(&self) -> Vec<&'a MemberView> {

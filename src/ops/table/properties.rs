@@ -37,22 +37,12 @@ pub enum SnapshotFirst {
 #[derive(Clone, Copy, Debug)]
 pub struct StepProperties {
     pub label: &'static str,
-    pub change: ClusterChange,
     pub clients: ClientImpact,
     pub route: Route,
     pub lost_response: LostResponse,
     pub safe_point: SafePoint,
     /// Whether counters of `/metrics` show its outcome, so that the engine must read them before the call.
     pub needs_metrics: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClusterChange {
-    Nothing,
-    /// A change that leaves nothing unfinished that the next start must know of, so it is possible without a journal.
-    Leader,
-    /// A change that only starts when it is in the journal.
-    Lasting,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -90,7 +90,6 @@ fn test_write(key: &str) -> Step {
         before: None,
         after: None,
         note: None,
-        can_be_leader: false,
         etcdctl: format!("etcdctl put {key} etcdtop && etcdctl del {key}"),
     }
 }

@@ -1,6 +1,6 @@
 //! Members whose metrics or client URLs this host cannot reach, and hosts that vanish without closing their connections.
 
-use super::{Distribution, DistributionHosts};
+use super::{Distribution, DistributionHosts, wait_until_healthy};
 use crate::host::Host;
 use crate::terminal::HostTerminal;
 use crate::wait_for;
@@ -15,11 +15,9 @@ fn leader_first(cluster: &DistributionHosts) -> [&Host; 3] {
     hosts
 }
 
-/// Follows the advice of the refused `defrag`.
 fn defragment_own_member(host: &Host, distribution: Distribution) {
-    let command = format!("etcdtop defrag --member {}", distribution.member_name(host));
-    host.try_run("etcdtop defrag --yes").expect_code(3).expect_text(&command);
-    host.try_run(&format!("{command} --yes")).expect_code(0);
+    let done = format!("defragment {}: done", distribution.member_name(host));
+    host.try_run("etcdtop defrag --yes").expect_code(0).expect_text(&done).expect_text("one at a time, run");
 }
 
 fn count_defragmentations(host: &Host) -> String {
@@ -77,6 +75,33 @@ fn k0s_leader_is_maintained_alone_and_hosts_that_are_off_cost_the_quorum() {
     leader.try_run("etcdtop diagnose --for 0s").expect_code(2).expect_text("QUORUM LOST");
     follower.try_run("etcdtop health --command-timeout 3s").expect_code(2).expect_text("QUORUM LOST");
     dashboard.wait("QUORUM LOST");
+}
+
+#[test]
+fn nospace_behind_a_firewall_ends_one_host_at_a_time() {
+    let cluster = DistributionHosts::start(Distribution::K3s);
+    for host in &cluster.hosts {
+        host.run("systemctl stop k3s; echo 'etcd-arg: [quota-backend-bytes=4000000]' >>/etc/rancher/k3s/config.yaml; systemctl start k3s");
+        wait_until_healthy(&cluster.hosts);
+    }
+    let [leader, follower, other] = leader_first(&cluster);
+    for host in &cluster.hosts {
+        // Each member raises its own alarm when it refuses a put.
+        host.run("while head -c 500000 /dev/zero | ctl put a; do :; done; ip rule add sport 2379 blackhole");
+    }
+    wait_for("three alarms", || {
+        for host in &cluster.hosts {
+            host.try_run("head -c 1000000 /dev/zero | ctl put a");
+        }
+        follower.try_run("[ $(ctl alarm list | wc -l) = 3 ]").into_result()
+    });
+    leader.try_run("etcdtop defrag --yes --rule dbFragmented").expect_code(3).expect_text("recover nospace");
+    let command = "etcdtop defrag --auto-disarm";
+    follower.try_run("etcdtop recover nospace --yes").expect_code(1).expect_text(command);
+    assert_eq!(follower.run("ctl alarm list").lines().count(), 2);
+    leader.try_run(&format!("{command} --yes")).expect_code(1).expect_text(command);
+    other.try_run(&format!("{command} --yes")).expect_code(0);
+    follower.run("ctl put a 3");
 }
 
 #[test]

@@ -314,15 +314,18 @@ impl ScenarioPlayer {
                 members: vec![id(slot)?],
                 ..DefragOptions::default()
             }),
-            AnswerStep::RollingDefrag { move_leader } => {
-                PlanRequest::Defragment(DefragOptions { move_leader, ..DefragOptions::default() })
-            }
+            AnswerStep::RollingDefrag { move_leader } => PlanRequest::Defragment(DefragOptions {
+                move_leader: Some(move_leader),
+                ..DefragOptions::default()
+            }),
             AnswerStep::Snapshot => {
                 PlanRequest::Snapshot { member: None, directory, name: None, verify: VerifyLevel::Full }
             }
             AnswerStep::Disarm => PlanRequest::Disarm,
             AnswerStep::MoveLeader(slot) => PlanRequest::MoveLeader { to: id(slot)? },
-            AnswerStep::Recover => PlanRequest::RecoverNoSpace { directory: Some(directory), keep: 1_000 },
+            AnswerStep::Recover => {
+                PlanRequest::RecoverNoSpace { directory: Some(directory), keep: 1_000, move_leader: None }
+            }
             AnswerStep::AddMember => {
                 let port = free_ports(1).map_err(|e| e.to_string())?[0];
                 let new = NewMember {

@@ -191,10 +191,7 @@ fn commands_of_the_units_parse() {
 fn unit_commands_are_split_like_by_systemd() {
     let defrag = units("service").into_iter().find(|u| u.name == "etcdtop-defrag.service").unwrap();
     let args = &defrag.commands(&BTreeMap::new())[0];
-    assert_eq!(
-        flag(args, "--rule"),
-        Some("(dbQuotaUsage > 0.8 && dbSizeFree > 32*1024*1024) || dbSizeFree > 200*1024*1024")
-    );
+    assert_eq!(flag(args, "--rule"), Some("dbFragmented"));
     assert_eq!(flag(args, "--metrics-file"), Some("/var/lib/etcdtop/defrag.prom"));
     assert_eq!(split_words(r#"a "b c"  'd "e"' \"f"#), ["a", "b c", "d \"e\"", "\"f"]);
     let file = [("X".to_owned(), "--a 1 --b 2".to_owned())].into();

@@ -16,7 +16,6 @@ use crate::ops::operations::restart::RestartGoal;
 use crate::ops::plan::evidence::{PlanEvidence, PlanOptions};
 use crate::ops::plan::planner::PlanError;
 use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
-use crate::ops::table::StepKind;
 
 impl PlanDialog {
     /// Opens the dialog with the safe choice of each option.
@@ -59,9 +58,9 @@ impl PlanDialog {
     }
 
     fn choose_safe_options(&mut self) {
-        let fields = self.fields();
-        if fields.contains(&PlanField::SnapshotFirst) {
-            let other = self.with_other(PlanField::SnapshotFirst);
+        if self.fields().contains(&PlanField::SnapshotFirst) {
+            let mut other = Self { has_snapshot: !self.has_snapshot, ..self.clone() };
+            other.make_plan();
             let [with, without] = if self.has_snapshot { [&*self, &other] } else { [&other, &*self] };
             let fits = with.count(CheckResult::Block) <= without.count(CheckResult::Block)
                 && !self.can_snapshot_fill_member_disk();
@@ -74,15 +73,6 @@ impl PlanDialog {
             }
             self.can_save_snapshot = fits;
         }
-        // A resumed operation keeps the choice that the user has made for it.
-        if fields.contains(&PlanField::MoveLeader) && self.resumed.is_none() {
-            let other = self.with_other(PlanField::MoveLeader);
-            let is_no_worse = |result| other.count(result) <= self.count(result);
-            let moves_leader = other.plan.steps.iter().any(|s| s.action.kind() == StepKind::MoveLeader);
-            if moves_leader && is_no_worse(CheckResult::Block) && is_no_worse(CheckResult::Warn) {
-                *self = other;
-            }
-        }
     }
 
     /// A snapshot directory with much more space than the disk of a member is on another disk.
@@ -93,13 +83,6 @@ impl PlanDialog {
         let mut members =
             self.plan.steps.iter().filter_map(|s| self.evidence.view.member(s.action.defragmented_member()?));
         members.any(|m| m.can_snapshot_fill_disk() && may_share_disk(m))
-    }
-
-    fn with_other(&self, option: PlanField) -> Self {
-        let mut other = self.clone();
-        other.change(option, 1);
-        other.make_plan();
-        other
     }
 
     fn count(&self, result: CheckResult) -> usize {
@@ -210,12 +193,4 @@ fn text_fields(request: &PlanRequest) -> BTreeMap<PlanField, Input> {
         _ => Vec::new(),
     };
     fields.into_iter().map(|(field, text)| (field, Input::new(printable(&text).into_owned()))).collect()
-}
-
-/// Returns how many revisions a compaction keeps by default: 1,000, or fewer if it would then remove little.
-pub(in crate::dashboard::state) fn revisions_to_keep(view: &ClusterView) -> u64 {
-    // If the compact revision is unknown, the cluster was probably never compacted. The plan assumes the same.
-    let compacted = view.compact_revision.map_or(0, |r| r.0.max(0));
-    let count = view.revision.map_or(u64::MAX, |current| current.0.abs_diff(compacted));
-    crate::model::revisions::revisions_to_keep(count)
 }

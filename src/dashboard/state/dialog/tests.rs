@@ -140,7 +140,19 @@ fn default_plans_have_no_warning_that_an_option_would_remove() {
         press(&mut s, key);
         assert_eq!(problems(&s), [""; 0], "{version} {key}");
         assert!(has_step(&s, StepKind::Snapshot), "{version} {key}");
-        assert_eq!(has_step(&s, StepKind::MoveLeader), key.eq_ignore_ascii_case("d"), "{version} {key}");
+        assert_eq!(dialog(&s).request.leader_move(), None, "{version} {key}");
+    }
+}
+
+#[test]
+fn leader_option_has_the_choices_of_the_flag() {
+    for (view, key) in [(healthy(3), "d"), (healthy(3), "D"), (no_space(), "R")] {
+        let mut s = prod(view, 9 * GIB);
+        press(&mut s, &format!("{key} up up"));
+        for choice in [Some(true), Some(false), None] {
+            press(&mut s, "right");
+            assert_eq!(dialog(&s).plan.request.leader_move(), choice, "{key}");
+        }
     }
 }
 

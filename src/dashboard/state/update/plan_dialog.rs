@@ -1,7 +1,7 @@
 //! Opens the dialog of a plan, and starts the plan when the user confirms it.
 
 use crate::dashboard::state::confirmation::DialogResult;
-use crate::dashboard::state::dialog::{PlanDialog, revisions_to_keep};
+use crate::dashboard::state::dialog::PlanDialog;
 use crate::dashboard::state::operations::OperationFollowUp;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{ActionId, Effect, Key, Observation, State};
@@ -18,7 +18,7 @@ use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
 pub(super) fn open(state: &mut State, id: ActionId) {
     let view = &state.newest().view;
     let request = match id {
-        ActionId::Compact => PlanRequest::Compact(KeepRevisions::Last(revisions_to_keep(view))),
+        ActionId::Compact => PlanRequest::Compact(KeepRevisions::Last(view.revisions_to_keep())),
         ActionId::RollingDefrag => PlanRequest::Defragment(DefragOptions::default()),
         ActionId::Snapshot => {
             let directory = state.session.snapshot_path.clone();
@@ -128,7 +128,11 @@ pub(super) fn plan_again(state: &mut State) {
 
 /// Keeps no old revision, because each of them can hold large deleted or overwritten values.
 fn recovery_request(state: &State) -> PlanRequest {
-    PlanRequest::RecoverNoSpace { directory: Some(state.session.snapshot_path.clone()), keep: 0 }
+    PlanRequest::RecoverNoSpace {
+        directory: Some(state.session.snapshot_path.clone()),
+        keep: 0,
+        move_leader: None,
+    }
 }
 
 /// Returns what a recovery from NOSPACE would do now.

@@ -119,7 +119,7 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
         (PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. }, Some(_)) => {
             vec!["Removes old revisions for good, and cancels the watchers that need them.".into(), waits]
         }
-        (PlanRequest::RecoverNoSpace { .. }, None) => vec![format!("{waits} Short leases can expire.")],
+        (PlanRequest::RecoverNoSpace { .. }, None) => vec![waits],
         (PlanRequest::Snapshot { .. }, _) => vec!["Changes nothing in the cluster.".into()],
         _ => vec![consequences.iter().take(2).join(" ")],
     };
@@ -182,8 +182,8 @@ fn keys(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>) -> Vec<(&'static str, &'
         _ => Some("start"),
     };
     let change = match dialog.focus {
-        PlanField::Keep | PlanField::Source | PlanField::Verify => Some(left_right),
-        PlanField::MoveLeader | PlanField::SnapshotFirst => Some("space"),
+        PlanField::Keep | PlanField::Source | PlanField::Verify | PlanField::MoveLeader => Some(left_right),
+        PlanField::SnapshotFirst => Some("space"),
         _ => None,
     };
     let keys = [

@@ -8,6 +8,7 @@ use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, width};
 use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::model::text::printable;
 use crate::model::units::{age, thousands, time_between};
+use crate::ops::operations::defrag::leader::MAX_LEADER_STALL;
 use crate::ops::plan::{PlanRequest, VerifyLevel};
 
 const LABEL_WIDTH: u16 = 11;
@@ -47,9 +48,6 @@ fn option_row(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, field: PlanField) 
     let [left, right] = canvas.glyphs.choice;
     let choice =
         |value: &str, hint: String| vec![(format!("{left} {value} {right}  "), style), (hint, theme.muted)];
-    let switch = |is_on: bool, text: &str, hint: StyledText| {
-        vec![(format!("[{}] {text:<17}", if is_on { 'x' } else { ' ' }), style), hint]
-    };
     let text = |example| Some(text_field(canvas, dialog.texts.get(&field)?, is_selected, example));
     let (label, value): (_, Row) = match (field, &dialog.request) {
         (PlanField::NewName, _) => ("New name", text("its --name")?),
@@ -67,15 +65,19 @@ fn option_row(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, field: PlanField) 
             ("Verify", choice("every byte", String::new()))
         }
         (PlanField::Verify, _) => ("Verify", choice("fast", "the checksum, and a few pages".into())),
-        (PlanField::MoveLeader, PlanRequest::Defragment(options)) => {
-            let style = if options.move_leader { theme.muted } else { theme.warning };
-            let hint = ("otherwise short leases can expire".into(), style);
-            ("Leader", switch(options.move_leader, "move it first", hint))
-        }
+        (PlanField::MoveLeader, request) => match request.leader_move() {
+            None => (
+                "Leader",
+                choice("auto", format!("moves first if it would stall for over {}", age(MAX_LEADER_STALL))),
+            ),
+            Some(true) => ("Leader", choice("move", "a few writes can fail".into())),
+            Some(false) => ("Leader", choice("stay", "short leases can expire".into())),
+        },
         (PlanField::SnapshotFirst, _) => {
-            ("Snapshot", switch(dialog.has_snapshot, "save one first", (snapshot_hint(dialog), theme.muted)))
+            let switch = format!("[{}] save one first   ", if dialog.has_snapshot { 'x' } else { ' ' });
+            ("Snapshot", vec![(switch, style), (snapshot_hint(dialog), theme.muted)])
         }
-        (PlanField::MoveLeader | PlanField::Name, _) => return None,
+        (PlanField::Name, _) => return None,
     };
     Some([field_mark(canvas, is_selected), label_text(canvas, label)].into_iter().chain(value).collect())
 }

@@ -7,7 +7,7 @@ use crate::dashboard::state::dialog::PlanDialog;
 use crate::dashboard::ui::canvas::{ThemedBuffer, width, wrap};
 use crate::dashboard::ui::widgets::{bar, recovery_plan};
 use crate::model::Bytes;
-use crate::ops::plan::{PlanRequest, StepAction};
+use crate::ops::plan::PlanRequest;
 use crate::ops::table::StepKind;
 
 /// The longest bar of a member.
@@ -64,10 +64,6 @@ fn member_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> 
         steps.iter().filter_map(|s| Some((view.member(s.action.defragmented_member()?)?, s))).collect_vec();
     let names = members.iter().map(|(m, _)| width(&m.label())).max().unwrap_or(0).min(22);
     let largest = members.iter().filter_map(|(_, step)| step.before).max().unwrap_or_default();
-    let new_leader = steps.iter().find_map(|step| match step.action {
-        StepAction::MoveLeader { from, to } => Some((from, format!("  {} leads by then", view.name_of(to)))),
-        _ => None,
-    });
     let mut rows = Vec::new();
     for (number, (m, step)) in (1..).zip(members) {
         let [before, after] =
@@ -79,15 +75,13 @@ fn member_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> 
             (format!("  {role:<8}  {before:>8} {} {after:<8}  ", glyphs.arrow), theme.text),
         ];
         let room = columns.saturating_sub(row.iter().map(|(text, _)| width(text)).sum());
-        let note = new_leader.as_ref().filter(|(_, note)| width(note) + BAR_WIDTH / 2 <= room);
-        let length = room.saturating_sub(note.map_or(0, |(_, note)| width(note))).min(BAR_WIDTH);
+        let length = room.min(BAR_WIDTH);
         let cells = |size: Option<Bytes>| bar::cells(size.unwrap_or_default().share_of(largest), length);
         row.extend(bar::segments(
             theme,
             glyphs,
             [cells(step.after.or(step.before)), cells(step.before), length],
         ));
-        row.extend(note.filter(|(from, _)| m.id == Some(*from)).map(|(_, note)| (note.clone(), theme.muted)));
         rows.push(row);
     }
     rows

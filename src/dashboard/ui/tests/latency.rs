@@ -96,7 +96,7 @@ fn explanation_of_a_plan_returns_to_the_plan() {
     let mut s = slow_disk();
     press(&mut s, "D f1 G");
     let explained = text(&mut s, 120, 40);
-    assert!(explained.contains("step: defragment") && explained.contains("step: move leader"), "{explained}");
+    assert!(explained.contains("step: defragment"), "{explained}");
     assert!(!explained.contains("step: snapshot"), "{explained}");
     press(&mut s, "esc");
     assert!(text(&mut s, 120, 40).contains("f1 details"));

@@ -126,7 +126,11 @@ fn recovery_shows_each_step() {
     for (width, height) in [(80, 24), (120, 40)] {
         let mut s = state(&[healthy(3), no_space()]);
         let start = s.shown.data_time;
-        let request = PlanRequest::RecoverNoSpace { directory: Some("/var/lib/etcdtop".into()), keep: 1_000 };
+        let request = PlanRequest::RecoverNoSpace {
+            directory: Some("/var/lib/etcdtop".into()),
+            keep: 1_000,
+            move_leader: None,
+        };
         let operation = Operation::new(defrag_plan(&no_space(), &request), start);
         send(&mut s, RecordingEntry::Started(Box::new(operation)));
         for step in 0..2 {

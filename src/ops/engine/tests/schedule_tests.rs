@@ -107,7 +107,8 @@ fn member_is_not_waited_for_after_the_window() {
 #[test]
 fn leader_is_not_moved_if_the_rule_skips_it() {
     let rule = Some(DefragRule::parse("dbSize < 1").unwrap());
-    let request = DefragOptions { rule, compact: Some(10), move_leader: true, ..DefragOptions::default() };
+    let request =
+        DefragOptions { rule, compact: Some(10), move_leader: Some(true), ..DefragOptions::default() };
     let (end, _, events) = defragment_with(&RunOptions::default(), request, Vec::new());
     let started = events.iter().filter(|e| matches!(e, OperationEvent::StepStarted { .. })).count();
     assert_eq!((end, started), (OperationOutcome::Done, 1), "only the compaction: {events:?}");

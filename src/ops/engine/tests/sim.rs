@@ -147,10 +147,6 @@ impl SimCluster {
             SimFault::SlowMetrics(ms) => self.metrics_latency = Duration::from_millis(ms),
             SimFault::StopRequested(mode) => self.request_stop(mode),
             SimFault::OtherClientDefragments(i) => self.defragment(self.view.members[i % n].id.unwrap()),
-            SimFault::PendingPages(i) => {
-                let status = self.view.members[i % n].status.as_mut().unwrap();
-                status.db_size_in_use = status.db_size;
-            }
             SimFault::OtherClientSaves(i, seconds) => {
                 let (i, _) = *self.saved.get_or_insert((i % n, self.clock + Duration::from_secs(seconds)));
                 self.view.members[i].metrics_mut().snapshots_started = Some(1);
@@ -374,6 +370,10 @@ impl ClusterApi for SimCluster {
         CallResult { via, duration: Duration::from_secs(2), outcome }
     }
 
+    async fn cause_commit(&mut self) -> bool {
+        self.view.alarms.is_empty()
+    }
+
     async fn sleep(&mut self, time: Duration) {
         self.pass_time(time);
     }
@@ -397,11 +397,14 @@ pub(super) fn full_cluster() -> ClusterView {
 /// Runs a rolling defragmentation of all members.
 pub(super) fn defragment_all(
     members: usize,
-    move_leader: bool,
+    move_leader: impl Into<Option<bool>>,
     faults: Vec<(u32, SimFault)>,
 ) -> (OperationOutcome, SimLog, Vec<OperationEvent>) {
     run_plan(
-        &PlanRequest::Defragment(DefragOptions { move_leader, ..DefragOptions::default() }),
+        &PlanRequest::Defragment(DefragOptions {
+            move_leader: move_leader.into(),
+            ..DefragOptions::default()
+        }),
         healthy(members),
         faults,
     )
@@ -451,7 +454,7 @@ pub(super) fn try_run_plan(
         .filter(|s| matches!(s.action, StepAction::Defragment { .. }))
         .filter_map(|s| s.action.member())
         .collect();
-    let as_leader = plan.steps.iter().any(|s| s.can_be_leader);
+    let as_leader = request.leader_move() != Some(true) || view.voter_count() < 2;
     let name = plan.confirm_name.clone();
     let confirmed = confirm(plan, &AccessMode::ReadWrite, &name).map_err(|e| e.to_string())?;
     let log = Arc::new(Mutex::new(SimLog::default()));

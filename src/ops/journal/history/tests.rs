@@ -44,7 +44,7 @@ fn interrupted_operation_resumes_with_pending_members() {
     let open = history.resumable_operation().unwrap();
     let (number, step) = open.interrupted_step().unwrap();
     assert_eq!((number, &step.title), (2, &format!("defragment {}", view.members[2].id.unwrap())));
-    let Ok(PlanRequest::Defragment(DefragOptions { members, move_leader: true, .. })) =
+    let Ok(PlanRequest::Defragment(DefragOptions { members, move_leader: Some(true), .. })) =
         history.remaining_request(open, &view)
     else {
         panic!("{open:?}")

@@ -59,32 +59,15 @@ pub(in crate::ops) fn check_compacted(before: &ClusterView, now: &ClusterView) -
 /// an older read transaction is open. etcd ends its own during a commit, and takes the value from the statistics of that
 /// transaction (`batchTxBuffered.unsafeCommit`, `backend.begin`), so the next commit or the one after it has it. Before 3.6 the first
 /// can be that of the deletions themselves. etcd commits ten times a second while clients write, and otherwise never.
-const COMMITS_UNTIL_UPDATED: u64 = 3;
+pub(super) const COMMITS_UNTIL_UPDATED: u64 = 3;
 
-/// Returns whether `dbSizeInUse` excludes what a compaction has freed. `compacted` is the member when the compaction had ended. True without
+/// Returns whether `dbSizeInUse` excludes what a compaction has freed. `compacted` is the view when the compaction had ended. True without
 /// `/metrics`.
-pub(in crate::ops) fn is_in_use_updated(compacted: &MemberView, now: &MemberView) -> bool {
+pub(in crate::ops) fn is_in_use_updated(compacted: &ClusterView, now: &MemberView) -> bool {
+    let Some(compacted) = now.id.and_then(|id| compacted.member(id)) else { return true };
     let Some((old, new)) = compacted.metrics.as_ref().zip(now.metrics.as_ref()) else { return true };
     let commits = old.backend_commit.as_ref().zip(new.backend_commit.as_ref());
     // A new process has read the free pages from the file.
     !old.same_process(new)
         || commits.is_none_or(|(old, new)| new.count().saturating_sub(old.count()) >= COMMITS_UNTIL_UPDATED)
-}
-
-/// Returns whether [`is_in_use_updated`] is true of each responding voter for which it `is_needed`.
-pub(in crate::ops) fn check_in_use(
-    compacted: &ClusterView,
-    now: &ClusterView,
-    is_needed: impl Fn(&MemberView) -> bool,
-) -> Condition {
-    let mut voters = now.voters().filter(|m| m.state.is_responding());
-    let is_old = |m: &MemberView| {
-        m.id.and_then(|id| compacted.member(id)).is_some_and(|old| !is_in_use_updated(old, m))
-    };
-    voters.find(|m| is_old(m) && is_needed(m)).map_or(Met, |m| {
-        not_yet(
-            format!("{} does not report yet how much is in use after the compaction", m.label()),
-            "run this again after a client has written",
-        )
-    })
 }

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use super::checks::{check_compacted, check_in_use};
-use crate::model::ClusterView;
+use super::checks::{COMMITS_UNTIL_UPDATED, check_compacted, is_in_use_updated};
+use crate::model::{ClusterView, MemberView};
 use crate::ops::engine::api::{ClusterApi, PollScope};
 use crate::ops::engine::event::OperationEvent;
 use crate::ops::engine::state::{Engine, WaitError};
 use crate::ops::journal::JournalWriter;
-use crate::ops::operations::defrag::schedule::{defrag_rule, depends_on_in_use};
 use crate::ops::plan::Plan;
+
+/// A slow disk puts several writes into one commit.
+const MAX_WRITES: u64 = 15;
 
 impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
     /// Each member deletes the old revisions by itself, and only `/metrics` show when it has finished.
@@ -23,32 +25,43 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             Ok(compacted) => self.wait_for_in_use(compacted).await,
             // The compaction still runs, or a member does not report it: a defragmentation reclaims less then, and does no harm.
             Err(WaitError::NotMet(_)) => {
-                self.may_be_compacting = true;
+                self.is_in_use_stale = true;
                 Ok(self.cluster.refresh_view(PollScope::Status).await)
             }
             Err(error) => Err(error),
         }
     }
 
-    /// Waits until the members report how much is in use after a compaction, if the plan's rule depends on it. `compacted` is the
-    /// view at the end of the compaction.
+    /// Makes the members report how much is in use after a compaction: etcd updates that value only while clients write.
+    /// `compacted` is the view at the end of the compaction.
     pub(in crate::ops) async fn wait_for_in_use(
         &mut self,
         compacted: Arc<ClusterView>,
     ) -> Result<Arc<ClusterView>, WaitError> {
         self.after_compaction = Some(Arc::clone(&compacted));
-        if defrag_rule(&self.plan).is_none() {
-            return Ok(compacted);
+        self.is_in_use_stale = true;
+        for writes in 1..=MAX_WRITES {
+            if self.check_stop().is_err() || !self.cluster.cause_commit().await {
+                break;
+            }
+            self.pause(PollScope::Status).await;
+            if writes >= COMMITS_UNTIL_UPDATED {
+                let view = self.poll_view(PollScope::StatusAndMetrics).await.map_err(WaitError::Stopped)?;
+                if view.responding().all(|m| is_in_use_updated(&compacted, m)) {
+                    self.is_in_use_stale = false;
+                    return Ok(self.cluster.refresh_view(PollScope::Status).await);
+                }
+            }
         }
-        let condition =
-            |plan: &Plan, view: &ClusterView| check_in_use(&compacted, view, |m| depends_on_in_use(plan, m));
-        let timeout = self.timeouts.condition_timeout;
-        let view = match self.wait_for(condition, PollScope::StatusAndMetrics, timeout, 1).await {
-            // No client writes, so etcd does not update the value. `skip_by_rule` explains that.
-            Err(WaitError::NotMet(_)) => compacted,
-            other => other?,
-        };
-        self.after_in_use_wait = Some(Arc::clone(&view));
-        Ok(view)
+        Ok(compacted)
+    }
+
+    pub(in crate::ops) fn describe_freed(&self, before: &ClusterView, after: &ClusterView) -> Option<String> {
+        if self.is_in_use_stale {
+            return Some("etcd does not report yet how much it has freed".into());
+        }
+        let before = before.responding().filter_map(MemberView::in_use).max()?;
+        let after = after.responding().filter_map(MemberView::in_use).max()?;
+        Some(format!("freed {} in each db ({after} in use now)", before.saturating_sub(after)))
     }
 }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use crate::diagnose::thresholds::{QUOTA_WARNING, to_share};
 use crate::model::host::TIMED_OUT;
+use crate::model::units::percent;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState};
 use crate::ops::engine::outcome::StepOutcome;
 use crate::ops::engine::pending_call::{LostCall, new_metrics};
@@ -10,10 +12,7 @@ use crate::ops::plan::conditions::Condition::{self, Met};
 use crate::ops::plan::conditions::{
     Refusal, WAIT, all, check_member, has_leader, is_healthy, no_corrupt, not_yet, voter,
 };
-use crate::ops::plan::{Step, StepAction};
-
-const CONFIRM_HIDDEN: &str =
-    "check that it runs; etcdtop needs /metrics, the cluster lock, and on a follower the peer certificate";
+use crate::ops::plan::{DefragOptions, Step, StepAction};
 
 pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView, member: MemberId) -> Condition {
     let no_snapshot = running_snapshot(view, member).map_or(Met, |reason| not_yet(reason, WAIT));
@@ -25,15 +24,15 @@ pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView, membe
 fn can_spare(view: &ClusterView, member: MemberId) -> Condition {
     let mut healthy = 0;
     let mut missing = Met;
-    // The lag of a hidden voter is unknown, so it counts only while no voter at all is missing.
+    // The lag of a hidden voter is unknown, so it counts only while no voter at all is missing, or no client can write.
     let are_all_up = view.voters().all(|m| m.state.is_healthy() || m.is_confirmed);
     for m in view.voters().filter(|m| m.id != Some(member)) {
         match check_member(view, m) {
             Met => healthy += 1,
-            _ if m.is_confirmed => healthy += usize::from(are_all_up),
+            _ if m.is_confirmed => healthy += usize::from(are_all_up || view.has_no_space()),
             // The last message of a healthy leader gets old while etcdtop waits for a follower. So the follower is named.
             _ if m.is_hidden() && (m.id != view.leader || missing == Met) => {
-                missing = not_yet(format!("no sign of life from {} yet", m.label()), CONFIRM_HIDDEN);
+                missing = not_yet(format!("no sign of life from {} yet", m.label()), "check that it runs");
             }
             // One member at a time, also if another client defragments it.
             reason if m.state == MemberState::Defragmenting => return reason,
@@ -69,21 +68,26 @@ pub(in crate::ops) fn find_full_disk(action: &StepAction, view: &ClusterView) ->
     Some(Refusal::new(m.disk_shortage()?, FREE_DISK_SPACE).to_string())
 }
 
+/// Returns the problem and its next step, if the data in use alone is near the quota.
+pub(in crate::ops) fn find_full_quota(view: &ClusterView, options: &DefragOptions) -> Option<String> {
+    let sizes = view.responding().filter_map(|m| m.in_use().zip(m.quota().bytes().or(options.quota)));
+    let share = sizes.map(|(in_use, quota)| in_use.share_of(quota)).find(|s| *s > to_share(QUOTA_WARNING))?;
+    let disarm = if view.has_no_space() { " --auto-disarm" } else { "" };
+    let arguments = format!("defrag --compaction --keep {}{disarm}", view.revisions_to_keep());
+    Some(format!(
+        "{} of the quota is in use, and a defragmentation cannot free that. To remove old revisions, \
+         run: {}. If that frees too little, delete keys or raise the quota",
+        percent(share),
+        view.connection.etcdtop(&arguments)
+    ))
+}
+
 pub(super) const FREE_DISK_SPACE: &str =
     "free space on that disk, or delete keys and compact, so that less is in use";
 
 /// Returns why the member of this step cannot be defragmented yet, if another client saves a snapshot of it.
 pub(in crate::ops) fn snapshot_of(step: &Step, view: &ClusterView) -> Option<String> {
     running_snapshot(view, step.action.defragmented_member()?)
-}
-
-/// A leader is only defragmented if the confirmed plan says so. Returns the error if it does not.
-pub(in crate::ops) fn find_unplanned_leader(step: &Step, view: &ClusterView) -> Option<String> {
-    let member = step.action.defragmented_member()?;
-    let name = view.name_of(member);
-    (view.leader == Some(member) && !step.can_be_leader).then(|| {
-        format!("{name} is now the leader, and the plan does not defragment a leader: plan it again")
-    })
 }
 
 /// Additional wait for the outcome of a lost call, if `/metrics` worked before the call and fails now.

@@ -51,7 +51,7 @@ impl PlanBuilder<'_> {
     }
 
     pub(super) fn can_snapshot_fill_disk(&self, m: &MemberView) -> bool {
-        self.has_step(StepKind::Snapshot) && m.can_snapshot_fill_disk()
+        self.plan.has_step(StepKind::Snapshot) && m.can_snapshot_fill_disk()
     }
 }
 
@@ -103,7 +103,8 @@ mod tests {
             if let Some(status) = view.members[0].status.as_mut().filter(|_| is_over_quota) {
                 status.db_size = status.db_quota;
             }
-            let result = disk_check(&view, &PlanRequest::RecoverNoSpace { directory: None, keep });
+            let result =
+                disk_check(&view, &PlanRequest::RecoverNoSpace { directory: None, keep, move_leader: None });
             assert_eq!(result, Some(expected), "{members} members, keep {keep}");
         }
     }

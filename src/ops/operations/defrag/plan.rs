@@ -6,16 +6,16 @@ use std::time::Duration;
 use itertools::Itertools;
 
 use super::DefragOptions;
-use super::checks::can_defragment;
-use super::rule::RuleResult;
+use super::checks::{can_defragment, find_full_quota};
+use super::leader::can_move_leader;
+use super::rule::DefragRule;
 use crate::model::known_defects::{DEFECTS, DefectCondition, Release};
-use crate::model::member::join_labels;
+use crate::model::member::{DEFAULT_QUOTA, join_labels};
 use crate::model::units::thousands;
-use crate::model::{AlarmKind, Bytes, ClusterView, MemberId, MemberState, MemberView, Revision, Role};
+use crate::model::{Bytes, ClusterView, MemberId, MemberState, MemberView, Quota, Revision, Role};
 use crate::ops::journal::history::{PastOperation, PastStep, defragmentation_work};
 use crate::ops::journal::resume::NothingLeft;
 use crate::ops::operations::compact::plan::COMPACTION_IS_FINAL;
-use crate::ops::operations::move_leader::plan::move_to_best_voter;
 use crate::ops::plan::builder::{PlanBuilder, name_to_type};
 use crate::ops::plan::conditions::{
     Condition, MAX_LAG, REPAIR_MEMBER, all, diagnose, has_leader, lag, no_corrupt,
@@ -41,24 +41,23 @@ impl<'a> PlanBuilder<'a> {
                 self.plan.skipped.push(format!("{}: never started", m.label()));
             } else if m.learner {
                 self.plan.skipped.push(format!("{}: etcd does not defragment learners", m.label()));
+            } else if m.is_hidden() && options.members.is_empty() {
+                self.plan.skipped.push(format!("{}: not reachable from this host", m.label()));
             } else if !m.state.is_responding() {
                 down.push(format!("{}: it cannot be defragmented now", m.describe_state()));
+            } else if let Some(reason) = rule.and_then(|r| r.reason_to_skip(m, m.in_use()?, options.quota)) {
+                self.plan.skipped.push(format!("{}: {reason}", m.label()));
             } else {
-                match rule.map_or(RuleResult::True, |r| r.evaluate(m, options.quota)) {
-                    RuleResult::True => targets.push(m),
-                    RuleResult::False(reason) => self.plan.skipped.push(format!("{}: {reason}", m.label())),
-                    // To skip the member would be a guess, and a nightly job would repeat it while the file grows.
-                    RuleResult::Unknown(reason) => {
-                        self.block(format!("{}: {reason}", m.label()), "or run without --rule");
-                    }
-                }
+                targets.push(m);
             }
         }
         if targets.is_empty() && !down.is_empty() {
             self.block(down.join("; "), REPAIR_MEMBER);
         } else {
-            if !options.members.is_empty() {
-                self.plan.missing.clone_from(&down);
+            if !options.members.is_empty() && !down.is_empty() {
+                self.plan
+                    .missing
+                    .push(format!("{}. Run it again when every member responds", down.join("; ")));
             }
             self.plan.skipped.extend(down);
         }
@@ -82,19 +81,39 @@ impl<'a> PlanBuilder<'a> {
             }
             _ => format!("Rolling defragmentation of {}", self.input.cluster_name),
         };
-        self.defragment_steps(&targets, options);
+        self.defragment_steps(&targets);
         if options.disarm {
-            self.disarm_steps(AlarmKind::NoSpace);
+            self.disarm_after_defragmentation();
         }
         if self.plan.options.continue_on_error {
             self.plan.after_failure = OnStepFailure::Continue;
         }
         self.defragment_consequences(options, targets.len());
-        if !self.hidden_voter_checks(options, &targets) {
-            self.health_checks();
-        }
+        self.state_leader_rule();
+        self.health_checks(&targets);
+        self.quota_use_checks(options);
         self.disk_checks(&targets);
-        self.defragment_warnings(options, &targets);
+        self.defragment_warnings(&targets);
+    }
+
+    /// If the plan has a rule and steps, the engine checks the size in use again at its end.
+    fn quota_use_checks(&mut self, options: &DefragOptions) {
+        let view = self.input.view;
+        let unknown = join_labels(view.responding().filter(|m| m.quota() == Quota::Unknown));
+        if !unknown.is_empty()
+            && options.quota.is_none()
+            && options.rule.as_ref().is_some_and(DefragRule::needs_quota)
+        {
+            self.warn(format!("the quota of {unknown} is unknown, so the rule assumes {DEFAULT_QUOTA}: set --quota or --metrics-url"));
+        }
+        if self.compacts() {
+            return;
+        }
+        let Some(line) = find_full_quota(view, options) else { return };
+        match options.rule {
+            Some(_) if self.plan.steps.is_empty() => self.plan.missing.push(line),
+            _ => self.warn(line),
+        }
     }
 
     /// Compacts all but the newest `keep` revisions.
@@ -123,8 +142,11 @@ impl<'a> PlanBuilder<'a> {
 
     /// Checks that the voters are healthy and have caught up, that there is one leader, and that CORRUPT is not raised. An unhealthy
     /// voter blocks only a defragmentation that could cost the quorum.
-    pub(in crate::ops) fn health_checks(&mut self) {
+    pub(in crate::ops) fn health_checks(&mut self, targets: &[&MemberView]) {
         let view = self.input.view;
+        if view.lacks_only_hidden_voters() {
+            return self.hidden_voter_checks(targets);
+        }
         let voters = self.voters();
         let mut defragmented = self.plan.steps.iter().filter_map(|s| s.action.defragmented_member());
         let is_safe = defragmented.all(|m| can_defragment(view, m) == Condition::Met);
@@ -154,8 +176,7 @@ impl<'a> PlanBuilder<'a> {
             let states = unhealthy.iter().map(|m| m.describe_state()).join(", ");
             self.add_check(result, format!("{states} ({count}). {advice}"));
         } else {
-            let next = advise_on_hidden(view);
-            self.add_check(result, format!("{count}, and the health of {out_of_reach} is unknown: not reachable from this host; {next}"));
+            self.add_check(result, format!("{count}, and the health of {out_of_reach} is unknown: not reachable from this host; add a tunnel or another URL for each to --endpoints"));
         }
         let leader = view.leader.map(|id| view.name_of(id)).unwrap_or_default();
         let term = view.term.map_or_else(String::new, |t| format!(", term {}", t.0));
@@ -174,38 +195,33 @@ impl<'a> PlanBuilder<'a> {
         self.require(no_corrupt(view), "no CORRUPT alarm");
     }
 
-    /// Replaces [`Self::health_checks`] if the user has named the members, and the other voters are healthy or hidden. The engine
-    /// waits for a sign of life from the hidden ones. Returns whether that is the case.
-    fn hidden_voter_checks(&mut self, options: &DefragOptions, targets: &[&MemberView]) -> bool {
+    /// Checks a cluster whose voters are all healthy or hidden. The engine waits for a sign of life from the hidden ones.
+    fn hidden_voter_checks(&mut self, targets: &[&MemberView]) {
         let mut view = self.input.view.clone();
-        if options.members.is_empty()
-            || options.members.iter().filter_map(|id| view.member(*id)).any(MemberView::is_hidden)
-            || !lacks_only_hidden_voters(&view)
-        {
-            return false;
-        }
         view.members.iter_mut().for_each(|m| m.is_confirmed = m.is_hidden());
-        let hidden = join_labels(view.voters().filter(|m| m.is_hidden()));
-        self.warn(format!("{hidden}: connected, but not reachable from this host, so the lag is unknown. Each step waits for a sign of life"));
+        self.warn(advise_on_hidden(&view));
         let conditions = targets.iter().filter_map(|m| m.id).map(|id| can_defragment(&view, id));
         self.require(all(conditions), "no voter is known to be down");
         self.require(has_leader(&view, self.plan.cluster), "one leader");
         self.require(no_corrupt(&view), "no CORRUPT alarm");
-        if view.has_no_space() {
-            self.warn(
-                "under NOSPACE there is no cluster lock: make sure that no other member is defragmented now",
-            );
+        // A rule belongs to a timer, and the timers of all hosts start together.
+        if view.has_no_space()
+            && matches!(self.plan.request, PlanRequest::Defragment(DefragOptions { rule: Some(_), .. }))
+        {
+            let next = format!("run by hand: {}", view.connection.etcdtop("recover nospace"));
+            self.block("under NOSPACE no cluster lock keeps the jobs of the hosts apart", next);
+        } else if view.has_no_space() {
+            self.warn("under NOSPACE there is no cluster lock: make sure that no other host defragments now");
         }
-        if options.move_leader
+        if self.plan.request.leader_move() == Some(true)
             && targets.iter().any(|m| m.id == view.leader)
-            && Some(view.healthy_voter_count()) < view.quorum()
+            && !can_move_leader(&view)
         {
             self.block(
                 "this host reaches too few voters to move the leader",
                 "run this without --move-leader",
             );
         }
-        true
     }
 
     /// Returns the expected reclaimed bytes, and the db size, of all members together.
@@ -237,10 +253,13 @@ impl<'a> PlanBuilder<'a> {
         }
     }
 
-    fn defragment_warnings(&mut self, options: &DefragOptions, targets: &[&'a MemberView]) {
+    fn defragment_warnings(&mut self, targets: &[&'a MemberView]) {
         let (reclaimable, size) = self.reclaimable();
         if size.0 > 0 && reclaimable.0 < size.0 / 50 && !self.compacts() {
             self.warn(format!("it reclaims almost nothing: about {reclaimable} of {size}"));
+        }
+        if self.plan.steps.is_empty() {
+            return;
         }
         self.snapshot_check();
         self.defect_checks(targets);
@@ -257,9 +276,6 @@ impl<'a> PlanBuilder<'a> {
             self.warn(format!(
                 "only {voters} voter{plural}: clients may have to wait while a member is defragmented"
             ));
-        } else if has_leader && !options.move_leader {
-            self.plan.confirm_reason =
-                Some("the leader is not moved first: its clients wait, and short leases expire".into());
         } else if targets.len() > 1 || has_leader {
             self.plan.confirm_reason.get_or_insert("the clients of each member wait during its turn".into());
         }
@@ -288,18 +304,10 @@ impl<'a> PlanBuilder<'a> {
         }
     }
 
-    pub(in crate::ops) fn defragment_steps(&mut self, targets: &[&'a MemberView], options: &DefragOptions) {
-        let leader = self.input.view.leader;
-        // If the plan defragments a leader at all, any member may be the leader when it is its turn.
-        let is_only_voter = self.voters().len() < 2;
-        let as_leader = (!options.move_leader || is_only_voter)
-            && targets.iter().any(|m| m.id.is_some() && m.id == leader);
+    pub(in crate::ops) fn defragment_steps(&mut self, targets: &[&'a MemberView]) {
         for m in targets {
             let Some(id) = m.id else { continue };
-            if options.move_leader && Some(id) == leader {
-                self.move_step(id, targets);
-            }
-            let in_use = m.status.as_ref().and_then(|s| s.db_size_in_use);
+            let in_use = m.in_use();
             let subject = Subject::members([m.label()]);
             let title = format!("defragment {}", m.label());
             let etcdctl = etcdctl_for_member(self.input.view, id, "defrag");
@@ -307,7 +315,6 @@ impl<'a> PlanBuilder<'a> {
                 estimate: self.estimate(id, in_use),
                 before: m.db_size(),
                 after: in_use,
-                can_be_leader: as_leader,
                 ..Step::new(StepAction::Defragment { member: id }, subject, title, etcdctl)
             });
         }
@@ -319,29 +326,19 @@ impl<'a> PlanBuilder<'a> {
         let rate = rates.get(&id).or_else(|| rates.values().next()).filter(|r| **r > 0.0)?;
         Duration::try_from_secs_f64(defragmentation_work(in_use?) / rate).ok()
     }
-
-    fn move_step(&mut self, from: MemberId, targets: &[&'a MemberView]) {
-        let is_target = |m: &MemberView| targets.iter().any(|target| target.id == m.id);
-        match move_to_best_voter(self.input.view, from, self.input.different_data, is_target) {
-            Some(step) => self.plan.steps.push(step),
-            None => self.plan.skipped.push("moving the leader: no other voter is healthy".into()),
-        }
-    }
 }
 
-/// Without `/metrics`, nothing can show that the hidden voters run.
-fn lacks_only_hidden_voters(view: &ClusterView) -> bool {
-    view.voters().any(MemberView::is_hidden)
-        && view.voters().all(|m| m.state.is_healthy() || m.is_hidden())
-        && view.responding().any(|m| m.metrics.is_some() && m.metrics_error.is_none())
-}
-
-fn advise_on_hidden(view: &ClusterView) -> String {
-    let tunnels = "add a tunnel or another URL for each to --endpoints";
-    let visible = view.voters().find(|m| m.state.is_healthy());
-    let Some(m) = visible.filter(|_| lacks_only_hidden_voters(view)) else { return tunnels.into() };
-    let command = view.connection.etcdtop(&format!("defrag --member {}", m.argument()));
-    format!("{tunnels}, or defragment only {}: {command}", m.label())
+/// Returns the command for the hosts of hidden voters. Unlike `recover nospace`, it also works after the alarm has ended.
+pub(in crate::ops) fn advise_on_hidden(view: &ClusterView) -> String {
+    let hidden = view.voters().filter(|m| m.is_hidden()).collect_vec();
+    let arguments = if view.has_no_space() { "defrag --auto-disarm" } else { "defrag" };
+    let urls = hidden.iter().filter_map(|m| m.client_urls.first());
+    let commands =
+        urls.map(|url| view.connection.etcdtop_at(&url.to_string(), arguments)).unique().join(", then ");
+    format!(
+        "this host cannot reach {}. On each of their hosts, one at a time, run: {commands}",
+        join_labels(hidden)
+    )
 }
 
 impl PastOperation {
@@ -419,8 +416,8 @@ mod tests {
         };
         let named = plan(vec![id(3), id(4)], Vec::new());
         assert_eq!((named.steps.len(), named.blocking_checks().count()), (1, 0), "{:?}", named.checks);
-        assert_eq!(named.missing, ["the connection to m5 is refused: it cannot be defragmented now"]);
-        assert_eq!(named.missing, named.skipped);
+        assert_eq!(named.skipped, ["the connection to m5 is refused: it cannot be defragmented now"]);
+        assert!(named.missing[0].starts_with(&named.skipped[0]), "{:?}", named.missing);
         for left_out in [plan(vec![id(3), id(4)], vec![id(4)]), plan(Vec::new(), Vec::new())] {
             assert!(left_out.missing.is_empty(), "{:?}", left_out.missing);
         }

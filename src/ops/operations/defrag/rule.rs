@@ -1,5 +1,5 @@
 //! The rules of etcd-defrag, such as `dbQuotaUsage > 0.8 || dbSize - dbSizeInUse > 200*1024*1024`, with the same variables and
-//! operators. Numbers are 64-bit floats, as there.
+//! operators. Numbers are 64-bit floats, as there. `dbFragmented` is our addition.
 //!
 //! No crate fits: evalexpr is AGPL, fasteval and meval are unmaintained, and exmex 0.20 has no `!` and evaluates the rule above
 //! wrongly, because its `||` does not bind weaker than `>`.
@@ -8,6 +8,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::diagnose::thresholds::fragmentation;
+use crate::model::member::DEFAULT_QUOTA;
 use crate::model::{Bytes, MemberView, Quota};
 
 /// A condition on the sizes of a member. Journals store its text.
@@ -18,7 +20,7 @@ pub struct DefragRule(String);
 /// A text that is not a rule. `at` is the position of the problem, in bytes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "rule {text:?}, at {at}: {reason}; the variables are dbSize, dbSizeInUse, dbSizeFree, dbQuota, dbQuotaUsage"
+    "rule {text:?}, at {at}: {reason}; the variables are dbSize, dbSizeInUse, dbSizeFree, dbQuota, dbQuotaUsage, dbFragmented"
 )]
 pub struct DefragRuleError {
     text: String,
@@ -26,13 +28,12 @@ pub struct DefragRuleError {
     reason: String,
 }
 
-/// Sizes of a member in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Variables {
-    size: f64,
-    in_use: f64,
-    /// Infinite without a quota.
-    quota: f64,
+    size: Bytes,
+    in_use: Bytes,
+    /// `None` without a limit.
+    quota: Option<Bytes>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -160,6 +161,9 @@ impl RuleParser<'_> {
     /// Reads a number, a variable, `true` or `false`.
     fn word(&mut self) -> Result<RuleValue, DefragRuleError> {
         let Variables { size, in_use, quota } = *self.variables;
+        let is_fragmented = fragmentation(size, in_use, quota).is_some();
+        let (size, in_use, quota) =
+            (size.as_f64(), in_use.as_f64(), quota.map_or(f64::INFINITY, Bytes::as_f64));
         let rest = self.rest();
         let end =
             rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '.' && c != '_').unwrap_or(rest.len());
@@ -171,6 +175,7 @@ impl RuleParser<'_> {
             "dbSizeFree" => Number(size - in_use),
             "dbQuota" => Number(quota),
             "dbQuotaUsage" => Number(size / quota),
+            "dbFragmented" => Truth(is_fragmented),
             "true" => Truth(true),
             "false" => Truth(false),
             word => match word.parse() {
@@ -195,34 +200,29 @@ impl DefragRule {
         RuleParser { text: &self.0, variables, at: 0, depth: 0 }.rule().unwrap_or(false)
     }
 
-    /// `quota` is assumed for a member that does not report its own.
-    pub(in crate::ops) fn evaluate(&self, m: &MemberView, quota: Option<Bytes>) -> RuleResult {
-        let sizes = m.status.as_ref().and_then(|s| s.db_size.zip(s.db_size_in_use));
-        let Some((size, in_use)) = sizes else {
-            return RuleResult::Unknown(format!("the rule {self} needs its sizes, which are unknown"));
-        };
-        let quota = m.quota().bytes().or(quota);
-        if quota.is_none() && m.quota() == Quota::Unknown && self.0.contains("dbQuota") {
-            return RuleResult::Unknown(format!(
-                "the rule {self} needs its quota, which is unknown: set --quota, or --metrics-url if etcd serves /metrics elsewhere"
-            ));
-        }
-        let quota = quota.map_or(f64::INFINITY, Bytes::as_f64);
-        if self.is_true(&Variables { size: size.as_f64(), in_use: in_use.as_f64(), quota }) {
-            return RuleResult::True;
-        }
-        RuleResult::False(format!("the rule {self} is false for a db size of {size} with {in_use} in use"))
+    /// Returns whether the result can depend on the quota.
+    pub(super) fn needs_quota(&self) -> bool {
+        self.0.contains("dbQuota") || self.0.contains("dbFragmented")
     }
-}
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[must_use]
-pub enum RuleResult {
-    True,
-    /// The text has the sizes.
-    False(String),
-    /// The text names the unknown value.
-    Unknown(String),
+    /// Returns `None` unless the rule is false for the member with this size in use. `quota` is assumed for a member that
+    /// does not report its own.
+    pub(super) fn reason_to_skip(
+        &self,
+        m: &MemberView,
+        in_use: Bytes,
+        quota: Option<Bytes>,
+    ) -> Option<String> {
+        let size = m.db_size()?;
+        let quota = match m.quota() {
+            Quota::Unknown => quota.or(Some(DEFAULT_QUOTA)),
+            known => known.bytes().or(quota),
+        };
+        if self.is_true(&Variables { size, in_use, quota }) {
+            return None;
+        }
+        Some(format!("the rule {self} is false for a db size of {size} with {in_use} in use"))
+    }
 }
 
 impl TryFrom<String> for DefragRule {
@@ -243,30 +243,34 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const MIB: f64 = 1024.0 * 1024.0;
+    const MIB: u64 = 1024 * 1024;
 
     #[test]
-    #[allow(clippy::cast_precision_loss)]
     fn rules_in_the_documentation_of_etcd_defrag() {
         // Each example of its README, on both sides of its threshold.
         for (rule, size, in_use, quota, expected) in [
-            ("dbSize > dbQuota*80/100", 81.0, 10.0, 100.0, true),
-            ("dbSize > dbQuota*80/100", 80.0, 10.0, 100.0, false),
-            ("dbQuotaUsage > 0.8", 81.0, 10.0, 100.0, true),
-            ("dbQuotaUsage > 0.8", 80.0, 10.0, 100.0, false),
-            ("dbSize - dbSizeInUse > 200*1024*1024", 300.0 * MIB, 99.0 * MIB, 0.0, true),
-            ("dbSize - dbSizeInUse > 200*1024*1024", 300.0 * MIB, 100.0 * MIB, 0.0, false),
-            ("dbSizeFree > 200*1024*1024", 300.0 * MIB, 99.0 * MIB, 0.0, true),
-            ("dbQuotaUsage > 0.8 || dbSize - dbSizeInUse > 200*1024*1024", 10.0, 10.0, 12.0, true),
-            ("dbQuotaUsage > 0.8 || dbSize - dbSizeInUse > 200*1024*1024", 10.0, 10.0, 100.0, false),
-            ("dbSizeFree > 100*1024*1024 && dbSize > 300*1024*1024", 400.0 * MIB, 200.0 * MIB, 0.0, true),
-            ("dbSizeFree > 100*1024*1024 && dbSize > 300*1024*1024", 250.0 * MIB, 50.0 * MIB, 0.0, false),
-            ("!(dbSize < 10) && 2 + 3 * 4 == 14", 10.0, 1.0, 1.0, true),
-            ("10 - 3 - 2 == 5", 1.0, 1.0, 1.0, true),
-            ("true", 1.0, 1.0, 1.0, true),
+            ("dbSize > dbQuota*80/100", 81, 10, 100, true),
+            ("dbSize > dbQuota*80/100", 80, 10, 100, false),
+            ("dbQuotaUsage > 0.8", 81, 10, 100, true),
+            ("dbQuotaUsage > 0.8", 80, 10, 100, false),
+            ("dbSize - dbSizeInUse > 200*1024*1024", 300 * MIB, 99 * MIB, 0, true),
+            ("dbSize - dbSizeInUse > 200*1024*1024", 300 * MIB, 100 * MIB, 0, false),
+            ("dbSizeFree > 200*1024*1024", 300 * MIB, 99 * MIB, 0, true),
+            ("dbQuotaUsage > 0.8 || dbSize - dbSizeInUse > 200*1024*1024", 10, 10, 12, true),
+            ("dbQuotaUsage > 0.8 || dbSize - dbSizeInUse > 200*1024*1024", 10, 10, 100, false),
+            ("dbSizeFree > 100*1024*1024 && dbSize > 300*1024*1024", 400 * MIB, 200 * MIB, 0, true),
+            ("dbSizeFree > 100*1024*1024 && dbSize > 300*1024*1024", 250 * MIB, 50 * MIB, 0, false),
+            ("!(dbSize < 10) && 2 + 3 * 4 == 14", 10, 1, 1, true),
+            ("10 - 3 - 2 == 5", 1, 1, 1, true),
+            ("dbFragmented", 266 * MIB, 77 * MIB, 2_048 * MIB, true),
+            ("dbFragmented", 266 * MIB, 140 * MIB, 2_048 * MIB, false),
+            ("dbFragmented", 85, 79, 100, true),
+            ("dbFragmented", 99, 81, 100, true),
+            ("dbFragmented", 92, 91, 100, false),
+            ("true", 1, 1, 1, true),
         ] {
             let read = DefragRule::parse(rule).unwrap();
-            let v = Variables { size, in_use, quota };
+            let v = Variables { size: Bytes(size), in_use: Bytes(in_use), quota: Some(Bytes(quota)) };
             assert_eq!(read.is_true(&v), expected, "{rule} with {v:?}");
         }
     }

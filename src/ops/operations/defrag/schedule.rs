@@ -4,19 +4,16 @@
 use std::time::Duration;
 
 use super::checks::{check_before, snapshot_of};
-use super::rule::{DefragRule, RuleResult};
 use crate::model::units::{age, short_duration};
 use crate::model::{Bytes, ClusterView, MemberView};
 use crate::ops::engine::announcement::AnnouncedState;
 use crate::ops::engine::api::{ClusterApi, PollScope};
 use crate::ops::engine::event::OperationEvent;
-use crate::ops::engine::outcome::{OperationOutcome, StepOutcome};
+use crate::ops::engine::outcome::OperationOutcome;
 use crate::ops::engine::state::{Engine, WaitError};
 use crate::ops::journal::JournalWriter;
-use crate::ops::operations::compact::checks::is_in_use_updated;
-use crate::ops::operations::move_leader::plan::move_to_best_voter;
 use crate::ops::plan::conditions::Condition;
-use crate::ops::plan::{OnStepFailure, Plan, PlanRequest, Step, StepAction};
+use crate::ops::plan::{DefragOptions, OnStepFailure, Plan, PlanRequest, Step, StepAction};
 
 #[derive(Debug, Default)]
 pub(in crate::ops) struct RollingState {
@@ -147,85 +144,34 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         })
     }
 
-    /// Returns the outcome of a step that is not needed any more, or whose rule cannot be evaluated.
-    pub(in crate::ops) fn skip_by_rule(&self, step: &Step, view: &ClusterView) -> Option<StepOutcome> {
-        let plan = &self.plan;
-        let after_compaction = self.after_compaction.as_deref();
-        if let (StepAction::MoveLeader { .. }, PlanRequest::Defragment(_), Some(leader)) =
-            (&step.action, &plan.request, view.leader)
+    /// Returns why the current step is not needed any more.
+    pub(in crate::ops) fn find_needless(&self, view: &ClusterView) -> Option<String> {
+        let step = self.step();
+        if let StepAction::MoveLeader { from, .. } = step.action
+            && self.is_move_before_defrag()
+            && view.leader != Some(from)
         {
-            let name = view.name_of(leader);
-            let reason = match self.pending().iter().find(|s| s.action.defragmented_member() == Some(leader))
-            {
-                None => format!("{name} is now the leader and does not have to be moved"),
-                Some(of_leader) => match self.skip_by_rule(of_leader, view)? {
-                    StepOutcome::NotNeeded(_) => {
-                        format!("{name} needs no defragmentation and stays the leader")
-                    }
-                    skipped => return Some(skipped),
-                },
-            };
-            return Some(StepOutcome::NotNeeded(reason));
+            return Some(format!("{} is not the leader any more", view.name_of(from)));
         }
         let id = step.action.defragmented_member()?;
         let m = view.member(id)?;
-        let compacted = after_compaction.and_then(|view| view.member(id));
-        let before =
-            if after_compaction.is_some() { compacted.and_then(MemberView::db_size) } else { step.before };
+        let before = match &self.after_compaction {
+            Some(compacted) => compacted.member(id).and_then(MemberView::db_size),
+            None => step.before,
+        };
         // Only a defragmentation makes a file smaller.
         if let Some((before, now)) = before.zip(m.db_size()).filter(|(before, now)| now < before) {
-            return Some(StepOutcome::NotNeeded(format!(
-                "another client has defragmented it: {before} to {now}"
-            )));
+            return Some(format!("another client has defragmented it: {before} to {now}"));
         }
-        let (rule, quota) = defrag_rule(plan)?;
-        match rule.evaluate(m, quota) {
-            RuleResult::True => None,
-            RuleResult::False(mut reason) => {
-                let is_old = compacted.is_some_and(|then| !is_in_use_updated(then, m));
-                if is_old && depends_on_in_use(plan, m) {
-                    // The engine did not wait for a member if the rule was already true. The old value can rise before it falls.
-                    let earlier = self.after_in_use_wait.as_ref().and_then(|view| view.member(id));
-                    if earlier.is_some_and(|then| matches!(rule.evaluate(then, quota), RuleResult::True)) {
-                        return None;
-                    }
-                    reason += "; the size in use may be from before the compaction: run this again after a client has written";
-                } else if self.may_be_compacting && depends_on_in_use(plan, m) {
-                    reason += "; the compaction may still be running: run this again later";
-                }
-                Some(StepOutcome::NotNeeded(reason))
-            }
-            RuleResult::Unknown(reason) => Some(StepOutcome::Skipped(format!("not done: {reason}"))),
-        }
-    }
-
-    /// Returns a new order of the remaining steps, if the current one defragments the leader too early: the leader must be the last. If the plan moves
-    /// the leader, that comes right before it.
-    pub(in crate::ops) fn move_leader_last(&self, view: &ClusterView) -> Option<Vec<Step>> {
-        let plan = &self.plan;
-        let first = self.step();
-        let pending = self.pending();
-        let leader = first.action.defragmented_member().filter(|m| Some(*m) == view.leader)?;
-        let moves_leader = matches!(&plan.request, PlanRequest::Defragment(options) if options.move_leader)
-            && !first.can_be_leader;
-        let is_planned = |m: &MemberView| {
-            plan.steps.iter().any(|s| s.action.defragmented_member().is_some_and(|id| Some(id) == m.id))
-        };
-        let move_step = if moves_leader {
-            move_to_best_voter(view, leader, &plan.different_data, is_planned)
-        } else {
-            None
-        };
-        if move_step.is_none() && !pending.iter().any(|s| s.action.defragmented_member().is_some()) {
+        let PlanRequest::Defragment(DefragOptions { rule: Some(rule), quota, .. }) = &self.plan.request
+        else {
             return None;
+        };
+        if self.is_in_use_stale {
+            // The compaction may have freed everything.
+            rule.reason_to_skip(m, Bytes(0), *quota)?;
         }
-        let is_replaced =
-            |s: &&Step| move_step.is_some() && matches!(s.action, StepAction::MoveLeader { .. });
-        let mut steps: Vec<_> = pending.iter().filter(|s| !is_replaced(s)).cloned().collect();
-        let end =
-            steps.iter().rposition(|s| s.action.defragmented_member().is_some()).map_or(0, |last| last + 1);
-        steps.splice(end..end, move_step.into_iter().chain([first.clone()]));
-        Some(steps)
+        rule.reason_to_skip(m, m.in_use()?, *quota)
     }
 
     /// Returns the remaining steps, with the first follower in front that can be defragmented now.
@@ -240,25 +186,4 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         steps[..=next].rotate_right(1);
         Some(steps)
     }
-}
-
-/// Returns the rule that decides which members are defragmented, and the quota of members that do not report theirs.
-pub(in crate::ops) fn defrag_rule(plan: &Plan) -> Option<(&DefragRule, Option<Bytes>)> {
-    let PlanRequest::Defragment(options) = &plan.request else { return None };
-    Some((options.rule.as_ref()?, options.quota))
-}
-
-/// Returns whether the plan's rule would have another result for this member if less of its file was in use. It tries 100 values.
-pub(in crate::ops) fn depends_on_in_use(plan: &Plan, m: &MemberView) -> bool {
-    let Some((rule, quota)) = defrag_rule(plan) else { return false };
-    let is_true = |m: &MemberView| matches!(rule.evaluate(m, quota), RuleResult::True);
-    let now = is_true(m);
-    let Some(in_use) = m.status.as_ref().and_then(|s| s.db_size_in_use) else { return false };
-    let mut smaller = m.clone();
-    (0..100).any(|share| {
-        if let Some(status) = &mut smaller.status {
-            status.db_size_in_use = Some(Bytes(in_use.0 / 100 * share));
-        }
-        is_true(&smaller) != now
-    })
 }

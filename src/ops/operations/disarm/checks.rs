@@ -72,7 +72,7 @@ fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, be
     else {
         return Met;
     };
-    let in_use = m.status.as_ref().and_then(|s| s.db_size_in_use).unwrap_or(size);
+    let in_use = m.in_use().unwrap_or(size);
     let first = if let Some(advice) = view.advise_larger_quota(size) {
         advice
     } else if m.learner {

@@ -7,6 +7,7 @@ use crate::model::{AlarmKind, ClusterView, MemberId, MemberState, Quota};
 use crate::ops::engine::api::CallOutput;
 use crate::ops::engine::call::{CALL_TIMEOUT, CallContext};
 use crate::ops::journal::resume::NothingLeft;
+use crate::ops::operations::defrag::plan::advise_on_hidden;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::Condition;
 use crate::ops::plan::{PlanRequest, Step, StepAction, Subject};
@@ -58,10 +59,39 @@ impl PlanBuilder<'_> {
             return;
         }
         for member in members {
-            let title = format!("disarm {kind} of {}", view.name_of(member));
-            let action = StepAction::Disarm { member: Some(member), alarm: kind, below };
-            self.step(action, Subject::members([view.name_of(member)]), title, etcdctl.clone());
+            self.disarm_step(member, kind);
         }
+    }
+
+    fn disarm_step(&mut self, member: MemberId, alarm: AlarmKind) {
+        let below = self.plan.options.disarm_below.unwrap_or_default();
+        let name = self.input.view.name_of(member);
+        let title = format!("disarm {alarm} of {name}");
+        let action = StepAction::Disarm { member: Some(member), alarm, below };
+        self.step(
+            action,
+            Subject::members([name]),
+            title,
+            self.input.view.connection.etcdctl("alarm disarm"),
+        );
+    }
+
+    /// Disarms NOSPACE, except for hidden voters: the plan does not defragment them, so their files are still full.
+    pub(in crate::ops) fn disarm_after_defragmentation(&mut self) {
+        let view = self.input.view;
+        let (hidden, others): (Vec<_>, Vec<_>) = view
+            .alarm_member_ids(AlarmKind::NoSpace)
+            .partition(|id| view.voters().any(|m| m.id == Some(*id) && m.is_hidden()));
+        if hidden.is_empty() {
+            return self.disarm_steps(AlarmKind::NoSpace);
+        }
+        for member in others {
+            self.disarm_step(member, AlarmKind::NoSpace);
+        }
+        self.plan
+            .skipped
+            .push("the alarms of the other members: writes fail until those are disarmed".into());
+        self.plan.missing.push(format!("NOSPACE stays raised, because {}", advise_on_hidden(view)));
     }
 
     /// Warns of members whose db size or quota is unknown: disarming NOSPACE assumes that their files are below the quota.

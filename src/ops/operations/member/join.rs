@@ -96,7 +96,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             self.check_stop()?;
             self.cluster.sleep(POLL_INTERVAL).await;
         };
-        self.start_step().await?;
+        self.start_step().await;
         let stats = StepStats { note: Some(note), ..StepStats::default() };
         Ok(Some(self.end_step(StepOutcome::Done, stats).await))
     }

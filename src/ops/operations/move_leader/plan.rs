@@ -57,21 +57,21 @@ impl Step {
     }
 }
 
-/// Returns the step that moves the leader from a member to a healthy voter. It prefers members that are defragmented before (`is_done`),
-/// are near a quorum, and have caught up. None if no other voter is healthy.
+/// Returns the step that moves the leader from a member to a healthy voter. It prefers members that are near a quorum,
+/// have caught up, and are not `avoided`. None if no other voter is healthy.
 pub(in crate::ops) fn move_to_best_voter(
     view: &ClusterView,
     from: MemberId,
     different_data: &[MemberId],
-    is_done: impl Fn(&MemberView) -> bool,
+    avoided: Option<MemberId>,
 ) -> Option<Step> {
     let is_behind = |m: &MemberView| lag(view, m).is_none_or(|lag| lag > MAX_LAG);
     let best = other_healthy_voters(view, Some(from)).min_by_key(|m| {
         (
             view.has_different_data(m) || m.id.is_some_and(|id| different_data.contains(&id)),
-            !is_done(m),
             is_far(view, m, from),
             is_behind(m),
+            m.id == avoided,
             m.latency,
         )
     })?;
@@ -161,7 +161,7 @@ mod tests {
             m.metrics_mut().peer_rtt =
                 ids.iter().enumerate().map(|(j, id)| (*id, histogram((i < 3) == (j < 3)))).collect();
         }
-        let step = move_to_best_voter(&view, ids[0], &[], |_| true).unwrap();
+        let step = move_to_best_voter(&view, ids[0], &[], None).unwrap();
         assert!(ids[3..].contains(&step.action.member().unwrap()), "{}", step.title);
     }
 

@@ -2,12 +2,11 @@
 
 use super::PerfOptions;
 use crate::model::host::WAL_SEGMENT;
+use crate::model::member::DEFAULT_QUOTA;
 use crate::model::units::percent;
 use crate::model::{Bytes, ClusterId, ClusterView, Quota};
 use crate::ops::plan::conditions::Condition::{self, Met};
 use crate::ops::plan::conditions::{all, failed, has_leader, is_healthy, is_steady};
-
-pub(super) const DEFAULT_QUOTA: Bytes = Bytes(2 << 30);
 
 /// The rest of the quota is for other clients, and for the removal of the test keys.
 pub(super) const MAX_PERF_QUOTA_SHARE: f64 = 0.8;

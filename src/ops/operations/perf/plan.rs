@@ -1,8 +1,9 @@
 //! Plans the performance check.
 
-use super::checks::{DEFAULT_QUOTA, MAX_PERF_QUOTA_SHARE, check_before};
+use super::checks::{MAX_PERF_QUOTA_SHARE, check_before};
 use super::{ClusterUsage, OBSERVATION_TIME, PerfOptions};
 use crate::model::Quota;
+use crate::model::member::DEFAULT_QUOTA;
 use crate::model::member::join_labels;
 use crate::model::text::shell_quoted;
 use crate::model::units::{percent, span, thousands};

@@ -1,11 +1,11 @@
 //! Plans the recovery from NOSPACE, and sends its test write.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::etcd::EtcdError;
 use crate::model::text::shell_quoted;
 use crate::model::units::{percent, thousands};
-use crate::model::{AlarmKind, Bytes, ClusterView, MemberView};
+use crate::model::{Bytes, ClusterView, MemberView};
 use crate::ops::engine::api::CallOutput;
 use crate::ops::engine::call::{CALL_TIMEOUT, CallContext};
 use crate::ops::journal::history::PastOperation;
@@ -40,8 +40,8 @@ impl<'a> PlanBuilder<'a> {
         let full = sizes.into_iter().find(|(m, size, quota)| m.learner && size.share_of(*quota) >= below);
         if let Some((m, size, quota)) = full {
             let label = m.label();
-            self.block(format!(
-                "{label} is a learner, cannot be defragmented, and would raise the alarm again: its db size is {size} of its quota {quota}"), "promote it, or remove it and add it again afterwards");
+            self.warn(format!(
+                "{label} is a learner, cannot be defragmented, and would raise the alarm again: its db size is {size} of its quota {quota}. Promote it, or remove it and add it again afterwards"));
         }
     }
 
@@ -63,31 +63,41 @@ impl<'a> PlanBuilder<'a> {
             self.snapshot_check();
         }
         self.compact_first(keep);
-        let options = DefragOptions::default();
-        let targets = self.targets(&options);
-        self.defragment_steps(&targets, &options);
-        self.disarm_steps(AlarmKind::NoSpace);
+        let targets = self.targets(&DefragOptions::default());
+        self.defragment_steps(&targets);
+        self.disarm_after_defragmentation();
         let key = self.input.test_key.to_owned();
         let quoted = shell_quoted(&key);
         let etcdctl = [format!("put {quoted} etcdtop"), format!("del {quoted}")]
             .map(|arguments| self.input.view.connection.etcdctl(&arguments))
             .join(" && ");
-        self.step(StepAction::TestWrite { key }, Subject::Cluster, "test that writes work".into(), etcdctl);
+        if self.plan.missing.is_empty() {
+            self.step(
+                StepAction::TestWrite { key },
+                Subject::Cluster,
+                "test that writes work".into(),
+                etcdctl,
+            );
+        }
         let reason = if self.compacts() {
             COMPACTION_IS_FINAL
         } else {
-            "short leases may expire while the leader is defragmented"
+            "the clients of each member wait during its turn"
         };
         self.plan.confirm_reason = Some(reason.into());
         let below = self.plan.options.disarm_below.unwrap_or_default().share();
         let first = if self.compacts() { "Removes old revisions, defragments" } else { "Defragments" };
-        self.add_consequence(format!("{first} one member at a time, disarms the alarm when every db is below {} of its quota, and tests it with a put and a delete of its own key.", percent(below)));
+        self.add_consequence(format!(
+            "{first} one member at a time, and disarms the alarm when every db is below {} of its quota.",
+            percent(below)
+        ));
         let raise = self.input.view.quota_advice("raise --quota-backend-bytes");
         self.add_consequence(format!(
             "Afterwards find out what fills the database. If the data is needed, {raise}. \
              etcd suggests at most 8 GiB."
         ));
-        self.health_checks();
+        self.state_leader_rule();
+        self.health_checks(&targets);
         self.disk_checks(&targets);
         self.defect_checks(&targets);
         self.small_quota_check();
@@ -98,7 +108,7 @@ impl<'a> PlanBuilder<'a> {
 
     /// A defragmentation does not help against what is in use.
     fn in_use_check(&mut self, below: f64, keep: u64) {
-        let in_use = self.sizes(|m| m.status.as_ref()?.db_size_in_use);
+        let in_use = self.sizes(MemberView::in_use);
         let above = |share: f64| in_use.iter().find(|(_, in_use, quota)| in_use.share_of(*quota) >= share);
         let is_full = above(below).is_some();
         let Some((m, in_use, quota)) = above(below).or_else(|| above(MAX_IN_USE)) else { return };
@@ -138,16 +148,17 @@ impl<'a> PlanBuilder<'a> {
 pub(in crate::ops) fn remaining(
     past: &PastOperation,
     view: &ClusterView,
-    directory: Option<PathBuf>,
-    keep: u64,
+    mut request: PlanRequest,
 ) -> Result<PlanRequest, NothingLeft> {
     if !view.has_no_space() {
         return Err(NothingLeft("no NOSPACE alarm is raised".into()));
     }
-    Ok(PlanRequest::RecoverNoSpace {
-        directory: directory.filter(|_| !past.has_done_kind(StepKind::Snapshot)),
-        keep,
-    })
+    if let PlanRequest::RecoverNoSpace { directory, .. } = &mut request
+        && past.has_done_kind(StepKind::Snapshot)
+    {
+        *directory = None;
+    }
+    Ok(request)
 }
 
 /// Sends the test write, which shows that the cluster accepts writes again.
@@ -160,7 +171,7 @@ pub(in crate::ops) async fn send(call: &CallContext<'_>, key: &str) -> Result<Ca
 mod tests {
     use super::*;
     use crate::model::MemberState;
-    use crate::model::{Alarm, ClusterView, Revision};
+    use crate::model::{Alarm, AlarmKind, ClusterView, Revision};
     use crate::ops::plan::builder::PlanInput;
     use crate::ops::plan::planner::plan;
     use crate::ops::plan::{CheckResult, Plan};
@@ -178,14 +189,19 @@ mod tests {
         view
     }
 
-    const RECOVER: PlanRequest = PlanRequest::RecoverNoSpace { directory: None, keep: 1_000 };
+    const RECOVER: PlanRequest =
+        PlanRequest::RecoverNoSpace { directory: None, keep: 1_000, move_leader: None };
 
     #[test]
     fn full_backup_disk_names_the_recovery_without_a_snapshot() {
         let view = with_alarms(healthy(3), &[AlarmKind::NoSpace]);
         let space = Err(DirectoryError::Other("/backups is full".into()));
         let input = PlanInput { snapshot_space: Some(&space), ..PlanInput::new(&view, "prod", "k") };
-        let request = PlanRequest::RecoverNoSpace { directory: Some("/backups".into()), keep: 1_000 };
+        let request = PlanRequest::RecoverNoSpace {
+            directory: Some("/backups".into()),
+            keep: 1_000,
+            move_leader: None,
+        };
         assert!(plan(&request, input).unwrap().blocking_checks().any(|line| line.contains("--no-snapshot")));
         assert_eq!(plan(&RECOVER, input).unwrap().blocking_checks().next(), None);
     }
@@ -207,13 +223,14 @@ mod tests {
     }
 
     #[test]
-    fn full_learner_blocks_recovery() {
+    fn recovery_warns_of_a_full_learner() {
         let mut view = with_alarms(healthy(4), &[AlarmKind::NoSpace]);
         view.members[3].learner = true;
         assert_eq!(plan_for(&RECOVER, &view).blocking_checks().next(), None);
         let status = view.members[3].status.as_mut().unwrap();
         status.db_size = status.db_quota;
-        assert!(plan_for(&RECOVER, &view).blocking_checks().any(|b| b.contains("m4 is a learner")));
+        let checks = plan_for(&RECOVER, &view).checks;
+        assert!(checks.iter().any(|c| c.result == CheckResult::Warn && c.line.contains("m4 is a learner")));
     }
 
     #[test]
@@ -276,7 +293,10 @@ mod tests {
             view
         };
         let refusal = |revisions, keep| {
-            let plan = plan_for(&PlanRequest::RecoverNoSpace { directory: None, keep }, &full(revisions));
+            let plan = plan_for(
+                &PlanRequest::RecoverNoSpace { directory: None, keep, move_leader: None },
+                &full(revisions),
+            );
             plan.blocking_checks().next().map(str::to_owned)
         };
         for (revisions, advice) in [

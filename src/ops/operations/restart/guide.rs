@@ -79,7 +79,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 _ if started_at.is_none() => {
                     let title = self.step().title.clone();
                     self.announce(&title, AnnouncedState::Running).await;
-                    self.start_step().await?;
+                    self.start_step().await;
                     (started_at, self.restart_turn.announced) = (Some(self.cluster.clock()), Some(member));
                     continue;
                 }

@@ -58,7 +58,7 @@ impl<'a> PlanBuilder<'a> {
     /// Returns whether the plan saves a snapshot, or the user has just saved one.
     pub(in crate::ops) fn has_new_snapshot(&self) -> bool {
         let is_new = |at| time_between(at, self.input.view.at) < NEW_SNAPSHOT_AGE;
-        self.has_step(StepKind::Snapshot) || self.input.last_snapshot.is_some_and(is_new)
+        self.plan.has_step(StepKind::Snapshot) || self.input.last_snapshot.is_some_and(is_new)
     }
 
     /// Returns whether a member has different data, according to a hash check, a CORRUPT alarm or its revision.

@@ -58,7 +58,10 @@ fn alarm_that_returns_after_a_recovery_is_reported_with_its_cause() {
     let mut s = confirmed();
     poll(&mut s, 1, full());
     assert!(s.shown.operations.follow_up.recovery_plan.is_none(), "an operation runs");
-    let plan = defrag_plan(&full(), &PlanRequest::RecoverNoSpace { directory: None, keep: 1_000 });
+    let plan = defrag_plan(
+        &full(),
+        &PlanRequest::RecoverNoSpace { directory: None, keep: 1_000, move_leader: None },
+    );
     let operation = Operation::new(plan, s.shown.data_time);
     update(&mut s, Message::Recorded(RecordingEntry::Started(Box::new(operation))));
     end(&mut s);
@@ -83,7 +86,10 @@ fn alarm_that_returns_after_a_recovery_is_reported_with_its_cause() {
 fn clock_change_does_not_change_the_time_since_a_recovery() {
     for hours in [2, -2] {
         let mut s = confirmed();
-        let plan = defrag_plan(&full(), &PlanRequest::RecoverNoSpace { directory: None, keep: 1_000 });
+        let plan = defrag_plan(
+            &full(),
+            &PlanRequest::RecoverNoSpace { directory: None, keep: 1_000, move_leader: None },
+        );
         let operation = Operation::new(plan, s.shown.data_time);
         update(&mut s, Message::Recorded(RecordingEntry::Started(Box::new(operation))));
         end(&mut s);

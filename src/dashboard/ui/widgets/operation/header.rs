@@ -15,7 +15,7 @@ use crate::model::units::{age, latency, short_duration};
 use crate::ops::Progress;
 use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::operation::{Operation, StepState};
-use crate::ops::plan::StepAction;
+use crate::ops::plan::{PlanRequest, StepAction};
 use crate::ops::table::StepKind;
 
 /// The rows do not change with the text, so that nothing below moves.
@@ -102,7 +102,7 @@ fn result_lines(state: &State, operation: &Operation, columns: u16) -> Vec<Strin
     let first =
         columns.saturating_sub(width(&short_title(operation)) + width(&end_time(state, operation)) + 6);
     let below = columns.saturating_sub(width(&close_key(state)) + 4);
-    wrap_result(&result(state, end, &OperationProgress::new(&state.shown, operation)), first, below)
+    wrap_result(&result(state, end, operation), first, below)
 }
 
 /// The first row has less space. Breaks after a comma if possible.
@@ -208,7 +208,8 @@ pub fn reclaimed(progress: &OperationProgress) -> String {
 }
 
 /// Returns a text such as `done in 7 s`, `1.52 GiB reclaimed`, `longest time without response 2.1 s (m3)`.
-fn result(state: &State, end: &OperationOutcome, progress: &OperationProgress) -> Vec<String> {
+fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<String> {
+    let progress = OperationProgress::new(&state.shown, operation);
     let mut parts = vec![match end {
         OperationOutcome::Done => format!("done in {}", short_duration(progress.elapsed)),
         other => other.to_string(),
@@ -228,8 +229,10 @@ fn result(state: &State, end: &OperationOutcome, progress: &OperationProgress) -
             )
         });
     }
-    // A longer plan has the file in its log.
-    if let [StepProgress { state: StepState::Ended(_, stats), .. }] = &progress.steps[..]
+    parts.extend(operation.result_notes().map(|note| printable(note).into_owned()));
+    // Other plans need the rows, and have the file in their log.
+    if matches!(operation.plan.request, PlanRequest::Snapshot { .. } | PlanRequest::Compact(_))
+        && let Some((_, StepState::Ended(_, stats))) = operation.steps.first()
         && let Some((name, directory)) =
             stats.file.as_deref().and_then(|file| file.file_name().zip(file.parent()))
     {

@@ -31,8 +31,6 @@ pub enum SimFault {
     AlreadyCompacted,
     /// Another client defragments a member.
     OtherClientDefragments(usize),
-    /// The whole file of a member counts as in use, until etcd releases the pages.
-    PendingPages(usize),
     /// The next call fails with one of [`ERRORS`].
     Error(usize),
     /// There is no leader for this many seconds, then the next voter is the leader.

@@ -14,6 +14,7 @@ pub(crate) struct SimLog {
     pub(crate) defragmented: Vec<usize>,
     /// Calls that were dangerous or not allowed when they were sent.
     pub(crate) violations: Vec<String>,
+    /// The lines that the engine has tried to write.
     pub(crate) journal: Vec<String>,
     pub(crate) calls: Vec<usize>,
 }
@@ -27,11 +28,11 @@ pub(crate) struct SimJournal {
 impl SimJournal {
     fn append(&self, line: String) -> Result<(), JournalError> {
         let mut log = self.log.lock().unwrap();
-        if self.max_entries.is_some_and(|max| log.journal.len() >= max) {
+        log.journal.push(line);
+        if self.max_entries.is_some_and(|max| log.journal.len() > max) {
             let reason = std::io::Error::other("no space left");
             return Err(JournalError::Io { path: "/journal".into(), reason });
         }
-        log.journal.push(line);
         Ok(())
     }
 }

@@ -1,0 +1,87 @@
+//! The same cron line runs on every host of a cluster, so a job often finds the lock of another one.
+
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
+
+use super::{NotStarted, PlanCommand};
+use crate::model::MemberState;
+use crate::ops::engine::announcement::Announcement;
+use crate::ops::engine::lock::voter_for_reads;
+use crate::ops::journal::history;
+use crate::ops::journal::other_operation::{LockStatus, OtherOperation, read_lock};
+use crate::ops::plan::{Plan, PlanRequest};
+use crate::ops::table::StepKind;
+use crate::ops::table::properties::Scope;
+use crate::poll::PollHandle;
+
+/// The longest wait without a sign of life. A process renews the lock every 10 s.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Only a routine job waits. A user at the prompt gets the refusal at once.
+pub(super) fn can_wait(command: &PlanCommand<'_>, request: &PlanRequest) -> bool {
+    let is_confirmed = command.args.yes || command.args.confirm.is_some();
+    is_confirmed && !command.args.run.dry_run && request.properties().scope == Scope::Space
+}
+
+/// Waits for the operation that blocks the plan. Returns whether it has finished.
+///
+/// # Errors
+/// [`NotStarted::RunsElsewhere`] if its process is alive, and does everything that the plan would do.
+pub(super) async fn wait(plan: &Plan, poll: &PollHandle, journals: &Path) -> Result<bool, NotStarted> {
+    stderr_line!("etcdtop: waiting: another operation is running");
+    let mut deadline = Instant::now() + SILENCE_TIMEOUT;
+    let mut previous: Option<(OtherOperation, Option<i64>)> = None;
+    while Instant::now() < deadline {
+        sleep(INTERVAL).await;
+        // A leader renews no lease during its defragmentation.
+        if poll.view().members.iter().any(|m| m.state == MemberState::Defragmenting) {
+            deadline = Instant::now() + SILENCE_TIMEOUT;
+        }
+        let (directory, cluster) = (journals.to_owned(), plan.cluster);
+        let journal = spawn_blocking(move || history::read(&directory, cluster)).await.unwrap_or_default();
+        let lock = read_lock(poll).await.unwrap_or_default();
+        let Some(other) = OtherOperation::find(&journal, &lock, None) else {
+            if journal.lock_holder.is_none() && lock != LockStatus::Unknown {
+                return Ok(true);
+            }
+            continue;
+        };
+        // A killed process leaves the cluster lock, but neither changes nor renews it.
+        let seconds_left = read_seconds_left(poll).await;
+        let is_alive = !other.has_lock
+            || previous.is_some_and(|(old, old_seconds)| {
+                old != other || old_seconds.is_some() && old_seconds < seconds_left
+            });
+        if is_alive && covers(&other.announcement, plan) {
+            let reason = format!("{} is already running, by {}", other.title, other.by);
+            return Err(NotStarted::RunsElsewhere(reason));
+        }
+        // A change of members can wait for its user for hours.
+        if is_alive && !other.announcement.is_member_operation {
+            deadline = Instant::now() + SILENCE_TIMEOUT;
+        }
+        previous = Some((other, seconds_left));
+    }
+    Ok(false)
+}
+
+async fn read_seconds_left(poll: &PollHandle) -> Option<i64> {
+    let connection = poll.connection(voter_for_reads(&poll.view())?.endpoint.as_ref()?)?;
+    connection.lock_seconds_left().await.ok()?
+}
+
+/// On k0s, and with `--cluster=false`, the job of each host has its own member.
+fn covers(other: &Announcement, plan: &Plan) -> bool {
+    let PlanRequest::Defragment(options) = &plan.request else { return false };
+    let does_more = plan.has_step(StepKind::Disarm) || options.compact.is_some() && !other.has_compaction;
+    if does_more || other.defragmentations.is_empty() {
+        return false;
+    }
+    let planned = plan.steps.iter().filter_map(|step| step.action.defragmented_member());
+    let mut members = planned.chain(options.members.iter().copied());
+    members.all(|id| other.defragmentations.iter().any(|step| step.member == id))
+}

@@ -1,0 +1,179 @@
+//! The defaults of compaction and defragmentation: the leader, the threshold, and the same job on several hosts.
+
+use etcdtop::model::Bytes;
+use etcdtop::sandbox::SandboxOptions;
+use rustix::process::Signal;
+use serde_json::Value;
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+use crate::cli::json;
+use crate::support::cluster::{TestCluster, test_each_version};
+use crate::support::held_call::HeldCall;
+use crate::support::job::JobHost;
+use crate::support::operate::fill;
+use crate::support::process::send;
+use crate::support::proxy::{behind_proxies, endpoints_of};
+use crate::support::wait_for;
+
+const NIGHTLY: &[&str] = &["defrag", "--yes", "--rule", "dbFragmented"];
+const QUOTA: u64 = 16 << 20;
+
+async fn small_cluster() -> TestCluster {
+    TestCluster::start(SandboxOptions { members: 1, quota: Some(Bytes(QUOTA)), ..SandboxOptions::default() })
+        .await
+}
+
+fn status(cluster: &TestCluster, field: &str) -> u64 {
+    let all: Value = serde_json::from_str(&cluster.etcdctl(&["endpoint", "status", "-w", "json"])).unwrap();
+    all[0]["Status"][field].as_u64().unwrap()
+}
+
+/// Overwrites one key until this share of the quota is in use.
+fn fill_with_old_revisions(cluster: &TestCluster, percent: u64) {
+    while status(cluster, "dbSizeInUse") < QUOTA * percent / 100 {
+        fill(cluster, 1, 4, 48);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_is_moved_after_a_slow_follower_unless_the_flag_forbids_it() {
+    let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
+    let job = JobHost::new(endpoints_of(&proxies));
+    for (args, is_moved, note) in [
+        (&["defrag", "--yes"][..], true, "the limit is 3 s"),
+        (&["defrag", "--yes", "--move-leader=false"], false, "leader not moved (as requested)"),
+    ] {
+        let leader = cluster.leader();
+        let mut call = HeldCall::new(&proxies, "Defragment");
+        let running = job.start(args);
+        call.wait().await;
+        // This time is the fault. A busy machine only makes it longer.
+        tokio::time::sleep(std::time::Duration::from_secs(4)).await;
+        drop(call);
+        let (code, last, err) = running.wait_for_exit().await;
+        assert_eq!((code, cluster.leader() != leader), (0, is_moved), "{err}");
+        assert!(last["steps"][2]["note"].as_str().unwrap().contains(note), "{last}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_with_a_small_db_stays() {
+    let cluster = TestCluster::new().await;
+    let leader = crate::headless::leader_name(&cluster);
+    let ran = JobHost::new(cluster.endpoints_text())
+        .expect_exit(0, &["defrag", "--yes", "--member", &leader])
+        .await;
+    assert!(ran.out.contains("leader not moved (estimated stall"), "{}", ran.all());
+    assert_eq!(crate::headless::leader_name(&cluster), leader);
+}
+
+async fn compact_idle_cluster(version: &str) {
+    let cluster = TestCluster::with_version(version).await;
+    fill(&cluster, 1, 40, 100);
+    let job = JobHost::new(cluster.endpoints_text());
+    let ran = job.expect_exit(0, &["compact", "--keep", "0", "--yes"]).await;
+    assert!(ran.out.contains(" MiB in each db") && ran.out.contains(" KiB in use now"), "{}", ran.all());
+    assert!(cluster.etcdctl(&["lease", "list"]).contains("found 0 leases"));
+}
+
+test_each_version!(compaction_says_what_it_freed_although_no_client_writes, compact_idle_cluster);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nightly_job_ends_the_warning_about_fragmentation() {
+    let cluster = small_cluster().await;
+    let job = JobHost::new(cluster.endpoints_text());
+    fill_with_old_revisions(&cluster, 55);
+    job.expect_exit(0, &["compact", "--keep", "0", "--yes"]).await;
+    assert!(job.expect_exit(1, &["health"]).await.all().contains("reclaimable"));
+    job.expect_exit(0, NIGHTLY).await;
+    job.expect_exit(0, &["health"]).await;
+    assert!(job.expect_exit(0, NIGHTLY).await.err.contains("nothing to do"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nightly_job_fails_if_old_revisions_fill_the_quota_and_its_advice_works() {
+    let cluster = small_cluster().await;
+    let job = JobHost::new(cluster.endpoints_text());
+    // Without the defragmentations, free pages would raise NOSPACE first.
+    for percent in [60, 78, 86] {
+        fill_with_old_revisions(&cluster, percent);
+        cluster.etcdctl(&["defrag"]);
+    }
+    // This compaction keeps nearly everything.
+    let revision = json(&job.expect_exit(0, &["status", "-o", "json"]).await)["revision"].as_u64().unwrap();
+    let keep = (revision - 2).to_string();
+    job.expect_exit(1, &[NIGHTLY, &["--compaction", "--keep", &keep]].concat()).await;
+    let failed = job.expect_exit(1, NIGHTLY).await;
+    let advice = failed.err.split_once(&job.printed_command("")).unwrap().1.split_once(". ").unwrap().0;
+    assert!(advice.starts_with("defrag --compaction"), "{}", failed.all());
+    job.expect_exit(0, &advice.split(' ').chain(["--yes"]).collect::<Vec<_>>()).await;
+    assert!(status(&cluster, "dbSize") < QUOTA / 2);
+    job.expect_exit(0, NIGHTLY).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_of_three_hosts_works_and_the_others_record_no_success() {
+    let (_cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
+    let hosts = [(); 3].map(|()| JobHost::new(endpoints_of(&proxies)));
+    let call = HeldCall::new(&proxies, "Defragment");
+    let mut runs = tokio::task::JoinSet::new();
+    for host in &hosts {
+        let file = host.directory().join("defrag.prom");
+        let running = host.start(&["defrag", "--yes", "--metrics-file", file.to_str().unwrap()]);
+        runs.spawn(async move { (running.wait_for_exit().await, file.exists()) });
+    }
+    let mut call = Some(call);
+    for result in ["skipped", "skipped", "done"] {
+        call.take_if(|_| result == "done");
+        let ((code, last, err), has_metrics) = runs.join_next().await.unwrap().unwrap();
+        assert_eq!(
+            (code, last["result"].as_str(), has_metrics),
+            (0, Some(result), result == "done"),
+            "{err}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn job_for_another_member_waits_for_its_turn() {
+    wait_for_turn(&["defrag", "--yes", "--member", "m2"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn job_that_also_compacts_waits_for_its_turn() {
+    wait_for_turn(&["defrag", "--yes", "--member", "m1", "--compaction", "--keep", "0"]).await;
+}
+
+async fn wait_for_turn(args: &[&str]) {
+    let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
+    let hosts = [JobHost::new(endpoints_of(&proxies)), JobHost::new(cluster.endpoints_text())];
+    let mut call = HeldCall::new(&proxies, "Defragment");
+    let first = hosts[0].start(&["defrag", "--yes", "--member", "m1"]);
+    call.wait().await;
+    let mut second = hosts[1].start(args);
+    let mut messages = BufReader::new(second.child.stderr.take().unwrap()).lines();
+    while !messages.next_line().await.unwrap().expect("it did not wait").contains("waiting: another") {}
+    // This job ends when it has seen a sign of life. The second one has then seen it too.
+    JobHost::new(cluster.endpoints_text()).expect_exit(0, &["defrag", "--yes", "--member", "m1"]).await;
+    drop(call);
+    for running in [first, second] {
+        let (code, last, err) = running.wait_for_exit().await;
+        assert_eq!((code, last["result"].as_str()), (0, Some("done")), "{last}\n{err}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lock_of_a_killed_defragmentation_is_not_a_running_job() {
+    let (cluster, proxies) = behind_proxies(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
+    let host = JobHost::new(endpoints_of(&proxies));
+    let mut call = HeldCall::new(&proxies, "Defragment");
+    let killed = host.start(&["defrag", "--yes"]);
+    call.wait().await;
+    wait_for("the step in the lock", || {
+        cluster.etcdctl(&["get", "etcdtop/lock"]).contains("running").then_some(())
+    });
+    send(killed.pid(), Signal::KILL);
+    let refused =
+        JobHost::new(cluster.endpoints_text()).expect_exit(3, &["defrag", "--yes", "-o", "json"]).await;
+    assert!(json(&refused)["reason"].as_str().unwrap().contains("del etcdtop/lock"), "{}", refused.all());
+}
