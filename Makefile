@@ -107,9 +107,10 @@ bench-fleet: rust ## measure a hundred simulated clusters, and up to 5,000 from 
 	@$(BENCH) fleet
 	@$(BENCH) prometheus
 
-bench-defrag: rust ## compare a rolling defragmentation of 1 GiB files with etcdctl, while clients write
+bench-defrag: rust ## compare a rolling defragmentation with etcdctl: failed writes, lost leases, and the time for 1 GiB files
 	@tools/scripts/fetch-tools demo
 	@$(BUILD_DIST) --bin etcdtop --example tools
+	@$(BENCH) defrag-clients $(or $(STALLS),0 30)
 	@$(BENCH) defrag
 
 bench-size: rust ## measure three members of 1, 4 and 8 GiB, and seven distant members, compared with etcdctl; needs 50 GB of disk space

@@ -2,6 +2,7 @@
 
 pub mod dashboard;
 pub mod defrag;
+pub mod defrag_clients;
 mod delay;
 pub mod fleet;
 pub mod keys;

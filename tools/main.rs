@@ -22,6 +22,7 @@ use color_eyre::Result;
 use color_eyre::eyre::bail;
 
 const USAGE: &str = "usage: tools bench dashboard|defrag|fleet|keys|log|prometheus|snapshot
+       tools bench defrag-clients STALL_SECONDS...
        tools bench size GIB MEMBERS ROUND_TRIP_MS
        tools soak [MINUTES [VERSION | ROUND]...]
        tools screenshots DIRECTORY [PART]
@@ -32,6 +33,7 @@ fn main() -> Result<ExitCode> {
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["bench", "dashboard"] => bench::dashboard::main()?,
         ["bench", "defrag", ..] => bench::defrag::main()?,
+        ["bench", "defrag-clients", ref stalls @ ..] => bench::defrag_clients::compare(stalls)?,
         ["bench", "fleet"] => bench::fleet::main()?,
         ["bench", "keys"] => bench::keys::main()?,
         ["bench", "log"] => bench::log::main()?,
