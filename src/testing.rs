@@ -177,6 +177,7 @@ pub(crate) fn listing() -> DirectoryListing {
             sha256: "5f2b8c0e9d".repeat(7)[..64].to_owned(),
             file_sha256: None,
             last_drill_at: None,
+            is_after_change: false,
             size: Bytes(294_912_000),
             cluster_id: Some(ClusterId(cluster)),
             cluster_name: None,
@@ -301,7 +302,10 @@ pub(crate) fn sample_recording() -> Vec<(Timestamp, RecordingEntry)> {
         interval_ms: 1_000,
         ..RecordingMeta::default()
     };
-    let listed = RecordingEntry::Listed(Ok(listing()), Ok(DirectorySpace { free: Bytes(9 << 30) }));
+    let listed = RecordingEntry::Listed(
+        Ok(listing()),
+        Ok(DirectorySpace { free: Bytes(9 << 30), can_be_filled: false }),
+    );
     let mut entries = vec![(at(0), RecordingEntry::Meta(Box::new(meta))), (at(0), listed)];
     for s in 0..180 {
         let view = sample_view_at(s);
@@ -413,7 +417,7 @@ pub(crate) fn running_defrag() -> Operation {
 }
 
 pub(crate) fn defrag_plan(view: &ClusterView, request: &PlanRequest) -> Plan {
-    let space = Ok(DirectorySpace { free: Bytes(9 << 30) });
+    let space = Ok(DirectorySpace { free: Bytes(9 << 30), can_be_filled: false });
     let input = PlanInput::new(view, "prod-eu1", "etcdtop/proof");
     planner::plan(request, PlanInput { snapshot_space: Some(&space), ..input }).unwrap()
 }

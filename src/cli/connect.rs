@@ -178,9 +178,9 @@ pub(super) fn require_one_cluster(view: &ClusterView) -> Result<()> {
     }
 }
 
-/// Returns the refusal for a job that finds another cluster than last time. On a terminal, the user reads the warning of the plan.
-pub(super) fn refusal_of_changed_cluster(view: &ClusterView) -> Option<String> {
-    let change = view.alarming_change().filter(|_| !std::io::stdin().is_terminal())?;
+/// Returns what has changed and the next step, if a job finds another cluster than last time.
+pub(super) fn describe_change(view: &ClusterView) -> Option<String> {
+    let change = view.alarming_change()?;
     let diagnose = view.connection.etcdtop("diagnose");
     Some(format!(
         "since the last run, {}. To find the cause, run {diagnose}. If the change is intended, run {diagnose} --accept-change",

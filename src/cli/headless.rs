@@ -124,6 +124,8 @@ pub(super) struct CommandRun {
     old_snapshots: OldSnapshots,
     /// `false` if an old snapshot could not be removed.
     pub(super) is_pruned: bool,
+    /// Describes a change of the cluster that the user has not accepted.
+    pub(super) change: Option<String>,
 }
 
 impl CommandRun {
@@ -305,6 +307,7 @@ pub(super) async fn run_plan(
         operation: None,
         old_snapshots: OldSnapshots::default(),
         is_pruned: true,
+        change: None,
     };
     let deadline = deadline_after(command.args.run.timeout);
     let mut prepared = prepare_run(settings, command, request, &mut run, &mut signals, deadline).await;

@@ -88,8 +88,11 @@ impl ClusterIdentity<'_> {
             let has_url = members.iter().any(|m| m.has_peer_url(&self.own.peer_urls));
             (newest_revision(file).ok()?, has_id, has_url, CopyKind::Snapshot)
         };
-        let is_current =
-            has_ids == Some(true) && self.has_same_history(file.as_ref(), revision, saved.taken_at);
+        // The remembered time stands still until the user accepts a change.
+        let is_accepted = !saved.is_after_change() || self.remembered.is_some_and(|r| r.at > saved.taken_at);
+        let is_current = is_accepted
+            && has_ids == Some(true)
+            && self.has_same_history(file.as_ref(), revision, saved.taken_at);
         (is_current || has_url).then(|| DataCopy {
             path: saved.path.clone(),
             written_at: saved.taken_at,

@@ -171,6 +171,14 @@ impl HostFiles {
             || HostTrust::new(self).trusted_servers().any(|p| p.is_lasting_server())
     }
 
+    /// Returns `false` only if no etcd can use a disk of this host. A container, or a `/proc` with `hidepid`,
+    /// hides the other processes, and also the first thread of the kernel.
+    pub(crate) fn may_run_etcd(&self) -> bool {
+        let trust = HostTrust::new(self);
+        let sees_all = read_text(&trust.proc.join("2/comm")).unwrap_or_default().trim() == "kthreadd";
+        !sees_all || !trust.servers().is_empty() || self.stored_setups().next().is_some()
+    }
+
     /// Checks that a server with this user can be the etcd of this host. While etcd is down, any user can take its port.
     pub(crate) fn check_server(&self, uid: u32) -> Result<(), UntrustedServer> {
         let trust = HostTrust::new(self);

@@ -10,7 +10,7 @@ use std::fs::{File, Permissions};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, Mode, OFlags, openat, renameat, unlinkat};
 use rustix::io::Errno;
@@ -28,6 +28,11 @@ const PRIVATE_FILE: Mode = Mode::RUSR.union(Mode::WUSR);
 /// Returns the directory of a file. A name without a directory is in the current one.
 pub fn directory_of(file: &Path) -> &Path {
     file.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Appends to the name of a file, also after its extension.
+pub fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
+    [file.as_os_str(), suffix.as_ref()].join(OsStr::new("")).into()
 }
 
 /// Opens a regular file for reading.

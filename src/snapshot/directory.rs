@@ -55,6 +55,10 @@ impl SavedSnapshot {
     pub(crate) const fn is_verified(&self) -> bool {
         self.metadata.is_some() && self.problem.is_none()
     }
+
+    pub(crate) fn is_after_change(&self) -> bool {
+        self.metadata.as_ref().is_some_and(|m| m.is_after_change)
+    }
 }
 
 /// The result of [`list`]. Files that another user may have planted are left out.

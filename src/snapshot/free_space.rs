@@ -36,8 +36,8 @@ pub enum DirectoryError {
     InMemory(PathBuf),
     #[error("{0} does not respond")]
     Timeout(PathBuf),
-    #[error("{directory} has {free} free, {what} needs {size}, and {} must stay free", spare_space(*size))]
-    Full { directory: PathBuf, free: Bytes, what: &'static str, size: Bytes },
+    #[error("{directory} has {free} free, {what} needs {size}, and {spare} must stay free")]
+    Full { directory: PathBuf, free: Bytes, what: &'static str, size: Bytes, spare: Bytes },
     /// The text of a recorded error, or of an `io::Error`, which cannot be cloned.
     #[error("{0}")]
     Other(String),
@@ -59,15 +59,19 @@ impl<'de> Deserialize<'de> for DirectoryError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectorySpace {
     pub free: Bytes,
+    /// No etcd needs spare space there.
+    #[serde(skip)]
+    pub can_be_filled: bool,
 }
 
 impl DirectorySpace {
     /// Checks that `size` and its [`spare_space`] fit. `what` names the file in the message: `the snapshot`.
     pub fn check(self, directory: &Path, size: Bytes, what: &'static str) -> Result<(), DirectoryError> {
-        if size.0.saturating_add(spare_space(size).0) <= self.free.0 {
+        let spare = if self.can_be_filled { Bytes(0) } else { spare_space(size) };
+        if size.0.saturating_add(spare.0) <= self.free.0 {
             return Ok(());
         }
-        Err(DirectoryError::Full { directory: directory.to_owned(), free: self.free, what, size })
+        Err(DirectoryError::Full { directory: directory.to_owned(), free: self.free, what, size, spare })
     }
 
     /// Returns the free space of the file system of an open file.
@@ -78,7 +82,7 @@ impl DirectorySpace {
 
 impl From<rustix::fs::StatVfs> for DirectorySpace {
     fn from(stat: rustix::fs::StatVfs) -> Self {
-        Self { free: Bytes(stat.f_bavail.saturating_mul(stat.f_frsize)) }
+        Self { free: Bytes(stat.f_bavail.saturating_mul(stat.f_frsize)), can_be_filled: false }
     }
 }
 
@@ -130,7 +134,9 @@ mod tests {
     #[test]
     fn small_snapshot_needs_little_space() {
         let fits = |size: u64, free_mib: u64| {
-            DirectorySpace { free: Bytes(free_mib << 20) }.check(Path::new("/x"), Bytes(size), "it").is_ok()
+            DirectorySpace { free: Bytes(free_mib << 20), can_be_filled: false }
+                .check(Path::new("/x"), Bytes(size), "it")
+                .is_ok()
         };
         assert!(fits(20 << 10, 10), "a save");
         assert!(fits((20 << 10) + RESTORE_WAL_SIZE.0, 303), "a restore or a drill");

@@ -15,12 +15,12 @@ use itertools::Itertools;
 use super::damage::{Damage, SnapshotError};
 use super::directory::SavedSnapshot;
 use super::file::Snapshot;
-use super::history::{end_of, newest_revision};
+use super::history::{HistoryComparison, compare_history, end_of, newest_revision};
 use super::lookup::last_entry;
 use super::members::stored_members;
 use super::mvcc::{KeyValue, RevisionKey};
 use crate::model::text::printable;
-use crate::model::{ClusterId, KeyRecord, MemberId, Revision};
+use crate::model::{ClusterId, KeyRecord, MemberId};
 
 /// Does not unpack a compressed file, because that would take too long for each file of a directory.
 fn open(saved: &SavedSnapshot) -> Result<Snapshot, SnapshotError> {
@@ -56,13 +56,13 @@ pub fn is_of_cluster(snapshot: &Snapshot, members: &[MemberId], record: Option<&
     has_member && record.filter(can_have).is_none_or(|record| has_record(snapshot, record) == Ok(true))
 }
 
-/// Returns the revisions and positions of the snapshots of each cluster id and name, the lowest revision first.
-fn by_cluster(saved: &[SavedSnapshot]) -> BTreeMap<(ClusterId, String), Vec<(Revision, usize)>> {
+/// Returns the positions of the snapshots of each cluster id and name, the lowest revision first.
+fn by_cluster(saved: &[SavedSnapshot]) -> BTreeMap<(ClusterId, String), Vec<usize>> {
     let mut clusters: BTreeMap<_, Vec<_>> = BTreeMap::new();
     let with_metadata = saved.iter().enumerate().filter_map(|(i, s)| Some((i, s.metadata.as_ref()?)));
     for (i, metadata) in with_metadata.sorted_by_key(|(_, metadata)| metadata.revision) {
         if let (Some(id), name) = metadata.cluster() {
-            clusters.entry((id, name)).or_default().push((metadata.revision, i));
+            clusters.entry((id, name)).or_default().push(i);
         }
     }
     clusters
@@ -73,10 +73,8 @@ fn by_cluster(saved: &[SavedSnapshot]) -> BTreeMap<(ClusterId, String), Vec<(Rev
 pub fn mark_shared_ids(saved: &mut [SavedSnapshot]) -> Vec<String> {
     let mut messages = Vec::new();
     for ((id, _), snapshots) in by_cluster(saved) {
-        let mismatch = snapshots.iter().tuple_windows().find(|((revision, older), (_, newer))| {
-            find_mismatch(&saved[*older], *revision, &saved[*newer]).unwrap_or(false)
-        });
-        if let Some(((_, older), (_, newer))) = mismatch {
+        let mut pairs = snapshots.iter().tuple_windows();
+        if let Some((older, newer)) = pairs.find(|(a, b)| has_different_data(&saved[**a], &saved[**b])) {
             let path = |i: usize| printable(&saved[i].path.display().to_string()).into_owned();
             messages.push(format!(
                 "{} and {} have the same cluster id, {id}, but different data: they come from two clusters, a restore lies between \
@@ -91,19 +89,9 @@ pub fn mark_shared_ids(saved: &mut [SavedSnapshot]) -> Vec<String> {
     messages
 }
 
-/// Compares the newest record that both snapshots can have. `older_revision` is the newest revision of `older`.
-fn find_mismatch(
-    older: &SavedSnapshot,
-    older_revision: Revision,
-    newer: &SavedSnapshot,
-) -> Result<bool, SnapshotError> {
-    let (older, newer) = (open(older)?, open(newer)?);
-    let Ok(Some(record)) = last_entry(&newer, b"key", &end_of(older_revision)) else { return Ok(false) };
-    // A compaction removes tombstones, but not on all members at the same time.
-    if RevisionKey::read(&record.0).is_none_or(|revision| revision.tombstone) {
-        return Ok(false);
-    }
-    Ok(last_entry(&older, b"key", &record.0).is_ok_and(|found| found != Some(record)))
+fn has_different_data(a: &SavedSnapshot, b: &SavedSnapshot) -> bool {
+    let (Ok(a), Ok(b)) = (open(a), open(b)) else { return false };
+    matches!(compare_history(&a, &b), Ok(HistoryComparison::DiffersAt(_)))
 }
 
 fn has_record(snapshot: &Snapshot, record: &KeyRecord) -> Result<bool, Damage> {
@@ -118,6 +106,7 @@ fn has_record(snapshot: &Snapshot, record: &KeyRecord) -> Result<bool, Damage> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::Revision;
 
     const FILE: &[u8] = include_bytes!("../../tests/data/snapshot-3.6.db");
 

@@ -86,6 +86,9 @@ pub struct SnapshotMetadata {
     /// The snapshot passed a restore drill at this time. Retention also moves the time of a removed snapshot to the newest one of its cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_drill_at: Option<Timestamp>,
+    /// The cluster had a new id or had lost data, and the user had not accepted that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_after_change: bool,
 }
 
 /// An entry of the member list at the time of the snapshot.
@@ -143,9 +146,7 @@ impl SnapshotMetadata {
 
     /// Appends `.json`: `a.db` has `a.db.json`.
     pub fn path_of(snapshot: &Path) -> PathBuf {
-        let mut name = snapshot.as_os_str().to_owned();
-        name.push(".json");
-        name.into()
+        files::with_suffix(snapshot, ".json")
     }
 
     /// Writes the metadata file again, with another value of `verified`. The old file is kept if that fails.

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 
-use super::metadata::SnapshotMetadata;
 use crate::os::files;
 
 /// A partial file that was modified later may still be written by a process that does not lock it.
@@ -28,11 +27,6 @@ pub fn remove_partial_file(path: &Path, min_age: Duration) -> io::Result<bool> {
         return Ok(false);
     }
     fs::remove_file(path)?;
-    // The save may have written the metadata file already.
-    let snapshot = path.with_extension("");
-    if !snapshot.exists() && SnapshotMetadata::read_valid(&snapshot).is_some() {
-        let _ = fs::remove_file(SnapshotMetadata::path_of(&snapshot));
-    }
     Ok(true)
 }
 

@@ -47,7 +47,7 @@ pub type PruneDecision<'a> = (&'a SavedSnapshot, Option<String>);
 /// clusters. Only verified snapshots count. Besides them, it keeps:
 /// - the newest verified snapshot of each cluster, and the one with the highest revision
 /// - snapshots without a metadata file, and those that may be good
-/// - all snapshots of a cluster without a verified one
+/// - all snapshots of a cluster without a verified one, or with a change that was not accepted at its last save
 /// - all snapshots with a cluster id that two clusters share
 pub fn apply_retention(saved: &[SavedSnapshot], policy: RetentionPolicy) -> Vec<PruneDecision<'_>> {
     let mut reasons: Vec<Vec<&str>> = vec![Vec::new(); saved.len()];
@@ -80,6 +80,9 @@ fn keep_of_cluster(
     let mut verified: Vec<_> = snapshots.iter().copied().filter(|i| saved[*i].is_verified()).collect();
     verified.sort_by_key(|i| std::cmp::Reverse(saved[*i].taken_at));
     let Some(newest) = verified.first() else { return keep_all("its cluster has no verified snapshot") };
+    if saved[*newest].is_after_change() {
+        return keep_all("its cluster has changed");
+    }
     let may_be_good = |i: &&usize| !saved[**i].is_verified() && !saved[**i].is_damaged;
     let mut keep: Vec<_> = snapshots.iter().filter(may_be_good).map(|i| (*i, "it may be good")).collect();
     let is_of_other_tool = |i: &&usize| saved[**i].is_damaged && is_compressed(&saved[**i].path);

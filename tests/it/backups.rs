@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use etcdtop::sandbox::free_ports;
+use etcdtop::sandbox::{SandboxOptions, free_ports};
 use etcdtop::snapshot::{SnapshotMetadata, read_snapshot};
 use jiff::{SignedDuration, Timestamp};
 use rustix::process::Signal;
@@ -88,15 +88,20 @@ impl BackupHost {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-rest: rclone"]
-async fn copy_has_its_metadata_and_overwrites_nothing() {
+async fn copy_has_its_metadata_and_replaces_only_an_earlier_copy() {
+    let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     for target in ["@/second", REMOTE] {
-        let host = BackupHost::with_rclone().await;
+        let host = BackupHost { endpoints: cluster.endpoints_text(), ..BackupHost::with_rclone().await };
         if target == REMOTE {
             fs::remove_dir(host.path("second")).unwrap();
         }
-        host.expect(&format!("snapshot save @/first/b.db --copy-to={target}"), 0, "equals the original");
+        for night in ["1", "2"] {
+            cluster.etcdctl(&["put", "night", night]);
+            host.expect(&format!("snapshot save @/first/b.db --copy-to={target}"), 0, "equals the original");
+        }
         let saved = read_snapshot(host.path("second/b.db")).unwrap();
         assert_eq!((saved.warning(), host.copied_files()), (None, 2));
+        assert_eq!(saved.metadata, SnapshotMetadata::read_valid(&host.path("first/b.db")));
         assert!(target == REMOTE || saved.path.metadata().unwrap().mode() & 0o777 == 0o600);
 
         // The state after a kill between the two files.
@@ -109,9 +114,10 @@ async fn copy_has_its_metadata_and_overwrites_nothing() {
             assert!(fs::read(&copy).unwrap() == original, "{name}");
             let other = vec![b'x'; original.len()];
             fs::write(&copy, &other).unwrap();
-            host.expect(&again, 1, "never overwrites");
-            assert!(fs::read(&copy).unwrap() == other, "{name}");
-            fs::write(&copy, original).unwrap();
+            host.expect(&again, 0, "is kept as");
+            assert!(fs::read(&copy).unwrap() == original, "{name}");
+            let mut files = fs::read_dir(host.path("second")).unwrap().map(|entry| entry.unwrap().path());
+            fs::remove_file(files.find(|file| fs::read(file).unwrap() == other).unwrap()).unwrap();
         }
     }
 }
@@ -150,7 +156,7 @@ async fn failed_copy_fails_the_job_and_keeps_the_snapshots() {
     assert_eq!(host.copied_files(), 0);
     // Another host takes the name during the upload.
     host.before_rclone("[ $1 = moveto ] && echo other > @/second/b.db");
-    host.expect(&copy, 1, "never overwrites");
+    host.expect(&copy, 1, "has taken the name");
     assert_eq!((fs::read(host.path("second/b.db")).unwrap(), host.copied_files()), (b"other\n".into(), 1));
 }
 

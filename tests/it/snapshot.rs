@@ -275,9 +275,7 @@ async fn save_prints_the_path_and_writes_a_metadata_file() {
         "{metadata}"
     );
     check_snapshot(&file, &[NEWEST], "saved by etcdtop");
-    // Errors: an existing file, an unknown member, a path below a file, a missing directory, a full disk, an unreachable cluster.
-    let again = save(&[file.to_str().unwrap()]);
-    assert!(again.code == 3 && again.err.contains("exists already"), "{}", again.all());
+    // Errors: an unknown member, a path below a file, a missing directory, a full disk, an unreachable cluster.
     let none = save(&["--member", "m9"]);
     assert!(none.code == 2 && none.err.contains("no member \"m9\": there are m1, m2, m3"), "{}", none.all());
     let bad = save(&[file.join("x.db").to_str().unwrap()]);

@@ -45,6 +45,9 @@ impl OldSnapshots {
         }
         let keep_all =
             |reason| Self { problems: vec![format!("no old snapshot is removed: {reason}")], ..none.clone() };
+        if let Some(change) = view.alarming_change() {
+            return keep_all(change.describe());
+        }
         let listing = timeout(DIRECTORY_TIMEOUT, lister.list(directory.to_owned())).await;
         let DirectoryListing { mut snapshots, mut partial_files } = match listing {
             Ok(Ok(listing)) => listing,

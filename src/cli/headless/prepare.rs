@@ -1,6 +1,7 @@
 //! Turns a request into an operation that can be started: view, plan, confirmation, journal and locks. It changes
 //! nothing in the cluster except the lock.
 
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::old_snapshots::OldSnapshots;
 use super::report::{self, EventJson, RunEvent};
 use super::{CommandRun, NotStarted, PlanCommand, confirmation, other_job, print_note};
-use crate::cli::connect::{access, is_reachable, output_format, poll_cluster, refusal_of_changed_cluster};
+use crate::cli::connect::{access, describe_change, is_reachable, output_format, poll_cluster};
 use crate::cli::output::{print_json, warn_if_unwritten};
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
 use crate::cli::upgrade_check;
@@ -29,12 +30,12 @@ use crate::ops::engine::launch::{self, PreparedOperation, access_mode};
 use crate::ops::journal::history;
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::journal::other_operation::{LockStatus, read_lock};
-use crate::ops::operations::snapshot::save::remove_stale_parts;
+use crate::ops::operations::snapshot::save::{remove_stale_parts, snapshot_space};
 use crate::ops::plan::conditions::{self, Condition, Refusal};
 use crate::ops::plan::evidence::{EvidenceSources, PlanEvidence, PlanOptions};
 use crate::ops::plan::guard::refusal;
 use crate::ops::plan::planner::PlanError;
-use crate::ops::plan::{CheckResult, Plan, PlanRequest};
+use crate::ops::plan::{CheckResult, Plan, PlanRequest, StepAction};
 use crate::ops::{ConfirmError, ConfirmedPlan, SnapshotLister, confirm, dispatch};
 use crate::os::activity::Activity;
 use crate::poll::history::ClusterHistory;
@@ -76,16 +77,23 @@ pub(super) async fn confirm_plan(
         return Err(NotStarted::Unreachable(format!("no member responds: {}", reasons.join("; "))));
     }
     let mut request = request(&view)?;
-    // The repair of a changed cluster needs the member operations.
-    if let Some(reason) = refusal_of_changed_cluster(&view).filter(|_| !request.is_member_operation()) {
-        return Err(NotStarted::Refused(reason));
-    }
     let planning = Activity::new("making the plan");
     dispatch::observe(&mut request, &dialer, &poll.handle()).await?;
     let directory = journal_directory();
     let (mut plan, history, old_snapshots) =
         plan_when_steady(settings, command, &poll, &request, &directory).await?;
     run.old_snapshots = old_snapshots;
+    run.change = describe_change(&view);
+    // On a terminal, the user reads the warning of the plan.
+    if let Some(change) = &run.change
+        && !std::io::stdin().is_terminal()
+        && plan
+            .steps
+            .iter()
+            .any(|s| matches!(s.action, StepAction::Compact { .. } | StepAction::Delete { .. }))
+    {
+        return Err(NotStarted::Refused(change.clone()));
+    }
     upgrade_check::add_to_plan(&mut plan, settings, poll.handle(), &dialer).await;
     drop(planning);
     // A member operation needs no warning if this command resumes it, or if nothing is left of it.
@@ -269,7 +277,7 @@ async fn plan(
         Some(directory) => {
             let directory = directory.to_owned();
             let timed_out = snapshot::DirectoryError::Timeout(directory.clone());
-            let checking = spawn_blocking(move || snapshot::check_directory(&directory));
+            let checking = spawn_blocking(move || snapshot_space(&directory));
             timeout(DIRECTORY_TIMEOUT, checking).await.map_or(Some(Err(timed_out)), Result::ok)
         }
         None => None,

@@ -215,7 +215,9 @@ async fn verify_and_copy(file: &Path, target: &CopyTarget) -> Result<String> {
             let original = file.metadata()?;
             let is_original = copy.metadata().is_ok_and(|found| is_same_file(&found, &original));
             ensure!(!is_original, "the file there is the snapshot itself: use another directory");
-            copy_snapshot(&file, &copy).await?;
+            for warning in copy_snapshot(&file, &copy).await? {
+                stderr_line!("etcdtop: warning: {warning}");
+            }
             Ok(copy.display().to_string())
         }
         CopyTarget::Rclone(remote) => {

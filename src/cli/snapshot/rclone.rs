@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt;
 use tokio::process::{Child, ChildStdout, Command};
 
 use crate::host::child::child_command;
-use crate::ops::operations::snapshot::copy::{COPY_DIFFERS, NAME_IS_TAKEN, checksum, file_checksum};
+use crate::ops::operations::snapshot::copy::{COPY_DIFFERS, checksum, file_checksum};
 use crate::os::{memory_file, programs};
 use crate::snapshot::SnapshotMetadata;
 
@@ -29,41 +29,64 @@ pub(super) async fn list(directory: &str) -> Result<Vec<String>> {
         .collect())
 }
 
-/// An existing copy is only compared, and gets its metadata file if that is missing.
+/// A complete copy that exists is only compared. Another old file is renamed. It is then removed if it is
+/// known to be this snapshot, or an earlier one of the same cluster.
 pub(super) async fn copy(file: &Path, directory: &str, name: &str) -> Result<()> {
     let names = list(directory).await?;
     let metadata_name = format!("{name}.json");
     let metadata = SnapshotMetadata::read_valid(file);
-    let has_metadata = names.contains(&metadata_name);
-    if has_metadata {
-        let text = run(&["cat", "--", &format!("{directory}{metadata_name}")], read_text).await?;
-        // A later drill changes the metadata file, so only the checksums must agree.
-        let found = serde_json::from_str::<SnapshotMetadata>(&text).ok();
-        let is_same = found.zip(metadata.as_ref()).is_some_and(|(found, own)| found.sha256 == own.sha256);
-        ensure!(is_same, "{metadata_name}: {NAME_IS_TAKEN}");
+    let mut free = (1..u32::MAX).map(|n| format!("{name}.kept-{n}"));
+    let kept = free.find(|kept| !names.contains(kept)).ok_or_eyre("no name is free")?;
+    let mut renames = Vec::new();
+    let mut old = None;
+    if names.contains(&metadata_name) {
+        let path = format!("{directory}{metadata_name}");
+        old = serde_json::from_str::<SnapshotMetadata>(&run(&["cat", "--", &path], read_text).await?).ok();
+        renames.push((path, format!("{directory}{kept}.json")));
     }
+    let mut is_outdated = old.is_some() || renames.is_empty();
     if names.iter().any(|found| found == name) {
-        ensure!(is_equal(file, &format!("{directory}{name}")).await?, NAME_IS_TAKEN);
-    } else {
-        upload(file, directory, name).await?;
+        let path = format!("{directory}{name}");
+        let found = run(&["cat", "--", &path], checksum).await?;
+        old.take_if(|old| old.file_sha256.as_ref() != Some(&found));
+        if found != file_checksum(file).await? {
+            is_outdated = old.zip(metadata.as_ref()).is_some_and(|(old, new)| {
+                old.cluster() == new.cluster() && old.revision <= new.revision && !new.is_after_change
+            });
+        } else if old.is_some() || metadata.is_none() {
+            return Ok(());
+        }
+        renames.push((path, format!("{directory}{kept}")));
     }
-    if metadata.is_some() && !has_metadata {
-        upload(&SnapshotMetadata::path_of(file), directory, &metadata_name).await?;
+    upload(file, directory, name, &renames).await?;
+    if metadata.is_some() {
+        upload(&SnapshotMetadata::path_of(file), directory, &metadata_name, &[]).await?;
+    }
+    if !is_outdated {
+        stderr_line!("etcdtop: warning: the old file is kept as {kept}, because it may have other data");
+        return Ok(());
+    }
+    for (_, outdated) in &renames {
+        run(&["deletefile", "--", outdated], read_text).await?;
     }
     Ok(())
 }
 
-async fn upload(file: &Path, directory: &str, name: &str) -> Result<()> {
+/// `renames` free the name after the verification. rclone itself would delete an old file before it moves the new one.
+async fn upload(file: &Path, directory: &str, name: &str, renames: &[(String, String)]) -> Result<()> {
     let part_name = format!("{name}.{}.part", Timestamp::now().as_nanosecond());
     let part = format!("{directory}{part_name}");
     let uploading = async {
         run(&["copyto", "--", &file.to_string_lossy(), &part], read_text).await?;
-        ensure!(is_equal(file, &part).await?, COPY_DIFFERS);
+        ensure!(run(&["cat", "--", &part], checksum).await? == file_checksum(file).await?, COPY_DIFFERS);
+        for (from, to) in renames {
+            run(&["moveto", "--", from, to], read_text).await?;
+        }
         run(&["moveto", "--ignore-existing", "--", &part, &format!("{directory}{name}")], read_text).await?;
         // rclone also reports success if it has not moved the file.
         let names = list(directory).await?;
         ensure!(names.iter().any(|found| found == name), "rclone does not list {name} after the upload");
-        ensure!(!names.contains(&part_name), NAME_IS_TAKEN);
+        ensure!(!names.contains(&part_name), "another process has taken the name during the upload");
         Ok(())
     };
     let outcome = uploading.await;
@@ -72,10 +95,6 @@ async fn upload(file: &Path, directory: &str, name: &str) -> Result<()> {
         let _ = run(&["deletefile", "--", &part], read_text).await;
     }
     outcome
-}
-
-async fn is_equal(file: &Path, copy: &str) -> Result<bool> {
-    Ok(run(&["cat", "--", copy], checksum).await? == file_checksum(file).await?)
 }
 
 async fn read_text(output: ChildStdout) -> io::Result<String> {

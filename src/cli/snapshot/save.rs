@@ -1,6 +1,6 @@
 //! `etcdtop snapshot save`.
 
-use std::path::{Path, PathBuf};
+use std::path::{Path, PathBuf, absolute};
 
 use clap::{Args, ValueEnum, ValueHint};
 use color_eyre::Result;
@@ -22,6 +22,7 @@ use crate::model::{ClusterId, ClusterView};
 use crate::ops::engine::run_options::RunOptions;
 use crate::ops::journal::history::call_with_timeout;
 use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
+use crate::os::files::directory_of;
 use crate::os::require_linux;
 use crate::os::signals::Signals;
 use crate::snapshot::{
@@ -94,8 +95,11 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         stderr_line!("etcdtop: the directory {} does not exist: create it first", missing.display());
         return not_started(Exit::Refused);
     }
-    if let Some(file) = name.as_ref().map(|name| directory.join(name)).filter(|file| file.exists()) {
-        stderr_line!("etcdtop: {} exists already, and etcdtop never overwrites a snapshot", file.display());
+    // The rename would replace /dev/null, or the link /dev/stdout, for the whole host.
+    if let Some(file) = name.as_ref().map(|name| directory.join(name))
+        && (directory == Path::new("/dev") || file.exists() && !file.is_file())
+    {
+        stderr_line!("etcdtop: {} is not a regular file: for a pipe, use snapshot save -", file.display());
         return not_started(Exit::Refused);
     }
     if name.as_ref().is_some_and(|name| [".gz", ".zst", ".zip", ".xz"].iter().any(|end| name.ends_with(end)))
@@ -128,7 +132,13 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let format = output_format(settings);
     let file = run.report().steps.iter().find_map(|s| s.saved_file().map(Path::to_owned));
     if let Some(file) = &file {
-        warn_of_lost_data(&directory, file);
+        match run.change.take() {
+            Some(change) => {
+                let reason = format!("the snapshot was saved as {}, but {change}", file.display());
+                run.set_result(Exit::Failed, RunResult::Failed, reason);
+            }
+            None => warn_of_lost_data(&directory, file),
+        }
         if format == OutputFormat::Table {
             // The path is not escaped, because scripts read it. It contains only what the user typed, and safe characters.
             warn_if_unwritten(write_stdout(&format!("{}\n", file.display())).map_err(Into::into));
@@ -152,10 +162,8 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         run.set_result(Exit::Failed, RunResult::Failed, reason);
     }
     // One document with the final state, after pruning and the drill.
-    match (format, &file) {
-        (OutputFormat::Json, Some(file)) => {
-            warn_if_unwritten(print_json(&SnapshotMetadata::read_valid(file)));
-        }
+    match (format, file.as_deref().map(SnapshotMetadata::read_valid)) {
+        (OutputFormat::Json, Some(Some(metadata))) => warn_if_unwritten(print_json(&metadata)),
         (OutputFormat::Table, Some(_)) => {}
         _ => run.print(format),
     }
@@ -237,13 +245,12 @@ pub(in crate::cli) fn is_directory(path: &Path) -> bool {
 
 /// The directory, and the file name if the user gave one.
 fn target(settings: &Settings, path: Option<&Path>) -> Result<(PathBuf, Option<String>)> {
-    let here = std::env::current_dir()?;
-    let Some(path) = path else { return Ok((here.join(snapshot_dir(settings)), None)) };
-    let path = here.join(path);
+    let Some(path) = path else { return Ok((absolute(snapshot_dir(settings))?, None)) };
+    let path = absolute(path)?;
     if is_directory(&path) {
         return Ok((path, None));
     }
     let name = path.file_name().and_then(|n| n.to_str());
     let name = name.ok_or_else(|| usage_error!("{}: not a file name", path.display()))?.to_owned();
-    Ok((path.parent().unwrap_or(&here).to_owned(), Some(name)))
+    Ok((directory_of(&path).to_owned(), Some(name)))
 }

@@ -11,9 +11,7 @@ use itertools::Itertools;
 use rustix::fs::{FileType, fstat};
 
 use super::save::{SaveArgs, VerifyChoice};
-use crate::cli::connect::{
-    access, is_reachable, poll_cluster, read_journal, refusal_of_changed_cluster, warn,
-};
+use crate::cli::connect::{access, describe_change, is_reachable, poll_cluster, read_journal, warn};
 use crate::cli::exit::Exit;
 use crate::cli::members::find_member;
 use crate::cli::output::activity_line;
@@ -105,7 +103,7 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         Ok(plan) => plan,
         Err(error) => return Ok(refuse(error)),
     };
-    if let Some(reason) = refusal_of_changed_cluster(&view).as_deref().or(plan.blocking_checks().next()) {
+    if let Some(reason) = plan.blocking_checks().next() {
         return Ok(refuse(reason));
     }
     for check in plan.checks.iter().filter(|check| check.result == CheckResult::Warn) {
@@ -129,5 +127,7 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
             use etcdtop snapshot verify on the stored file",
         member.name
     );
-    Ok(Exit::Done)
+    let Some(change) = describe_change(&view) else { return Ok(Exit::Done) };
+    stderr_line!("etcdtop: the snapshot was saved, but {change}");
+    Ok(Exit::Failed)
 }

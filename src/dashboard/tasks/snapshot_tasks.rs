@@ -9,10 +9,11 @@ use tokio::task::JoinSet;
 use crate::dashboard::state::Message;
 use crate::dashboard::state::message::SnapshotTask;
 use crate::ops::SnapshotLister;
+use crate::ops::operations::snapshot::save::snapshot_space;
 use crate::recording::RecordingEntry;
 use crate::snapshot::{
-    Snapshot, SnapshotError, check_directory, check_trailer_and_metadata, inspect, list, mark_shared_ids,
-    prune, verify_and_store,
+    Snapshot, SnapshotError, check_trailer_and_metadata, inspect, list, mark_shared_ids, prune,
+    verify_and_store,
 };
 
 pub(crate) struct SnapshotTasks {
@@ -80,7 +81,7 @@ fn run_task(directory: &Path, cluster: Option<&SnapshotLister>, work: SnapshotTa
                 }
                 other => other.map_err(|e| format!("{}: {e}", directory.display())),
             };
-            Message::Recorded(RecordingEntry::Listed(listing, check_directory(directory)))
+            Message::Recorded(RecordingEntry::Listed(listing, snapshot_space(directory)))
         }
         SnapshotTask::Inspect(path) => {
             let found = Snapshot::open(&path).and_then(|snapshot| {

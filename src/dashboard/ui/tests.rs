@@ -255,7 +255,7 @@ fn dialogs_match_stored_screens() {
             s.session.snapshot_path = "/var/lib/etcdtop".into();
             s.session.proof_key = "etcdtop/proof".into();
             s.shown.snapshots.free_space =
-                Some(Ok(crate::snapshot::DirectorySpace { free: Bytes(12 << 30) }));
+                Some(Ok(crate::snapshot::DirectorySpace { free: Bytes(12 << 30), can_be_filled: false }));
             press(&mut s, keys);
             insta::assert_snapshot!(format!("dialog_{name}_{width}x{height}"), text(&mut s, width, height));
         }

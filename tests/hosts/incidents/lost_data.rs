@@ -39,10 +39,10 @@ fn only_member_without_its_data_is_restored_from_the_last_good_snapshot() {
     restart_after(m1, "rm -r /var/lib/etcd/member");
     wait_until_healthy(hosts);
     let save = "etcdtop snapshot save /var/backups/";
-    m1.try_run(save).expect_code(3).expect_text("the revision fell from 11 to 1");
-    // On a terminal, the user can save the empty cluster. That snapshot must not be advised.
-    m1.run(&format!("script -qec '{save}' /dev/null"));
+    m1.try_run(save).expect_code(1).expect_text("the revision fell from 11 to 1");
+    // Snapshots of the empty cluster must not be advised.
     put_keys(m1, "later", 3);
+    m1.try_run(save).expect_code(1);
     wait_for_dashboard(m1, "--snapshot-dir /var/backups", good.rsplit('-').next().unwrap());
     restore("the revision fell from 11 to 1", &good);
 
@@ -58,6 +58,22 @@ fn only_member_without_its_data_is_restored_from_the_last_good_snapshot() {
     diagnose(m1).expect("diagnose --accept-change", "");
     m1.run("etcdtop diagnose --for 0s --accept-change");
     expect_no_problem(m1);
+}
+
+#[test]
+fn snapshot_after_a_change_is_not_advised_even_with_a_higher_revision() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    put_keys(m1, "key", 5);
+    let good = save_snapshot(m1);
+    restart_after(m1, "rm -r /var/lib/etcd/member");
+    wait_until_healthy(&cluster.hosts[..1]);
+    m1.try_run("etcdtop health").expect_code(2);
+    put_keys(m1, "later", 10);
+    m1.try_run("etcdtop snapshot save /var/backups/").expect_code(1);
+    m1.run("systemctl stop etcd; rm -r /var/lib/etcd/member");
+    let found = diagnose(m1).expect("", "restore the snapshot");
+    assert!(found.command.contains(&good), "{}", found.command);
 }
 
 /// etcd#6420

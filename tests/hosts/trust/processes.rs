@@ -127,7 +127,7 @@ fn user_on_the_port_of_a_stopped_etcd_gets_no_password_and_gives_no_snapshot() {
 }
 
 #[test]
-fn two_candidates_are_named_and_a_job_refuses_another_cluster() {
+fn two_candidates_are_named_and_a_job_reports_another_cluster() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];
     start_other_etcd(m1, "", 4001, "");
@@ -137,13 +137,16 @@ fn two_candidates_are_named_and_a_job_refuses_another_cluster() {
     refused.expect_text("https://10.77.0.1:2379").expect_text("http://127.0.0.1:4001");
 
     m1.run("systemctl stop etcd");
-    for job in [SAVE, "etcdtop snapshot save -", "etcdtop defrag --yes", "etcdtop compact --keep 0 --yes"] {
+    m1.run("for value in a b; do etcdctl --endpoints http://127.0.0.1:4001 put key $value; done");
+    for (job, code) in
+        [(SAVE, 1), ("etcdtop snapshot save - >/dev/null", 1), ("etcdtop compact --keep 0 --yes", 3)]
+    {
         m1.try_run(&format!("{AS_TIMER} {job}"))
-            .expect_code(3)
+            .expect_code(code)
             .expect_text("run etcdtop diagnose --accept-change");
     }
-    // In an incident, the user can still save this cluster.
-    HostTerminal::start(m1, "etcdtop snapshot save /root/").wait("exit code 0");
+    // On a terminal, the user reads the warning.
+    HostTerminal::start(m1, "etcdtop compact --keep 0 --yes").wait("exit code 0");
     m1.try_run("etcdtop diagnose --accept-change --for 0s");
     expect_snapshots_of(m1, "other");
 }

@@ -20,7 +20,7 @@ const GIB: u64 = 1 << 30;
 fn prod(view: ClusterView, free: u64) -> State {
     let mut s = state_with(view);
     s.session.name = "prod".into();
-    s.shown.snapshots.free_space = Some(Ok(DirectorySpace { free: Bytes(free) }));
+    s.shown.snapshots.free_space = Some(Ok(DirectorySpace { free: Bytes(free), can_be_filled: false }));
     s
 }
 
@@ -244,7 +244,7 @@ fn safe_options_follow_late_evidence_unless_the_user_has_chosen() {
         let mut s = prod(healthy(3), 0);
         s.shown.snapshots.free_space = None;
         press(&mut s, keys);
-        let space = Ok(DirectorySpace { free: Bytes(9 * GIB) });
+        let space = Ok(DirectorySpace { free: Bytes(9 * GIB), can_be_filled: false });
         update(&mut s, Message::Recorded(RecordingEntry::Listed(Ok(DirectoryListing::default()), space)));
         assert_eq!(has_step(&s, StepKind::Snapshot), has_snapshot, "{keys}");
     }

@@ -280,7 +280,10 @@ fn listing_is_recorded_again_only_if_the_screen_changes() {
     let records = |d: &Dashboard| d.recorder.recent().open().unwrap().records().len();
     let before = records(&d);
     for (free, added) in [(9 << 30, 1), ((9 << 30) + 4_096, 1), (8 << 30, 2)] {
-        d.record(RecordingEntry::Listed(Ok(listing()), Ok(DirectorySpace { free: Bytes(free) })));
+        d.record(RecordingEntry::Listed(
+            Ok(listing()),
+            Ok(DirectorySpace { free: Bytes(free), can_be_filled: false }),
+        ));
         assert_eq!(records(&d) - before, added, "{free}");
     }
 }

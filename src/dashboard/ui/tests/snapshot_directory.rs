@@ -11,7 +11,7 @@ use crate::snapshot::{Snapshot, inspect};
 /// A typical snapshot directory.
 pub(super) fn fill(s: &mut State) {
     s.session.snapshot_path = "/var/lib/etcdtop".into();
-    let place = crate::snapshot::DirectorySpace { free: Bytes(60 << 30) };
+    let place = crate::snapshot::DirectorySpace { free: Bytes(60 << 30), can_be_filled: false };
     update(s, Message::Recorded(RecordingEntry::Listed(Ok(crate::testing::listing()), Ok(place))));
 }
 

@@ -7,17 +7,15 @@ use ring::digest::{Context, SHA256};
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use super::save::{SAFE_RENAMES, open, rename_part};
+use super::save::open;
 use super::writer::{DiskLimits, SnapshotWriter};
 use crate::model::Bytes;
 use crate::os::activity::Activity;
 use crate::os::bypass_page_cache;
 use crate::os::files;
-use crate::snapshot::{SnapshotMetadata, hex, is_compressed};
+use crate::snapshot::{SnapshotMetadata, hex, is_compressed, rename_part};
 
 const CHUNK_SIZE: usize = 1 << 20;
-/// Message for a destination that exists with other contents.
-pub const NAME_IS_TAKEN: &str = "another file has this name, and etcdtop never overwrites it";
 /// Message for a new copy with a wrong checksum.
 pub const COPY_DIFFERS: &str = "the copy was read back, and differs from the original";
 
@@ -40,28 +38,15 @@ pub async fn file_checksum(path: &Path) -> io::Result<String> {
     checksum(file).await
 }
 
-/// An existing copy is only compared, and gets its metadata file if that is missing. Blocks its thread while a disk hangs.
-pub async fn copy_snapshot(original: &Path, copy: &Path) -> io::Result<()> {
-    match copy.symlink_metadata() {
-        Err(_) => write_copy(original, copy).await?,
-        Ok(stat) if stat.is_file() && file_checksum(copy).await? == file_checksum(original).await? => {}
-        Ok(_) => return Err(io::Error::other(NAME_IS_TAKEN)),
+/// Returns warnings. A complete copy that exists is only compared. Blocks its thread while a disk hangs.
+pub async fn copy_snapshot(original: &Path, copy: &Path) -> io::Result<Vec<String>> {
+    let metadata = SnapshotMetadata::read_valid(original);
+    if copy.symlink_metadata().is_ok_and(|stat| stat.is_file())
+        && SnapshotMetadata::read_valid(copy).map(|m| m.sha256) == metadata.clone().map(|m| m.sha256)
+        && file_checksum(copy).await? == file_checksum(original).await?
+    {
+        return Ok(Vec::new());
     }
-    if let Some(metadata) = SnapshotMetadata::read(original).map_err(io::Error::other)? {
-        if matches!(SnapshotMetadata::read(copy), Ok(None)) {
-            metadata.store(copy)?;
-        }
-        if SnapshotMetadata::read_valid(copy).is_none_or(|found| found.sha256 != metadata.sha256) {
-            let path = SnapshotMetadata::path_of(copy);
-            return Err(io::Error::other(format!("{}: {NAME_IS_TAKEN}", path.display())));
-        }
-    }
-    // Some file systems cannot sync a directory.
-    let _ = files::sync_directory(files::directory_of(copy));
-    Ok(())
-}
-
-async fn write_copy(original: &Path, copy: &Path) -> io::Result<()> {
     let mut source = File::from(files::open(original)?);
     let size = Bytes(source.metadata().await?.len());
     let (part, file) = open(copy, Some(size)).map_err(io::Error::other)?;
@@ -78,5 +63,5 @@ async fn write_copy(original: &Path, copy: &Path) -> io::Result<()> {
     if file_checksum(&part.path).await? != written.file_sha256 {
         return Err(io::Error::other(COPY_DIFFERS));
     }
-    rename_part(&part.path, copy, &SAFE_RENAMES)
+    rename_part(&part.path, copy, metadata)
 }

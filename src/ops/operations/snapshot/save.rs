@@ -1,13 +1,11 @@
 //! Saves a snapshot of a member into a file, which gets its final name only when it is complete and verified.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{fs, io};
 
-use rustix::fs::{CWD, RenameFlags};
 use tokio::time::timeout;
 
 use super::TIME_IN_NAME;
@@ -15,8 +13,8 @@ use super::list::name_in_metadata;
 use super::stream::{STREAM_TIMEOUT, copy};
 use super::writer::{DiskLimits, SnapshotWriter, WrittenSnapshot, disk_error, internal_error};
 use crate::etcd::EtcdError;
+use crate::host::{HostFiles, is_same_file};
 use crate::model::revisions::format_revision;
-use crate::model::text::printable_json;
 use crate::model::units::thousands;
 use crate::model::{Bytes, MemberId, MemberView, Revision, UntrustedText};
 use crate::ops::engine::api::CallOutput;
@@ -27,31 +25,24 @@ use crate::ops::plan::{StepAction, VerifyLevel};
 use crate::os::PathRule;
 use crate::os::files::{self, directory_of};
 use crate::snapshot::{
-    LeafScanner, LeafSummaries, MIN_PARTIAL_FILE_AGE, MetadataMember, Snapshot, SnapshotError,
-    SnapshotMetadata, Verification, check_directory, cluster_in_name, remove_partial_file, verify_fast,
-    verify_streamed,
+    DirectoryError, DirectorySpace, LeafScanner, LeafSummaries, MIN_PARTIAL_FILE_AGE, MetadataMember,
+    Snapshot, SnapshotError, SnapshotMetadata, Verification, check_directory, cluster_in_name,
+    remove_partial_file, rename_part, verify_fast, verify_streamed,
 };
 
 /// Time limit for the removal of the partial file after an error, because the disk may hang.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Device and inode identify a file.
-type FileId = (u64, u64);
-
-fn file_id(metadata: &fs::Metadata) -> FileId {
-    (metadata.dev(), metadata.ino())
-}
-
 /// The partial file. It is removed on drop, unless it was renamed or replaced by another file.
 #[derive(Debug)]
 pub(super) struct PartFile {
     pub(super) path: PathBuf,
-    id: FileId,
+    metadata: fs::Metadata,
 }
 
 impl PartFile {
     fn exists(&self) -> bool {
-        fs::symlink_metadata(&self.path).is_ok_and(|metadata| file_id(&metadata) == self.id)
+        fs::symlink_metadata(&self.path).is_ok_and(|found| is_same_file(&found, &self.metadata))
     }
 }
 
@@ -152,6 +143,7 @@ pub(in crate::ops) async fn send(
         status: None,
         verified: Verification::Unknown,
         last_drill_at: None,
+        is_after_change: view.alarming_change().is_some(),
     };
     let options = SaveOptions { file, numbered, verify };
     let is_cancelled = Arc::clone(&handle.is_cancelled);
@@ -173,9 +165,7 @@ async fn run_blocking<T: Send + 'static>(
 }
 
 fn part_of(file: &Path) -> PathBuf {
-    let mut name = file.as_os_str().to_owned();
-    name.push(".part");
-    name.into()
+    files::with_suffix(file, ".part")
 }
 
 /// Another host, or another cluster with this name, may save into the same directory in the same second.
@@ -191,12 +181,9 @@ fn unused_name(requested: &Path) -> PathBuf {
     file
 }
 
-fn check_absent(file: &Path) -> Result<(), EtcdError> {
-    if !file.exists() {
-        return Ok(());
-    }
-    let reason = format!("{} exists already, and etcdtop never overwrites a snapshot", file.display());
-    Err(EtcdError::LocalFile { reason })
+/// Like [`check_directory`], but no space must stay free on a host without etcd.
+pub fn snapshot_space(directory: &Path) -> Result<DirectorySpace, DirectoryError> {
+    Ok(DirectorySpace { can_be_filled: !HostFiles::this().may_run_etcd(), ..check_directory(directory)? })
 }
 
 /// Checks the directory and creates the partial file.
@@ -204,13 +191,9 @@ pub(super) fn open(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::Fi
     let directory = directory_of(file);
     files::create_directory(directory, PathRule::Named)
         .map_err(|e| disk_error("cannot create", directory, &e))?;
-    check_absent(file)?;
-    let space = check_directory(directory).map_err(|e| EtcdError::LocalFile { reason: e.to_string() })?;
-    if let Some(size) = size {
-        space
-            .check(directory, size, "the snapshot")
-            .map_err(|e| EtcdError::LocalFile { reason: e.to_string() })?;
-    }
+    snapshot_space(directory)
+        .and_then(|space| space.check(directory, size.unwrap_or_default(), "the snapshot"))
+        .map_err(|e| EtcdError::LocalFile { reason: e.to_string() })?;
     let path = part_of(file);
     // A killed process may have left it.
     let _ = remove_partial_file(&path, MIN_PARTIAL_FILE_AGE);
@@ -227,23 +210,7 @@ pub(super) fn open(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::Fi
     // The lock tells other processes that this file is in use. On a file system without locks the journal's lock does that, for this
     // host.
     let _ = rustix::fs::flock(&opened, rustix::fs::FlockOperation::NonBlockingLockExclusive);
-    let part = PartFile { path, id: file_id(&metadata) };
-    clear_metadata_file(file)?;
-    Ok((part, opened))
-}
-
-/// Makes sure that there is no metadata file of this name. An empty one is removed: a save leaves it when the host loses its power.
-fn clear_metadata_file(file: &Path) -> Result<(), EtcdError> {
-    let path = SnapshotMetadata::path_of(file);
-    match fs::symlink_metadata(&path) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Ok(metadata) if metadata.is_file() && metadata.len() == 0 && fs::remove_file(&path).is_ok() => {
-            return Ok(());
-        }
-        _ => {}
-    }
-    let reason = format!("{} exists without its snapshot: remove it, or choose another name", path.display());
-    Err(EtcdError::LocalFile { reason })
+    Ok((PartFile { path, metadata }, opened))
 }
 
 /// Replaces the time in a generated name. The plan may have waited for its confirmation, or for another snapshot.
@@ -256,17 +223,13 @@ pub(super) fn with_time(file: &Path, at: jiff::Timestamp) -> PathBuf {
 
 /// Returns `x-rev1285023.db` for `x.db`, or `x-rev1285023-2.db` if that exists.
 fn with_revision(file: &Path, revision: Revision) -> PathBuf {
-    let with_suffix = |suffix: String| {
-        let mut name = file.file_stem().unwrap_or_default().to_owned();
-        name.push(format!("-rev{}{suffix}.db", revision.0));
-        file.with_file_name(name)
-    };
-    let mut others = (2..=MAX_SAVES).map(|n| with_suffix(format!("-{n}")));
-    let first = with_suffix(String::new());
+    let stem = format!("{}-rev{}", file.file_stem().unwrap_or_default().display(), revision.0);
+    let mut others = (2..u32::MAX).map(|n| file.with_file_name(format!("{stem}-{n}.db")));
+    let first = file.with_file_name(format!("{stem}.db"));
     if first.exists() { others.find(|file| !file.exists()).unwrap_or(first) } else { first }
 }
 
-/// Verifies a complete partial file, writes its metadata file, and gives it its final name. Sets the fields of `metadata` that
+/// Verifies a complete partial file, gives it its final name, and writes its metadata file. Sets the fields of `metadata` that
 /// come from the file: name, revision, status and the kind of verification.
 fn finalize(
     part: PartFile,
@@ -300,20 +263,11 @@ fn finalize(
     if let Some(damage) = damages.first() {
         return Err(invalid(damage.to_string()));
     }
+    // The cluster may have lost its data, so the name stays with the snapshot that a restore needs.
+    let numbered = numbered || metadata.is_after_change && file.metadata().is_ok_and(|old| old.len() > 0);
     let file =
         &if numbered { with_revision(&with_time(&file, metadata.taken_at), metadata.revision) } else { file };
-    check_absent(file)?;
     metadata.file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let text =
-        serde_json::to_string_pretty(&metadata).map_err(|e| disk_error("cannot write", file, &e.into()))?;
-    let metadata_path = SnapshotMetadata::path_of(file);
-    clear_metadata_file(file)?;
-    // The final name comes last: a snapshot with that name is complete and has its metadata file.
-    create_file(&metadata_path, printable_json(&text).as_bytes())
-        .map_err(|e| disk_error("cannot write", &metadata_path, &e))?;
-    // Removed on drop, unless the snapshot gets its final name.
-    let mut metadata_path = tempfile::TempPath::try_from_path(&metadata_path)
-        .map_err(|e| disk_error("cannot find", &metadata_path, &e))?;
     if is_cancelled.load(Ordering::Relaxed) {
         return Err(EtcdError::Cancelled { reason: "cancelled".into() });
     }
@@ -321,47 +275,21 @@ fn finalize(
         let reason = format!("another process has replaced {}", part.path.display());
         return Err(EtcdError::LocalFile { reason });
     }
-    rename_part(&part.path, file, &SAFE_RENAMES).map_err(|e| disk_error("cannot name", file, &e))?;
-    metadata_path.disable_cleanup(true);
+    let warnings = rename_part(&part.path, file, Some(metadata.clone()))
+        .map_err(|e| disk_error("cannot name", file, &e))?;
     drop(part);
-    // Some file systems cannot sync a directory. The snapshot is complete anyway.
-    let synced = files::sync_directory(directory_of(file));
-    let sync_error =
-        synced.err().map_or_else(String::new, |e| format!(" (its directory could not be synced: {e})"));
     let keys =
         metadata.status.as_ref().map_or_else(String::new, |s| format!(", {} keys", thousands(s.total_key)));
     let note = format!(
-        "{} in {}, revision {}{keys}, etcd hash {}, verified {}{sync_error}",
+        "{} in {}, revision {}{keys}, etcd hash {}, verified {}",
         metadata.size,
         file.display(),
         format_revision(metadata.revision),
         &metadata.sha256[..12],
         metadata.verified
     );
+    let note = [vec![note], warnings].concat().join("; warning: ");
     Ok(CallOutput { note: Some(note), file: Some(file.clone()), ..CallOutput::default() })
-}
-
-type RenameFn = fn(&Path, &Path) -> io::Result<()>;
-
-/// Renames that never replace a file. NFS and old kernels only support the second one, s3fs and some other FUSE file systems none.
-pub(super) const SAFE_RENAMES: [RenameFn; 2] = [
-    |part, file| Ok(rustix::fs::renameat_with(CWD, part, CWD, file, RenameFlags::NOREPLACE)?),
-    |part, file| fs::hard_link(part, file),
-];
-
-/// Renames a partial file. Fails if the final name exists.
-pub(super) fn rename_part(part: &Path, file: &Path, safe_renames: &[RenameFn]) -> io::Result<()> {
-    for rename in safe_renames {
-        match rename(part, file) {
-            Err(e) if e.kind() != io::ErrorKind::AlreadyExists => {}
-            renamed_or_exists => return renamed_or_exists,
-        }
-    }
-    // The partial file and the metadata file keep other saves away from this name.
-    if file.exists() {
-        return Err(io::ErrorKind::AlreadyExists.into());
-    }
-    fs::rename(part, file)
 }
 
 /// Removes the partial files of interrupted operations of this host, and only files that the journal names. Returns their paths.
@@ -373,40 +301,38 @@ pub fn remove_stale_parts(history: &OperationHistory) -> Vec<String> {
     let host = crate::ops::journal::host_id();
     let interrupted = history.operations.iter().filter(|p| p.is_interrupted() && p.host == host);
     let steps = interrupted.flat_map(|p| &p.steps).filter(|s| s.is_started && s.end.is_none());
-    let files = steps.filter_map(|s| match &s.action {
-        Some(StepAction::Snapshot { file, .. }) if file.is_absolute() => Some(file),
+    let parts = steps.filter_map(|s| match &s.action {
+        Some(StepAction::Snapshot { file, .. }) if file.is_absolute() => Some(part_of(file)),
         _ => None,
     });
-    let remove = |file: &PathBuf| {
-        let part = part_of(file);
-        let metadata = find_metadata_file(&part);
-        let is_removed = remove_partial_file(&part, Duration::ZERO).unwrap_or(false);
-        if let Some(metadata) = metadata.filter(|_| is_removed) {
-            let _ = fs::remove_file(metadata);
-        }
-        is_removed.then(|| part.display().to_string())
-    };
-    files.filter_map(remove).collect()
-}
-
-/// Returns the metadata file of a complete partial file. The names differ, so the checksum identifies it.
-fn find_metadata_file(part: &Path) -> Option<PathBuf> {
-    let is_of_part = |path: &PathBuf| {
-        let snapshot = path.with_extension("");
-        path.extension().is_some_and(|extension| extension == "json")
-            && !snapshot.exists()
-            && SnapshotMetadata::read_valid(&snapshot)
-                .is_some_and(|m| m.matches_trailer(part).unwrap_or(false))
-    };
-    fs::read_dir(directory_of(part)).ok()?.flatten().map(|entry| entry.path()).find(is_of_part)
-}
-
-fn create_file(path: &Path, text: &[u8]) -> io::Result<()> {
-    let mut file = files::create_new(path)?;
-    let written = io::Write::write_all(&mut file, text).and_then(|()| file.sync_all());
-    // A full disk leaves an incomplete file.
-    written.inspect_err(|_| drop(fs::remove_file(path)))
+    let removed = parts.filter(|part| remove_partial_file(part, Duration::ZERO).unwrap_or(false));
+    removed.map(|part| part.display().to_string()).collect()
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn snapshots_of_one_second_get_different_names() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("prod.db");
+        let name = || with_revision(&file, Revision(7)).file_name().unwrap().to_owned();
+        for expected in ["prod-rev7.db", "prod-rev7-2.db", "prod-rev7-3.db"] {
+            assert_eq!(name(), expected);
+            fs::write(directory.path().join(expected), "").unwrap();
+        }
+    }
+
+    #[test]
+    fn generated_name_gets_the_time_of_the_snapshot() {
+        let at = "2026-11-21T08:05:09Z".parse().unwrap();
+        for (planned, expected) in [
+            ("/x/prod-20261121T080000Z.db", "/x/prod-20261121T080509Z.db"),
+            ("/x/Zone-1-20261121T080000Z-2.db", "/x/Zone-1-20261121T080509Z-2.db"),
+            ("/x/mine.db", "/x/mine.db"),
+        ] {
+            assert_eq!(with_time(Path::new(planned), at), Path::new(expected));
+        }
+    }
+}

@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::etcd::EtcdError;
+use crate::host::HostFiles;
 use crate::model::Bytes;
 use crate::model::units::age;
 use crate::os::{is_on_block_device, set_direct_io};
@@ -35,13 +36,20 @@ pub(super) struct DiskLimits {
     pub(super) sync: Duration,
     /// The file is standard output, which can be a pipe.
     pub(super) is_output: bool,
+    /// An etcd uses the same disk, or may do so. Only then the writer pauses, and leaves `spare` free.
+    pub(super) is_shared: bool,
 }
 
 impl DiskLimits {
     /// A snapshot of unknown size counts as a large one.
     pub(super) fn for_size(size: Option<Bytes>) -> Self {
-        let spare = spare_space(size.unwrap_or(Bytes(u64::MAX)));
-        Self { spare, stall: Duration::from_secs(30), sync: Duration::from_secs(1_800), is_output: false }
+        Self {
+            spare: spare_space(size.unwrap_or(Bytes(u64::MAX))),
+            stall: Duration::from_secs(30),
+            sync: Duration::from_secs(1_800),
+            is_output: false,
+            is_shared: HostFiles::this().may_run_etcd(),
+        }
     }
 }
 
@@ -212,9 +220,10 @@ fn write_blocks(
     // Other processes share the flags of standard output, and direct I/O turns a pipe into one of packets.
     let mut is_direct = !limits.is_output && set_direct_io(&file, true);
     let is_on_disk = file.metadata().is_ok_and(|metadata| metadata.is_file());
+    let is_shared = is_on_disk && limits.is_shared;
     // Without a sync, the next fsync of an etcd on this disk has to flush our blocks from the cache of the device.
     // Other file systems get only one sync, because a mounted bucket uploads the whole file for each.
-    let syncs_each_block = is_on_disk && is_on_block_device(&file);
+    let syncs_each_block = is_shared && is_on_block_device(&file);
     let failed = |e| disk_error("cannot write", path, &e);
     let use_cache = |file: &File| set_direct_io(file, false);
     while let Some((block, is_last)) = to_write.blocking_recv() {
@@ -230,11 +239,10 @@ fn write_blocks(
         if syncs_each_block {
             file.sync_data().map_err(failed)?;
             // Leave the disk to etcd for up to half of the time.
-            // Pause on every disk, because a container cannot see which disk etcd uses.
             std::thread::sleep(started_at.elapsed().min(MAX_PAUSE));
         }
         let free = DirectorySpace::from_file(&file).ok().map(|space| space.free);
-        if let Some(free) = free.filter(|free| is_on_disk && *free < limits.spare) {
+        if let Some(free) = free.filter(|free| is_shared && *free < limits.spare) {
             let path = path.display();
             let spare = limits.spare;
             let reason = format!("{path} was cancelled: {free} are free, and {spare} must stay free");

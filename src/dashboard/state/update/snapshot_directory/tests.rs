@@ -20,7 +20,10 @@ fn state() -> State {
     s.display.size = (120, 40);
     update(
         &mut s,
-        Message::Recorded(RecordingEntry::Listed(Ok(listing()), Ok(DirectorySpace { free: Bytes(1 << 40) }))),
+        Message::Recorded(RecordingEntry::Listed(
+            Ok(listing()),
+            Ok(DirectorySpace { free: Bytes(1 << 40), can_be_filled: false }),
+        )),
     );
     s
 }
