@@ -175,7 +175,7 @@ impl HostFiles {
     /// hides the other processes, and also the first thread of the kernel.
     pub(crate) fn may_run_etcd(&self) -> bool {
         let trust = HostTrust::new(self);
-        let sees_all = read_text(&trust.proc.join("2/comm")).unwrap_or_default().trim() == "kthreadd";
+        let sees_all = read_text(trust.proc.join("2/comm")).trim() == "kthreadd";
         !sees_all || !trust.servers().is_empty() || self.stored_setups().next().is_some()
     }
 

@@ -140,14 +140,12 @@ impl Setup {
         assert!(self.error_of(&self.hosts[0], &read).contains("has been compacted"), "{tool:?}");
     }
 
-    /// `--physical` waits only for one member.
+    /// `--physical` waits only for the member that gets the call, but also if the revision is compacted already.
     fn compact_all(&self, revision: u64) {
-        self.admin(&format!("compaction --physical {revision}"));
-        wait_for("the end of the compaction", || {
-            // The hash commits a transaction, which frees the pages.
-            self.error_of(&self.cluster.endpoints_text(), "endpoint hashkv");
-            self.status("/dbSizeInUse").iter().all(|size| *size < VALUE_SIZE).then_some(())
-        });
+        for member in self.cluster.members() {
+            let error = self.error_of(member.client.raw(), &format!("compaction --physical {revision}"));
+            assert!(error.is_empty() || error.contains("has been compacted"), "{error}");
+        }
     }
 
     fn defragment(&self, tool: Tool) {

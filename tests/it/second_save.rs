@@ -36,7 +36,9 @@ impl SavingHost {
     fn expect(&self, line: &str, code: i32, text: &str) {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-ec", line]).current_dir(self.directory.path()).env_clear();
-        shell.env("PATH", format!("{}:/usr/bin:/bin", program().parent().unwrap().display()));
+        let programs = [program(), self.cluster.binaries().etcd.clone()];
+        let path = programs.map(|program| program.parent().unwrap().display().to_string()).join(":");
+        shell.env("PATH", format!("{path}:/usr/bin:/bin"));
         shell.envs(
             ["XDG_CONFIG_HOME", "XDG_STATE_HOME", "XDG_DATA_HOME"].map(|name| (name, self.directory.path())),
         );
