@@ -15,6 +15,7 @@ fn snapshot(hours_ago: u64, cluster: u64, is_verified: bool) -> SavedSnapshot {
         sha256: String::new(),
         file_sha256: None,
         last_drill_at: None,
+        is_after_change: false,
         size: Bytes(0),
         cluster_id: Some(ClusterId(cluster)),
         cluster_name: None,
