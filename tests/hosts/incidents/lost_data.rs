@@ -68,7 +68,7 @@ fn snapshot_after_a_change_is_not_advised_even_with_a_higher_revision() {
     let good = save_snapshot(m1);
     restart_after(m1, "rm -r /var/lib/etcd/member");
     wait_until_healthy(&cluster.hosts[..1]);
-    m1.try_run("etcdtop health").expect_code(2);
+    m1.try_run("etcdtop health").expect_text("has lost data");
     put_keys(m1, "later", 10);
     m1.try_run("etcdtop snapshot save /var/backups/").expect_code(1);
     m1.run("systemctl stop etcd; rm -r /var/lib/etcd/member");
