@@ -21,6 +21,7 @@ mod dashboard;
 mod defrag;
 mod delete;
 mod diagnose;
+mod endpoint;
 mod exit;
 mod fleet;
 mod get;
@@ -106,6 +107,7 @@ fn run_command(cli: &Cli) -> Result<Exit> {
     match command {
         Command::Status => status::run(global),
         Command::Health => health::run(global),
+        Command::Endpoint(args) => endpoint::run(global, args),
         Command::Diagnose(args) => diagnose::run(global, args),
         Command::UpgradeCheck(args) => upgrade_check::run(global, args),
         Command::Alarms { command } => alarms::run(global, command.as_ref()),

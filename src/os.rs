@@ -19,7 +19,7 @@ use std::time::Duration;
 use linux as system;
 #[cfg(target_os = "macos")]
 use macos as system;
-pub use paths::{PathRule, is_own_user, is_planted};
+pub use paths::{PathRule, account_id, is_caller, is_own_user, is_planted};
 pub use system::{
     bypass_page_cache, is_mount_root, is_on_block_device, kill_with_parent, memory_file, set_direct_io,
     watch_new_files,

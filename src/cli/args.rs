@@ -14,6 +14,7 @@ use super::config_cmd::ConfigCommand;
 use super::defrag::DefragArgs;
 use super::delete::DeleteArgs;
 use super::diagnose::DiagnoseArgs;
+use super::endpoint::EndpointArgs;
 use super::exit::PluginStatus;
 use super::get::GetArgs;
 use super::global_args::{GlobalArgs, is_cluster_flag};
@@ -23,15 +24,12 @@ use super::lab::LabArgs;
 use super::member::MemberCommand;
 use super::move_leader::MoveLeaderArgs;
 use super::plugin::given_flags;
-use super::plugin_args::PLUGIN_FLAGS;
 use super::record::RecordArgs;
 use super::recover::RecoverCommand;
 use super::replay::ReplayArgs;
 use super::short_help::with_short_help;
 use super::snapshot::SnapshotCommand;
 use super::upgrade_check::UpgradeCheckArgs;
-use crate::config::SETTINGS;
-use crate::model::next_step::{ConnectionFlag, ConnectionFlags};
 use crate::model::text::shell_quoted;
 
 /// The parsed arguments of the program.
@@ -159,64 +157,19 @@ fn exit_with(e: &clap::Error) -> ! {
     std::process::exit(if is_plugin { PluginStatus::Unknown as i32 } else { e.exit_code() })
 }
 
-/// The flags in a wrong command line that select the cluster, without passwords. Its settings cannot be loaded.
-fn typed_connection_flags(arguments: &[String]) -> ConnectionFlags {
-    let names = SETTINGS
-        .iter()
-        .filter(|s| s.is_of_cluster && !s.is_secret)
-        .map(|s| s.name)
-        .chain(["config", "context"])
-        .chain(PLUGIN_FLAGS);
-    let flags = arguments.iter().enumerate().filter_map(|(i, argument)| {
-        let (flag, value) = match argument.split_once('=') {
-            Some(pair) => pair,
-            None if matches!(argument.as_str(), "--insecure-skip-tls-verify" | "--debug-pod") => {
-                (argument.as_str(), "true")
-            }
-            None => (argument.as_str(), arguments.get(i + 1)?.as_str()),
-        };
-        let flag = match flag {
-            "-d" => "discovery_srv".into(),
-            "-n" => "namespace".into(),
-            "-l" => "selector".into(),
-            long => long.strip_prefix("--")?.replace('-', "_"),
-        };
-        let name = names.clone().find(|name| *name == flag)?;
-        let value = if name == "user" { value.split(':').next()? } else { value };
-        // An endpoint with `@` has a password, and is refused anyway.
-        let value = if name == "endpoints" && value.contains('@') { "ENDPOINTS" } else { value };
-        Some(ConnectionFlag { name, value: value.into(), is_variable: false })
-    });
-    ConnectionFlags {
-        etcdtop: flags.collect(),
-        is_plugin: is_started_by_kubectl(),
-        ..ConnectionFlags::default()
-    }
-}
-
-/// The command to suggest after a wrong one, which is often a command of etcdctl. `invalid` is the first argument that etcdtop
-/// does not know.
+/// What to write in place of `invalid`, the first argument that etcdtop does not know.
 fn suggest(invalid: &str, arguments: &[String]) -> Option<String> {
-    let flags = typed_connection_flags(arguments);
     if arguments.iter().any(|a| a == "defrag") && !invalid.starts_with('-') {
-        return Some(flags.etcdtop(&format!("defrag --member {}", shell_quoted(invalid))));
+        return Some(format!("--member {}", shell_quoted(invalid)));
     }
-    let words = arguments.iter().map(String::as_str).skip_while(|a| *a != invalid);
-    let words: Vec<_> = words.filter(|a| !a.starts_with('-')).collect();
-    let has_port = |word: &str| word.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    Some(match words.as_slice() {
-        ["endpoint", "status", ..] => flags.etcdtop("status"),
-        ["endpoint", "health", ..] => flags.etcdtop("health"),
-        ["endpoint", "hashkv", ..] => flags.etcdtop("diagnose --hashkv"),
-        ["alarm", "disarm", ..] => flags.etcdtop("alarms disarm"),
-        ["compaction", ..] => flags.etcdtop("compact --revision R"),
-        ["put" | "watch" | "txn" | "lease" | "user" | "role" | "auth", ..] => {
+    let has_port = invalid.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    Some(match invalid {
+        _ if arguments.iter().any(|a| a == "hashkv") => "diagnose --hashkv".into(),
+        "put" | "watch" | "txn" | "lease" | "user" | "role" | "auth" => {
             "etcdctl, which puts keys and changes users; etcdtop does not".into()
         }
         // Other words with a colon may have a password, such as `root:secret`.
-        [endpoint, ..] if has_port(endpoint) && !endpoint.contains('@') => {
-            format!("etcdtop --endpoints {}", shell_quoted(endpoint))
-        }
+        _ if has_port && !invalid.contains('@') => format!("etcdtop --endpoints {}", shell_quoted(invalid)),
         _ => return None,
     })
 }
@@ -240,7 +193,7 @@ fn with_program_name(grammar: clap::Command, program: Option<&OsStr>) -> clap::C
 
 /// Each command is in one group of `etcdtop -h`.
 pub(super) const GROUPS: [(&str, &[&str]); 5] = [
-    ("Look", &["status", "health", "diagnose", "keys", "writers", "get", "upgrade-check"]),
+    ("Look", &["status", "health", "diagnose", "keys", "writers", "get", "upgrade-check", "endpoint"]),
     ("Maintain", &["compact", "defrag", "snapshot", "alarms", "recover", "delete", "check"]),
     ("Members", &["member", "move-leader"]),
     ("Learn", &["lab", "record", "replay"]),
@@ -253,6 +206,8 @@ pub enum Command {
     Status,
     /// Test a linearizable read through each member (exit: 0 ok, 1 warning, 2 critical, 3 unknown)
     Health,
+    /// For scripts: endpoint status and endpoint health of etcdctl (exit: 0, or 1 if an endpoint fails)
+    Endpoint(EndpointArgs),
     /// Show problems and their next steps, worst first (exit: 0 ok, 1 warning, 2 critical, 3 unknown)
     Diagnose(DiagnoseArgs),
     /// Look for problems before an upgrade of etcd (exit: 0 none found, 1 warning, 2 critical, 3 unknown)
@@ -262,12 +217,14 @@ pub enum Command {
     /// Watch for some seconds, and show who writes which keys
     Writers(WritersArgs),
     /// List or disarm alarms
+    #[command(alias = "alarm")]
     Alarms {
         /// Without a command: list the alarms.
         #[command(subcommand)]
         command: Option<AlarmsCommand>,
     },
     /// Remove old revisions, and wait until every member has done so
+    #[command(alias = "compaction")]
     Compact(CompactArgs),
     /// Defragment all or some members, one at a time, the leader last
     Defrag(Box<DefragArgs>),
@@ -359,19 +316,12 @@ mod tests {
         for (line, command) in [
             ("127.0.0.1:2379", "etcdtop --endpoints 127.0.0.1:2379"),
             ("https://a:2379 status", "etcdtop --endpoints https://a:2379"),
-            ("defrag --yes m1", "etcdtop defrag --member m1"),
-            ("endpoint status -w table", "etcdtop status"),
-            ("endpoint health --cluster", "etcdtop health"),
-            (
-                "alarm disarm --endpoints a:1 --user=root:secret --password secret",
-                "etcdtop --endpoints=a:1 --user=root alarms disarm",
-            ),
+            ("defrag --yes m1", "--member m1"),
+            ("endpoint hashkv --cluster", "diagnose --hashkv"),
         ] {
             let arguments: Vec<_> = line.split(' ').map(str::to_owned).collect();
             let invalid = if arguments[0] == "defrag" { "m1" } else { &arguments[0] };
             assert_eq!(suggest(invalid, &arguments).as_deref(), Some(command), "{line}");
-            let parsed = Cli::grammar().try_get_matches_from(command.split(' '));
-            assert!(parsed.is_ok(), "{command}: {parsed:?}");
         }
         assert_eq!(suggest("--nonsense", &["status".into(), "--nonsense".into()]), None);
         assert_eq!(suggest("--usr", &["--usr", "root:secret", "status"].map(str::to_owned)), None);

@@ -15,11 +15,14 @@ use crate::ops::plan::{KeepRevisions, PlanRequest};
 pub struct CompactArgs {
     #[command(flatten)]
     range: CompactRangeArgs,
+    /// A flag of etcdctl. etcdtop always waits until the revisions are removed
+    #[arg(long, hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    physical: Option<bool>,
     #[command(flatten)]
     pub(super) change: ChangeArgs,
 }
 
-/// The oldest revision to keep. Exactly one flag is required.
+/// The oldest revision to keep. Exactly one argument is required.
 #[derive(Args, Debug)]
 #[group(required = true, multiple = false)]
 struct CompactRangeArgs {
@@ -29,10 +32,13 @@ struct CompactRangeArgs {
     /// Keep all revisions from this one on
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(1..))]
     revision: Option<i64>,
+    /// The same as --revision, as in etcdctl
+    #[arg(value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
+    positional: Option<i64>,
 }
 
 pub(super) fn run(global: &GlobalArgs, args: &CompactArgs) -> Result<Exit> {
-    let keep = match (args.range.keep, args.range.revision) {
+    let keep = match (args.range.keep, args.range.revision.or(args.range.positional)) {
         (_, Some(revision)) => KeepRevisions::From(Revision(revision)),
         (keep, None) => KeepRevisions::Last(keep.unwrap_or_default()),
     };

@@ -24,9 +24,13 @@ use crate::os::activity::Activity;
 use crate::poll::history::ClusterHistory;
 use crate::poll::{ClusterPoller, PollOptions, known_members};
 
-pub(super) fn inputs(global: &GlobalArgs) -> Result<Inputs<'static>> {
+fn variable_names() -> impl Iterator<Item = String> {
     let variables = std::env::vars_os().filter(|(_, value)| !value.is_empty());
-    check_variables(variables.filter_map(|(name, _)| name.into_string().ok()))?;
+    variables.filter_map(|(name, _)| name.into_string().ok())
+}
+
+pub(super) fn inputs(global: &GlobalArgs) -> Result<Inputs<'static>> {
+    check_variables(variable_names())?;
     Ok(Inputs {
         flags: global.flags(),
         // In the plugin, `--context` names a context of the kubeconfig.
@@ -48,6 +52,7 @@ pub(super) fn settings(global: &GlobalArgs) -> Result<Settings> {
 pub(super) fn settings_without_connection(global: &GlobalArgs) -> Result<Settings> {
     let inputs = inputs(global)?;
     let mut settings = if global.plugin.is_active { load_for_pods(&inputs) } else { load(&inputs) }?;
+    settings.warnings.extend(check_variables(variable_names())?);
     settings.raise_keepalive(MIN_KEEPALIVE);
     if global.plugin.is_active {
         plugin::find_pods(global, &mut settings)?;

@@ -33,6 +33,7 @@ pub struct DefragArgs {
     cluster: bool,
     /// Only members that match this condition on dbSize, dbSizeInUse, dbSizeFree, dbQuota, dbQuotaUsage, dbFragmented
     #[arg(long, value_name = "EXPR", value_hint = ValueHint::Other, value_parser = DefragRule::parse)]
+    #[arg(alias = "defrag-rule")]
     rule: Option<DefragRule>,
     /// For the rule: the quota of members that do not report it (before 3.6, without /metrics)
     #[arg(long, value_name = "BYTES", value_hint = ValueHint::Other, value_parser = parse_size)]
@@ -60,18 +61,12 @@ pub struct DefragArgs {
     /// Stop if a member did not respond for longer than this
     #[arg(long, value_name = "DURATION", value_hint = ValueHint::Other, value_parser = parse_positive_duration)]
     max_stall: Option<Duration>,
-    /// For compatibility with etcdctl: false means --insecure-transport=false
-    #[arg(long, hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    insecure_discovery: Option<bool>,
     #[command(flatten)]
     pub(super) change: ChangeArgs,
 }
 
 pub(super) fn run(global: &GlobalArgs, args: &DefragArgs) -> Result<Exit> {
-    let mut settings = settings(global)?;
-    if args.insecure_discovery == Some(false) {
-        settings.insecure_transport.value = false;
-    }
+    let settings = settings(global)?;
     let options = RunOptions {
         wait: args.wait.filter(|w| !w.is_zero()),
         max_stall: args.max_stall,

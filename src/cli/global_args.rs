@@ -65,9 +65,15 @@ pub struct GlobalArgs {
     /// Timeout for a keep-alive ping [default: 6s]
     #[arg(long, global = true, value_name = "DURATION", value_hint = ValueHint::Other)]
     pub keepalive_timeout: Option<String>,
-    /// Allow plain http [default: true]
+    /// false: refuse plain http; true: also send the password over it, without a warning
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub insecure_transport: Option<String>,
+    /// A flag of etcdctl: false means --insecure-transport=false
+    #[arg(long, global = true, hide = true, num_args = 0..=1, require_equals = true)]
+    pub insecure_discovery: Option<bool>,
+    /// A flag of etcdctl, without an effect: use --log-file
+    #[arg(long, global = true, hide = true, num_args = 0..=1, require_equals = true)]
+    pub debug: Option<bool>,
     /// Accept any server certificate
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub insecure_skip_tls_verify: Option<String>,
@@ -177,6 +183,11 @@ impl GlobalArgs {
         if !self.endpoints.is_empty() {
             flags.insert("endpoints", self.endpoints.join(","));
         }
+        if self.insecure_discovery == Some(false) {
+            flags.insert("insecure_transport", "false".into());
+        }
+        // As with etcdctl, a script can pass empty credentials to a cluster without authentication.
+        flags.retain(|name, value| !value.is_empty() || !matches!(*name, "user" | "password"));
         flags
     }
 

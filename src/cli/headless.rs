@@ -271,9 +271,6 @@ pub(super) fn run(
     let args = &command.args.run;
     args.start_output();
     warn(settings);
-    if let Some(file) = &args.metrics_file {
-        metrics::check(file)?;
-    }
     let run = run_async(async { Box::pin(run_plan(settings, command, request, Signals::listen()?)).await })?;
     run.print(output_format(settings));
     run.print_last_line();

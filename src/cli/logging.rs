@@ -23,7 +23,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The log file. Its own thread writes it, so that a hung disk delays neither keys nor signals.
 static LOG: OnceLock<LogWriter> = OnceLock::new();
-/// The first write error.
+/// The first error. It becomes a warning at the exit, because the log must not stop a job.
 static FAILURE: OnceLock<String> = OnceLock::new();
 
 #[derive(Clone)]
@@ -47,9 +47,13 @@ impl Write for LogWriter {
 pub(super) fn start(settings: &Settings) -> Result<()> {
     let Some(file) = settings.log_file.as_ref().filter(|_| LOG.get().is_none()) else { return Ok(()) };
     let name = file.value.display().to_string();
-    let opened = files::append_output(&file.value);
-    let mut out =
-        opened.map_err(|e| usage_error!("cannot write the log file {name} ({}): {e}", file.origin))?;
+    let mut out = match files::append_output(&file.value) {
+        Ok(out) => out,
+        Err(e) => {
+            FAILURE.get_or_init(|| format!("cannot write the log file {name} ({}): {e}", file.origin));
+            return Ok(());
+        }
+    };
     let log = OutputThread::start(move |line| {
         if let Err(e) = out.write_all(line.as_bytes()) {
             FAILURE.get_or_init(|| format!("lines are missing in the log file {name}: {e}"));
@@ -68,8 +72,9 @@ pub(super) fn start(settings: &Settings) -> Result<()> {
 
 /// Waits until the log is written. Prints a warning if lines are missing.
 pub(super) fn flush() {
-    let Some(LogWriter(log)) = LOG.get() else { return };
-    let _ = run_async(async { Ok(timeout(FLUSH_TIMEOUT, log.wait_written()).await) });
+    if let Some(LogWriter(log)) = LOG.get() {
+        let _ = run_async(async { Ok(timeout(FLUSH_TIMEOUT, log.wait_written()).await) });
+    }
     if let Some(reason) = FAILURE.get() {
         stderr_line!("etcdtop: warning: {reason}");
     }

@@ -77,8 +77,7 @@ pub(super) fn run(global: &GlobalArgs, command: &RecoverCommand) -> Result<Exit>
 
 /// The directory for the snapshot of a command that has `--no-snapshot`.
 pub(super) fn snapshot_directory(settings: &Settings) -> Result<PathBuf> {
-    // The current directory may have been removed.
-    let directory = std::env::current_dir()?.join(snapshot_dir(settings));
+    let directory = std::path::absolute(snapshot_dir(settings))?;
     if settings.snapshot_dir.is_some()
         && let Some(missing) = directory.parent().filter(|path| is_missing(path))
     {

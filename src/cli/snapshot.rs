@@ -83,7 +83,11 @@ pub(super) fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit
     let format = output_format(&settings);
     match command {
         SnapshotCommand::Save(args) if args.path.as_deref().is_some_and(|path| path.as_os_str() == "-") => {
-            stdout::run(&settings, args)
+            let exit = stdout::run(&settings, args)?;
+            if let (Some(file), false) = (&args.run.metrics_file, args.run.dry_run) {
+                super::headless::metrics::write_result(file, "snapshot save", settings.context_name(), exit);
+            }
+            Ok(exit)
         }
         SnapshotCommand::Save(args) => save::run(&settings, args),
         SnapshotCommand::List { directory } => directory::run_list(&settings, directory.as_deref()),

@@ -15,7 +15,7 @@ pub(super) fn choose_password(
     password: Option<Sourced<Secret>>,
     password_file: Option<&Sourced<PathBuf>>,
 ) -> Result<Option<Sourced<Secret>>, ConfigError> {
-    // A command that uses no cluster accepts a password without a user.
+    // As in etcdctl, a password without a user has no effect.
     let Some(user) = user else { return Ok(password) };
     // With a separate password the whole text is the name, colons included. A password file from a stronger layer
     // wins.

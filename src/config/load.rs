@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
@@ -16,13 +17,19 @@ use super::prometheus::{
 };
 use super::settings::{Secret, SettingRow, Settings};
 use super::values::{
-    parse_choice, parse_endpoints, parse_installation, parse_interval, parse_metrics_interval,
-    parse_positive_duration, parse_switch, parse_text,
+    parse_choice, parse_duration, parse_endpoints, parse_installation, parse_interval,
+    parse_metrics_interval, parse_positive_duration, parse_switch, parse_text,
 };
 use crate::model::Endpoint;
 use crate::model::endpoint::without_secrets;
 use crate::model::text::printable;
-use crate::os::{PathRule, files};
+use crate::os::{PathRule, files, is_own_user};
+
+const CLEAR_TEXT_WARNING: &str = "the password goes over plain http, so others on the network can read it. \
+    Use https://, or accept this with --insecure-transport";
+/// A wrong value of these settings in a variable or in the config file must not stop a job.
+const DISPLAY_SETTINGS: &[&str] =
+    &["theme", "color", "ascii", "notifications", "interval", "metrics_interval"];
 
 /// Loads the settings of one cluster. Fails if a value or a file is unusable, or if two sources contradict each other.
 pub fn load(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
@@ -31,6 +38,9 @@ pub fn load(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
     layers.choose_context()?;
     let contexts = file.iter().flat_map(|file| file.contexts.keys()).map(|name| printable(name)).join(", ");
     let mut settings = resolve(layers)?;
+    if let (None, Some(path)) = (&file, default_path(inputs.env).filter(|path| path.exists())) {
+        settings.warnings.push(format!("{} is ignored, because it belongs to another user", path.display()));
+    }
     // Endpoints of a flag or a variable are a choice, too.
     let is_chosen = matches!(settings.target_origin(), Origin::Flag(_) | Origin::Env(_));
     if !contexts.is_empty() && settings.context.is_none() && !is_chosen {
@@ -82,7 +92,7 @@ pub fn load_for_pods(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
     }
     // The current context of the config file may be the same cluster, so its `read_only` still applies.
     layers.choose_context()?;
-    let settings = SettingsReader { layers, rows: Vec::new() }.read_all(Vec::new())?;
+    let settings = SettingsReader { layers, rows: Vec::new(), warnings: Vec::new() }.read_all()?;
     Ok(Settings { context: None, ..settings })
 }
 
@@ -96,7 +106,7 @@ pub fn config_path(named: Option<&Path>, env: &dyn Fn(&str) -> Option<String>) -
     named_file(named, env).or_else(|| default_path(env))
 }
 
-/// The default file does not have to exist.
+/// The default file does not have to exist. `HOME` can also be that of another user, whose file is private.
 pub(super) fn read_file(inputs: &Inputs<'_>) -> Result<Option<ConfigFile>, ConfigError> {
     let named = inputs.config.as_deref();
     let Some(path) = config_path(named, inputs.env) else { return Ok(None) };
@@ -105,8 +115,9 @@ pub(super) fn read_file(inputs: &Inputs<'_>) -> Result<Option<ConfigFile>, Confi
         Ok(text) => return ConfigFile::parse(&path, &text).map(Some),
         Err(error) => error,
     };
+    let is_own = path.metadata().is_ok_and(|file| is_own_user(file.uid()));
     let remedy = match error.kind() {
-        ErrorKind::NotFound if named_file(named, inputs.env).is_none() => return Ok(None),
+        _ if !is_own && named_file(named, inputs.env).is_none() => return Ok(None),
         ErrorKind::NotFound => "use a file that exists, or remove --config",
         ErrorKind::PermissionDenied => "make it readable for this user",
         ErrorKind::InvalidData => "it must be UTF-8 text",
@@ -127,17 +138,18 @@ pub(super) fn resolve(mut layers: Layers<'_>) -> Result<Settings, ConfigError> {
             layers.host.insert(name, Sourced { value, origin: origin.clone() });
         }
     }
-    SettingsReader { layers, rows: Vec::new() }.read_all(warnings)
+    SettingsReader { layers, rows: Vec::new(), warnings }.read_all()
 }
 
 pub(super) fn resolve_without_cluster(mut layers: Layers<'_>) -> Result<Settings, ConfigError> {
     layers.target = ContextMatch::None;
-    SettingsReader { layers, rows: Vec::new() }.read_all(Vec::new())
+    SettingsReader { layers, rows: Vec::new(), warnings: Vec::new() }.read_all()
 }
 
 struct SettingsReader<'a> {
     layers: Layers<'a>,
     rows: Vec<SettingRow>,
+    warnings: Vec<String>,
 }
 
 impl SettingsReader<'_> {
@@ -175,7 +187,13 @@ impl SettingsReader<'_> {
         parse: impl Fn(&str) -> Result<T, ValueError>,
     ) -> Result<Sourced<T>, ConfigError> {
         let default = Sourced { value: default.to_owned(), origin: Origin::Default };
-        self.parse(setting, self.layers.find(setting).unwrap_or(default), parse)
+        match self.parse(setting, self.layers.find(setting).unwrap_or(default.clone()), &parse) {
+            Err(error) if DISPLAY_SETTINGS.contains(&setting) && self.layers.find_flag(setting).is_none() => {
+                self.warnings.push(format!("{error}; the default is used"));
+                self.parse(setting, default, parse)
+            }
+            parsed => parsed,
+        }
     }
 
     /// Changes a row of `config show`, if the program uses another value than the one in the settings.
@@ -261,7 +279,7 @@ impl SettingsReader<'_> {
         self.value("endpoints", "127.0.0.1:2379", parse_endpoints)
     }
 
-    fn prometheus(&mut self, warnings: &mut Vec<String>) -> Result<Option<PrometheusSettings>, ConfigError> {
+    fn prometheus(&mut self) -> Result<Option<PrometheusSettings>, ConfigError> {
         let url = self.optional("prometheus", parse_url)?;
         let selector = self.optional("prometheus_selector", parse_selector)?;
         let cluster_labels =
@@ -294,11 +312,11 @@ impl SettingsReader<'_> {
         let [token_file, password_file, cacert, cert, key] = [token_file, password_file, cacert, cert, key]
             .map(|file| file.filter(|f| is_own(&f.origin)).map(|f| f.value));
         if has_foreign && !matches!(origin, Origin::Context { .. }) {
-            warnings.push(format!(
+            self.warnings.push(format!(
                 "{origin} names another Prometheus, so the configured credentials are not sent to it"
             ));
         }
-        warnings.extend(
+        self.warnings.extend(
             [&token_file, &password_file, &key].into_iter().flatten().filter_map(|file| world_readable(file)),
         );
         Ok(Some(PrometheusSettings {
@@ -315,7 +333,7 @@ impl SettingsReader<'_> {
         }))
     }
 
-    fn read_all(mut self, mut warnings: Vec<String>) -> Result<Settings, ConfigError> {
+    fn read_all(mut self) -> Result<Settings, ConfigError> {
         let discovery_srv = self.optional("discovery_srv", parse_text)?;
         let endpoints = self.endpoints(discovery_srv.as_ref().map(|d| &d.origin))?;
         let cacert = self.existing_file("cacert")?;
@@ -332,8 +350,10 @@ impl SettingsReader<'_> {
         let password = password.filter(|p| !(is_for_context && matches!(p.origin, Origin::Env(_))));
         let password = choose_password(user.as_mut(), password, password_file.as_ref())?;
         for file in [&key, &password_file].into_iter().flatten() {
-            warnings.extend(world_readable(&file.value));
+            self.warnings.extend(world_readable(&file.value));
         }
+        let needs_prometheus = self.layers.target == ContextMatch::None
+            || self.layers.inputs.flags.keys().any(|flag| flag.starts_with("prometheus"));
         let file = self.layers.file;
         let mut settings = Settings {
             context: self.layers.context.clone(),
@@ -355,7 +375,7 @@ impl SettingsReader<'_> {
             password,
             dial_timeout: self.value("dial_timeout", "2s", parse_positive_duration)?,
             command_timeout: self.value("command_timeout", "5s", parse_positive_duration)?,
-            keepalive_time: self.value("keepalive_time", "10s", parse_positive_duration)?,
+            keepalive_time: self.value("keepalive_time", "10s", parse_duration)?,
             keepalive_timeout: self.value("keepalive_timeout", "6s", parse_positive_duration)?,
             installation: self.optional("installation", parse_installation)?,
             metrics_url: self.optional("metrics_url", |text| {
@@ -363,7 +383,13 @@ impl SettingsReader<'_> {
                 parsed.map(|_| text.to_owned()).map_err(ValueError::MetricsUrl)
             })?,
             metrics_interval: self.value("metrics_interval", "5s", parse_metrics_interval)?,
-            prometheus: self.prometheus(&mut warnings)?,
+            prometheus: match self.prometheus() {
+                Err(error) if !needs_prometheus => {
+                    self.warnings.push(format!("Prometheus is not used: {error}"));
+                    None
+                }
+                read => read?,
+            },
             read_only: self.protection("read_only", "false", true)?,
             interval: self.value("interval", "1s", parse_interval)?,
             theme: self.value("theme", "auto", parse_choice)?,
@@ -381,10 +407,14 @@ impl SettingsReader<'_> {
             })?,
             keys: file.map(|f| f.keys.clone()).unwrap_or_default(),
             has_contexts: file.is_some_and(|f| !f.contexts.is_empty()),
-            warnings,
+            warnings: std::mem::take(&mut self.warnings),
             rows: Vec::new(),
         };
         check_transport(&settings)?;
+        let is_accepted = settings.insecure_transport.origin != Origin::Default;
+        if settings.user.is_some() && settings.is_clear_text_allowed() && !is_accepted {
+            settings.warnings.push(CLEAR_TEXT_WARNING.into());
+        }
         if self.layers.target == ContextMatch::Tunnel {
             check_tunnel(&settings)?;
         }

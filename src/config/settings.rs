@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::origin::{Origin, Sourced};
 use super::prometheus::PrometheusSettings;
+use crate::model::endpoint::Transport;
 use crate::model::ids::cluster_name;
 use crate::model::installation::InstallationKind;
 use crate::model::next_step::ConnectionFlag;
@@ -211,6 +212,21 @@ impl Settings {
     /// Returns whether the user has not selected the cluster, so that the etcd of this host is meant.
     pub(crate) fn is_for_this_host(&self) -> bool {
         matches!(self.target_origin(), Origin::Host { .. } | Origin::Default)
+    }
+
+    /// Returns whether the user has chosen plain http to other hosts. Loopback does not count: it can be a tunnel.
+    pub(crate) fn is_clear_text_allowed(&self) -> bool {
+        let has_flag = self.insecure_transport.value && self.insecure_transport.origin != Origin::Default;
+        let endpoints = &self.endpoints.value;
+        // As in etcdctl, `host:port` means http unless something asks for TLS.
+        let wants_tls = self.cacert.is_some()
+            || self.cert.is_some()
+            || self.server_name.is_some()
+            || self.insecure_skip_tls_verify.value
+            || endpoints.iter().any(|e| e.transport() == Transport::Tls);
+        let is_named =
+            endpoints.iter().any(|e| !e.is_loopback() && (e.transport() == Transport::Plain || !wants_tls));
+        !self.is_for_this_host() && (has_flag || is_named)
     }
 
     /// Returns `None` if the context does not select the cluster.

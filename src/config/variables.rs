@@ -1,4 +1,4 @@
-//! Refuses unknown `ETCDTOP_*` variables. A misspelled `ETCDTOP_READONLY` would protect nothing.
+//! Finds unknown `ETCDTOP_*` variables. A misspelled `ETCDTOP_READONLY` would protect nothing.
 
 use super::error::ConfigError;
 use super::setting_table::SETTINGS;
@@ -7,8 +7,10 @@ use crate::model::text::printable;
 /// Variables that are not settings.
 const OTHERS: [&str; 3] = ["CONFIG", "CONTEXT", "CACHE"];
 
-/// Fails for the first unknown name that starts with `ETCDTOP_`, and suggests a similar one.
-pub fn check_variables(names: impl IntoIterator<Item = String>) -> Result<(), ConfigError> {
+/// Returns a warning for each unknown name that starts with `ETCDTOP_`. Fails if it is similar to a variable
+/// that selects or protects the cluster.
+pub fn check_variables(names: impl IntoIterator<Item = String>) -> Result<Vec<String>, ConfigError> {
+    let mut warnings = Vec::new();
     let known: Vec<_> =
         SETTINGS.iter().map(|s| s.name.to_uppercase()).chain(OTHERS.map(str::to_owned)).collect();
     for variable in names {
@@ -24,7 +26,16 @@ pub fn check_variables(names: impl IntoIterator<Item = String>) -> Result<(), Co
             Some(nearest) => format!("did you mean ETCDTOP_{nearest}?"),
             None => "`etcdtop config show` lists the settings that can be variables; flags of a single command cannot".into(),
         };
-        return Err(ConfigError(format!("unknown variable {}: {remedy}", printable(&variable))));
+        let text = format!("unknown variable {}: {remedy}", printable(&variable));
+        if nearest.is_some_and(|nearest| is_protective(&nearest.to_lowercase())) {
+            return Err(ConfigError(text));
+        }
+        warnings.push(text);
     }
-    Ok(())
+    Ok(warnings)
+}
+
+fn is_protective(name: &str) -> bool {
+    matches!(name, "config" | "context" | "read_only" | "insecure_transport")
+        || SETTINGS.iter().any(|setting| setting.name == name && setting.is_of_cluster)
 }

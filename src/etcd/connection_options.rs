@@ -28,6 +28,7 @@ pub struct TlsFiles {
 
 /// Options of a [`Dialer`](super::Dialer). The default has no TLS and no user.
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools)] // independent settings
 pub struct ConnectionOptions {
     pub tls: TlsFiles,
     /// With `--insecure-skip-tls-verify`, any server certificate is accepted.
@@ -37,6 +38,8 @@ pub struct ConnectionOptions {
     /// Server certificates must contain this name instead of the endpoint's host. Tunnels need that.
     pub server_name: Option<String>,
     pub user: Option<Credentials>,
+    /// The password may go over plain http to other hosts.
+    pub is_clear_text_allowed: bool,
     /// Time limit for one attempt to connect, from DNS to TLS.
     pub dial_timeout: Duration,
     pub command_timeout: Duration,
@@ -63,6 +66,7 @@ impl Default for ConnectionOptions {
             require_tls: false,
             server_name: None,
             user: None,
+            is_clear_text_allowed: false,
             dial_timeout: Duration::from_secs(2),
             command_timeout: Duration::from_secs(5),
             keepalive_time: MIN_KEEPALIVE,
@@ -75,14 +79,14 @@ impl Default for ConnectionOptions {
 }
 
 /// The user sees this reason if [`ConnectionOptions::can_send_password`] is false.
-pub(super) const NO_PASSWORD: &str = "etcdtop does not send a password over plain http to another host: use https://, or a \
-    tunnel to 127.0.0.1";
+pub(super) const NO_PASSWORD: &str = "the password was not sent, because plain http does not encrypt it. To allow \
+    that, name this endpoint with http:// in --endpoints";
 
 const GUESSED_ENDPOINT: &str = "the password was not sent, because no endpoint was given or found, and any user can listen on \
     the default port. If ss -ltp shows your etcd there, use --endpoints 127.0.0.1:2379";
 
 impl ConnectionOptions {
-    /// Fails if the settings have only a user or only a password, or if the password would travel without protection.
+    /// Fails if the settings have a user without a password, or if an endpoint must not get the password.
     pub(crate) fn from_settings(settings: &Settings) -> Result<Self, ConfigError> {
         // With several clusters, a prompt would not say which password is meant.
         Self::with_prompt(settings, |user| {
@@ -117,6 +121,7 @@ impl ConnectionOptions {
             require_tls: !settings.insecure_transport.value,
             server_name: settings.server_name.as_ref().map(|s| s.value.clone()),
             user: None,
+            is_clear_text_allowed: settings.is_clear_text_allowed(),
             dial_timeout: settings.dial_timeout.value,
             command_timeout: settings.command_timeout.value,
             keepalive_time: settings.keepalive_time.value,
@@ -125,15 +130,9 @@ impl ConnectionOptions {
             kubernetes: settings.pods.as_ref().map(|pods| pods.context.clone()),
             is_port_guessed: settings.is_for_this_host(),
         };
-        let Some(user) = &settings.user else {
-            let Some(Sourced { origin, .. }) = &settings.password else { return Ok(options) };
-            return Err(ConfigError(format!("a password ({origin}) without a user: add --user")).into());
-        };
+        let Some(user) = &settings.user else { return Ok(options) };
         if let Some(endpoint) = settings.endpoints.value.iter().find(|e| !options.can_send_password(e)) {
-            // The text after a colon is probably a password.
-            let name = user.value.split(':').next().unwrap_or_default();
-            let error = format!("endpoint {endpoint}, user {name} ({}): {NO_PASSWORD}", user.origin);
-            return Err(ConfigError(error).into());
+            return Err(ConfigError(format!("endpoint {endpoint}: {NO_PASSWORD}")).into());
         }
         let is_verified = options.has_tls() && !options.insecure_skip_verify;
         if *settings.target_origin() == Origin::Default && !is_verified {
@@ -156,10 +155,10 @@ impl ConnectionOptions {
         }
     }
 
-    /// Returns whether a password that is sent to `endpoint` is safe from others on the network.
+    /// Returns whether the password is safe on its way to `endpoint`, or the user has accepted the risk.
     pub(super) fn can_send_password(&self, endpoint: &Endpoint) -> bool {
         // A forwarded connection has the TLS of the API server and of the kubelet, and ends on the loopback address of the pod.
-        self.uses_tls(endpoint) || endpoint.is_loopback() || endpoint.is_pod()
+        self.uses_tls(endpoint) || endpoint.is_loopback() || endpoint.is_pod() || self.is_clear_text_allowed
     }
 
     /// Returns whether any TLS setting exists. Then an endpoint without a scheme means `https`, as in etcdctl.
@@ -179,11 +178,12 @@ mod tests {
 
     #[test]
     fn refusal_of_plain_http_does_not_show_a_password() {
-        let flags = [("endpoints", "http://m1:2379"), ("user", "root:s3cret"), ("password", "other")];
+        let flags =
+            [("endpoints", "https://m2:2379,m1:2379"), ("user", "root:s3cret"), ("password", "other")];
         let flags = flags.map(|(name, value)| (name, value.to_owned())).into();
         let host = HostFiles::tree("/nonexistent", "h");
         let settings = load(&Inputs { flags, context: None, config: None, env: &|_| None, host }).unwrap();
         let error = ConnectionOptions::from_settings(&settings).unwrap_err().to_string();
-        assert!(error.contains("user root") && !error.contains("s3cret"), "{error}");
+        assert!(error.contains("plain http") && !error.contains("s3cret"), "{error}");
     }
 }

@@ -18,7 +18,7 @@ use super::distribution::data_directories;
 use super::files::{HostFiles, read_text, resolve};
 use super::process::{HostProcess, is_server_name};
 use super::unit::unit_user;
-use crate::os::{PathRule, is_own_user};
+use crate::os::{PathRule, account_id, is_caller};
 
 /// Packages and k0s create these accounts. The API server has all rights in etcd.
 const ACCOUNTS: [&str; 2] = ["etcd", "kube-apiserver"];
@@ -100,9 +100,9 @@ impl HostTrust {
         self.data_directories.extend(DiskPath::find(&self.mounts, &resolve(directory)));
     }
 
-    /// Returns whether the user is root, this user or the user of etcd.
+    /// Returns whether the user is root, this user, the caller of sudo or the user of etcd.
     pub(super) fn has_user(&self, uid: u32) -> bool {
-        is_own_user(uid) || self.users.contains(&uid)
+        is_caller(uid) || self.users.contains(&uid)
     }
 
     /// Returns all processes with the name of a server, by process id, and sets their `is_trusted`.
@@ -134,12 +134,6 @@ impl HostTrust {
         has_root
             || self.data_directories.iter().any(|data| mounts.iter().any(|m| data.is_writable_through(m)))
     }
-}
-
-/// `account` is a name or an id.
-fn account_id(passwd: &str, account: &str) -> Option<u32> {
-    let mut entries = passwd.lines().filter_map(|line| line.split(':').next_tuple());
-    entries.find(|(name, _, _)| *name == account).map_or(account, |(_, _, id)| id).parse().ok()
 }
 
 /// An image can have any user, but only for the main process of its container.

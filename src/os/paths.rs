@@ -11,6 +11,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use itertools::Itertools;
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, mkdirat, openat, readlinkat, statat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
@@ -25,7 +26,7 @@ const GROUP_WRITE: u32 = 0o020;
 const OTHERS_WRITE: u32 = 0o002;
 const STICKY: u32 = 0o1000;
 
-/// The owners that the parts of a path may have. No rule accepts a link of another user.
+/// The owners that the parts of a path may have. Only `Named` accepts some links of other users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PathRule {
     /// Any owner, except in a shared directory such as `/tmp`, where another user can take the name first. For paths that the user
@@ -61,8 +62,19 @@ pub fn is_own_user(uid: u32) -> bool {
 }
 
 /// Like [`is_own_user`], but also accepts the user that has run sudo.
-fn is_caller(uid: u32) -> bool {
+pub fn is_caller(uid: u32) -> bool {
     is_own_user(uid) || std::env::var("SUDO_UID").is_ok_and(|caller| caller == uid.to_string())
+}
+
+/// Returns the uid of `account`, which is a name in the text of `/etc/passwd`, or an id.
+pub fn account_id(passwd: &str, account: &str) -> Option<u32> {
+    let mut entries = passwd.lines().filter_map(|line| line.split(':').next_tuple());
+    entries.find(|(name, _, _)| *name == account).map_or(account, |(_, _, id)| id).parse().ok()
+}
+
+/// This account has all data of etcd anyway.
+fn is_etcd_account(uid: u32) -> bool {
+    std::fs::read_to_string("/etc/passwd").is_ok_and(|passwd| account_id(&passwd, "etcd") == Some(uid))
 }
 
 fn is_owner_of_state(uid: u32) -> bool {
@@ -75,7 +87,8 @@ fn is_shared(directory: &Metadata) -> bool {
 
 /// Returns whether another user has put `entry` into a shared directory such as `/tmp`.
 pub fn is_planted(entry: &Metadata, directory: &Metadata) -> bool {
-    is_shared(directory) && entry.uid() != directory.uid() && !is_caller(entry.uid())
+    let owner = entry.uid();
+    is_shared(directory) && owner != directory.uid() && !is_caller(owner) && !is_etcd_account(owner)
 }
 
 impl PathRule {
@@ -189,14 +202,21 @@ impl PathWalk {
         // `chown -R` gives a link away, but only a user that can write to its directory can change it.
         let directory = self.current.metadata()?;
         let is_fixed = is_own_user(directory.uid()) && !can_others_write(&directory);
-        if !is_fixed && !self.rule.is_trusted_user(owner) {
-            return Err(UntrustedPath::Link(self.path.join(name), owner).into());
+        let is_trusted = is_fixed || self.rule.is_trusted_user(owner);
+        let refusal = UntrustedPath::Link(self.path.join(name), owner);
+        // These users could own a directory in this place, so a link to their own directory gives them no more.
+        let can_own = self.rule == PathRule::Named && (owner == directory.uid() || is_etcd_account(owner));
+        if !is_trusted && !can_own {
+            return Err(refusal.into());
         }
         self.link_count += 1;
         if self.link_count > MAX_LINKS {
             return Err(Errno::LOOP.into());
         }
         let target = readlinkat(&self.current, name, Vec::new())?;
-        Path::new(OsStr::from_bytes(target.as_bytes())).iter().try_for_each(|name| self.enter(name))
+        let entered = Path::new(OsStr::from_bytes(target.as_bytes())).iter().try_for_each(|n| self.enter(n));
+        let end = self.current.metadata()?;
+        let is_own_directory = entered.is_ok() && end.is_dir() && end.uid() == owner;
+        if is_trusted || is_own_directory { entered } else { Err(refusal.into()) }
     }
 }

@@ -7,7 +7,7 @@ use crate::host::Host;
 use crate::wait_for;
 
 /// The capabilities of the systemd units. They hide the environment and the open files of other processes.
-const AS_TIMER: &str = "setpriv --bounding-set=-all,+dac_read_search";
+const AS_TIMER: &str = "setpriv --bounding-set=-all,+dac_override";
 /// A system account, `www-data` on Debian.
 const AS_USER: &str = "setpriv --reuid=33 --regid=33 --clear-groups";
 const SAVE: &str = "etcdtop snapshot save /var/backups/ -o json";

@@ -119,8 +119,8 @@ async fn tunnel_is_used_only_if_the_authority_of_the_context_verifies_its_end() 
 }
 
 #[test]
-fn password_is_not_sent_over_plain_http_to_another_host() {
-    for endpoint in ["http://192.0.2.1:2379", "192.0.2.1:2379"] {
+fn password_is_not_sent_over_plain_http_beside_https() {
+    for endpoint in ["192.0.2.1:2379,https://192.0.2.2:2379", "https://127.0.0.1:1,192.0.2.1:2379"] {
         let output = run(&["status", "--user", "root:s3cret", "--endpoints", endpoint]);
         assert_eq!(output.code, 2, "{}", output.all());
         assert!(output.err.contains("plain http") && !output.err.contains("s3cret"), "{}", output.all());
@@ -133,7 +133,6 @@ fn unknown_variable_is_refused_and_the_nearest_is_named() {
         ("ETCDTOP_READONLY", "ETCDTOP_READ_ONLY"),
         ("ETCDTOP_ENDPOINT", "ETCDTOP_ENDPOINTS"),
         ("ETCDTOP_CONTEXTS", "ETCDTOP_CONTEXT"),
-        ("ETCDTOP_WINDOW", "config show"),
     ] {
         let output = run_with(&["status", "--endpoints", "127.0.0.1:1"], &[(variable, "true")]);
         assert_eq!(output.code, 2, "{}", output.all());
@@ -166,8 +165,6 @@ fn commands_without_a_cluster_do_not_need_its_settings() {
     }
     let shown = run_with(&["config", "show"], &[("ETCDTOP_PASSWORD", "s3cret")]);
     assert!(shown.code == 0 && !shown.all().contains("s3cret"), "{}", shown.all());
-    let status = run_with(&["status"], &[("ETCDTOP_PASSWORD", "s3cret")]);
-    assert!(status.code == 2 && status.err.contains("--user"), "{}", status.all());
 }
 
 /// The variables of a process, as the kernel shows them.

@@ -107,7 +107,6 @@ async fn wrong_usage_exits_2_and_changes_nothing() {
         (&["defrag", "--yes", "--timeout", "0s"], "greater than 0"),
         (&["defrag", "--yes", "--rule", "dbSize - dbSizeInUse"], "a comparison is missing"),
         (&["defrag", "--yes", "--disarm-threshold", "90%"], "0.9"),
-        (&["defrag", "--yes", "--metrics-file", "/no/where/x.prom"], "no directory /no/where"),
         (&["compact", "--yes"], "--revision"),
         (&["compact", "--yes", "--keep", "1", "--revision", "2"], "cannot be used with"),
         (&["move-leader", "--yes"], "TARGET"),

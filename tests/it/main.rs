@@ -18,6 +18,7 @@ mod diagnosis;
 mod docs;
 mod drill;
 mod etcd_defrag;
+mod etcdctl_scripts;
 mod fake;
 mod faults;
 mod fleet;

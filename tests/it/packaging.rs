@@ -120,7 +120,8 @@ fn seconds(text: &str) -> u64 {
 
 /// Whether etcdtop knows this `ETCDTOP_...` variable.
 fn is_setting(variable: &str) -> bool {
-    variable.starts_with("ETCDTOP_") && etcdtop::config::check_variables([variable.to_owned()]).is_ok()
+    variable.starts_with("ETCDTOP_")
+        && etcdtop::config::check_variables([variable.to_owned()]).is_ok_and(|warnings| warnings.is_empty())
 }
 
 #[test]

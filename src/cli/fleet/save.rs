@@ -81,14 +81,14 @@ fn check(args: &SaveArgs) -> Result<()> {
             file.display()
         ));
     }
+    if args.run.metrics_file.is_some() {
+        stderr_line!("etcdtop: warning: --all-contexts ignores --metrics-file: save each context by itself");
+    }
     let problem = if !args.keep.is_empty() {
         "--keep flags do not work with --all-contexts: save first, then run `etcdtop snapshot prune`"
     } else if args.member.is_some() {
         "--all-contexts and --member cannot be combined: without --member, etcdtop uses a healthy follower of \
             each cluster"
-    } else if args.run.metrics_file.is_some() {
-        "--all-contexts and --metrics-file cannot be combined: run the command for each context, each with its own \
-            file"
     } else if args.run.dry_run {
         "--all-contexts and --dry-run cannot be combined: use --context NAME"
     } else {

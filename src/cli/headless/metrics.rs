@@ -3,17 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::fs;
 use std::io::{self, Read};
 use std::path::Path;
-
-use color_eyre::Result;
 
 use super::report::{RunReport, RunResult, StepJson};
 use crate::cli::exit::Exit;
 use crate::model::text::printable;
-use crate::os::PathRule;
-use crate::os::files::{self, directory_of};
+use crate::os::files;
 use crate::snapshot::SavedSnapshot;
 
 /// etcdtop reads at most this many bytes of an existing file.
@@ -21,26 +17,6 @@ const MAX_FILE_SIZE: u64 = 1 << 20;
 
 /// Metric that is copied from the old file if the new run failed.
 const LAST_SUCCESS: &str = "etcdtop_last_success_timestamp_seconds";
-
-/// Checks that the file can be written, before anything else starts.
-pub(in crate::cli) fn check(file: &Path) -> Result<()> {
-    let directory = directory_of(file);
-    let problem = if file.is_dir() || file.file_name().is_none() {
-        "this is a directory; use a file in it".to_owned()
-    } else if fs::symlink_metadata(file).is_ok_and(|metadata| !metadata.is_file()) {
-        // The file will be replaced, which would destroy a device, a pipe or a link.
-        "this is not a regular file".to_owned()
-    } else if !directory.is_dir() {
-        format!("there is no directory {}", directory.display())
-    } else if rustix::fs::access(directory, rustix::fs::Access::WRITE_OK).is_err() {
-        format!("{} is not writable", directory.display())
-    } else if let Err(e) = PathRule::Named.check(file) {
-        format!("{e}; use another path")
-    } else {
-        return Ok(());
-    };
-    Err(usage_error!("--metrics-file {}: {problem}", file.display()))
-}
 
 /// The newest snapshot of the cluster in its snapshot directory.
 #[derive(Debug)]
@@ -61,10 +37,6 @@ pub(in crate::cli) fn write(file: &Path, report: &RunReport<'_>, newest: &Newest
 /// Updates the file after a run that could not start, for example because a certificate is missing. Otherwise the old
 /// success would stay. If the first run of a host fails, the file has the name of the context, but no cluster id.
 pub(in crate::cli) fn write_failed_start(file: &Path, command: &str, context: Option<&str>, exit: Exit) {
-    if check(file).is_err() {
-        // The command has printed this error.
-        return;
-    }
     update(file, |before| match before {
         "" => format_result(command, context, exit, before),
         before => set_failed(before, jiff::Timestamp::now().as_second(), exit.number()),
@@ -89,13 +61,15 @@ fn format_result(command: &str, cluster: Option<&str>, exit: Exit, before: &str)
 
 /// Replaces the file atomically, readable for the collector. A problem is only a warning, because the run is over.
 fn update(file: &Path, text: impl FnOnce(&str) -> String) {
-    let replace = || -> Result<()> {
-        check(file)?;
-        let text = text(&read(file).unwrap_or_default());
-        Ok(files::write_public(file, text.as_bytes())?)
+    // The new file would destroy a device, a pipe or a link.
+    let written = if file.symlink_metadata().is_ok_and(|old| !old.is_file()) {
+        Err(io::Error::other("it is not a regular file"))
+    } else {
+        files::write_public(file, text(&read(file).unwrap_or_default()).as_bytes())
     };
-    if let Err(e) = replace() {
-        stderr_line!("etcdtop: warning: {} cannot be written: {e}", file.display());
+    if let Err(e) = written {
+        let file = file.display();
+        stderr_line!("etcdtop: warning: --metrics-file {file}: {e}; monitoring will not see this run");
     }
 }
 

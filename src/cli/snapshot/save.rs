@@ -76,10 +76,6 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     args.run.start_output();
     warn(settings);
     let metrics_file = args.run.metrics_file.as_deref();
-    // The snapshot is more important than its metrics file, so this is only a warning.
-    if let Some(Err(e)) = metrics_file.map(metrics::check) {
-        stderr_line!("etcdtop: warning: {e}; monitoring will not see this run");
-    }
     let (directory, name) = target(settings, args.path.as_deref())?;
     let not_started = |exit| {
         if let Some(file) = metrics_file {

@@ -30,7 +30,6 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         (args.copy_to.is_some(), "--copy-to"),
         (!args.keep.is_empty(), "a --keep flag"),
         (args.verify == VerifyChoice::Drill, "--verify drill"),
-        (args.run.metrics_file.is_some(), "--metrics-file"),
     ];
     if let Some((_, flag)) = needs_file.iter().find(|(is_set, _)| *is_set) {
         return Err(usage_error!(

@@ -1,6 +1,6 @@
 //! Files and programs: no other user chooses what etcdtop writes, believes or runs.
 
-use super::{AS_USER, SAVE};
+use super::{AS_TIMER, AS_USER, SAVE};
 use crate::etcd_hosts::{EtcdHosts, etcdctl};
 
 #[test]
@@ -19,7 +19,7 @@ fn no_command_writes_through_a_link_or_into_a_directory_that_a_user_has_planted(
         let compact = format!("XDG_STATE_HOME={state} etcdtop compact --keep 0 --yes");
         m1.try_run(&compact).expect_code(1).expect_text("set XDG_STATE_HOME");
     }
-    m1.try_run("etcdtop status --log-file /theirs/log").expect_code(2).expect_text("is a link");
+    m1.try_run("etcdtop status --log-file /theirs/log").expect_code(0).expect_text("is a link");
     for command in [
         "etcdtop snapshot save $D/new/",
         "etcdtop snapshot copy /root/a.db $D/",
@@ -33,8 +33,8 @@ fn no_command_writes_through_a_link_or_into_a_directory_that_a_user_has_planted(
         for directory in ["/theirs/link", "/tmp/etcdtop"] {
             let refused =
                 m1.try_run(&format!("D={directory}; {command}")).expect_text("another user (uid 33)");
-            // A problem with the metrics file must not stop a backup.
-            assert_eq!(refused.code == Some(0), command.contains("--metrics-file"), "{refused}");
+            // A problem with the metrics file or the log file must not stop a backup.
+            assert_eq!(refused.code == Some(0), command.contains("-file "), "{refused}");
         }
     }
     assert_eq!(m1.run("ls -A /victim; cat /victim/file; find /tmp/etcdtop /theirs -user root"), "file\nold");
@@ -63,7 +63,10 @@ fn snapshot_and_config_file_that_a_user_has_planted_are_not_used() {
         .expect_text("that user can choose the data");
 
     m1.run(&format!(r#"{AS_USER} bash -ec 'mkdir /tmp/etcdtop; echo "endpoints = [\"evil:2379\"]" >/tmp/etcdtop/config.toml'"#));
-    m1.try_run(&format!("XDG_CONFIG_HOME=/tmp {SAVE}")).expect_code(2).expect_text("another user (uid 33)");
+    m1.try_run(&format!("XDG_CONFIG_HOME=/tmp {SAVE}")).expect_code(4).expect_text("config.toml is ignored");
+    m1.try_run(&format!("{SAVE} --config /tmp/etcdtop/config.toml"))
+        .expect_code(2)
+        .expect_text("another user (uid 33)");
 }
 
 #[test]
@@ -112,4 +115,40 @@ fn user_of_etcd_can_have_a_link_to_its_data_but_not_to_a_directory_of_root() {
     let restore = "etcdtop snapshot restore /root/a.db --confirm m1 --data-dir";
     m1.try_run(&format!("{restore} /srv/victim")).expect_code(2).expect_text("is a link of another user");
     m1.run(&format!("{restore} /srv/etcd"));
+}
+
+#[test]
+fn timer_writes_into_directories_of_etcd_and_of_the_exporter() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run(
+        "install -d -m 700 -o etcd /backup /srv /tmp/backup; install -d -o 33 /exporter; mkdir /victim
+         ln -s /backup /victim /srv/; chown -Rh etcd /srv; ln -s /exporter /tmp/link; chown -h 33 /tmp/link",
+    );
+    let save = format!("{AS_TIMER} etcdtop snapshot save --keep-last 1 --metrics-file /exporter/a.prom");
+    for directory in ["/backup", "/srv/backup", "/tmp/backup"] {
+        m1.run(&format!("{save} {directory}; ls {directory}/*.db; rm /exporter/a.prom"));
+    }
+    for link in ["/srv/victim", "/tmp/link"] {
+        m1.try_run(&format!("{save} {link}")).expect_code(3).expect_text("is a link of another user");
+    }
+}
+
+#[test]
+fn home_of_another_user_stops_no_snapshot() {
+    let cluster = EtcdHosts::start_members(0);
+    let host = &cluster.hosts[0];
+    super::start_other_etcd(host, AS_USER, 2379, "");
+    host.run(
+        "install -d -m 700 /closed; install -d -o 33 /backup
+         install -D -m 600 -o 34 /dev/null /open/.config/etcdtop/config.toml
+         install -D -m 000 -o 33 /dev/null /own/.config/etcdtop/config.toml",
+    );
+    let save = format!("{AS_USER} etcdtop snapshot save /backup/");
+    for home in ["HOME=/closed", "HOME=/missing", "HOME=/dev/null", "-u HOME"] {
+        host.run(&format!("cd /closed; env {home} {save}"));
+    }
+    host.try_run(&format!("HOME=/open {save}")).expect_code(0).expect_text("config.toml is ignored");
+    // This file may select another cluster.
+    host.try_run(&format!("HOME=/own {save}")).expect_code(2).expect_text("make it readable");
 }

@@ -219,3 +219,49 @@ fn metrics_port_of_another_user_is_not_read() {
         assert_eq!(report.out.contains("its /metrics belong to member"), is_read, "{report}");
     }
 }
+
+#[test]
+fn etcd_of_the_caller_of_sudo_is_used() {
+    let cluster = EtcdHosts::start_members(0);
+    let host = &cluster.hosts[0];
+    start_other_etcd(host, AS_USER, 2379, "");
+    HostTerminal::start(host, "env SUDO_UID=33 etcdtop").wait("leader other");
+    host.try_run("SUDO_UID=33 etcdtop status").expect_code(0);
+    for prefix in [AS_TIMER, "SUDO_UID=34"] {
+        host.try_run(&format!("{prefix} {SAVE}")).expect_code(4).expect_text("another user (uid 33)");
+    }
+    host.run(&format!("{AS_TIMER} {SAVE} --endpoints 127.0.0.1:2379"));
+}
+
+#[test]
+fn password_goes_over_plain_http_only_if_the_user_has_chosen_it() {
+    let cluster = EtcdHosts::start();
+    for host in &cluster.hosts {
+        host.run(
+            "sed -i '/CLIENT_URLS/s/https/http/; /LISTEN_CLIENT/s|//.*:|//0.0.0.0:|; /^ETCD_CLIENT_CERT/d' /etc/default/etcd
+             systemctl restart etcd",
+        );
+    }
+    let [m1, m2, _] = &cluster.hosts;
+    wait_for("healthy members", || m1.try_run("etcdctl endpoint health --cluster").into_result());
+    m1.run("etcdctl user add root:s3cret; etcdctl user grant-role root root; etcdctl auth enable");
+    let etcdtop = "etcdtop --user root:s3cret";
+    for flags in ["", "--insecure-transport", "--endpoints http://127.0.0.1:2379"] {
+        m1.try_run(&format!("{etcdtop} status -o json {flags}")).expect_text("the password was not sent");
+    }
+    assert_eq!(login_count(m2), "0");
+    m1.run(&format!("{etcdtop} --endpoints 127.0.0.1:2379 snapshot save /root/"));
+
+    m1.write("/c.toml", "endpoints = ['http://10.77.0.1:2379']");
+    for (command, warning_count) in [
+        (format!("{etcdtop} --endpoints http://10.77.0.1:2379"), 1),
+        (format!("ETCDCTL_ENDPOINTS=10.77.0.1:2379 {etcdtop}"), 1),
+        (format!("{etcdtop} --config /c.toml"), 1),
+        (format!("{etcdtop} --endpoints 127.0.0.1:2379 --insecure-transport"), 0),
+    ] {
+        let ran = m1.try_run(&format!("{command} defrag --yes -o json")).expect_code(0);
+        assert_eq!(column(&ran.json()["steps"], "state"), ["done"; 3], "{ran}");
+        assert_eq!(ran.err.matches("plain http").count(), warning_count, "{ran}");
+        m1.run(&format!("{command} snapshot save /root/"));
+    }
+}

@@ -26,7 +26,7 @@ fn service(host: &TestHost, name: &str, settings: &[(&str, &str)]) -> RunOutput 
     env.insert("PATH".into(), "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into());
     let start = HostCommand {
         etcdtop: "/usr/bin/etcdtop",
-        capabilities: Some(&["dac_read_search"]),
+        capabilities: Some(&["dac_override"]),
         env: env.into_iter().collect(),
     };
     let args: Vec<_> = std::iter::once("/usr/bin/etcdtop").chain(args.iter().map(String::as_str)).collect();
@@ -107,7 +107,7 @@ async fn backup_jobs_run_on_a_control_plane() {
 
     // A metrics file that cannot be written does not prevent a backup.
     let third = service(&host, "etcdtop-snapshot.service", &[("SNAPSHOT_METRICS", "/no/where.prom")]);
-    assert!(third.code == 0 && third.err.contains("there is no directory /no"), "{}", third.all());
+    assert!(third.code == 0 && third.err.contains("/no/where.prom: No such file"), "{}", third.all());
     assert_eq!(saved().len(), 3);
 
     // On a full disk the plan cannot be printed, but old snapshots are still removed.

@@ -246,6 +246,9 @@ fn stop_timeout_is_longer_than_a_step() {
 #[test]
 fn services_are_hardened_and_can_read_their_files() {
     for unit in units("service") {
+        // Only diagnose writes into no directory of another user.
+        let is_reader = unit.name == "etcdtop-diagnose.service";
+        let capability = if is_reader { "CAP_DAC_READ_SEARCH" } else { "CAP_DAC_OVERRIDE" };
         for (key, value) in [
             ("Type", "oneshot"),
             ("ProtectSystem", "strict"),
@@ -257,8 +260,7 @@ fn services_are_hardened_and_can_read_their_files() {
             ("RestrictNamespaces", "yes"),
             ("RestrictAddressFamilies", "AF_INET AF_INET6 AF_NETLINK"),
             ("SystemCallArchitectures", "native"),
-            // This capability allows reading of private keys, but no changes.
-            ("CapabilityBoundingSet", "CAP_DAC_READ_SEARCH"),
+            ("CapabilityBoundingSet", capability),
             ("StateDirectory", "etcdtop"),
             ("EnvironmentFile", "-/etc/etcdtop/environment"),
         ] {

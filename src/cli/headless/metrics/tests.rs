@@ -1,5 +1,6 @@
 use jiff::Timestamp;
 
+use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;
@@ -65,18 +66,12 @@ fn each_metric_has_one_help_line_above_its_series() {
 fn metrics_file_is_replaced_atomically_and_is_world_readable() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("etcdtop.prom");
-    assert!(check(&file).is_ok() && check(directory.path()).is_err());
     // A device or a link would be replaced by a file.
     let link = directory.path().join("link.prom");
     std::os::unix::fs::symlink("/dev/null", &link).unwrap();
-    for other in [link.as_path(), Path::new("/dev/full"), Path::new("/dev/null")] {
-        let refused = check(other).unwrap_err().to_string();
-        assert!(refused.contains("not a regular file"), "{refused}");
-        write_failed_start(other, "defrag", None, Exit::Usage);
-    }
+    write_failed_start(&link, "defrag", None, Exit::Usage);
     assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
     fs::remove_file(&link).unwrap();
-    assert!(check(&directory.path().join("no/where.prom")).unwrap_err().to_string().contains("no directory"));
     write(&file, &report(RunResult::Done, 0, test_time()), &NewestSnapshot::Unknown);
     write(&file, &report(RunResult::Failed, 1, test_time()), &NewestSnapshot::Unknown);
     let mode = fs::metadata(&file).unwrap().permissions().mode() & 0o777;

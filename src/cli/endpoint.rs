@@ -1,0 +1,148 @@
+//! `etcdtop endpoint`: the output and the exit codes of etcdctl 3.5, because scripts read them.
+//!
+//! `health` judges the whole cluster. As the condition of a backup, it would stop that for a warning.
+
+use clap::{Args, ValueEnum};
+use color_eyre::Result;
+use color_eyre::eyre::{bail, eyre};
+use itertools::Itertools;
+use serde_json::{Value, json};
+
+use super::connect::{output_format, poll_cluster, settings_and_access};
+use super::exit::Exit;
+use super::global_args::GlobalArgs;
+use super::output::{or_dash, print_result, table};
+use super::runtime::run_async;
+use crate::etcd::Dialer;
+use crate::model::text::printable;
+use crate::model::{Bytes, Endpoint, MemberState, MemberStatus, MemberView, Term};
+use crate::poll::PollOptions;
+
+const STATUS_COLUMNS: &str = "ENDPOINT, ID, VERSION, DB SIZE, IS LEADER, IS LEARNER, RAFT TERM, \
+    RAFT INDEX, RAFT APPLIED INDEX, ERRORS";
+
+#[derive(Args, Debug)]
+pub struct EndpointArgs {
+    /// What to ask each endpoint
+    query: EndpointQuery,
+    /// Ask all members, not only --endpoints
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    cluster: Option<bool>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum EndpointQuery {
+    Status,
+    Health,
+}
+
+pub(super) fn run(global: &GlobalArgs, args: &EndpointArgs) -> Result<Exit> {
+    let (settings, access) = settings_and_access(global)?;
+    run_async(async {
+        let options = PollOptions::discover(&settings, access).await?;
+        let mut endpoints = options.endpoints.clone();
+        if args.cluster == Some(true) {
+            let (_, view) = poll_cluster(&settings, options.clone()).await?;
+            let started = view.members.iter().filter(|m| m.state != MemberState::Unstarted);
+            endpoints = started.map(endpoint_of).try_collect()?;
+        }
+        let mut exit = Exit::Done;
+        let mut rows = Vec::new();
+        let mut entries = Vec::new();
+        for endpoint in &endpoints {
+            let answer = match args.query {
+                EndpointQuery::Status => read_status(&options.dialer, endpoint).await,
+                EndpointQuery::Health => read_health(&options.dialer, endpoint).await,
+            };
+            match answer {
+                Ok((row, entry)) => {
+                    rows.push(row);
+                    entries.push(entry);
+                }
+                Err(e) => {
+                    exit = Exit::Failed;
+                    stderr_line!("{endpoint} is unhealthy: {e}");
+                    if args.query == EndpointQuery::Health {
+                        rows.push(format!("{endpoint}, false, , {}", printable(&e.to_string())));
+                        entries.push(json!({"endpoint": endpoint, "health": false, "error": e.to_string()}));
+                    }
+                }
+            }
+        }
+        let text = match (args.query, global.output.as_deref()) {
+            (EndpointQuery::Status, Some("table")) => format_table(STATUS_COLUMNS, &rows),
+            (EndpointQuery::Health, Some("table")) => format_table("ENDPOINT, HEALTH, TOOK, ERROR", &rows),
+            (EndpointQuery::Status, _) => rows.into_iter().map(|row| row + "\n").collect(),
+            (EndpointQuery::Health, _) => entries.iter().filter_map(healthy_line).collect(),
+        };
+        print_result(output_format(&settings), &text, &entries)?;
+        Ok(exit)
+    })
+}
+
+fn endpoint_of(member: &MemberView) -> Result<Endpoint> {
+    let endpoint = member.endpoint.clone();
+    endpoint.ok_or_else(|| eyre!("{} has no usable client URL: add one to --endpoints", member.label()))
+}
+
+/// Returns the status as a row of [`STATUS_COLUMNS`], and as JSON.
+async fn read_status(dialer: &Dialer, endpoint: &Endpoint) -> Result<(String, Value)> {
+    let s = dialer.connect(endpoint).await?.status(dialer.options().command_timeout).await?;
+    let MemberStatus { member_id, version, is_learner, raft_term: Term(term), .. } = &s;
+    let row = format!(
+        "{endpoint}, {:x}, {version}, {}, {}, {is_learner}, {term}, {}, {}, {}",
+        member_id.0,
+        or_dash(s.db_size.map(decimal_size)),
+        s.leader == Some(*member_id),
+        s.raft_index.0,
+        s.raft_applied_index.0,
+        s.errors.iter().join(" ")
+    );
+    let status = json!({
+        "header": {
+            "cluster_id": s.cluster_id.0, "member_id": member_id.0, "revision": s.revision, "raft_term": term,
+        },
+        "version": version, "isLearner": is_learner, "leader": s.leader.map(|id| id.0),
+        "dbSize": s.db_size, "dbSizeInUse": s.db_size_in_use, "dbSizeQuota": s.db_quota,
+        "raftTerm": term, "raftIndex": s.raft_index, "raftAppliedIndex": s.raft_applied_index,
+        "errors": if s.errors.is_empty() { None } else { Some(&s.errors) },
+    });
+    Ok((row, json!({"Endpoint": endpoint, "Status": status})))
+}
+
+/// Returns the result as a row and as JSON. As in etcdctl, any alarm is an error.
+async fn read_health(dialer: &Dialer, endpoint: &Endpoint) -> Result<(String, Value)> {
+    let limit = dialer.options().command_timeout;
+    let connection = dialer.connect(endpoint).await?;
+    let took = format!("{:?}", connection.time_read(limit).await?);
+    // In some releases, only root may call `Status`.
+    if let Some(alarm) = connection.status(limit).await.iter().flat_map(MemberStatus::alarms).next() {
+        bail!("Active Alarm(s): {}", alarm.kind);
+    }
+    Ok((format!("{endpoint}, true, {took}, "), json!({"endpoint": endpoint, "health": true, "took": took})))
+}
+
+fn healthy_line(entry: &Value) -> Option<String> {
+    let endpoint = printable(entry["endpoint"].as_str()?);
+    let took = entry["took"].as_str()?;
+    Some(format!("{endpoint} is healthy: successfully committed proposal: took = {took}\n"))
+}
+
+/// Scripts count the bars and the lines of this table.
+fn format_table(columns: &str, rows: &[String]) -> String {
+    let head = cells(columns);
+    let text = table(&head.iter().map(String::as_str).collect_vec(), rows.iter().map(|row| cells(row)), &[]);
+    let (head, body) = text.split_once('\n').unwrap_or_default();
+    let border: String = head.chars().map(|c| if c == '|' { '+' } else { '-' }).collect();
+    format!("{border}\n{head}\n{border}\n{body}{border}\n")
+}
+
+fn cells(row: &str) -> Vec<String> {
+    row.split(", ").chain([""]).map(|cell| format!("| {cell}")).collect()
+}
+
+fn decimal_size(size: Bytes) -> String {
+    let power = (size.0.max(1).ilog10() / 3).min(3);
+    let value = size.share_of(Bytes(1_000_u64.pow(power)));
+    format!("{value:.*} {}", usize::from(value < 10.0), ["B", "kB", "MB", "GB"][power as usize])
+}
