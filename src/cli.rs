@@ -55,6 +55,7 @@ pub use output::install_error_reports;
 
 use color_eyre::{Report, Result};
 
+use crate::config::check_variables;
 use crate::model::text::shell_quoted;
 use crate::sandbox::SandboxError;
 
@@ -97,6 +98,12 @@ fn run_command(cli: &Cli) -> Result<Exit> {
         ));
     }
     cli.check_plugin_flags()?;
+    if !matches!(cli.command, Some(Command::Completions { .. } | Command::Man { .. })) {
+        let variables = std::env::vars_os().filter(|(_, value)| !value.is_empty());
+        for warning in check_variables(variables.filter_map(|(name, _)| name.into_string().ok()))? {
+            stderr_line!("etcdtop: warning: {warning}");
+        }
+    }
     if !matches!(cli.command, None | Some(Command::Lab(_) | Command::Replay(_) | Command::Record(_))) {
         output::activity_line::start();
     }

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand, ValueHint};
 use color_eyre::Result;
 use serde::Serialize;
 
-use super::connect::{access, is_reachable, output_format, poll_cluster, settings, warn};
+use super::connect::{is_reachable, output_format, poll_cluster, settings, settings_and_access};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::headless::args::{ChangeArgs, parse_share};
@@ -57,10 +57,9 @@ pub(super) fn run(global: &GlobalArgs, command: Option<&AlarmsCommand>) -> Resul
 }
 
 fn list(global: &GlobalArgs) -> Result<Exit> {
-    let settings = settings(global)?;
-    warn(&settings);
+    let (settings, access) = settings_and_access(global)?;
     let (_, view) = run_async(async {
-        let mut options = PollOptions::discover(&settings, access(&settings)?).await?;
+        let mut options = PollOptions::discover(&settings, access).await?;
         options.metrics_interval = None;
         poll_cluster(&settings, options).await
     })?;

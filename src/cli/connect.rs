@@ -11,8 +11,8 @@ use super::global_args::GlobalArgs;
 use super::plugin;
 use super::runtime::DIRECTORY_TIMEOUT;
 use crate::config::{
-    HostFiles, Inputs, Origin, OutputFormat, Settings, check_variables, env, load, load_for_pods,
-    load_without_cluster, state_directory,
+    HostFiles, Inputs, Origin, OutputFormat, Settings, env, load, load_for_pods, load_without_cluster,
+    state_directory,
 };
 use crate::diagnose::{self, DiagnosisInput, Finding};
 use crate::etcd::ConnectionOptions;
@@ -24,21 +24,15 @@ use crate::os::activity::Activity;
 use crate::poll::history::ClusterHistory;
 use crate::poll::{ClusterPoller, PollOptions, known_members};
 
-fn variable_names() -> impl Iterator<Item = String> {
-    let variables = std::env::vars_os().filter(|(_, value)| !value.is_empty());
-    variables.filter_map(|(name, _)| name.into_string().ok())
-}
-
-pub(super) fn inputs(global: &GlobalArgs) -> Result<Inputs<'static>> {
-    check_variables(variable_names())?;
-    Ok(Inputs {
+pub(super) fn inputs(global: &GlobalArgs) -> Inputs<'static> {
+    Inputs {
         flags: global.flags(),
         // In the plugin, `--context` names a context of the kubeconfig.
         context: global.context.clone().filter(|_| !global.plugin.is_active),
         config: global.config.clone(),
         env: &env,
         host: HostFiles::this(),
-    })
+    }
 }
 
 /// The settings of a command that connects to a cluster. The plugin may ask the user whether it can create a pod.
@@ -50,9 +44,8 @@ pub(super) fn settings(global: &GlobalArgs) -> Result<Settings> {
 
 /// The settings of a command that only prints them. The plugin reads no certificates.
 pub(super) fn settings_without_connection(global: &GlobalArgs) -> Result<Settings> {
-    let inputs = inputs(global)?;
+    let inputs = inputs(global);
     let mut settings = if global.plugin.is_active { load_for_pods(&inputs) } else { load(&inputs) }?;
-    settings.warnings.extend(check_variables(variable_names())?);
     settings.raise_keepalive(MIN_KEEPALIVE);
     if global.plugin.is_active {
         plugin::find_pods(global, &mut settings)?;
@@ -63,7 +56,7 @@ pub(super) fn settings_without_connection(global: &GlobalArgs) -> Result<Setting
 
 /// The settings of a command that does not connect to a cluster.
 pub(super) fn settings_without_cluster(global: &GlobalArgs) -> Result<Settings> {
-    let settings = load_without_cluster(&inputs(global)?)?;
+    let settings = load_without_cluster(&inputs(global))?;
     super::logging::start(&settings)?;
     Ok(settings)
 }

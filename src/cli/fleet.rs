@@ -30,7 +30,7 @@ struct FleetReport<'a, T> {
 }
 
 fn load_fleet(global: &GlobalArgs) -> Result<FleetContexts> {
-    let mut contexts = load_contexts(&inputs(global)?)?;
+    let mut contexts = load_contexts(&inputs(global))?;
     logging::start(&contexts.common)?;
     for settings in contexts.each.iter_mut().filter_map(|c| c.settings.as_mut().ok()) {
         settings.raise_keepalive(MIN_KEEPALIVE);
@@ -55,8 +55,7 @@ pub(super) fn is_implied(cli: &Cli) -> bool {
     if !can_read_fleet || cli.global.plugin.is_active || cli.global.prometheus.is_none() {
         return false;
     }
-    let Ok(inputs) = inputs(&cli.global) else { return false };
-    let Ok(settings) = load(&inputs) else { return false };
+    let Ok(settings) = load(&inputs(&cli.global)) else { return false };
     let is_typed = settings.prometheus.as_ref().is_some_and(|p| matches!(p.url.origin, Origin::Flag(_)));
     is_typed && *settings.target_origin() == Origin::Default
 }
@@ -66,7 +65,7 @@ pub(super) fn fleet_access(global: &GlobalArgs, settings: &Settings) -> FleetAcc
     if !settings.has_contexts && settings.prometheus.is_none() {
         return FleetAccess::NoContexts;
     }
-    if inputs(global).is_ok_and(|inputs| reject_cluster_flags(&inputs).is_ok()) {
+    if reject_cluster_flags(&inputs(global)).is_ok() {
         FleetAccess::Available
     } else {
         FleetAccess::OneCluster

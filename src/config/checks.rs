@@ -48,19 +48,16 @@ pub(super) fn check_transport(settings: &Settings) -> Result<(), ConfigError> {
             settings.insecure_transport.origin
         )));
     }
-    for (given, missing, what, other) in [
-        (&settings.cert, &settings.key, "client certificate", "--key"),
-        (&settings.key, &settings.cert, "client key", "--cert"),
-    ] {
-        if let (Some(given), None) = (given, missing) {
-            return Err(ConfigError(format!(
-                "the {what} {} ({}) is not enough: a client certificate needs a certificate and a key; add {other}",
-                given.value.display(),
-                given.origin
-            )));
-        }
-    }
-    Ok(())
+    let (given, what, other) = match (&settings.cert, &settings.key) {
+        (Some(cert), None) => (cert, "client certificate", "--key"),
+        (None, Some(key)) => (key, "client key", "--cert"),
+        _ => return Ok(()),
+    };
+    Err(ConfigError(format!(
+        "the {what} {} ({}) is not enough: a client certificate needs a certificate and a key; add {other}",
+        given.value.display(),
+        given.origin
+    )))
 }
 
 /// With `--endpoints` beside `--context`, the CA of the context must verify the server before etcdtop sends a

@@ -214,7 +214,7 @@ impl Settings {
         matches!(self.target_origin(), Origin::Host { .. } | Origin::Default)
     }
 
-    /// Returns whether the user has chosen plain http to other hosts. Loopback does not count: it can be a tunnel.
+    /// Returns whether the user has chosen plain http to other hosts. Loopback can be a tunnel to them.
     pub(crate) fn is_clear_text_allowed(&self) -> bool {
         let has_flag = self.insecure_transport.value && self.insecure_transport.origin != Origin::Default;
         let endpoints = &self.endpoints.value;

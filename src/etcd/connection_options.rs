@@ -79,8 +79,8 @@ impl Default for ConnectionOptions {
 }
 
 /// The user sees this reason if [`ConnectionOptions::can_send_password`] is false.
-pub(super) const NO_PASSWORD: &str = "the password was not sent, because plain http does not encrypt it. To allow \
-    that, name this endpoint with http:// in --endpoints";
+pub(super) const NO_PASSWORD: &str = "the password was not sent, because plain http does not encrypt it. \
+    To allow that, name this endpoint with http:// in --endpoints";
 
 const GUESSED_ENDPOINT: &str = "the password was not sent, because no endpoint was given or found, and any user can listen on \
     the default port. If ss -ltp shows your etcd there, use --endpoints 127.0.0.1:2379";

@@ -88,7 +88,7 @@ impl TlsConfigs {
         let chains = if options.insecure_skip_verify {
             None
         } else {
-            let roots = Arc::new(roots(&options.tls)?);
+            let roots = Arc::new(roots(&options.tls, &authorities)?);
             let builder = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));
             Some(builder.build().map_err(no_roots)?)
         };
@@ -196,11 +196,11 @@ fn certificates(
     Ok(found)
 }
 
-fn roots(files: &TlsFiles) -> Result<RootCertStore, ConfigError> {
+fn roots(files: &TlsFiles, authorities: &[CertificateDer<'_>]) -> Result<RootCertStore, ConfigError> {
     let mut store = RootCertStore::empty();
     if let Some(path) = &files.cacert {
         // As in Go, one bad certificate does not spoil the rest of a bundle.
-        let (added, _) = store.add_parsable_certificates(certificates(files, "--cacert", path)?);
+        let (added, _) = store.add_parsable_certificates(authorities.iter().cloned());
         if added == 0 {
             let reason = "none of its certificates is a CA certificate";
             return Err(not_pem("--cacert", path, "usable certificate", reason));

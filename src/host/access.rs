@@ -108,7 +108,9 @@ fn choose<'a>(stored: &'a [Candidate], running: &'a [Candidate]) -> Vec<&'a Cand
     // The unit of Debian names only the data directory.
     let with_url = stored.iter().find(|stored| stored.url.is_some());
     let Some(stored) = with_url.or_else(|| stored.iter().find(|stored| stored.data_dir().is_some())) else {
-        return running.iter().collect();
+        // etcdctl would use the one at the default endpoint.
+        let default = running.iter().find(|p| p.url.is_some() && !p.has_other_address(DEFAULT_ENDPOINT));
+        return if let Some(default) = default { vec![default] } else { running.iter().collect() };
     };
     vec![running.iter().find(|process| process.can_complete(stored)).unwrap_or(stored)]
 }

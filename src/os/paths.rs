@@ -204,7 +204,7 @@ impl PathWalk {
         let is_fixed = is_own_user(directory.uid()) && !can_others_write(&directory);
         let is_trusted = is_fixed || self.rule.is_trusted_user(owner);
         let refusal = UntrustedPath::Link(self.path.join(name), owner);
-        // These users could own a directory in this place, so a link to their own directory gives them no more.
+        // These users could own a directory here, so a link to their own directory gives them no more.
         let can_own = self.rule == PathRule::Named && (owner == directory.uid() || is_etcd_account(owner));
         if !is_trusted && !can_own {
             return Err(refusal.into());

@@ -60,7 +60,7 @@ pub(super) fn read(
         _ => false,
     };
     let has_selector = prometheus.selector.as_ref().is_some_and(|selector| is_own(&selector.origin));
-    let endpoints = if has_selector { None } else { named_endpoints(&inputs(global)?)? };
+    let endpoints = if has_selector { None } else { named_endpoints(&inputs(global))? };
     let span = time_between(from, to);
     let past = run_async(async {
         let client = PrometheusClient::new(prometheus)?;

@@ -106,9 +106,9 @@ struct RestoreJson<'a> {
 
 pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit> {
     // The restore needs no cluster, so it must also work if these settings are wrong.
-    let mut all = load(&inputs(global)?).ok();
+    let mut all = load(&inputs(global)).ok();
     if global.plugin.is_active && args.data_dir.is_none() && !args.static_pods {
-        plugin::find_pods(global, all.insert(load_for_pods(&inputs(global)?)?))?;
+        plugin::find_pods(global, all.insert(load_for_pods(&inputs(global))?))?;
     }
     let (data_dir, name) = (args.data_dir.as_deref(), args.name.as_deref());
     if let Some(request) = guided::request(all.as_ref().unwrap_or(settings), Some(&args.file), data_dir, name)

@@ -152,3 +152,9 @@ fn home_of_another_user_stops_no_snapshot() {
     // This file may select another cluster.
     host.try_run(&format!("HOME=/own {save}")).expect_code(2).expect_text("make it readable");
 }
+
+#[test]
+fn ca_can_come_from_a_pipe_of_the_shell() {
+    let cluster = EtcdHosts::start_members(1);
+    cluster.hosts[0].run(&format!("{SAVE} --cacert <(cat /etc/etcd/ca.crt)"));
+}

@@ -265,3 +265,13 @@ fn password_goes_over_plain_http_only_if_the_user_has_chosen_it() {
         m1.run(&format!("{command} snapshot save /root/"));
     }
 }
+
+#[test]
+fn of_two_processes_the_one_at_the_default_endpoint_is_used() {
+    let cluster = EtcdHosts::start_members(0);
+    let host = &cluster.hosts[0];
+    start_other_etcd(host, "", 4001, "");
+    start_other_etcd(host, "", 2379, "--name=usual");
+    expect_snapshots_of(host, "usual");
+    host.try_run(SAVE).expect_text("at http://127.0.0.1:4001; to use that one");
+}
