@@ -62,7 +62,7 @@ pub use metadata::{
 };
 pub use page_map::PageMapSlot;
 pub use partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
-pub use replace::rename_part;
+pub use replace::{check_replaceable, rename_part};
 pub use rescue::rescue_key;
 pub use restore::{Platform, UnknownMembersError, restored_cluster_id, restored_members};
 pub use restored_state::RestoredState;

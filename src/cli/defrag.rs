@@ -8,12 +8,12 @@ use color_eyre::Result;
 use super::connect::settings;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
-use super::headless::args::{ChangeArgs, LeaderArgs, parse_share};
+use super::headless::args::{ChangeArgs, RollingArgs};
 use super::headless::{self, PlanCommand};
 use super::members::find_member;
-use crate::config::{parse_duration, parse_positive_duration, parse_size};
+use crate::config::{parse_duration, parse_size};
 use crate::model::{Bytes, ClusterView, Endpoint, MemberId, MemberView};
-use crate::ops::engine::run_options::{Permille, RunOptions};
+use crate::ops::engine::run_options::RunOptions;
 use crate::ops::operations::defrag::rule::DefragRule;
 use crate::ops::plan::{DefragOptions, PlanRequest};
 
@@ -44,8 +44,6 @@ pub struct DefragArgs {
     /// Number of revisions that the compaction keeps
     #[arg(long, value_name = "N", default_value_t = 1_000)]
     keep: u64,
-    #[command(flatten)]
-    leader: LeaderArgs,
     /// Pause between two members, and after a leader change
     #[arg(long, value_name = "DURATION", value_hint = ValueHint::Other, value_parser = parse_duration)]
     wait: Option<Duration>,
@@ -55,12 +53,8 @@ pub struct DefragArgs {
     /// Disarm NOSPACE afterwards, if every db is below the threshold
     #[arg(long)]
     auto_disarm: bool,
-    /// That threshold, as a share of the quota
-    #[arg(long, value_name = "SHARE", default_value = "0.9", value_hint = ValueHint::Other, value_parser = parse_share)]
-    disarm_threshold: Permille,
-    /// Stop if a member did not respond for longer than this
-    #[arg(long, value_name = "DURATION", value_hint = ValueHint::Other, value_parser = parse_positive_duration)]
-    max_stall: Option<Duration>,
+    #[command(flatten)]
+    rolling: RollingArgs,
     #[command(flatten)]
     pub(super) change: ChangeArgs,
 }
@@ -69,10 +63,8 @@ pub(super) fn run(global: &GlobalArgs, args: &DefragArgs) -> Result<Exit> {
     let settings = settings(global)?;
     let options = RunOptions {
         wait: args.wait.filter(|w| !w.is_zero()),
-        max_stall: args.max_stall,
-        disarm_below: Some(args.disarm_threshold),
         continue_on_error: args.continue_on_error,
-        ..args.change.options()
+        ..args.rolling.options(&args.change)
     };
     let command = PlanCommand { name: "defrag", args: &args.change, options };
     headless::run(&settings, &command, |view| {
@@ -86,7 +78,7 @@ pub(super) fn run(global: &GlobalArgs, args: &DefragArgs) -> Result<Exit> {
         Ok(PlanRequest::Defragment(DefragOptions {
             members,
             excluded: find_members(view, &args.exclude)?,
-            move_leader: args.leader.move_leader,
+            move_leader: args.rolling.move_leader,
             rule: args.rule.clone(),
             quota: args.quota,
             compact: args.compaction.then_some(args.keep),

@@ -13,6 +13,7 @@ use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::output::{or_dash, print_result, table};
 use super::runtime::run_async;
+use crate::config::{OutputFormat, env};
 use crate::etcd::Dialer;
 use crate::model::text::printable;
 use crate::model::{Bytes, Endpoint, MemberState, MemberStatus, MemberView, Term};
@@ -38,6 +39,9 @@ enum EndpointQuery {
 
 pub(super) fn run(global: &GlobalArgs, args: &EndpointArgs) -> Result<Exit> {
     let (settings, access) = settings_and_access(global)?;
+    let write_out = global.output.clone().or_else(|| env("ETCDCTL_WRITE_OUT"));
+    let format =
+        if write_out.as_deref() == Some("json") { OutputFormat::Json } else { output_format(&settings) };
     run_async(async {
         let options = PollOptions::discover(&settings, access).await?;
         let mut endpoints = options.endpoints.clone();
@@ -63,19 +67,22 @@ pub(super) fn run(global: &GlobalArgs, args: &EndpointArgs) -> Result<Exit> {
                     exit = Exit::Failed;
                     stderr_line!("{endpoint} is unhealthy: {e}");
                     if args.query == EndpointQuery::Health {
-                        rows.push(format!("{endpoint}, false, , {}", printable(&e.to_string())));
+                        rows.push(format!(
+                            "{endpoint}, false, , {}",
+                            printable(&e.to_string()).replace(',', ";")
+                        ));
                         entries.push(json!({"endpoint": endpoint, "health": false, "error": e.to_string()}));
                     }
                 }
             }
         }
-        let text = match (args.query, global.output.as_deref()) {
+        let text = match (args.query, write_out.as_deref()) {
             (EndpointQuery::Status, Some("table")) => format_table(STATUS_COLUMNS, &rows),
             (EndpointQuery::Health, Some("table")) => format_table("ENDPOINT, HEALTH, TOOK, ERROR", &rows),
             (EndpointQuery::Status, _) => rows.into_iter().map(|row| row + "\n").collect(),
             (EndpointQuery::Health, _) => entries.iter().filter_map(healthy_line).collect(),
         };
-        print_result(output_format(&settings), &text, &entries)?;
+        print_result(format, &text, &entries)?;
         Ok(exit)
     })
 }

@@ -3,20 +3,19 @@
 mod quorum;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueHint};
+use clap::{Args, Subcommand};
 use color_eyre::Result;
 
 use super::connect::settings;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
-use super::headless::args::{ChangeArgs, LeaderArgs, parse_share};
+use super::headless::args::{ChangeArgs, RollingArgs};
 use super::headless::{self, PlanCommand};
 use super::snapshot::is_missing;
-use crate::config::{Settings, parse_positive_duration, snapshot_dir};
-use crate::ops::engine::run_options::{Permille, RunOptions};
+use crate::config::{Settings, snapshot_dir};
 use crate::ops::plan::PlanRequest;
+use crate::snapshot::DirectoryError::{NotADirectory, NotWritable};
 use crate::snapshot::check_directory;
 
 #[derive(Debug, Subcommand)]
@@ -36,13 +35,7 @@ pub struct RecoverArgs {
     #[arg(long)]
     no_snapshot: bool,
     #[command(flatten)]
-    leader: LeaderArgs,
-    /// Disarm NOSPACE only if every db is below this share of its quota
-    #[arg(long, value_name = "SHARE", default_value = "0.9", value_hint = ValueHint::Other, value_parser = parse_share)]
-    disarm_threshold: Permille,
-    /// Stop if a member did not respond for longer than this
-    #[arg(long, value_name = "DURATION", value_hint = ValueHint::Other, value_parser = parse_positive_duration)]
-    max_stall: Option<Duration>,
+    rolling: RollingArgs,
     #[command(flatten)]
     pub(super) change: ChangeArgs,
 }
@@ -53,23 +46,20 @@ pub(super) fn run(global: &GlobalArgs, command: &RecoverCommand) -> Result<Exit>
         RecoverCommand::Nospace(args) => args,
         RecoverCommand::Quorum(args) => return quorum::run(&settings, args),
     };
-    let options = RunOptions {
-        disarm_below: Some(args.disarm_threshold),
-        max_stall: args.max_stall,
-        ..args.change.options()
-    };
+    let options = args.rolling.options(&args.change);
     let command = PlanCommand { name: "recover nospace", args: &args.change, options };
     let mut directory = if args.no_snapshot { None } else { Some(snapshot_directory(&settings)?) };
     // A read-only pod has no default directory. A directory that the user has named must work.
     if settings.snapshot_dir.is_none()
-        && let Some(Err(error)) = directory.as_deref().map(check_directory)
+        && let Some(Err(error @ (NotWritable(..) | NotADirectory(_)))) =
+            directory.as_deref().map(check_directory)
     {
         stderr_line!(
             "etcdtop: warning: no snapshot is saved first: {error}. To save one, set --snapshot-dir"
         );
         directory = None;
     }
-    let move_leader = args.leader.move_leader;
+    let move_leader = args.rolling.move_leader;
     headless::run(&settings, &command, |_| {
         Ok(PlanRequest::RecoverNoSpace { directory, keep: args.keep, move_leader })
     })

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use super::file::ConfigFile;
 use super::origin::{Origin, Sourced};
 use super::setting_table::Setting;
+use super::values::parse_switch;
 use crate::host::HostFiles;
 
 /// Each flag has its value as text, under the name of its setting.
@@ -94,7 +95,12 @@ impl<'a> Layers<'a> {
         }
         let file = self.file?;
         let context = self.context.as_ref().and_then(|context| file.contexts.get(&context.value));
-        context.and_then(|values| values.get(name)).or(file.top.get(name)).cloned()
+        let mut own = context.and_then(|values| values.get(name));
+        // One context cannot allow a password in clear text for another cluster.
+        if self.target == ContextMatch::Other && name == "insecure_transport" {
+            own.take_if(|own| parse_switch(&own.value) == Ok(true));
+        }
+        own.or(file.top.get(name)).cloned()
     }
 
     /// Returns whether `--context` or `ETCDTOP_CONTEXT` named the context. `current_context` does not count.

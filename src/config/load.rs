@@ -21,7 +21,7 @@ use super::values::{
     parse_metrics_interval, parse_positive_duration, parse_switch, parse_text,
 };
 use crate::model::Endpoint;
-use crate::model::endpoint::without_secrets;
+use crate::model::endpoint::{Transport, without_secrets};
 use crate::model::text::printable;
 use crate::os::{PathRule, files, is_own_user};
 
@@ -38,9 +38,6 @@ pub fn load(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
     layers.choose_context()?;
     let contexts = file.iter().flat_map(|file| file.contexts.keys()).map(|name| printable(name)).join(", ");
     let mut settings = resolve(layers)?;
-    if let (None, Some(path)) = (&file, default_path(inputs.env).filter(|path| path.exists())) {
-        settings.warnings.push(format!("{} is ignored, because it belongs to another user", path.display()));
-    }
     // Endpoints of a flag or a variable are a choice, too.
     let is_chosen = matches!(settings.target_origin(), Origin::Flag(_) | Origin::Env(_));
     if !contexts.is_empty() && settings.context.is_none() && !is_chosen {
@@ -115,9 +112,14 @@ pub(super) fn read_file(inputs: &Inputs<'_>) -> Result<Option<ConfigFile>, Confi
         Ok(text) => return ConfigFile::parse(&path, &text).map(Some),
         Err(error) => error,
     };
-    let is_own = path.metadata().is_ok_and(|file| is_own_user(file.uid()));
+    let is_default = named_file(named, inputs.env).is_none();
+    let home = (inputs.env)("HOME").and_then(|home| Path::new(&home).metadata().ok());
+    let has_own_home = home.is_some_and(|home| home.uid() == rustix::process::geteuid().as_raw());
+    let is_foreign = path.metadata().is_ok_and(|file| !is_own_user(file.uid()));
     let remedy = match error.kind() {
-        _ if !is_own && named_file(named, inputs.env).is_none() => return Ok(None),
+        ErrorKind::NotFound | ErrorKind::NotADirectory if is_default => return Ok(None),
+        ErrorKind::PermissionDenied if is_default && !has_own_home => return Ok(None),
+        _ if is_default && is_foreign => return Ok(None),
         ErrorKind::NotFound => "use a file that exists, or remove --config",
         ErrorKind::PermissionDenied => "make it readable for this user",
         ErrorKind::InvalidData => "it must be UTF-8 text",
@@ -276,7 +278,18 @@ impl SettingsReader<'_> {
             self.rows.push(SettingRow { setting: "endpoints", value: None, origin: Origin::Default });
             return Ok(Sourced { value: Vec::new(), origin: Origin::Default });
         }
-        self.value("endpoints", "127.0.0.1:2379", parse_endpoints)
+        let mut endpoints = self.value("endpoints", "127.0.0.1:2379", parse_endpoints)?;
+        // `host:port` gets the password of the config file, so it must also get its https.
+        let in_file =
+            self.layers.find_in_file("endpoints").and_then(|text| Endpoint::parse_list(&text.value).ok());
+        for own in in_file.iter().flatten().filter(|own| own.transport() == Transport::Tls) {
+            for given in &mut endpoints.value {
+                if given.same_address(own) && given.transport() != Transport::Plain {
+                    given.clone_from(own);
+                }
+            }
+        }
+        Ok(endpoints)
     }
 
     fn prometheus(&mut self) -> Result<Option<PrometheusSettings>, ConfigError> {
@@ -334,6 +347,12 @@ impl SettingsReader<'_> {
     }
 
     fn read_all(mut self) -> Result<Settings, ConfigError> {
+        if let (None, Some(path)) = (self.layers.file, default_path(self.layers.inputs.env))
+            && path.try_exists().unwrap_or_else(|e| e.kind() == ErrorKind::PermissionDenied)
+        {
+            self.warnings
+                .push(format!("{} is ignored, because its path belongs to another user", path.display()));
+        }
         let discovery_srv = self.optional("discovery_srv", parse_text)?;
         let endpoints = self.endpoints(discovery_srv.as_ref().map(|d| &d.origin))?;
         let cacert = self.existing_file("cacert")?;

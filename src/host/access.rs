@@ -21,7 +21,7 @@ use crate::model::Endpoint;
 use crate::model::installation::InstallationKind;
 use crate::model::installation::layout::Credentials;
 use crate::model::text::printable;
-use crate::os::files;
+use crate::os::{files, is_caller, is_own_user};
 
 /// Without a scheme, `--cacert` can turn TLS on.
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
@@ -119,8 +119,9 @@ impl HostFiles {
     /// Finds the endpoint and the TLS files of the etcd of this host. It opens no connection.
     pub fn client_access(&self) -> ClientAccess {
         let mut warnings = Vec::new();
-        let processes =
-            self.etcd_processes().into_iter().filter(HostProcess::is_lasting_server).collect_vec();
+        let servers = self.etcd_processes().into_iter().filter(HostProcess::is_lasting_server);
+        // An etcd of the caller of sudo counts only if the host has no other.
+        let processes = servers.min_set_by_key(|process| is_caller(process.uid) && !is_own_user(process.uid));
         let running = processes.iter().map(|p| Candidate::from_process(p, &mut warnings)).collect_vec();
         let setup = self.stored_setups().next();
         let of_distribution = self.usual_access(setup.as_ref(), &processes);

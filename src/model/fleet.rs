@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use super::cluster::ClusterView;
 
 use super::ids::{Bytes, Revision};
+use super::member::MemberView;
 use super::units::time_between;
 use super::verdict::{NO_DATA, Verdict, VerdictKind, assess_cluster};
 
@@ -135,7 +136,7 @@ impl ClusterSummary {
             leader: view.leader.map(|id| view.name_of(id)),
             versions: view.versions().iter().join(", "),
             db: fullest.and_then(super::MemberView::db_size),
-            in_use: fullest.and_then(|m| m.in_use()),
+            in_use: fullest.and_then(MemberView::in_use),
             quota: fullest.and_then(|m| m.quota().bytes()),
             revision: view.revision,
             rate: None,

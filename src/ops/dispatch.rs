@@ -58,7 +58,7 @@ pub(super) fn add_steps(builder: &mut PlanBuilder<'_>, request: &PlanRequest) ->
         }
         PlanRequest::HashCheck => builder.hash_check(),
         PlanRequest::RecoverNoSpace { directory, keep, .. } => {
-            builder.recover(directory.as_deref(), *keep)?
+            builder.recover(directory.as_deref(), *keep)?;
         }
         PlanRequest::Delete(request) => builder.delete(request)?,
         PlanRequest::Member(request) => builder.change_members(request)?,

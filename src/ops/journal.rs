@@ -45,7 +45,8 @@ pub enum JournalError {
 }
 
 /// The open journal of one cluster. It holds a lock, so that only one process of a host changes the cluster.
-#[derive(Debug)]
+/// The default value stores nothing.
+#[derive(Debug, Default)]
 pub struct Journal {
     path: PathBuf,
     file: Option<Arc<File>>,
@@ -92,11 +93,6 @@ impl Journal {
         let file = files::append_own(&path).map_err(failed)?;
         files::sync_directory(directory).map_err(failed)?;
         Ok(Self { path, file: Some(Arc::new(file)), lock: Some(lock) })
-    }
-
-    /// A journal that stores nothing, for the case that [`Self::open`] fails.
-    pub(in crate::ops) fn without_file() -> Self {
-        Self { path: PathBuf::new(), file: None, lock: None }
     }
 
     async fn append(&self, line: serde_json::Result<String>) -> Result<(), JournalError> {

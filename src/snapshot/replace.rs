@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::file::Snapshot;
-use super::history::{HistoryComparison, compare_history, newest_revision};
+use super::find_key::find_key;
+use super::history::{HistoryComparison, compare_history, newest_revision, sample_writes};
 use super::identity::is_of_cluster;
 use super::lookup::compact_revision;
 use super::members::stored_members;
@@ -63,7 +64,7 @@ fn move_aside(file: &Path) -> io::Result<PathBuf> {
 }
 
 /// The error says why the old `file` must be kept. `metadata` belongs to `part`.
-fn check_replaceable(
+pub fn check_replaceable(
     file: &Path,
     part: &Path,
     metadata: Option<&SnapshotMetadata>,
@@ -71,10 +72,13 @@ fn check_replaceable(
     let (Ok(old), Ok(new)) = (Snapshot::open(file), Snapshot::open(part)) else {
         return Err("it cannot be read as a snapshot");
     };
+    let history = compare_history(&old, &new);
     let is_same_cluster = match (SnapshotMetadata::read_valid(file), metadata) {
-        (_, Some(new)) if new.is_after_change => false,
+        (_, Some(new)) if new.is_after_change => return Err("the cluster has changed"),
         (Some(old), Some(new)) if old.matches_trailer(file).unwrap_or(false) => {
+            // The name differs between a context and --endpoints.
             old.cluster() == new.cluster()
+                || old.cluster_id == new.cluster_id && matches!(history, Ok(HistoryComparison::Same))
         }
         // etcdctl writes no metadata file, and does not remove that of an earlier save.
         _ => {
@@ -82,13 +86,24 @@ fn check_replaceable(
             is_of_cluster(&old, &members, None)
         }
     };
-    match compare_history(&old, &new) {
+    match history {
         _ if old.trailer().is_none() => Err("it is a db file, not a snapshot"),
         _ if !is_same_cluster => Err("it is of another cluster"),
         _ if current_revision(&old) > current_revision(&new) => Err("it has a higher revision"),
-        Ok(HistoryComparison::Same | HistoryComparison::NoCommonRevision) => Ok(()),
-        Ok(HistoryComparison::DiffersAt(_)) | Err(_) => Err("it has different data for the same revision"),
+        Ok(HistoryComparison::Same) => Ok(()),
+        Ok(HistoryComparison::NoCommonRevision) if !lacks_old_key(&old, &new) => Ok(()),
+        _ => Err("it has different data for the same revision"),
     }
+}
+
+/// A key keeps its create revision through all compactions, so an earlier snapshot must have the keys of its time.
+fn lacks_old_key(old: &Snapshot, new: &Snapshot) -> bool {
+    let end = current_revision(old);
+    let mut keys =
+        sample_writes(new).into_iter().filter_map(|write| Some((write.key, write.put?.create_revision)));
+    let Some((key, created)) = keys.find(|(_, created)| *created <= end) else { return false };
+    let found = find_key(old, &key, end).unwrap_or_default().last_value;
+    found.is_none_or(|found| found.create_revision != created)
 }
 
 /// A compaction can remove the newest record, if that is a deletion.

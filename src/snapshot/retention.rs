@@ -46,7 +46,7 @@ pub type PruneDecision<'a> = (&'a SavedSnapshot, Option<String>);
 /// Applies the policy to each cluster separately, with hours, days and weeks in UTC. Snapshots of different contexts are of different
 /// clusters. Only verified snapshots count. Besides them, it keeps:
 /// - the newest verified snapshot of each cluster, and the one with the highest revision
-/// - snapshots without a metadata file, and those that may be good
+/// - snapshots without a metadata file, those that may be good, and those that a save did not replace
 /// - all snapshots of a cluster without a verified one, or with a change that was not accepted at its last save
 /// - all snapshots with a cluster id that two clusters share
 pub fn apply_retention(saved: &[SavedSnapshot], policy: RetentionPolicy) -> Vec<PruneDecision<'_>> {
@@ -87,6 +87,9 @@ fn keep_of_cluster(
     let mut keep: Vec<_> = snapshots.iter().filter(may_be_good).map(|i| (*i, "it may be good")).collect();
     let is_of_other_tool = |i: &&usize| saved[**i].is_damaged && is_compressed(&saved[**i].path);
     keep.extend(snapshots.iter().filter(is_of_other_tool).map(|i| (*i, "another tool has compressed it")));
+    let was_kept =
+        |i: &&usize| saved[**i].path.extension().is_some_and(|e| e.as_encoded_bytes().starts_with(b"kept-"));
+    keep.extend(snapshots.iter().filter(was_kept).map(|i| (*i, "it may have other data")));
     keep.push((*newest, "newest verified"));
     let revision = |i: usize| saved[i].metadata.as_ref().map(|m| m.revision);
     // A clock can be set back. Then only the revisions show the order of the saves.

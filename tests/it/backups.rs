@@ -288,3 +288,23 @@ async fn passed_drill_is_remembered_after_its_snapshot_is_removed() {
     let kept = SnapshotMetadata::read_valid(&host.path("first/d.db")).unwrap();
     assert_eq!((kept.last_drill_at, kept.verified.into()), (last_drill_at, "full"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: rclone"]
+async fn remote_copy_is_kept_if_a_wiped_cluster_has_passed_its_revision() {
+    let mut cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
+    let host = BackupHost { endpoints: cluster.endpoints_text(), ..BackupHost::with_rclone().await };
+    let save = &format!("snapshot save @/first/b.db --copy-to={REMOTE}");
+    cluster.etcdctl(&["put", "key", "good"]);
+    host.expect(save, 0, "equals the original");
+    let good = fs::read(host.path("second/b.db")).unwrap();
+    cluster.kill(0);
+    cluster.delete_data(0).unwrap();
+    cluster.restart(0).unwrap();
+    cluster.wait_ready(crate::support::wait_timeout()).await.unwrap();
+    for value in ["a", "b"] {
+        cluster.etcdctl(&["put", "key", value]);
+    }
+    host.expect(save, 0, "it may have other data");
+    assert!(fs::read(host.path("second/b.db.kept-1")).unwrap() == good);
+}

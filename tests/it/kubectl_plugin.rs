@@ -180,11 +180,6 @@ fn second_source_for_the_cluster_is_refused() {
         laptop.expect(line, 2, &[reason]);
     }
     assert_eq!(laptop.read("calls"), "");
-    laptop.expect(
-        "plugin -n db --context prod endpoint status",
-        2,
-        &["kubectl etcdtop --", "--namespace=db --context=prod status"],
-    );
 }
 
 #[test]

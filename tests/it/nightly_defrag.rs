@@ -152,7 +152,7 @@ async fn wait_for_turn(args: &[&str]) {
     call.wait().await;
     let mut second = hosts[1].start(args);
     let mut messages = BufReader::new(second.child.stderr.take().unwrap()).lines();
-    while !messages.next_line().await.unwrap().expect("it did not wait").contains("waiting: another") {}
+    while !messages.next_line().await.unwrap().unwrap().contains("waiting: another") {}
     // This job ends when it has seen a sign of life. The second one has then seen it too.
     JobHost::new(cluster.endpoints_text()).expect_exit(0, &["defrag", "--yes", "--member", "m1"]).await;
     drop(call);

@@ -175,9 +175,14 @@ impl Setup {
             self.defragment(tool);
             self.run(tool, &self.hosts[0], "alarm disarm");
         } else {
-            for host in &self.hosts {
-                self.run(tool, host, "recover nospace --yes --snapshot-dir=backup");
+            let (last, others) = self.hosts.split_last().unwrap();
+            for host in others {
+                // The other members still have their alarms.
+                let output = self.command(&program(), host, "recover nospace --yes").output().unwrap();
+                let text = String::from_utf8_lossy(&output.stderr);
+                assert!(output.status.code() == Some(1) && text.contains("done in part"), "{text}");
             }
+            self.run(tool, last, "recover nospace --yes");
         }
         self.assert_defragmented(tool);
         self.admin("put key small");
@@ -246,10 +251,10 @@ async fn each_host_reaches_only_its_own_member() {
     Setup { hosts, ..Setup::new(cluster) }.check_jobs();
 }
 
-/// Not even root can write to `/proc`.
+/// Not even root can create a file below `/dev/null`.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_writable_home() {
-    Setup { home: "/proc".into(), ..Setup::single().await }.check_jobs();
+    Setup { home: "/dev/null".into(), ..Setup::single().await }.check_jobs();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -109,6 +109,20 @@ async fn file_with_other_data_is_kept() {
     host.wipe().await;
     host.put(&["c", "d"]);
     expect_kept(&host, "true", 5, "it has different data");
+    // The compaction leaves no revision that both files have.
+    host.wipe().await;
+    for value in ["e", "f", "g", "h"] {
+        host.cluster.etcdctl(&["put", "other", value]);
+    }
+    host.cluster.etcdctl(&["compaction", "--physical", "5"]);
+    expect_kept(&host, "true", 6, "it has different data");
+    host.expect(
+        "rm s.db.kept-[1-5]*; etcdtop snapshot prune . --keep-last=1 --yes; ls s.db.kept-6",
+        0,
+        "kept-6",
+    );
+    // A second name is not a second cluster.
+    host.expect(&format!("{SAVE} --context=prod; {SAVE} --endpoints=$URL"), 0, "");
     host.expect(&format!("echo notes >s.db.json; {SAVE} --endpoints=$URL; cat s.db.json.kept-1"), 0, "notes");
 }
 
@@ -137,6 +151,7 @@ async fn changed_cluster_is_saved_and_nothing_is_lost_until_the_change_is_accept
     }
     assert_eq!(["older.db", "s.db", "s-rev5.db"].map(|name| host.metadata(name).revision.0), [3, 3, 5]);
     host.expect("etcdtop --context=prod diagnose --for=0s --accept-change >out 2>&1 || true", 0, "");
+    host.expect(&format!("{SAVE} --context=prod --keep-last=1"), 0, "removed");
     host.expect(&format!("{SAVE} --context=prod; etcdtop --context=prod compact --keep=0 --yes"), 0, "");
     assert!(host.metadata("s.db").revision.0 >= 5);
 }

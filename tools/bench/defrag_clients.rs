@@ -76,15 +76,18 @@ async fn stall_member(snapshot: SnapshotStreaming, directory: PathBuf, stall: Du
     Ok(())
 }
 
-async fn defragment(cluster: &Sandbox, variant: &str) -> Result<()> {
+async fn defragment(cluster: &Sandbox, variant: &str, stall: Duration) -> Result<()> {
     let mut command;
     if variant == VARIANTS[0] {
         command = Command::new(&cluster.binaries().etcdctl);
         command.args(["defrag", "--command-timeout=600s"]);
     } else {
         command = Command::new(crate::run::program()?);
-        // With /metrics, etcdtop would see the open snapshots, and wait for their end.
-        command.args(["defrag", "--yes", "--metrics-interval=0"]).env("XDG_STATE_HOME", cluster.directory());
+        command.args(["defrag", "--yes"]).env("XDG_STATE_HOME", cluster.directory());
+        if !stall.is_zero() {
+            // With /metrics, etcdtop would see the open snapshots, and wait for their end.
+            command.arg("--metrics-interval=0");
+        }
     }
     command.args(variant.split_whitespace()).args(["--endpoints", cluster.endpoints()[0].raw()]);
     let output = command.output().await?;
@@ -118,7 +121,7 @@ async fn measure(cluster: &Sandbox, variant: &str, stall: Duration, damage: &mut
         holders.push((ttl, tokio::spawn(hold_lease(clients.clone(), ttl, number, Arc::clone(&stop)))));
     }
     sleep(Duration::from_secs(1)).await;
-    defragment(cluster, variant).await?;
+    defragment(cluster, variant, stall).await?;
     sleep(Duration::from_secs(1)).await;
     stop.store(true, Ordering::Relaxed);
     for (failed, longest) in writers.join_all().await {

@@ -66,12 +66,25 @@ impl ChangeArgs {
     }
 }
 
-/// The flag of the commands that defragment.
+/// Flags of the commands that defragment.
 #[derive(Args, Debug)]
-pub struct LeaderArgs {
+pub struct RollingArgs {
     /// Move the leader before its defragmentation: true or false [default: only if it would stall for over 3 s]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide_possible_values = true)]
     pub(in crate::cli) move_leader: Option<bool>,
+    /// Disarm NOSPACE only if every db is below this share of its quota
+    #[arg(long, value_name = "SHARE", default_value = "0.9", value_hint = ValueHint::Other, value_parser = parse_share)]
+    disarm_threshold: Permille,
+    /// Stop if a member did not respond for longer than this
+    #[arg(long, value_name = "DURATION", value_hint = ValueHint::Other, value_parser = parse_positive_duration)]
+    max_stall: Option<Duration>,
+}
+
+impl RollingArgs {
+    pub(in crate::cli) fn options(&self, change: &ChangeArgs) -> RunOptions {
+        let disarm_below = Some(self.disarm_threshold);
+        RunOptions { disarm_below, max_stall: self.max_stall, ..change.options() }
+    }
 }
 
 /// Parses a share between 0 and 1, such as `0.9`.

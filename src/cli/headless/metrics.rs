@@ -75,7 +75,8 @@ fn update(file: &Path, text: impl FnOnce(&str) -> String) {
 
 fn read(file: &Path) -> io::Result<String> {
     let mut text = String::new();
-    files::open(file)?.take(MAX_FILE_SIZE).read_to_string(&mut text)?;
+    // This follows no link: the owner of the directory must not get a copy of a file of root.
+    files::open_writable(file)?.take(MAX_FILE_SIZE).read_to_string(&mut text)?;
     Ok(text)
 }
 

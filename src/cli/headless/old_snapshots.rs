@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use crate::cli::output::report_removal;
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
-use crate::config::Settings;
+use crate::config::{Origin, Settings};
 use crate::model::text::printable;
 use crate::model::{Bytes, ClusterView};
 use crate::ops::{SnapshotLister, is_generated_name, name_in_metadata};
@@ -57,6 +57,12 @@ impl OldSnapshots {
         };
         let own = (Some(cluster), name_in_metadata(view));
         snapshots.retain(|s| s.metadata.as_ref().is_some_and(|m| m.cluster() == own));
+        // A remembered cluster has no change here, so the user has accepted it. Its saves may have filled the disk.
+        if !matches!(settings.target_origin(), Origin::Flag(_) | Origin::Env(_)) {
+            for metadata in snapshots.iter_mut().filter_map(|s| s.metadata.as_mut()) {
+                metadata.is_after_change = false;
+            }
+        }
         // Without any key, the data of the cluster cannot be compared with that of its snapshots.
         let revision = |s: &SavedSnapshot| s.metadata.as_ref().map(|m| m.revision);
         if let Some(newer) = snapshots.iter().find(|s| revision(s) > view.revision) {

@@ -35,7 +35,8 @@ use crate::ops::plan::conditions::{self, Condition, Refusal};
 use crate::ops::plan::evidence::{EvidenceSources, PlanEvidence, PlanOptions};
 use crate::ops::plan::guard::refusal;
 use crate::ops::plan::planner::PlanError;
-use crate::ops::plan::{CheckResult, Plan, PlanRequest, StepAction};
+use crate::ops::plan::{CheckResult, Plan, PlanRequest};
+use crate::ops::table::StepKind;
 use crate::ops::{ConfirmError, ConfirmedPlan, SnapshotLister, confirm, dispatch};
 use crate::os::activity::Activity;
 use crate::poll::history::ClusterHistory;
@@ -84,13 +85,10 @@ pub(super) async fn confirm_plan(
         plan_when_steady(settings, command, &poll, &request, &directory).await?;
     run.old_snapshots = old_snapshots;
     run.change = describe_change(&view);
-    // On a terminal, the user reads the warning of the plan.
+    // At the prompt, the user reads the warning of the plan.
     if let Some(change) = &run.change
-        && !std::io::stdin().is_terminal()
-        && plan
-            .steps
-            .iter()
-            .any(|s| matches!(s.action, StepAction::Compact { .. } | StepAction::Delete { .. }))
+        && (command.args.yes || !std::io::stdin().is_terminal())
+        && (plan.has_step(StepKind::Compact) || plan.has_step(StepKind::Delete))
     {
         return Err(NotStarted::Refused(change.clone()));
     }

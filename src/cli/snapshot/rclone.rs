@@ -1,20 +1,24 @@
 //! Copies a snapshot through rclone. The path of a remote file is `directory` plus its name, without a further separator.
 
 use std::io::{self, Seek};
+use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::process::Stdio;
 
-use color_eyre::Result;
 use color_eyre::eyre::{OptionExt, bail, ensure};
+use color_eyre::{Report, Result};
 use jiff::Timestamp;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncReadExt;
 use tokio::process::{Child, ChildStdout, Command};
 
 use crate::host::child::child_command;
+use crate::model::Bytes;
 use crate::ops::operations::snapshot::copy::{COPY_DIFFERS, checksum, file_checksum};
+use crate::ops::operations::snapshot::save::snapshot_space;
+use crate::os::files::directory_of;
 use crate::os::{memory_file, programs};
-use crate::snapshot::SnapshotMetadata;
+use crate::snapshot::{SnapshotMetadata, check_replaceable, spare_space};
 
 const EXIT_DIRECTORY_NOT_FOUND: i32 = 3;
 /// The limit applies to listings and to metadata files.
@@ -36,7 +40,7 @@ pub(super) async fn copy(file: &Path, directory: &str, name: &str) -> Result<()>
     let metadata_name = format!("{name}.json");
     let metadata = SnapshotMetadata::read_valid(file);
     let mut free = (1..u32::MAX).map(|n| format!("{name}.kept-{n}"));
-    let kept = free.find(|kept| !names.contains(kept)).ok_or_eyre("no name is free")?;
+    let kept = free.find(|kept| !names.contains(kept)).unwrap_or_default();
     let mut renames = Vec::new();
     let mut old = None;
     if names.contains(&metadata_name) {
@@ -47,15 +51,11 @@ pub(super) async fn copy(file: &Path, directory: &str, name: &str) -> Result<()>
     let mut is_outdated = old.is_some() || renames.is_empty();
     if names.iter().any(|found| found == name) {
         let path = format!("{directory}{name}");
-        let found = run(&["cat", "--", &path], checksum).await?;
-        old.take_if(|old| old.file_sha256.as_ref() != Some(&found));
-        if found != file_checksum(file).await? {
-            is_outdated = old.zip(metadata.as_ref()).is_some_and(|(old, new)| {
-                old.cluster() == new.cluster() && old.revision <= new.revision && !new.is_after_change
-            });
-        } else if old.is_some() || metadata.is_none() {
+        let has_own_metadata = old.map(|old| old.sha256) == metadata.clone().map(|own| own.sha256);
+        if has_own_metadata && is_equal(file, &path).await? {
             return Ok(());
         }
+        is_outdated &= !has_own_metadata && check_old_copy(&path, file, metadata.as_ref()).await.is_ok();
         renames.push((path, format!("{directory}{kept}")));
     }
     upload(file, directory, name, &renames).await?;
@@ -78,7 +78,7 @@ async fn upload(file: &Path, directory: &str, name: &str, renames: &[(String, St
     let part = format!("{directory}{part_name}");
     let uploading = async {
         run(&["copyto", "--", &file.to_string_lossy(), &part], read_text).await?;
-        ensure!(run(&["cat", "--", &part], checksum).await? == file_checksum(file).await?, COPY_DIFFERS);
+        ensure!(is_equal(file, &part).await?, COPY_DIFFERS);
         for (from, to) in renames {
             run(&["moveto", "--", from, to], read_text).await?;
         }
@@ -95,6 +95,23 @@ async fn upload(file: &Path, directory: &str, name: &str, renames: &[(String, St
         let _ = run(&["deletefile", "--", &part], read_text).await;
     }
     outcome
+}
+
+async fn is_equal(file: &Path, copy: &str) -> Result<bool> {
+    Ok(run(&["cat", "--", copy], checksum).await? == file_checksum(file).await?)
+}
+
+/// Fails unless `file` may replace the copy. Only the data shows that, because a wiped cluster can have the same id.
+async fn check_old_copy(copy: &str, file: &Path, metadata: Option<&SnapshotMetadata>) -> Result<()> {
+    let directory = directory_of(file);
+    let max_size = snapshot_space(directory)?.free.saturating_sub(spare_space(Bytes(file.metadata()?.len())));
+    let mut download = tokio::fs::File::from(tempfile::tempfile_in(directory)?);
+    run(&["cat", "--", copy], async |output| {
+        tokio::io::copy(&mut output.take(max_size.0), &mut download).await.map(|_| String::new())
+    })
+    .await?;
+    let path = format!("/proc/self/fd/{}", download.as_raw_fd());
+    check_replaceable(Path::new(&path), file, metadata).map_err(Report::msg)
 }
 
 async fn read_text(output: ChildStdout) -> io::Result<String> {

@@ -1,7 +1,7 @@
 //! From a confirmed plan to its engine, for the dashboard and for commands.
 
-use std::path::{Path, PathBuf};
-use std::thread::sleep;
+use std::path::PathBuf;
+use std::sync::Once;
 use std::time::{Duration, Instant};
 
 use thiserror::Error;
@@ -13,14 +13,10 @@ use super::live_cluster::LiveCluster;
 use super::lock::{self, ClusterLock, LockError};
 use crate::config::{Settings, env};
 use crate::etcd::Dialer;
-use crate::model::ClusterId;
 use crate::ops::journal::other_operation::describe_owner;
 use crate::ops::journal::{self, Journal, JournalError, OperationOutcome, history};
 use crate::ops::{AccessMode, ConfirmedPlan, Engine, EngineTimeouts, OperationEvent, Progress, StopRequest};
 use crate::poll::PollHandle;
-
-/// The time between two attempts to get a lock that another process holds.
-const LOCK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Why a confirmed plan cannot start. Nothing was changed.
 #[derive(Debug, Error)]
@@ -86,16 +82,18 @@ pub async fn prepare(
     let is_exclusive = plan.is_exclusive();
     let deadline = Instant::now() + snapshot_timeout;
     let opened = spawn_blocking(move || {
-        let opened = if is_exclusive {
-            Journal::open(&directory, cluster)
-        } else {
-            wait_for_snapshot_journal(&directory, cluster, deadline, on_wait)
-        };
-        let journal = match opened {
-            Err(error @ JournalError::Io { .. }) => {
-                return Ok((Journal::without_file(), Vec::new(), vec![error.to_string()]));
+        let open = if is_exclusive { Journal::open } else { Journal::open_for_snapshot };
+        let report = Once::new();
+        let journal = loop {
+            match open(&directory, cluster) {
+                Err(JournalError::Locked { holder }) if !is_exclusive && Instant::now() < deadline => {
+                    report.call_once(|| on_wait(&holder));
+                }
+                Err(error @ JournalError::Io { .. }) => {
+                    return Ok((Journal::default(), Vec::new(), vec![error.to_string()]));
+                }
+                opened => break opened?,
             }
-            opened => opened?,
         };
         // No other process of this host writes it now: all its operations have ended. Other hosts may share the directory.
         let history = history::read(&directory, cluster);
@@ -116,28 +114,6 @@ pub async fn prepare(
     let new_members = changes_members.then(|| poll.follow_new_members(confirmed.plan().joining_urls()));
     let live_cluster = LiveCluster::new(dialer, cluster, poll).with_lock(lock).with_plan(confirmed.plan());
     Ok(PreparedOperation { confirmed, warnings, live_cluster, journal, new_members })
-}
-
-/// Blocks its thread while another process of this host saves a snapshot, until `deadline`.
-fn wait_for_snapshot_journal(
-    directory: &Path,
-    cluster: ClusterId,
-    deadline: Instant,
-    on_wait: fn(&str),
-) -> Result<Journal, JournalError> {
-    let mut is_reported = false;
-    loop {
-        match Journal::open_for_snapshot(directory, cluster) {
-            Err(JournalError::Locked { holder }) if Instant::now() < deadline => {
-                if !is_reported {
-                    on_wait(&holder);
-                    is_reported = true;
-                }
-                sleep(LOCK_INTERVAL);
-            }
-            opened => return opened,
-        }
-    }
 }
 
 /// Hands a plan to its engine.

@@ -38,7 +38,7 @@ pub struct LiveCluster {
     lock: Option<ClusterLock>,
     changes_members: bool,
     defragments: bool,
-    answering_peers: Vec<MemberId>,
+    responding_peers: Vec<MemberId>,
     stop: Option<watch::Receiver<Option<StopRequest>>>,
 }
 
@@ -53,7 +53,7 @@ impl LiveCluster {
             lock: None,
             changes_members: false,
             defragments: false,
-            answering_peers: Vec::new(),
+            responding_peers: Vec::new(),
             stop: None,
         }
     }
@@ -195,9 +195,9 @@ impl ClusterApi for LiveCluster {
 
     async fn refresh_view(&mut self, scope: PollScope) -> Arc<ClusterView> {
         let counts_hidden = self.counts_hidden_voters();
-        // A closed peer port takes seconds, so the last poll before a call uses the answers of the poll before it.
+        // A closed peer port takes seconds, so a poll of `Status` reuses the last results.
         if counts_hidden && scope == PollScope::StatusAndMetrics {
-            self.answering_peers = Box::pin(self.poll.ask_peer_ports()).await;
+            self.responding_peers = Box::pin(self.poll.ask_peer_ports()).await;
         }
         let scope = if counts_hidden { PollScope::StatusAndMetrics } else { scope };
         let since = Timestamp::now();
@@ -208,7 +208,7 @@ impl ClusterApi for LiveCluster {
             None => Arc::new(without_old_data(&self.poll.view(), since)),
         };
         if counts_hidden {
-            confirm_hidden(Arc::make_mut(&mut view), &self.answering_peers, Timestamp::now());
+            confirm_hidden(Arc::make_mut(&mut view), &self.responding_peers, Timestamp::now());
         }
         if self.changes_members && self.dialer.options().user.is_some() {
             Box::pin(self.scrape_learners(Arc::make_mut(&mut view))).await;

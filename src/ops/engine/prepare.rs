@@ -134,7 +134,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         }
         // The leader is not moved for a step that is not needed.
         if !preparation.is_started
-            && let Some(reason) = self.find_needless(&view)
+            && let Some(reason) = self.reason_to_skip(&view)
         {
             return Ok((view, Some(StepOutcome::NotNeeded(reason))));
         }

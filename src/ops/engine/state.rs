@@ -61,7 +61,7 @@ pub(in crate::ops) enum WaitError {
     NotMet(String),
     /// Neither this step nor any other that blocks clients may start any more.
     TooLate(String),
-    /// The step ends without a call, see [`Engine::find_needless`].
+    /// The step ends without a call, see [`Engine::reason_to_skip`].
     Skipped(StepOutcome),
     Stopped(StopReason),
     /// The operation ends here.

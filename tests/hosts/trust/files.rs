@@ -17,7 +17,7 @@ fn no_command_writes_through_a_link_or_into_a_directory_that_a_user_has_planted(
     ));
     for state in ["/tmp", "/open", "/theirs", "/theirs/link"] {
         let compact = format!("XDG_STATE_HOME={state} etcdtop compact --keep 0 --yes");
-        m1.try_run(&compact).expect_code(1).expect_text("set XDG_STATE_HOME");
+        m1.try_run(&compact).expect_code(0).expect_text("it cannot be resumed");
     }
     m1.try_run("etcdtop status --log-file /theirs/log").expect_code(0).expect_text("is a link");
     for command in [
@@ -142,7 +142,7 @@ fn home_of_another_user_stops_no_snapshot() {
     host.run(
         "install -d -m 700 /closed; install -d -o 33 /backup
          install -D -m 600 -o 34 /dev/null /open/.config/etcdtop/config.toml
-         install -D -m 000 -o 33 /dev/null /own/.config/etcdtop/config.toml",
+         install -D -m 000 -o 33 /dev/null /own/.config/etcdtop/config.toml; chown 33 /own",
     );
     let save = format!("{AS_USER} etcdtop snapshot save /backup/");
     for home in ["HOME=/closed", "HOME=/missing", "HOME=/dev/null", "-u HOME"] {

@@ -145,8 +145,9 @@ fn two_candidates_are_named_and_a_job_reports_another_cluster() {
             .expect_code(code)
             .expect_text("run etcdtop diagnose --accept-change");
     }
-    // On a terminal, the user reads the warning.
-    HostTerminal::start(m1, "etcdtop compact --keep 0 --yes").wait("exit code 0");
+    // Ansible and ssh -t have a terminal too. Only at the prompt does the user read the warning.
+    HostTerminal::start(m1, "etcdtop compact --keep 0 --yes").wait("exit code 3");
+    HostTerminal::start(m1, "etcdtop compact --keep 0").wait("and press Enter");
     m1.try_run("etcdtop diagnose --accept-change --for 0s");
     expect_snapshots_of(m1, "other");
 }
@@ -231,6 +232,8 @@ fn etcd_of_the_caller_of_sudo_is_used() {
         host.try_run(&format!("{prefix} {SAVE}")).expect_code(4).expect_text("another user (uid 33)");
     }
     host.run(&format!("{AS_TIMER} {SAVE} --endpoints 127.0.0.1:2379"));
+    start_other_etcd(host, "", 4001, "--name=real");
+    host.try_run("SUDO_UID=33 etcdtop status").expect_text("found http://127.0.0.1:4001");
 }
 
 #[test]

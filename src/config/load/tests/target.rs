@@ -201,3 +201,15 @@ fn password_that_a_password_file_overrides_is_not_part_of_the_user_name() {
     assert_eq!(settings.user.unwrap().value, "root");
     assert_eq!(settings.password.unwrap().value.expose(), "new");
 }
+
+#[test]
+fn context_allows_no_clear_text_for_its_https_endpoint_or_for_another_cluster() {
+    for (context, endpoints) in [
+        ("endpoints = 'https://m1:2379'", "m1:2379"),
+        ("endpoints = 'http://m1:2379'\ninsecure_transport = true", "127.0.0.1:12379"),
+    ] {
+        let file = format!("current_context = 'a'\n[contexts.a]\n{context}\n");
+        let settings = ConfigCase::new().file(&file).env("ETCDCTL_ENDPOINTS", endpoints).load().unwrap();
+        assert!(!settings.is_clear_text_allowed(), "{context}");
+    }
+}

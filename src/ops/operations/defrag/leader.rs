@@ -25,12 +25,13 @@ const ASSUMED_RATE: f64 = 50.0 * 1024.0 * 1024.0;
 
 impl PlanBuilder<'_> {
     /// A plan for a follower has the rule too, because the member can become the leader before its turn.
-    pub(in crate::ops) fn state_leader_rule(&mut self) {
-        if !self.plan.has_step(StepKind::Defragment) || !can_move_leader(self.input.view) {
+    pub(in crate::ops) fn add_leader_rule(&mut self) {
+        if !self.plan.has_step(StepKind::Defragment) || self.input.view.voter_count() < 2 {
             return;
         }
         let limit = short_duration(MAX_LEADER_STALL);
         self.add_consequence(match self.plan.request.leader_move() {
+            _ if !can_move_leader(self.input.view) => "This host cannot move the leader.".into(),
             Some(true) => "The leader is moved before its defragmentation. A few writes can fail.".into(),
             Some(false) => "The leader is not moved. Short leases can expire during its turn.".into(),
             None => format!("The leader is moved first only if it would stall for more than {limit}."),
@@ -100,7 +101,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let last = steps.iter().rposition(|s| s.action.defragmented_member().is_some())?;
         match choice {
             _ if last > 0 => steps[..=last].rotate_left(1),
-            LeaderChoice::Move(step) if self.find_needless(view).is_none() => steps.insert(0, *step),
+            LeaderChoice::Move(step) if self.reason_to_skip(view).is_none() => steps.insert(0, *step),
             _ => return None,
         }
         Some(steps)

@@ -7,7 +7,6 @@ use itertools::Itertools;
 
 use super::DefragOptions;
 use super::checks::{can_defragment, find_full_quota};
-use super::leader::can_move_leader;
 use super::rule::DefragRule;
 use crate::model::known_defects::{DEFECTS, DefectCondition, Release};
 use crate::model::member::{DEFAULT_QUOTA, join_labels};
@@ -89,7 +88,7 @@ impl<'a> PlanBuilder<'a> {
             self.plan.after_failure = OnStepFailure::Continue;
         }
         self.defragment_consequences(options, targets.len());
-        self.state_leader_rule();
+        self.add_leader_rule();
         self.health_checks(&targets);
         self.quota_use_checks(options);
         self.disk_checks(&targets);
@@ -212,15 +211,6 @@ impl<'a> PlanBuilder<'a> {
             self.block("under NOSPACE no cluster lock keeps the jobs of the hosts apart", next);
         } else if view.has_no_space() {
             self.warn("under NOSPACE there is no cluster lock: make sure that no other host defragments now");
-        }
-        if self.plan.request.leader_move() == Some(true)
-            && targets.iter().any(|m| m.id == view.leader)
-            && !can_move_leader(&view)
-        {
-            self.block(
-                "this host reaches too few voters to move the leader",
-                "run this without --move-leader",
-            );
         }
     }
 

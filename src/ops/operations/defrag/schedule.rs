@@ -145,7 +145,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     }
 
     /// Returns why the current step is not needed any more.
-    pub(in crate::ops) fn find_needless(&self, view: &ClusterView) -> Option<String> {
+    pub(in crate::ops) fn reason_to_skip(&self, view: &ClusterView) -> Option<String> {
         let step = self.step();
         if let StepAction::MoveLeader { from, .. } = step.action
             && self.is_move_before_defrag()

@@ -47,32 +47,29 @@ impl PlanBuilder<'_> {
 
     /// Adds one step for NOSPACE, whichever members raise it then, or one step for each member that raises CORRUPT now.
     pub(in crate::ops) fn disarm_steps(&mut self, kind: AlarmKind) {
-        let below = self.plan.options.disarm_below.unwrap_or_default();
-        let view = self.input.view;
-        let members: Vec<_> = view.alarm_member_ids(kind).collect();
-        let etcdctl = view.connection.etcdctl("alarm disarm");
+        let members: Vec<_> = self.input.view.alarm_member_ids(kind).collect();
         if kind == AlarmKind::NoSpace && !members.is_empty() {
-            let title = format!("disarm {kind} of {}", view.alarm_members(kind));
-            let subject = Subject::members(members.iter().map(|id| view.name_of(*id)));
-            self.step(StepAction::Disarm { member: None, alarm: kind, below }, subject, title, etcdctl);
-            self.assumption_checks();
-            return;
+            self.disarm_step(None, kind);
+            return self.assumption_checks();
         }
         for member in members {
-            self.disarm_step(member, kind);
+            self.disarm_step(Some(member), kind);
         }
     }
 
-    fn disarm_step(&mut self, member: MemberId, alarm: AlarmKind) {
+    /// `None` means all members that raise the alarm.
+    fn disarm_step(&mut self, member: Option<MemberId>, alarm: AlarmKind) {
+        let view = self.input.view;
         let below = self.plan.options.disarm_below.unwrap_or_default();
-        let name = self.input.view.name_of(member);
-        let title = format!("disarm {alarm} of {name}");
-        let action = StepAction::Disarm { member: Some(member), alarm, below };
+        let names = member.map_or(view.alarm_members(alarm), |id| view.name_of(id));
+        let ids = view.alarm_member_ids(alarm).filter(|id| member.is_none_or(|member| member == *id));
+        let subject = Subject::members(ids.map(|id| view.name_of(id)));
+        let action = StepAction::Disarm { member, alarm, below };
         self.step(
             action,
-            Subject::members([name]),
-            title,
-            self.input.view.connection.etcdctl("alarm disarm"),
+            subject,
+            format!("disarm {alarm} of {names}"),
+            view.connection.etcdctl("alarm disarm"),
         );
     }
 
@@ -86,7 +83,7 @@ impl PlanBuilder<'_> {
             return self.disarm_steps(AlarmKind::NoSpace);
         }
         for member in others {
-            self.disarm_step(member, AlarmKind::NoSpace);
+            self.disarm_step(Some(member), AlarmKind::NoSpace);
         }
         self.plan
             .skipped

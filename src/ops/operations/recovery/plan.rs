@@ -72,12 +72,8 @@ impl<'a> PlanBuilder<'a> {
             .map(|arguments| self.input.view.connection.etcdctl(&arguments))
             .join(" && ");
         if self.plan.missing.is_empty() {
-            self.step(
-                StepAction::TestWrite { key },
-                Subject::Cluster,
-                "test that writes work".into(),
-                etcdctl,
-            );
+            let action = StepAction::TestWrite { key };
+            self.step(action, Subject::Cluster, "test that writes work".into(), etcdctl);
         }
         let reason = if self.compacts() {
             COMPACTION_IS_FINAL
@@ -96,7 +92,7 @@ impl<'a> PlanBuilder<'a> {
             "Afterwards find out what fills the database. If the data is needed, {raise}. \
              etcd suggests at most 8 GiB."
         ));
-        self.state_leader_rule();
+        self.add_leader_rule();
         self.health_checks(&targets);
         self.disk_checks(&targets);
         self.defect_checks(&targets);

@@ -13,7 +13,7 @@ use super::other_tools::OtherToolSearch;
 use crate::host::HostFiles;
 use crate::model::cluster_change::ClusterChange;
 use crate::model::keys::KUBERNETES_ROOTS;
-use crate::model::{Bytes, ClusterId, ClusterView, KeyRecord, RecordMark};
+use crate::model::{Bytes, ClusterId, ClusterView, KeyRecord, MemberView, RecordMark};
 use crate::ops::journal::history::{self, FILE_TIMEOUT, OperationHistory, call_with_timeout};
 use crate::poll::PollHandle;
 use crate::snapshot::{DirectoryListing, SavedSnapshot, list, mark_other_clusters, newest, read_snapshot};
@@ -142,7 +142,7 @@ impl SnapshotLister {
 /// Returns where to search for a record. Each Kubernetes cluster has some dozens of `APIService` objects, which rarely change.
 fn record_prefixes(view: &ClusterView) -> Vec<String> {
     let keys = view.members.iter().filter_map(|m| m.metrics.as_ref()?.keys).max();
-    let size = view.members.iter().filter_map(|m| m.in_use()).max();
+    let size = view.members.iter().filter_map(MemberView::in_use).max();
     let is_small = keys.map_or(size <= Some(MAX_SEARCHED_SIZE), |keys| keys <= MAX_SEARCHED_KEYS);
     let api_services = KUBERNETES_ROOTS.map(|root| format!("{root}apiregistration.k8s.io/"));
     api_services.into_iter().chain(is_small.then(String::new)).collect()

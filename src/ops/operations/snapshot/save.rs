@@ -149,7 +149,7 @@ pub(in crate::ops) async fn send(
     let is_cancelled = Arc::clone(&handle.is_cancelled);
     let mut completed = Arc::clone(&handle.output).lock_owned().await;
     run_blocking(move || {
-        let output = finalize(part, options, metadata, summaries.as_ref(), &is_cancelled)?;
+        let output = finalize(&part, options, metadata, summaries.as_ref(), &is_cancelled)?;
         // The lock must last until the file has its final name.
         drop(locked);
         *completed = Some(output.clone());
@@ -181,7 +181,7 @@ fn unused_name(requested: &Path) -> PathBuf {
     file
 }
 
-/// Like [`check_directory`], but no space must stay free on a host without etcd.
+/// Like [`check_directory`], but a host without etcd needs no spare space.
 pub fn snapshot_space(directory: &Path) -> Result<DirectorySpace, DirectoryError> {
     Ok(DirectorySpace { can_be_filled: !HostFiles::this().may_run_etcd(), ..check_directory(directory)? })
 }
@@ -232,7 +232,7 @@ fn with_revision(file: &Path, revision: Revision) -> PathBuf {
 /// Verifies a complete partial file, gives it its final name, and writes its metadata file. Sets the fields of `metadata` that
 /// come from the file: name, revision, status and the kind of verification.
 fn finalize(
-    part: PartFile,
+    part: &PartFile,
     SaveOptions { file, numbered, verify }: SaveOptions,
     mut metadata: SnapshotMetadata,
     summaries: Option<&LeafSummaries>,
@@ -277,7 +277,6 @@ fn finalize(
     }
     let warnings = rename_part(&part.path, file, Some(metadata.clone()))
         .map_err(|e| disk_error("cannot name", file, &e))?;
-    drop(part);
     let keys =
         metadata.status.as_ref().map_or_else(String::new, |s| format!(", {} keys", thousands(s.total_key)));
     let note = format!(
