@@ -203,7 +203,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             }
             Err(error) => StepOutcome::Failed(error.to_string()),
         };
-        let unavailable = self.cluster.clock().saturating_sub(sent_at);
+        let unavailable = took_ms.map_or(self.cluster.clock().saturating_sub(sent_at), Duration::from_millis);
         let answered = OperationEvent::StepAnswered { step: self.current, end: end.clone(), took_ms };
         self.write(&answered).await;
         (self.report)(answered);

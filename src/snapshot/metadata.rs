@@ -111,7 +111,7 @@ pub fn check_trailer_and_metadata(snapshot: &Snapshot, raw: bool) -> Vec<Damage>
     let problem = match SnapshotMetadata::read(snapshot.path()) {
         Ok(None) => None,
         Ok(Some(metadata)) if snapshot.trailer().is_some_and(|t| hex(t) == metadata.sha256) => None,
-        Ok(Some(_)) => Some("its metadata file is of another snapshot: the checksums differ".to_owned()),
+        Ok(Some(_)) => Some("its metadata file is of another snapshot: the checksums differ. If etcdctl has replaced the snapshot, remove that .json file".to_owned()),
         Err(reason) => Some(format!("its metadata file cannot be read: {reason}")),
     };
     damages.extend(problem.map(|what| Damage::new(IntegrityCheck::Metadata, what)));

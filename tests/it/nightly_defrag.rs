@@ -72,7 +72,7 @@ async fn compact_idle_cluster(version: &str) {
     fill(&cluster, 1, 40, 100);
     let job = JobHost::new(cluster.endpoints_text());
     let ran = job.expect_exit(0, &["compact", "--keep", "0", "--yes"]).await;
-    assert!(ran.out.contains(" MiB in each db") && ran.out.contains(" KiB in use now"), "{}", ran.all());
+    assert!(ran.out.contains(" MiB in each db"), "{}", ran.all());
     assert!(cluster.etcdctl(&["lease", "list"]).contains("found 0 leases"));
 }
 
@@ -176,4 +176,18 @@ async fn lock_of_a_killed_defragmentation_is_not_a_running_job() {
     let refused =
         JobHost::new(cluster.endpoints_text()).expect_exit(3, &["defrag", "--yes", "-o", "json"]).await;
     assert!(json(&refused)["reason"].as_str().unwrap().contains("del etcdtop/lock"), "{}", refused.all());
+}
+
+/// The steps of etcd's own guide. Under NOSPACE the size in use stays as it was before the compaction.
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_step_by_step_gets_no_false_warning() {
+    let cluster = small_cluster().await;
+    let job = JobHost::new(cluster.endpoints_text());
+    fill(&cluster, 1, 1_000, 64);
+    job.expect_exit(0, &["snapshot", "save", "--yes"]).await;
+    job.expect_exit(0, &["compact", "--keep", "0", "--yes"]).await;
+    let ran = job.expect_exit(0, &["defrag", "--yes"]).await;
+    assert!(ran.out.contains("puts fail until") && !ran.err.contains("cannot free"), "{}", ran.all());
+    job.expect_exit(0, &["alarm", "disarm", "--yes"]).await;
+    cluster.etcdctl(&["put", "a", "1"]);
 }

@@ -106,14 +106,16 @@ impl OperationTest {
         p.wait_until("the choice about a snapshot", |s| {
             s.contains("[x] save one first") || s.contains("too little space")
         });
-        for option in ["Snapshot", "Leader"] {
-            if p.screen().contains(&format!("  {option}  ")) {
-                p.keys("\x1b[A");
-                if p.wait(&format!("▸ {option}")).contains(&format!("▸ {option:<11}[x]")) {
-                    p.keys(" ");
-                }
-                p.wait(&format!("▸ {option:<11}[ ]"));
-            }
+        p.keys("\x1b[A");
+        if p.wait("▸ Snapshot").contains("▸ Snapshot   [x]") {
+            p.keys(" ");
+        }
+        p.wait("▸ Snapshot   [ ]");
+        if p.screen().contains("  Leader  ") {
+            p.keys("\x1b[A");
+            p.wait("▸ Leader");
+            p.keys("\x1b[D");
+            p.wait("‹ stay ›");
         }
         self.type_name(p);
     }
@@ -224,8 +226,8 @@ fn plan_is_not_confirmed_by_accident() {
     let journal = journal.filter(|p| p.extension().is_some_and(|e| e == "jsonl")).collect::<Vec<_>>();
     assert_eq!(
         std::fs::read_to_string(&journal[0]).unwrap().lines().count(),
-        17,
-        "the plan, the outcome, and three lines each for the snapshot, the leader and three members"
+        if shown.contains("leader moved") { 17 } else { 14 },
+        "the plan, the outcome, and three lines each for the snapshot, a move and three members"
     );
     p.keys("q");
     assert!(p.exit().success() && p.is_restored());
@@ -491,4 +493,17 @@ fn defragmentation_runs_while_the_disk_of_the_journal_is_full() {
         log.contains("defragment")
     });
     assert!(is_defragmented, "no member was defragmented");
+}
+
+#[test]
+fn result_of_a_compaction_has_the_freed_size_and_the_snapshot() {
+    let test = OperationTest::new();
+    fill(&test.cluster, 1, 40, 100);
+    let mut p = test.etcdtop();
+    p.wait("3 of 3 members healthy");
+    p.open_plan("c", "[x] save one first");
+    p.keys(&test.cluster.short_name());
+    p.keys("\r");
+    p.wait_words("MiB in each db");
+    p.wait_words(&format!("in {}/", test.snapshots().display()));
 }

@@ -180,6 +180,9 @@ pub(super) fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String 
         return String::new();
     }
     let mut out = table(&["STEP", "WHAT", "RESULT", "BEFORE", "AFTER", "TOOK"], rows, &[0, 3, 4, 5]);
+    for line in report.skipped {
+        out.push_str(&format!("skipped: {line}\n"));
+    }
     for note in run.operation.iter().flat_map(Operation::result_notes) {
         out.push_str(&format!("{note}\n"));
     }

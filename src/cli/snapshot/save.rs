@@ -47,6 +47,9 @@ pub struct SaveArgs {
     /// Then make a verified copy in an existing directory, or in rclone:REMOTE:DIRECTORY; nothing is removed there
     #[arg(long, value_name = "TARGET", value_hint = ValueHint::DirPath)]
     pub(in crate::cli) copy_to: Option<CopyTarget>,
+    /// Has no effect: a snapshot needs no confirmation
+    #[arg(short, long, hide = true)]
+    yes: bool,
     #[command(flatten)]
     pub(in crate::cli) keep: RetentionPolicy,
     #[command(flatten)]

@@ -133,10 +133,8 @@ fn describe_step(r: &MemberRow<'_>, step: &StepProgress, is_running: bool) -> (S
         StepState::Settling(..) => (glyphs.cursor, theme.key, vec!["catching up".into()]),
         StepState::Ended(StepOutcome::Done, _) => {
             let size = step.reclaimed().map_or_else(|| "done".into(), |size| size.to_string());
-            let times = step
-                .silence()
-                .into_iter()
-                .flat_map(|time| [latency(time), span(time.max(Duration::from_secs(1)))]);
+            let short = |time: Duration| if time.as_secs() == 0 { "<1 s".into() } else { span(time) };
+            let times = step.silence().into_iter().flat_map(|time| [latency(time), short(time)]);
             (
                 glyphs.done,
                 theme.ok,

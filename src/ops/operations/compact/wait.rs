@@ -60,8 +60,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         if self.is_in_use_stale {
             return Some("etcd does not report yet how much it has freed".into());
         }
-        let before = before.responding().filter_map(MemberView::in_use).max()?;
-        let after = after.responding().filter_map(MemberView::in_use).max()?;
-        Some(format!("freed {} in each db ({after} in use now)", before.saturating_sub(after)))
+        let before = before.responding().filter_map(MemberView::in_use).min()?;
+        let after = after.responding().filter_map(MemberView::in_use).min()?;
+        Some(format!("freed {} in each db", before.saturating_sub(after)))
     }
 }

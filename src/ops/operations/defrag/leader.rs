@@ -86,8 +86,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             return (false, "the move did not work".into());
         }
         let (stall, source) = match self.longest_stall {
-            Some((stall, member)) => (stall, format!("{} took", view.name_of(member))),
-            None => (estimate_stall(self.step(), view.member(leader)), "estimated stall".into()),
+            Some((stall, _)) => (stall, "a follower took"),
+            None => (estimate_stall(self.step(), view.member(leader)), "estimated stall"),
         };
         let limit = short_duration(MAX_LEADER_STALL);
         (stall > MAX_LEADER_STALL, format!("{source} {}, the limit is {limit}", latency(stall)))

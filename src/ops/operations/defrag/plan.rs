@@ -83,6 +83,8 @@ impl<'a> PlanBuilder<'a> {
         self.defragment_steps(&targets);
         if options.disarm {
             self.disarm_after_defragmentation();
+        } else if self.input.view.has_no_space() {
+            self.plan.skipped.push("disarming NOSPACE: puts fail until you disarm it".into());
         }
         if self.plan.options.continue_on_error {
             self.plan.after_failure = OnStepFailure::Continue;
@@ -111,6 +113,8 @@ impl<'a> PlanBuilder<'a> {
         let Some(line) = find_full_quota(view, options) else { return };
         match options.rule {
             Some(_) if self.plan.steps.is_empty() => self.plan.missing.push(line),
+            // The value can be from before a compaction, because no client writes.
+            _ if view.has_no_space() => {}
             _ => self.warn(line),
         }
     }
