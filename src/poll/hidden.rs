@@ -13,7 +13,9 @@ impl PollHandle {
     /// Returns the voters that answer at their peer URLs. They are not asked if the metrics of the leader can tell more.
     /// Through a tunnel none answers. Then it returns all voters, because their open connections are the only evidence.
     pub(crate) async fn ask_peer_ports(&self) -> Vec<MemberId> {
-        let view = self.view();
+        // The published view gets the peer certificate only with the next poll.
+        let mut view = ClusterView::clone(&self.view());
+        self.local.attach(&mut view);
         if view.responding().any(|m| m.id == view.leader && m.metrics_error.is_none()) {
             return Vec::new();
         }
