@@ -419,7 +419,7 @@ pub(crate) fn running_defrag() -> Operation {
 pub(crate) fn defrag_plan(view: &ClusterView, request: &PlanRequest) -> Plan {
     let space = Ok(DirectorySpace { free: Bytes(9 << 30), can_be_filled: false });
     let input = PlanInput::new(view, "prod-eu1", "etcdtop/proof");
-    planner::plan(request, PlanInput { snapshot_space: Some(&space), ..input }).unwrap()
+    planner::plan(request, &PlanInput { snapshot_space: Some(space), ..input }).unwrap()
 }
 
 /// 5,000 keys of 2 KiB at revision 9,000, with a snapshot.

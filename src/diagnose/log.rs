@@ -102,7 +102,7 @@ impl<'a> JudgedLog<'a> {
     }
 
     fn installation(&self) -> Installation {
-        let view = self.input.view;
+        let view = &self.input.view;
         self.member.map_or_else(|| view.installation(), |m| view.installation_of(m))
     }
 
@@ -155,7 +155,7 @@ impl<'a> JudgedLog<'a> {
     fn describe(&self, groups: &[RecentGroup<'_>]) -> Vec<String> {
         let describe = |recent: &RecentGroup<'_>| {
             let text = if self.can_quote() {
-                recent.group.example(self.input.view)
+                recent.group.example(&self.input.view)
             } else {
                 recent.cause.row().text.into()
             };
@@ -166,7 +166,7 @@ impl<'a> JudgedLog<'a> {
 
     /// Returns the peers, or else the client or the key range of the worst example.
     fn subject(&self, groups: &[RecentGroup<'_>]) -> Option<String> {
-        let view = self.input.view;
+        let view = &self.input.view;
         let peers =
             groups.iter().filter(|recent| recent.is_about_peer()).filter_map(|recent| recent.group.peer);
         let peers = peers.sorted().dedup().collect_vec();

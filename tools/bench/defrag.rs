@@ -181,7 +181,7 @@ async fn run_etcdtop(cluster: &Sandbox, poll: &ClusterPoller, move_leader: bool)
     let input = PlanInput { last_snapshot: Some(view.at), ..PlanInput::new(&view, "bench", "k") };
     let request =
         PlanRequest::Defragment(DefragOptions { move_leader: Some(move_leader), ..DefragOptions::default() });
-    let plan = planner::plan(&request, input)?;
+    let plan = planner::plan(&request, &input)?;
     let id = plan.cluster;
     let confirmed = confirm(plan, &AccessMode::ReadWrite, "bench")?;
     let directory = tempfile::tempdir()?;

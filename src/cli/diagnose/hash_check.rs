@@ -49,8 +49,8 @@ pub(super) async fn store(settings: &Settings, view: &ClusterView, check: &HashC
     let Some(mut journal) = timeout(DIRECTORY_TIMEOUT, opening).await??? else { return Ok(()) };
     let name = settings.cluster_name(view.cluster_id);
     let endpoints = settings.given_endpoints();
-    let input = PlanInput { endpoints: &endpoints, ..PlanInput::new(view, &name, "") };
-    let plan = planner::plan(&PlanRequest::HashCheck, input)?;
+    let input = PlanInput { endpoints, ..PlanInput::new(view, &name, "") };
+    let plan = planner::plan(&PlanRequest::HashCheck, &input)?;
     let stats = StepStats { hashes: Some(check.clone()), ..StepStats::default() };
     let by = current_user(&env);
     timeout(DIRECTORY_TIMEOUT, journal.write_plan(check.at, &plan, &by, None)).await??;

@@ -32,9 +32,9 @@ use crate::ops::journal::history::OperationHistory;
 use crate::ops::journal::other_operation::{LockStatus, read_lock};
 use crate::ops::operations::snapshot::save::{remove_stale_parts, snapshot_space};
 use crate::ops::plan::conditions::{self, Condition, Refusal};
-use crate::ops::plan::evidence::{EvidenceSources, PlanEvidence, PlanOptions};
+use crate::ops::plan::evidence::EvidenceSources;
 use crate::ops::plan::guard::refusal;
-use crate::ops::plan::planner::PlanError;
+use crate::ops::plan::planner::{self, PlanError, PlanInput};
 use crate::ops::plan::{CheckResult, Plan, PlanRequest};
 use crate::ops::table::StepKind;
 use crate::ops::{ConfirmError, ConfirmedPlan, SnapshotLister, confirm, dispatch};
@@ -288,7 +288,7 @@ async fn plan(
     // Only a warning needs this directory, so a hung one must not block the plan.
     let snapshot_directory = snapshot_dir(settings);
     let listing = timeout(DIRECTORY_TIMEOUT, lister.list_known(snapshot_directory.clone())).await;
-    let evidence = PlanEvidence::collect(EvidenceSources {
+    let evidence = PlanInput::collect(EvidenceSources {
         view,
         findings: &findings(&DiagnosisInput::new(view, &ClusterHistory::default())),
         cluster_name: &settings.cluster_name(view.cluster_id),
@@ -302,8 +302,7 @@ async fn plan(
         snapshots: &listing.ok().and_then(Result::ok).unwrap_or_default().snapshots,
         snapshot_space: space.as_ref(),
     });
-    let plan =
-        evidence.plan(request, PlanOptions { run: Some(&command.options), ..PlanOptions::default() })?;
+    let plan = planner::plan(request, &PlanInput { options: command.options.clone(), ..evidence })?;
     Ok((plan, history, old_snapshots))
 }
 

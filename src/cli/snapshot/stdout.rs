@@ -97,8 +97,8 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         PlanRequest::Snapshot { member, directory: ".".into(), name: None, verify: VerifyLevel::Fast };
     let history = read_journal(&view).unwrap_or_default();
     let name = settings.cluster_name(Some(cluster));
-    let input = PlanInput { different_data: &history.different_data, ..PlanInput::new(&view, &name, "") };
-    let plan = match plan(&request, input) {
+    let input = PlanInput { different_data: history.different_data, ..PlanInput::new(&view, &name, "") };
+    let plan = match plan(&request, &input) {
         Ok(plan) => plan,
         Err(error) => return Ok(refuse(error)),
     };

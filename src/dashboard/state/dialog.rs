@@ -11,7 +11,7 @@ use super::key::{Key, KeyCode, MAX_PASTED_CHARS};
 use crate::model::{MemberView, Role};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::defrag::leader::can_move_leader;
-use crate::ops::plan::evidence::PlanEvidence;
+use crate::ops::plan::planner::PlanInput;
 use crate::ops::plan::{DefragOptions, KeepRevisions, Plan, PlanRequest, VerifyLevel};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::SnapshotFirst;
@@ -51,7 +51,7 @@ pub struct PlanDialog {
     pub request: PlanRequest,
     /// The plan on screen. It runs if the user confirms it.
     pub plan: Plan,
-    pub evidence: PlanEvidence,
+    pub evidence: PlanInput,
     pub focus: PlanField,
     pub texts: BTreeMap<PlanField, Input>,
     pub confirmation: Confirmation,

@@ -143,7 +143,7 @@ impl JudgedLog<'_> {
 
     /// A restore stops etcd, and the kubelet may count that as a restart.
     fn restored_at(&self) -> Option<Timestamp> {
-        let view = self.input.view;
+        let view = &self.input.view;
         let etcd = view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd) == self.member)?;
         Some(etcd.restore.as_ref()?.at)
     }

@@ -1,7 +1,8 @@
 //! What a plan is made from, and the builder to which each operation adds its steps and checks. No I/O.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -17,56 +18,43 @@ use crate::ops::engine::run_options::RunOptions;
 use crate::ops::table::StepKind;
 use crate::snapshot::{DirectoryError, DirectorySpace};
 
-/// What a plan is made from.
-#[derive(Clone, Copy, Debug)]
-pub struct PlanInput<'a> {
-    pub view: &'a ClusterView,
+/// Everything that the checks of a plan use, at one time.
+#[derive(Clone, Debug, Default)]
+pub struct PlanInput {
+    pub view: Arc<ClusterView>,
     /// The name that must be typed to confirm a dangerous plan.
-    pub cluster_name: &'a str,
+    pub cluster_name: String,
     /// See [`Plan::endpoints`].
-    pub endpoints: &'a str,
+    pub endpoints: String,
     /// Bytes a second that each member wrote in its last defragmentation.
-    pub rates: &'a BTreeMap<MemberId, f64>,
+    pub rates: BTreeMap<MemberId, f64>,
     /// The last snapshot of this cluster that is known on this host.
     pub last_snapshot: Option<Timestamp>,
-    pub last_snapshot_file: Option<&'a Path>,
-    /// Save a snapshot into this directory first.
-    pub snapshot_first: Option<&'a Path>,
+    pub last_snapshot_file: Option<PathBuf>,
+    pub snapshot_directory: PathBuf,
+    /// Whether a compaction or a defragmentation saves a snapshot into that directory first.
+    pub has_snapshot: bool,
     /// Members whose data differed from that of the majority in the last hash check. No snapshot is saved from them.
-    pub different_data: &'a [MemberId],
+    pub different_data: Vec<MemberId>,
     /// The space in the snapshot directory, or why no snapshot can be saved there. None if it is unknown.
-    pub snapshot_space: Option<&'a Result<DirectorySpace, DirectoryError>>,
-    /// The reason describes the running operation.
-    pub running_operation: Option<&'a Refusal>,
+    pub snapshot_space: Option<Result<DirectorySpace, DirectoryError>>,
+    /// The running operation of this process. It blocks every plan.
+    pub own_operation: Option<Refusal>,
+    /// The running operation of another process. It blocks the plans that need the cluster lock.
+    pub other_operation: Option<Refusal>,
     /// Findings, possibly from a longer observation than the view.
-    pub findings: &'a [Finding],
+    pub findings: Vec<Finding>,
     /// Whether the cluster lock was read. Without it, operations of other hosts are unknown.
     pub is_lock_read: bool,
-    pub test_key: &'a str,
-    pub options: Option<&'a RunOptions>,
+    pub test_key: String,
+    pub options: RunOptions,
 }
 
-const NO_RATES: &BTreeMap<MemberId, f64> = &BTreeMap::new();
-
-impl<'a> PlanInput<'a> {
+impl PlanInput {
     /// Nothing is known but the view.
-    pub const fn new(view: &'a ClusterView, cluster_name: &'a str, test_key: &'a str) -> Self {
-        Self {
-            view,
-            cluster_name,
-            endpoints: "",
-            rates: NO_RATES,
-            last_snapshot: None,
-            last_snapshot_file: None,
-            snapshot_first: None,
-            different_data: &[],
-            snapshot_space: None,
-            running_operation: None,
-            findings: &[],
-            is_lock_read: false,
-            test_key,
-            options: None,
-        }
+    pub fn new(view: &ClusterView, cluster_name: &str, test_key: &str) -> Self {
+        let view = Arc::new(view.clone());
+        Self { view, cluster_name: cluster_name.into(), test_key: test_key.into(), ..Self::default() }
     }
 }
 
@@ -110,12 +98,12 @@ pub(crate) fn confirmation_name(view: &ClusterView, cluster: ClusterId, name: &s
 }
 
 pub(in crate::ops) struct PlanBuilder<'a> {
-    pub(in crate::ops) input: PlanInput<'a>,
+    pub(in crate::ops) input: &'a PlanInput,
     pub(in crate::ops) plan: Plan,
 }
 
 impl<'a> PlanBuilder<'a> {
-    pub(in crate::ops) fn new(input: PlanInput<'a>, cluster: ClusterId, request: &PlanRequest) -> Self {
+    pub(in crate::ops) fn new(input: &'a PlanInput, cluster: ClusterId, request: &PlanRequest) -> Self {
         let at = input.view.at;
         let nanoseconds = Timestamp::now().subsec_nanosecond();
         let process = std::process::id();
@@ -125,8 +113,8 @@ impl<'a> PlanBuilder<'a> {
             continues: None,
             made_at: at,
             cluster,
-            cluster_name: input.cluster_name.to_owned(),
-            endpoints: input.endpoints.to_owned(),
+            cluster_name: input.cluster_name.clone(),
+            endpoints: input.endpoints.clone(),
             title: String::new(),
             subject: Subject::Cluster,
             consequences: Vec::new(),
@@ -135,12 +123,12 @@ impl<'a> PlanBuilder<'a> {
             skipped: Vec::new(),
             missing: Vec::new(),
             checks: Vec::new(),
-            different_data: input.different_data.into(),
-            is_locked_out: input.running_operation.is_some(),
+            different_data: input.different_data.clone(),
+            is_locked_out: false,
             confirm_reason: None,
-            confirm_name: confirmation_name(input.view, cluster, input.cluster_name),
+            confirm_name: confirmation_name(&input.view, cluster, &input.cluster_name),
             after_failure: OnStepFailure::Stop,
-            options: input.options.cloned().unwrap_or_default(),
+            options: input.options.clone(),
         };
         Self { input, plan }
     }
@@ -160,11 +148,14 @@ impl<'a> PlanBuilder<'a> {
         }
         // Under an alarm, other hosts cannot write the lock.
         let knows_all_hosts = self.input.is_lock_read && self.input.view.alarms.is_empty();
-        match self.input.running_operation {
+        let needs_lock = self.plan.request.properties().needs_lock;
+        let other_operation = if needs_lock { self.input.other_operation.as_ref() } else { None };
+        match self.input.own_operation.as_ref().or(other_operation) {
             Some(running) => {
+                self.plan.is_locked_out = true;
                 self.block(format!("another operation is running: {}", running.reason), &running.next);
             }
-            None if !self.plan.request.properties().needs_lock => {}
+            None if !needs_lock => {}
             None if knows_all_hosts => self.pass("no other operation is running"),
             None => self.pass("no other operation is running on this host"),
         }

@@ -1,17 +1,14 @@
-//! The evidence for a plan. The commands and the dashboard read it in different ways, and both make their plans here. No I/O.
+//! The evidence for a plan. The commands and the dashboard read it in different ways, and both collect it here. No I/O.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use jiff::Timestamp;
-
 use super::conditions::{Refusal, WAIT};
-use super::planner::{self, PlanError, PlanInput};
+use super::planner::PlanInput;
 use super::{CheckResult, Plan, PlanRequest, PreflightCheck};
 use crate::diagnose::Finding;
+use crate::model::ClusterView;
 use crate::model::hashes::HashCheck;
-use crate::model::{ClusterView, MemberId};
 use crate::ops::engine::run_options::RunOptions;
 use crate::ops::journal::history::{OperationHistory, PastOperation};
 use crate::ops::journal::operation::Operation;
@@ -41,36 +38,7 @@ pub struct EvidenceSources<'a> {
     pub snapshot_space: Option<&'a Result<DirectorySpace, DirectoryError>>,
 }
 
-/// How a request is planned.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct PlanOptions<'a> {
-    /// Whether a compaction or a defragmentation saves a snapshot first.
-    pub has_snapshot: bool,
-    pub run: Option<&'a RunOptions>,
-    /// The interrupted operation that the plan resumes.
-    pub resumed: Option<&'a PastOperation>,
-}
-
-/// Everything that the checks of a plan use, at one time.
-#[derive(Clone, Debug)]
-pub struct PlanEvidence {
-    pub view: Arc<ClusterView>,
-    pub last_snapshot: Option<Timestamp>,
-    pub snapshot_directory: PathBuf,
-    pub snapshot_space: Option<Result<DirectorySpace, DirectoryError>>,
-    last_snapshot_file: Option<PathBuf>,
-    findings: Vec<Finding>,
-    cluster_name: String,
-    endpoints: String,
-    test_key: String,
-    rates: BTreeMap<MemberId, f64>,
-    different_data: Vec<MemberId>,
-    own_operation: Option<Refusal>,
-    other_operation: Option<Refusal>,
-    is_lock_read: bool,
-}
-
-impl PlanEvidence {
+impl PlanInput {
     /// Copies what plans need, so that all plans of one dialog use the same data.
     pub fn collect(sources: EvidenceSources<'_>) -> Self {
         let EvidenceSources { view, journal, snapshot_directory, .. } = sources;
@@ -92,36 +60,9 @@ impl PlanEvidence {
             own_operation: running.map(|own| Refusal::new(&own.plan.title, WAIT)),
             other_operation: find_other_operation(&sources),
             is_lock_read: *sources.lock != LockStatus::Unknown,
+            has_snapshot: false,
+            options: RunOptions::default(),
         }
-    }
-
-    /// Makes the plan of a request.
-    ///
-    /// # Errors
-    /// Fails if there is nothing to do, or if too little is known of the cluster.
-    pub fn plan(&self, request: &PlanRequest, options: PlanOptions<'_>) -> Result<Plan, PlanError> {
-        let other_operation = self.other_operation.as_ref().filter(|_| request.properties().needs_lock);
-        let input = PlanInput {
-            view: &self.view,
-            cluster_name: &self.cluster_name,
-            endpoints: &self.endpoints,
-            rates: &self.rates,
-            last_snapshot: self.last_snapshot,
-            last_snapshot_file: self.last_snapshot_file.as_deref(),
-            snapshot_first: options.has_snapshot.then_some(&self.snapshot_directory),
-            different_data: &self.different_data,
-            snapshot_space: self.snapshot_space.as_ref(),
-            running_operation: self.own_operation.as_ref().or(other_operation),
-            findings: &self.findings,
-            is_lock_read: self.is_lock_read,
-            test_key: &self.test_key,
-            options: options.run,
-        };
-        let mut plan = planner::plan(request, input)?;
-        if let Some(past) = options.resumed {
-            resume(&mut plan, past);
-        }
-        Ok(plan)
     }
 }
 
@@ -136,8 +77,9 @@ fn find_other_operation(sources: &EvidenceSources<'_>) -> Option<Refusal> {
     Some(Refusal::new(format!("another etcdtop on this host ({holder})"), WAIT))
 }
 
-/// Clusters with the same id share a journal, so the interrupted operation may belong to another cluster.
-fn resume(plan: &mut Plan, past: &PastOperation) {
+/// Marks a plan as the rest of `past`. Clusters with the same id share a journal, so `past` may belong to
+/// another cluster.
+pub(crate) fn mark_resumed(plan: &mut Plan, past: &PastOperation) {
     plan.continues = Some(past.plan.clone());
     plan.consequences.insert(0, "Resumes the interrupted operation with its remaining steps.".into());
     let selector = if plan.endpoints.is_empty() { &plan.cluster_name } else { &plan.endpoints };

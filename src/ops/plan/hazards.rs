@@ -218,14 +218,14 @@ fn advise_repair(view: &ClusterView, m: &MemberView, different_data: &[MemberId]
     }
 }
 
-fn find(input: &PlanInput<'_>) -> Vec<FoundHazard> {
+fn find(input: &PlanInput) -> Vec<FoundHazard> {
     let from_finding = |f: &Finding| {
         let (.., hazard) =
             Hazard::RULES.iter().find(|(rule, min, _)| *rule == f.key.rule && f.severity >= *min)?;
         let refusal = Refusal::new(&f.line, f.next.print(Reader::Shell, &input.view.connection));
         Some(FoundHazard { hazard: *hazard, member: f.key.member, refusal })
     };
-    let mut found = find_in_view(input.view, input.different_data);
+    let mut found = find_in_view(&input.view, &input.different_data);
     found.extend(input.findings.iter().flat_map(Finding::parts).filter_map(from_finding));
     found
 }
@@ -315,9 +315,9 @@ fn can_spare(view: &ClusterView, own: &[MemberId], closed: &BTreeSet<MemberId>) 
 
 impl PlanBuilder<'_> {
     pub(in crate::ops) fn hazard_checks(&mut self) {
-        for found in find(&self.input) {
+        for found in find(self.input) {
             let line = found.refusal.to_string();
-            match found.response_of_plan(self.input.view, self.plan.steps.iter().map(|step| &step.action)) {
+            match found.response_of_plan(&self.input.view, self.plan.steps.iter().map(|step| &step.action)) {
                 Response::Ignore => {}
                 // The condition of a step has said the same.
                 _ if self.plan.checks.iter().any(|check| check.line == line) => {}

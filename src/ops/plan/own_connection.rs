@@ -12,7 +12,7 @@ impl PlanBuilder<'_> {
     /// kubectl connects through the API server. While its member does not respond, the API server opens no new connection. After 80 s,
     /// the kubelet of kubeadm restarts the API server.
     pub(in crate::ops) fn own_connection_check(&mut self) {
-        let view = self.input.view;
+        let view = &self.input.view;
         let Some(pods) = &view.connection.pods else { return };
         let stops_member = |action: &&StepAction| {
             matches!(action, StepAction::Defragment { .. } | StepAction::Restart { .. })

@@ -11,15 +11,15 @@ pub use crate::ops::plan::builder::{PlanError, PlanInput};
 ///
 /// # Errors
 /// When there is nothing to do, or too little is known of the cluster.
-pub fn plan(request: &PlanRequest, input: PlanInput<'_>) -> Result<Plan, PlanError> {
+pub fn plan(request: &PlanRequest, input: &PlanInput) -> Result<Plan, PlanError> {
     let Some(cluster) = input.view.cluster_id else {
-        return Err(Refusal::new("no member has responded yet", diagnose(input.view)).into());
+        return Err(Refusal::new("no member has responded yet", diagnose(&input.view)).into());
     };
     if let Some(endpoint) = input.view.blocking_proxy() {
         return Err(PlanError::Impossible(proxy_line(endpoint)));
     }
     if input.view.member_count() == 0 {
-        return Err(Refusal::new("the member list is unknown", diagnose(input.view)).into());
+        return Err(Refusal::new("the member list is unknown", diagnose(&input.view)).into());
     }
     let mut builder = PlanBuilder::new(input, cluster, request);
     dispatch::add_steps(&mut builder, request)?;

@@ -446,8 +446,8 @@ impl ScenarioPlayer {
         let view = view.unwrap_or_else(|| handle.view());
         let directory = snapshot_directory(&self.session.directory);
         let space = tokio::task::spawn_blocking(move || snapshot::check_directory(&directory)).await.ok();
-        let input = PlanInput { snapshot_space: space.as_ref(), ..PlanInput::new(&view, "lab", "lab/proof") };
-        let plan = planner::plan(request, input).map_err(|e| e.to_string())?;
+        let input = PlanInput { snapshot_space: space, ..PlanInput::new(&view, "lab", "lab/proof") };
+        let plan = planner::plan(request, &input).map_err(|e| e.to_string())?;
         // A blocked plan can be shown, but not confirmed.
         match plan.checks.iter().find(|c| c.result == CheckResult::Block) {
             Some(block) => Err(block.line.clone()),

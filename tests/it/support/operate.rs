@@ -24,7 +24,7 @@ pub fn dialer(cluster: &TestCluster) -> Dialer {
 
 pub fn plan(request: &PlanRequest, view: &ClusterView) -> Result<Plan, String> {
     let input = PlanInput { last_snapshot: Some(view.at), ..PlanInput::new(view, "test", "etcdtop/proof") };
-    planner::plan(request, input).map_err(|e| e.to_string())
+    planner::plan(request, &input).map_err(|e| e.to_string())
 }
 
 /// The outcome of an operation, its events, and the history that the next start of etcdtop reads from the journal.

@@ -13,8 +13,8 @@ use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::delete::DeleteRequest;
 use crate::ops::operations::member::MemberRequest;
 use crate::ops::operations::restart::RestartGoal;
-use crate::ops::plan::evidence::{PlanEvidence, PlanOptions};
-use crate::ops::plan::planner::PlanError;
+use crate::ops::plan::evidence::mark_resumed;
+use crate::ops::plan::planner::{self, PlanError, PlanInput};
 use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
 
 impl PlanDialog {
@@ -24,11 +24,11 @@ impl PlanDialog {
     /// Fails if there is no plan for this request.
     pub fn open(
         request: PlanRequest,
-        evidence: PlanEvidence,
+        evidence: PlanInput,
         resumed: Option<PastOperation>,
     ) -> Result<Self, PlanError> {
         let mut dialog = Self {
-            plan: evidence.plan(&request, PlanOptions::default())?,
+            plan: planner::plan(&request, &evidence)?,
             texts: if resumed.is_none() { text_fields(&request) } else { BTreeMap::new() },
             has_snapshot: request.snapshot_directory().is_some(),
             can_save_snapshot: true,
@@ -120,10 +120,12 @@ impl PlanDialog {
             }
             _ => {}
         }
-        let resumed = self.resumed.as_ref();
-        let options =
-            PlanOptions { has_snapshot: self.has_snapshot, run: resumed.map(|past| &past.options), resumed };
-        let mut plan = self.evidence.plan(&self.request, options)?;
+        self.evidence.has_snapshot = self.has_snapshot;
+        self.evidence.options = self.resumed.as_ref().map(|past| past.options.clone()).unwrap_or_default();
+        let mut plan = planner::plan(&self.request, &self.evidence)?;
+        if let Some(past) = &self.resumed {
+            mark_resumed(&mut plan, past);
+        }
         if let Some(target) = plan.new_minor_version(&self.evidence.view) {
             plan.add_upgrade_checks(&check_restart(&self.evidence.view, target, None));
         }
@@ -153,7 +155,7 @@ impl PlanDialog {
 
     /// Plans the same request with newer evidence. A blocked plan is always replaced, so that its reason stays current. Any other plan is
     /// replaced only if a warning has gone, or if a failed member blocks it. Returns whether a check has cleared.
-    pub(in crate::dashboard::state) fn update_checks(&mut self, evidence: PlanEvidence) -> bool {
+    pub(in crate::dashboard::state) fn update_checks(&mut self, evidence: PlanInput) -> bool {
         let has_older_probes = self.has_older_probes(&evidence.view);
         let has_lost_member = self.has_lost_member(&evidence.view);
         let mut new = Self { evidence, ..self.clone() };

@@ -12,7 +12,8 @@ use crate::ops::journal::operation::Operation;
 use crate::ops::operations::member::checks::listed;
 use crate::ops::operations::member::{MemberRequest, NewMember};
 use crate::ops::operations::restart::{RestartGoal, RestartRequest};
-use crate::ops::plan::evidence::{EvidenceSources, PlanEvidence};
+use crate::ops::plan::evidence::EvidenceSources;
+use crate::ops::plan::planner::PlanInput;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
 
 pub(super) fn open(state: &mut State, id: ActionId) {
@@ -141,9 +142,9 @@ pub(super) fn recovery_plan(state: &State) -> Option<Plan> {
 }
 
 /// A plan is made from the newest observation, never from an earlier time on screen.
-fn evidence(state: &State) -> PlanEvidence {
+fn evidence(state: &State) -> PlanInput {
     let Observation { view, operations, snapshots, hashes, findings, .. } = state.newest();
-    PlanEvidence::collect(EvidenceSources {
+    PlanInput::collect(EvidenceSources {
         view,
         findings,
         cluster_name: &state.session.cluster_name(view.cluster_id),

@@ -88,7 +88,7 @@ impl MemberSim {
 
     /// None if the request is refused.
     fn run(&mut self, request: &PlanRequest) -> Option<OperationOutcome> {
-        let plan = planner::plan(request, PlanInput::new(&self.view, "sim", "k")).ok()?;
+        let plan = planner::plan(request, &PlanInput::new(&self.view, "sim", "k")).ok()?;
         let name = plan.confirm_name.clone();
         let confirmed = confirm(plan, &AccessMode::ReadWrite, &name).ok()?;
         let journal = SimJournal { log: Arc::default(), max_entries: None };
@@ -276,8 +276,9 @@ fn removal_has_a_warning_unless_the_host_is_down_and_the_right_data_stays() {
     use MemberState::{Hung, NoLeader, OutOfReach, Refused, Slow, Starting, Unreachable};
     let has_warning = |state, different_data: &[MemberId]| {
         let view = with_state(healthy(3), 2, state, "");
-        let input = PlanInput { different_data, ..PlanInput::new(&view, "sim", "k") };
-        let plan = planner::plan(&replace_request(&view.members[2]), input).unwrap();
+        let input =
+            PlanInput { different_data: different_data.to_vec(), ..PlanInput::new(&view, "sim", "k") };
+        let plan = planner::plan(&replace_request(&view.members[2]), &input).unwrap();
         plan.checks.iter().any(|c| c.result == CheckResult::Warn)
     };
     for state in [Slow, Hung, Starting, NoLeader, OutOfReach, Refused] {

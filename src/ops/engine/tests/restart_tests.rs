@@ -240,7 +240,7 @@ fn goal_that_would_harm_the_cluster_is_blocked() {
         let plan = defrag_plan(&view, &request(&view, version, quota));
         assert!(plan.blocking_checks().any(|line| line.contains(reason)), "{:?}", plan.checks);
     }
-    let met = planner::plan(&request(&view, "3.7", "2GiB"), PlanInput::new(&view, "sim", "k"));
+    let met = planner::plan(&request(&view, "3.7", "2GiB"), &PlanInput::new(&view, "sim", "k"));
     assert!(matches!(met, Err(PlanError::NothingToDo(_))));
 }
 

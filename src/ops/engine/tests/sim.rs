@@ -442,12 +442,12 @@ pub(super) fn try_run_plan(
     // A member defragments 1 GiB a second.
     let rates = view.members.iter().filter_map(|m| Some((m.id?, f64::from(1 << 30)))).collect();
     let input = PlanInput {
-        rates: &rates,
+        rates,
         last_snapshot: Some(test_time()),
-        options: Some(options),
+        options: options.clone(),
         ..PlanInput::new(&view, "prod", "k")
     };
-    let plan = planner::plan(request, input).map_err(|e| e.to_string())?;
+    let plan = planner::plan(request, &input).map_err(|e| e.to_string())?;
     let targets: Vec<_> = plan
         .steps
         .iter()

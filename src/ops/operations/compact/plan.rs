@@ -54,7 +54,7 @@ impl PlanBuilder<'_> {
         self.plan.confirm_reason = Some(COMPACTION_IS_FINAL.into());
         self.compact_step(revision);
         let pass_line = format!("revision {} can be compacted", format_revision(revision));
-        self.require(check_before(self.plan.cluster, self.input.view, revision), pass_line);
+        self.require(check_before(self.plan.cluster, &self.input.view, revision), pass_line);
         // A member that is only unreachable from this host can be healthy.
         let is_down = |m: &&MemberView| !m.state.is_responding() && m.state != MemberState::OutOfReach;
         let down: Vec<_> = self.voters().into_iter().filter(is_down).collect();

@@ -31,7 +31,7 @@ impl PlanBuilder<'_> {
         }
         let limit = short_duration(MAX_LEADER_STALL);
         self.add_consequence(match self.plan.request.leader_move() {
-            _ if !can_move_leader(self.input.view) => "This host cannot move the leader.".into(),
+            _ if !can_move_leader(&self.input.view) => "This host cannot move the leader.".into(),
             Some(true) => "The leader is moved before its defragmentation. A few writes can fail.".into(),
             Some(false) => "The leader is not moved. Short leases can expire during its turn.".into(),
             None => format!("The leader is moved first only if it would stall for more than {limit}."),

@@ -99,7 +99,7 @@ impl<'a> PlanBuilder<'a> {
 
     /// If the plan has a rule and steps, the engine checks the size in use again at its end.
     fn quota_use_checks(&mut self, options: &DefragOptions) {
-        let view = self.input.view;
+        let view = &self.input.view;
         let unknown = join_labels(view.responding().filter(|m| m.quota() == Quota::Unknown));
         if !unknown.is_empty()
             && options.quota.is_none()
@@ -146,7 +146,7 @@ impl<'a> PlanBuilder<'a> {
     /// Checks that the voters are healthy and have caught up, that there is one leader, and that CORRUPT is not raised. An unhealthy
     /// voter blocks only a defragmentation that could cost the quorum.
     pub(in crate::ops) fn health_checks(&mut self, targets: &[&MemberView]) {
-        let view = self.input.view;
+        let view = &self.input.view;
         if view.lacks_only_hidden_voters() {
             return self.hidden_voter_checks(targets);
         }
@@ -304,7 +304,7 @@ impl<'a> PlanBuilder<'a> {
             let in_use = m.in_use();
             let subject = Subject::members([m.label()]);
             let title = format!("defragment {}", m.label());
-            let etcdctl = etcdctl_for_member(self.input.view, id, "defrag");
+            let etcdctl = etcdctl_for_member(&self.input.view, id, "defrag");
             self.plan.steps.push(Step {
                 estimate: self.estimate(id, in_use),
                 before: m.db_size(),
@@ -316,7 +316,7 @@ impl<'a> PlanBuilder<'a> {
 
     /// Estimates the time from the rate of the last defragmentation of this member, or else of any.
     fn estimate(&self, id: MemberId, in_use: Option<Bytes>) -> Option<Duration> {
-        let rates = self.input.rates;
+        let rates = &self.input.rates;
         let rate = rates.get(&id).or_else(|| rates.values().next()).filter(|r| **r > 0.0)?;
         Duration::try_from_secs_f64(defragmentation_work(in_use?) / rate).ok()
     }

@@ -35,7 +35,7 @@ impl PlanBuilder<'_> {
         self.add_consequence(format!("Keys written after revision {} stay.", format_revision(size.revision)));
         self.add_consequence(format!(
             "This frees no space yet. Afterwards run: {}",
-            reclaim_commands(self.input.view, None)
+            reclaim_commands(&self.input.view, None)
         ));
         if target.is_prefix {
             self.add_consequence(format!(
@@ -55,7 +55,7 @@ impl PlanBuilder<'_> {
             self.warn("no snapshot is saved first, and an older one may lack these keys");
         }
         let action = StepAction::Delete { target: target.clone(), size };
-        self.require(check_before(self.plan.cluster, self.input.view), "one leader, and no CORRUPT alarm");
+        self.require(check_before(self.plan.cluster, &self.input.view), "one leader, and no CORRUPT alarm");
         self.step(
             action,
             Subject::Cluster,
@@ -153,7 +153,7 @@ mod tests {
     fn plan_for(prefix: &str, below_slash: u64) -> Result<Plan, PlanError> {
         let mut request = delete_request(prefix.as_bytes());
         request.size.as_mut().unwrap().below_slash = below_slash;
-        plan(&PlanRequest::Delete(request), PlanInput::new(&healthy(3), "prod", "k"))
+        plan(&PlanRequest::Delete(request), &PlanInput::new(&healthy(3), "prod", "k"))
     }
 
     #[test]

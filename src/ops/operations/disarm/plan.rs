@@ -42,7 +42,7 @@ impl PlanBuilder<'_> {
     /// Returns `None` for a step that disarms nothing.
     pub(in crate::ops) fn disarm_condition(&self, step: &Step) -> Option<Condition> {
         let StepAction::Disarm { member, alarm, below } = step.action else { return None };
-        Some(check_before(self.plan.cluster, self.input.view, member, alarm, below))
+        Some(check_before(self.plan.cluster, &self.input.view, member, alarm, below))
     }
 
     /// Adds one step for NOSPACE, whichever members raise it then, or one step for each member that raises CORRUPT now.
@@ -59,7 +59,7 @@ impl PlanBuilder<'_> {
 
     /// `None` means all members that raise the alarm.
     fn disarm_step(&mut self, member: Option<MemberId>, alarm: AlarmKind) {
-        let view = self.input.view;
+        let view = &self.input.view;
         let below = self.plan.options.disarm_below.unwrap_or_default();
         let names = member.map_or(view.alarm_members(alarm), |id| view.name_of(id));
         let ids = view.alarm_member_ids(alarm).filter(|id| member.is_none_or(|member| member == *id));
@@ -75,7 +75,7 @@ impl PlanBuilder<'_> {
 
     /// Disarms NOSPACE, except for hidden voters: the plan does not defragment them, so their files are still full.
     pub(in crate::ops) fn disarm_after_defragmentation(&mut self) {
-        let view = self.input.view;
+        let view = &self.input.view;
         let (hidden, others): (Vec<_>, Vec<_>) = view
             .alarm_member_ids(AlarmKind::NoSpace)
             .partition(|id| view.voters().any(|m| m.id == Some(*id) && m.is_hidden()));

@@ -24,7 +24,7 @@ impl PlanBuilder<'_> {
         let etcdctl = self.input.view.connection.etcdctl("endpoint hashkv --cluster");
         let subject = Subject::members(responding.iter().map(|m| m.label()));
         self.step(StepAction::HashCheck, subject, format!("compare {order}"), etcdctl);
-        self.require(check_before(self.plan.cluster, self.input.view), "two voters or more respond");
+        self.require(check_before(self.plan.cluster, &self.input.view), "two voters or more respond");
         self.plan.skipped = down.iter().map(|m| format!("{}: {}", m.label(), m.state.label())).collect();
     }
 }

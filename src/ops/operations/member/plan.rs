@@ -44,7 +44,7 @@ struct MemberPlanner<'a, 'b> {
 
 impl PlanBuilder<'_> {
     pub(in crate::ops) fn change_members(&mut self, request: &MemberRequest) -> Result<(), PlanError> {
-        let view = self.input.view;
+        let view = &self.input.view;
         if let Some(reason) = finished_reason(request, view) {
             return Err(PlanError::NothingToDo(reason));
         }
@@ -100,7 +100,7 @@ impl PlanBuilder<'_> {
 
     /// The member that is removed is on this host, so its data is known.
     fn compare_with_repair(&mut self, name: &str) {
-        let view = self.input.view;
+        let view = &self.input.view;
         let Some(evidence) = repair_evidence(view) else {
             return;
         };
@@ -122,7 +122,7 @@ impl PlanBuilder<'_> {
         if !has_started(m) {
             return;
         }
-        let view = self.input.view;
+        let view = &self.input.view;
         let local =
             view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd).is_some_and(|row| row.id == m.id));
         let is_stopped = local.is_some_and(|etcd| {
@@ -223,7 +223,7 @@ impl MemberPlanner<'_, '_> {
 
     /// Without this step the cluster would have no leader until the election timeout.
     fn move_leader_away(&mut self, from: MemberId) {
-        let view = self.builder.input.view;
+        let view = &self.builder.input.view;
         let can_lead =
             |m: &&MemberView| m.is_voter() && m.id != Some(from) && check_member(view, m) == Condition::Met;
         let best = view
@@ -283,7 +283,7 @@ impl MemberPlanner<'_, '_> {
     }
 
     fn replace(&mut self, member: MemberId, new: &NewMember) -> Result<String, PlanError> {
-        let view = self.builder.input.view;
+        let view = &self.builder.input.view;
         let first = match (listed(view, member), member_at(view, &new.peer_urls)) {
             // The learner may be the new member of a replacement that another host has started.
             (Some(m), _) if m.learner => {

@@ -17,7 +17,7 @@ use crate::ops::plan::{PlanRequest, Step, StepAction, Subject, etcdctl_for_membe
 
 impl PlanBuilder<'_> {
     pub(in crate::ops) fn move_leader(&mut self, to: MemberId) {
-        let view = self.input.view;
+        let view = &self.input.view;
         let name = view.name_of(to);
         self.plan.title = format!("Moving the leader to {name}");
         self.plan.subject = Subject::members([name.clone()]);

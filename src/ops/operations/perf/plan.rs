@@ -34,7 +34,7 @@ impl PlanBuilder<'_> {
         let action = StepAction::CheckPerf { options: options.clone() };
         let share = percent(MAX_PERF_QUOTA_SHARE);
         self.require(
-            check_before(self.plan.cluster, self.input.view, options),
+            check_before(self.plan.cluster, &self.input.view, options),
             format!("all voters healthy, no alarm, each db stays below {share} of its quota"),
         );
         let unknown: Vec<_> =

@@ -66,7 +66,7 @@ impl<'a> PlanBuilder<'a> {
         let targets = self.targets(&DefragOptions::default());
         self.defragment_steps(&targets);
         self.disarm_after_defragmentation();
-        let key = self.input.test_key.to_owned();
+        let key = self.input.test_key.clone();
         let quoted = shell_quoted(&key);
         let etcdctl = [format!("put {quoted} etcdtop"), format!("del {quoted}")]
             .map(|arguments| self.input.view.connection.etcdctl(&arguments))
@@ -119,7 +119,7 @@ impl<'a> PlanBuilder<'a> {
         }
         let raise = self.input.view.quota_advice("raise --quota-backend-bytes");
         // The kept revisions may be old ones too.
-        let advice = match recovery_command(self.input.view).filter(|_| keep > 0) {
+        let advice = match recovery_command(&self.input.view).filter(|_| keep > 0) {
             Some(command) => {
                 format!("to keep no old revision, run: {command}. If that frees too little, delete keys")
             }
@@ -176,7 +176,7 @@ mod tests {
 
     fn plan_for(request: &PlanRequest, view: &ClusterView) -> Plan {
         let input = PlanInput { last_snapshot: Some(view.at), ..PlanInput::new(view, "prod", "k") };
-        plan(request, input).unwrap()
+        plan(request, &input).unwrap()
     }
 
     fn with_alarms(mut view: ClusterView, kinds: &[AlarmKind]) -> ClusterView {
@@ -192,14 +192,14 @@ mod tests {
     fn full_backup_disk_names_the_recovery_without_a_snapshot() {
         let view = with_alarms(healthy(3), &[AlarmKind::NoSpace]);
         let space = Err(DirectoryError::Other("/backups is full".into()));
-        let input = PlanInput { snapshot_space: Some(&space), ..PlanInput::new(&view, "prod", "k") };
+        let input = PlanInput { snapshot_space: Some(space), ..PlanInput::new(&view, "prod", "k") };
         let request = PlanRequest::RecoverNoSpace {
             directory: Some("/backups".into()),
             keep: 1_000,
             move_leader: None,
         };
-        assert!(plan(&request, input).unwrap().blocking_checks().any(|line| line.contains("--no-snapshot")));
-        assert_eq!(plan(&RECOVER, input).unwrap().blocking_checks().next(), None);
+        assert!(plan(&request, &input).unwrap().blocking_checks().any(|line| line.contains("--no-snapshot")));
+        assert_eq!(plan(&RECOVER, &input).unwrap().blocking_checks().next(), None);
     }
 
     /// Up to etcd 3.5 disarming either alarm allows writes.
@@ -259,12 +259,12 @@ mod tests {
                 ..PlanInput::new(&view, "prod", "k")
             };
             for (input, result) in [
-                (old, CheckResult::Warn),
-                (PlanInput { last_snapshot: Some(view.at), ..old }, CheckResult::Pass),
-                (PlanInput { snapshot_first: Some(Path::new("/x")), ..old }, CheckResult::Pass),
+                (old.clone(), CheckResult::Warn),
+                (PlanInput { last_snapshot: Some(view.at), ..old.clone() }, CheckResult::Pass),
+                (PlanInput { has_snapshot: true, ..old }, CheckResult::Pass),
             ] {
                 for request in [PlanRequest::Defragment(DefragOptions::default()), RECOVER] {
-                    let checks = plan(&request, input).unwrap().checks;
+                    let checks = plan(&request, &input).unwrap().checks;
                     let found: Vec<_> = checks.iter().filter(|c| c.line.contains("etcd#")).collect();
                     assert_eq!(found.len(), sources.len().min(1), "{version}: {found:?}");
                     for source in sources {

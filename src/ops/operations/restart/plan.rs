@@ -17,7 +17,7 @@ const MAX_QUOTA: Bytes = Bytes(8 << 30);
 
 impl PlanBuilder<'_> {
     pub(in crate::ops) fn restart(&mut self, request: &RestartRequest) -> Result<(), PlanError> {
-        let view = self.input.view;
+        let view = &self.input.view;
         let goal = request.goal;
         self.plan.title = format!("Rolling restart of {}", self.input.cluster_name);
         let with = if goal.is_empty() { String::new() } else { format!(" with {goal}") };
@@ -52,7 +52,7 @@ impl PlanBuilder<'_> {
         }
         let has_restarted = |m: &MemberView| proof(request, m).is_some();
         self.plan.steps =
-            order(view, &self.plan.steps, self.input.different_data, request.announced, has_restarted);
+            order(view, &self.plan.steps, &self.input.different_data, request.announced, has_restarted);
         let restarted = self.plan.steps.iter().filter_map(|s| view.member(s.action.restarted_member()?));
         let guides = restarted.map(|m| (m, instructions(&view.installation_of(m), goal))).collect_vec();
         if let Some((m, first)) = guides.first() {
@@ -65,7 +65,7 @@ impl PlanBuilder<'_> {
     }
 
     fn restart_checks(&mut self, request: &RestartRequest, members: &[&MemberView]) {
-        let view = self.input.view;
+        let view = &self.input.view;
         for m in view.members.iter().filter(|m| m.listed && !m.state.is_healthy()) {
             match check_member(view, m) {
                 Condition::Failed(refusal) if members.contains(&m) => {
@@ -117,7 +117,7 @@ impl PlanBuilder<'_> {
             return self.block("the versions of the members are unknown", "wait until they respond");
         };
         let (from, to) = (MinorVersion::from(oldest), goal.minor());
-        let view = self.input.view;
+        let view = &self.input.view;
         let newest_minor = MinorVersion::from(newest);
         let restart_to = |minor| view.connection.etcdtop(&format!("member restart --to-version {minor}"));
         // During an update, the members may have got a later patch release than the goal.

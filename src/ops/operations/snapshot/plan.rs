@@ -35,8 +35,10 @@ pub fn is_generated_name(file: &Path, cluster: &str) -> bool {
 
 impl<'a> PlanBuilder<'a> {
     pub(in crate::ops) fn snapshot_check(&mut self) {
-        if let Some((directory, source)) = self.input.snapshot_first.zip(self.snapshot_source()) {
-            self.snapshot_step(source, directory, None, VerifyLevel::Full);
+        if self.input.has_snapshot
+            && let Some(source) = self.snapshot_source()
+        {
+            self.snapshot_step(source, &self.input.snapshot_directory, None, VerifyLevel::Full);
             self.plan.steps.rotate_right(1);
             self.pass("a snapshot is saved first");
             return;
@@ -46,8 +48,8 @@ impl<'a> PlanBuilder<'a> {
             return;
         };
         let old = time_between(saved_at, self.input.view.at);
-        let place =
-            self.input.last_snapshot_file.map_or_else(String::new, |file| format!(", in {}", file.display()));
+        let place = self.input.last_snapshot_file.as_ref().map(|file| format!(", in {}", file.display()));
+        let place = place.unwrap_or_default();
         if old < MAX_SNAPSHOT_AGE {
             self.pass(format!("last snapshot {} ago{place}", age(old)));
         } else {
@@ -75,7 +77,7 @@ impl<'a> PlanBuilder<'a> {
                 self.has_different_data(m),
                 m.learner,
                 !m.state.is_healthy(),
-                lag(self.input.view, m).is_none_or(|lag| lag > MAX_LAG),
+                lag(&self.input.view, m).is_none_or(|lag| lag > MAX_LAG),
                 m.role == Role::Leader,
                 m.latency,
             )
@@ -123,7 +125,7 @@ impl<'a> PlanBuilder<'a> {
             SnapshotFirst::Offered => "set --snapshot-dir, or run without a snapshot",
             SnapshotFirst::ByDefault => "set --snapshot-dir, or run without a snapshot (--no-snapshot)",
         };
-        match (self.input.snapshot_space, source.db_size()) {
+        match (&self.input.snapshot_space, source.db_size()) {
             (Some(Err(reason)), _) => self.block(reason.to_string(), other),
             (Some(Ok(space)), Some(size)) => match space.check(directory, size, "the snapshot") {
                 Ok(()) => self.pass(format!("{} free in {}", space.free, directory.display())),
@@ -135,7 +137,7 @@ impl<'a> PlanBuilder<'a> {
 
     /// The name has the cluster and the time of the plan: `prod-eu1-20261121T080000Z.db`. The final name gets the time of the snapshot.
     fn snapshot_name(&self) -> String {
-        let cluster = safe_name(self.input.cluster_name);
+        let cluster = safe_name(&self.input.cluster_name);
         format!("{cluster}-{}.db", self.input.view.at.strftime(TIME_IN_NAME))
     }
 
@@ -149,7 +151,7 @@ impl<'a> PlanBuilder<'a> {
         let Some(id) = source.id else { return };
         let file = directory.join(name.map_or_else(|| self.snapshot_name(), str::to_owned));
         let path = shell_quoted(&file.display().to_string());
-        let etcdctl = etcdctl_for_member(self.input.view, id, &format!("snapshot save {path}"));
+        let etcdctl = etcdctl_for_member(&self.input.view, id, &format!("snapshot save {path}"));
         let action = StepAction::Snapshot { member: id, file, numbered: name.is_none(), verify };
         let title = format!("save a snapshot of {}", source.label());
         let step = Step::new(action, Subject::members([source.label()]), title, etcdctl);
@@ -188,14 +190,15 @@ mod tests {
 
     /// Returns the member that the plan saves a snapshot of, and whether it warns of its data.
     fn source(view: &ClusterView, different_data: &[MemberId]) -> (MemberId, bool) {
-        let input = PlanInput { different_data, ..PlanInput::new(view, "prod", "k") };
+        let input =
+            PlanInput { different_data: different_data.to_vec(), ..PlanInput::new(view, "prod", "k") };
         let request = PlanRequest::Snapshot {
             member: None,
             directory: "/x".into(),
             name: None,
             verify: VerifyLevel::Full,
         };
-        let plan = plan(&request, input).unwrap();
+        let plan = plan(&request, &input).unwrap();
         let warns = plan.checks.iter().any(|c| c.line.contains("has different data"));
         (plan.steps[0].action.member().unwrap(), warns)
     }

@@ -129,7 +129,7 @@ fn worst_check(plan: &Plan, text: &str) -> Option<CheckResult> {
 }
 
 fn plan_for(request: &PlanRequest, view: &ClusterView) -> Plan {
-    plan(request, PlanInput::new(view, "prod", "k")).unwrap()
+    plan(request, &PlanInput::new(view, "prod", "k")).unwrap()
 }
 
 #[test]
@@ -146,9 +146,11 @@ fn each_cell_decides_the_plan_of_its_operation() {
             if column == Column::Disarm && view.alarms.is_empty() {
                 view.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
             }
-            let plan =
-                plan(&request, PlanInput { findings: &findings, ..PlanInput::new(&view, "prod", "k") })
-                    .unwrap();
+            let plan = plan(
+                &request,
+                &PlanInput { findings: findings.clone(), ..PlanInput::new(&view, "prod", "k") },
+            )
+            .unwrap();
             let expected = match response {
                 Response::Ignore => None,
                 Response::Warn | Response::Quorum => Some(CheckResult::Warn),
@@ -171,8 +173,9 @@ fn under_corrupt_only_a_hash_check_allows_a_new_member() {
     let (leader, follower) = (id(&view, 0), id(&view, 1));
     view.alarms.push(Alarm { member: follower, kind: AlarmKind::Corrupt });
     let replace = |index: usize, different_data: &[MemberId]| {
-        let input = PlanInput { different_data, ..PlanInput::new(&view, "prod", "k") };
-        plan(&replace_request(&view.members[index]), input).unwrap()
+        let input =
+            PlanInput { different_data: different_data.to_vec(), ..PlanInput::new(&view, "prod", "k") };
+        plan(&replace_request(&view.members[index]), &input).unwrap()
     };
     let refusal =
         |index, different_data: &[MemberId]| replace(index, different_data).blocking_checks().join("");
@@ -193,9 +196,10 @@ fn rolling_restart_never_moves_the_leader_to_a_member_with_different_data() {
     for (wrong, restarted) in (1..3).cartesian_product([&[0, 1, 2][..], &[0], &[0, 1], &[0, 2]]) {
         let members = restarted.iter().map(|index| id(&view, *index)).collect_vec();
         let request = PlanRequest::Restart(RestartRequest::new(&view, &members, RestartGoal::default()));
-        let input = PlanInput { different_data: &[id(&view, wrong)], ..PlanInput::new(&view, "prod", "k") };
+        let input =
+            PlanInput { different_data: vec![id(&view, wrong)], ..PlanInput::new(&view, "prod", "k") };
         let moved = StepAction::MoveLeader { from: id(&view, 0), to: id(&view, 3 - wrong) };
-        let steps = plan(&request, input).unwrap().steps;
+        let steps = plan(&request, &input).unwrap().steps;
         assert!(steps.iter().any(|step| step.action == moved), "{wrong}, {restarted:?}: {steps:?}");
     }
 }

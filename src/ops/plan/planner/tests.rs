@@ -42,7 +42,7 @@ fn each_plan_has_the_words_of_its_kind() {
             m.metrics_at = Some(test_time());
         }
         for request in requests(&view) {
-            let plan = match super::plan(&request, super::PlanInput::new(&view, "prod", "key")) {
+            let plan = match super::plan(&request, &super::PlanInput::new(&view, "prod", "key")) {
                 Ok(plan) => plan,
                 Err(error) => {
                     texts.push((kind, error.to_string()));

@@ -21,7 +21,7 @@ impl PlanBuilder<'_> {
     }
 
     fn refusal_of_owner(&self, request: &MemberRequest) -> Option<Refusal> {
-        let view = self.input.view;
+        let view = &self.input.view;
         let row = view.installation().row();
         let next = match request {
             _ if row.owner == MemberOwner::User => return None,
@@ -55,7 +55,7 @@ impl PlanBuilder<'_> {
 impl MemberPlanner<'_, '_> {
     /// The plan would wait for ever at an address that the distribution no longer uses.
     pub(super) fn address_check(&mut self, m: &MemberView, new: &NewMember) {
-        let view = self.builder.input.view;
+        let view = &self.builder.input.view;
         let etcd = view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd) == Some(m));
         if let Some((old, present)) = etcd.and_then(|etcd| etcd.address_change(m))
             && new.peer_urls == [old.raw()]
