@@ -32,7 +32,6 @@ use crate::model::text::printable;
 use crate::model::units::short_duration;
 use crate::model::{ClusterId, ClusterView};
 use crate::ops::EngineTimeouts;
-use crate::ops::engine::call::ObserveError;
 use crate::ops::engine::launch::{LaunchError, PreparedOperation, launch};
 use crate::ops::engine::outcome::OperationOutcome;
 use crate::ops::engine::run_options::RunOptions;
@@ -82,15 +81,7 @@ impl From<PlanError> for NotStarted {
         match error {
             PlanError::NothingToDo(reason) => Self::NothingToDo(reason),
             PlanError::Impossible(reason) => Self::Refused(reason),
-        }
-    }
-}
-
-impl From<ObserveError> for NotStarted {
-    fn from(error: ObserveError) -> Self {
-        match error {
-            ObserveError::Refused(reason) => Self::Refused(reason),
-            ObserveError::Unreachable(reason) => Self::Unreachable(reason),
+            PlanError::Unreachable(reason) => Self::Unreachable(reason),
         }
     }
 }

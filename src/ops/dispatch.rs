@@ -3,11 +3,10 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use super::engine::api::CallOutput;
-use super::engine::call::{CALL_TIMEOUT, CallContext, ObserveError};
+use super::engine::call::{CALL_TIMEOUT, CallContext};
 use super::engine::outcome::StepOutcome;
 use super::engine::pending_call::LostCall;
 use super::journal::history::PastOperation;
-use super::journal::resume::NothingLeft;
 use super::operations::defrag::DefragOptions;
 use super::operations::snapshot::save::SaveOptions;
 use super::operations::{
@@ -22,11 +21,7 @@ use crate::model::{ClusterId, ClusterView};
 use crate::poll::PollHandle;
 
 /// Adds to a request what only the cluster knows, such as the number of keys to delete.
-pub async fn observe(
-    request: &mut PlanRequest,
-    dialer: &Dialer,
-    poll: &PollHandle,
-) -> Result<(), ObserveError> {
+pub async fn observe(request: &mut PlanRequest, dialer: &Dialer, poll: &PollHandle) -> Result<(), PlanError> {
     match request {
         PlanRequest::Delete(request) => {
             request.size = Some(delete::call::measure(dialer, poll, &request.target).await?);
@@ -118,9 +113,9 @@ pub(super) fn remaining_request(
     past: &PastOperation,
     later: &[PastOperation],
     view: &ClusterView,
-) -> Result<PlanRequest, NothingLeft> {
+) -> Result<PlanRequest, PlanError> {
     let Some(request) = past.request.clone() else {
-        return Err(NothingLeft("its journal entry was written by another version".into()));
+        return Err(PlanError::NothingToDo("its journal entry was written by another version".into()));
     };
     match request {
         PlanRequest::Compact(_) => compact::plan::remaining(past, view),
@@ -132,7 +127,7 @@ pub(super) fn remaining_request(
         request @ PlanRequest::RecoverNoSpace { .. } => recovery::plan::remaining(past, view, request),
         PlanRequest::Delete(request) => delete::plan::remaining(past, request),
         PlanRequest::Member(request) => member::plan::remaining(view, request),
-        PlanRequest::CheckPerf { .. } => Err(NothingLeft("its keys expire by themselves".into())),
+        PlanRequest::CheckPerf { .. } => Err(PlanError::NothingToDo("its keys expire by themselves".into())),
         PlanRequest::Restart(request) => restart::history::remaining(past, view, &request),
     }
 }

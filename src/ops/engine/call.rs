@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use thiserror::Error;
 use tokio::sync::watch;
 
 use super::event::{Progress, StopRequest};
-use crate::etcd::{Connection, Dialer, EtcdError, Permit};
-use crate::model::{ClusterId, MemberState};
+use crate::etcd::{Connection, Dialer, Permit};
+use crate::model::ClusterId;
 use crate::ops::operations::snapshot::save::SaveHandle;
 use crate::poll::PollHandle;
 
@@ -28,29 +27,6 @@ pub(in crate::ops) struct CallContext<'a> {
     pub(in crate::ops) save: &'a SaveHandle,
 }
 
-/// Why the cluster could not be read for a plan. The texts are messages for the user.
-#[derive(Debug, Error)]
-pub enum ObserveError {
-    /// The request is not valid, or etcd does not serve it.
-    #[error("{0}")]
-    Refused(String),
-    /// The member that was asked did not respond.
-    #[error("{0}")]
-    Unreachable(String),
-}
-
-impl ObserveError {
-    pub(in crate::ops) fn new(cause: &EtcdError, message: String) -> Self {
-        use MemberState::{Hung, OutOfReach, Refused, Restarting, Starting, Tls, Unreachable};
-        match cause.state() {
-            Refused | Unreachable | OutOfReach | Tls | Hung | Starting | Restarting => {
-                Self::Unreachable(message)
-            }
-            _ => Self::Refused(message),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -63,8 +39,8 @@ mod tests {
             (EtcdError::PermissionDenied, false),
             (EtcdError::NoLeader, false),
         ] {
-            let error = ObserveError::new(&cause, String::new());
-            assert_eq!(matches!(error, ObserveError::Unreachable(_)), is_unreachable, "{cause}");
+            let error = PlanError::from_read(&cause, String::new());
+            assert_eq!(matches!(error, PlanError::Unreachable(_)), is_unreachable, "{cause}");
         }
     }
 }

@@ -5,12 +5,8 @@ use crate::model::ClusterView;
 use crate::ops::dispatch;
 use crate::ops::engine::outcome::OperationOutcome;
 use crate::ops::plan::PlanRequest;
+use crate::ops::plan::builder::PlanError;
 use crate::ops::table::StepKind;
-
-/// Why nothing is left to do of an operation.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct NothingLeft(pub(in crate::ops) String);
 
 impl PastOperation {
     /// Returns whether a later operation resumed this one and was interrupted or stopped itself.
@@ -56,7 +52,7 @@ impl OperationHistory {
         &self,
         past: &PastOperation,
         view: &ClusterView,
-    ) -> Result<PlanRequest, NothingLeft> {
+    ) -> Result<PlanRequest, PlanError> {
         let at = self.operations.iter().position(|p| p.plan == past.plan);
         let later = at.map_or(&[][..], |at| &self.operations[at + 1..]);
         dispatch::remaining_request(past, later, view)

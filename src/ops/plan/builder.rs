@@ -13,7 +13,8 @@ use super::{
     CheckResult, OnStepFailure, Plan, PlanId, PlanRequest, PreflightCheck, Step, StepAction, Subject,
 };
 use crate::diagnose::Finding;
-use crate::model::{ClusterId, ClusterView, MemberId, MemberView};
+use crate::etcd::EtcdError;
+use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView};
 use crate::ops::engine::run_options::RunOptions;
 use crate::ops::table::StepKind;
 use crate::snapshot::{DirectoryError, DirectorySpace};
@@ -65,6 +66,22 @@ pub enum PlanError {
     NothingToDo(String),
     #[error("{0}")]
     Impossible(String),
+    /// The member that was asked did not respond.
+    #[error("{0}")]
+    Unreachable(String),
+}
+
+impl PlanError {
+    /// Returns the error for a failed read of the cluster.
+    pub(in crate::ops) fn from_read(cause: &EtcdError, message: String) -> Self {
+        use MemberState::{Hung, OutOfReach, Refused, Restarting, Starting, Tls, Unreachable};
+        match cause.state() {
+            Refused | Unreachable | OutOfReach | Tls | Hung | Starting | Restarting => {
+                Self::Unreachable(message)
+            }
+            _ => Self::Impossible(message),
+        }
+    }
 }
 
 impl From<Refusal> for PlanError {

@@ -7,7 +7,6 @@ use crate::model::revisions::format_revision;
 use crate::model::units::thousands;
 use crate::model::{ClusterView, MemberState, MemberView, Revision};
 use crate::ops::journal::history::PastOperation;
-use crate::ops::journal::resume::NothingLeft;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::{PlanRequest, StepAction, Subject};
 
@@ -81,17 +80,17 @@ impl PlanBuilder<'_> {
 }
 
 /// A resumed compaction keeps the revision that the user confirmed.
-pub(in crate::ops) fn remaining(
-    past: &PastOperation,
-    view: &ClusterView,
-) -> Result<PlanRequest, NothingLeft> {
+pub(in crate::ops) fn remaining(past: &PastOperation, view: &ClusterView) -> Result<PlanRequest, PlanError> {
     let revision = past.steps.iter().find_map(|s| match s.action {
         Some(StepAction::Compact { revision }) => Some(revision),
         _ => None,
     });
-    let revision = revision.ok_or_else(|| NothingLeft("its plan has no compaction".into()))?;
+    let revision = revision.ok_or_else(|| PlanError::NothingToDo("its plan has no compaction".into()))?;
     if view.compact_revision.is_some_and(|compacted| compacted >= revision) {
-        return Err(NothingLeft(format!("revision {} is already compacted", format_revision(revision))));
+        return Err(PlanError::NothingToDo(format!(
+            "revision {} is already compacted",
+            format_revision(revision)
+        )));
     }
     Ok(PlanRequest::Compact(KeepRevisions::From(revision)))
 }

@@ -13,9 +13,8 @@ use crate::model::member::{DEFAULT_QUOTA, join_labels};
 use crate::model::units::thousands;
 use crate::model::{Bytes, ClusterView, MemberId, MemberState, MemberView, Quota, Revision, Role};
 use crate::ops::journal::history::{PastOperation, PastStep, defragmentation_work};
-use crate::ops::journal::resume::NothingLeft;
 use crate::ops::operations::compact::plan::COMPACTION_IS_FINAL;
-use crate::ops::plan::builder::{PlanBuilder, name_to_type};
+use crate::ops::plan::builder::{PlanBuilder, PlanError, name_to_type};
 use crate::ops::plan::conditions::{
     Condition, MAX_LAG, REPAIR_MEMBER, all, diagnose, has_leader, lag, no_corrupt,
 };
@@ -366,7 +365,7 @@ pub(in crate::ops) fn remaining(
     later: &[PastOperation],
     view: &ClusterView,
     options: DefragOptions,
-) -> Result<PlanRequest, NothingLeft> {
+) -> Result<PlanRequest, PlanError> {
     let done = past.defragmented_by(later);
     let members: Vec<_> =
         past.undefragmented().filter(|id| view.member(*id).is_some() && !done.contains(id)).collect();
@@ -379,7 +378,7 @@ pub(in crate::ops) fn remaining(
     if options.disarm && view.has_no_space() {
         return Ok(PlanRequest::Disarm);
     }
-    Err(NothingLeft("all its members have been defragmented".into()))
+    Err(PlanError::NothingToDo("all its members have been defragmented".into()))
 }
 
 #[cfg(test)]

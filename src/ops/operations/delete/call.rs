@@ -12,9 +12,10 @@ use crate::model::keys::successor;
 use crate::model::units::thousands;
 use crate::model::{Bytes, Revision};
 use crate::ops::engine::api::CallOutput;
-use crate::ops::engine::call::{CallContext, ObserveError};
+use crate::ops::engine::call::CallContext;
 use crate::ops::engine::event::Progress;
 use crate::ops::engine::lock::voter_for_reads;
+use crate::ops::plan::builder::PlanError;
 use crate::poll::PollHandle;
 
 /// With etcd's default limit of 1.5 MiB for a value, a page of the sample has 24 MiB at most.
@@ -38,17 +39,17 @@ pub async fn measure(
     dialer: &Dialer,
     poll: &PollHandle,
     target: &DeleteTarget,
-) -> Result<DeleteSize, ObserveError> {
-    target.check().map_err(|e| ObserveError::Refused(e.to_string()))?;
+) -> Result<DeleteSize, PlanError> {
+    target.check().map_err(|e| PlanError::Impossible(e.to_string()))?;
     let view = poll.view();
     let (endpoint, cluster, member) = voter_for_reads(&view)
         .and_then(|m| Some((m.endpoint.as_ref()?, view.cluster_id?, m.id?)))
-        .ok_or_else(|| ObserveError::Refused(NO_VOTER.into()))?;
+        .ok_or_else(|| PlanError::Impossible(NO_VOTER.into()))?;
     let measuring = async { measure_on(&dialer.connect_to(endpoint, cluster, member).await?, target).await };
     Box::pin(measuring).await.map_err(|error| match error {
-        EtcdError::PermissionDenied => ObserveError::Refused(NO_PERMISSION.into()),
+        EtcdError::PermissionDenied => PlanError::Impossible(NO_PERMISSION.into()),
         error => {
-            ObserveError::new(&error, format!("{} did not count the keys: {error}", view.name_of(member)))
+            PlanError::from_read(&error, format!("{} did not count the keys: {error}", view.name_of(member)))
         }
     })
 }

@@ -7,7 +7,6 @@ use crate::model::{ClusterId, ClusterView};
 use crate::ops::engine::outcome::StepOutcome;
 use crate::ops::engine::pending_call::LostCall;
 use crate::ops::journal::history::PastOperation;
-use crate::ops::journal::resume::NothingLeft;
 use crate::ops::operations::snapshot::VerifyLevel;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::Condition::{self, Met};
@@ -107,9 +106,9 @@ pub(in crate::ops) fn is_superseded(
 pub(in crate::ops) fn remaining(
     past: &PastOperation,
     request: DeleteRequest,
-) -> Result<PlanRequest, NothingLeft> {
+) -> Result<PlanRequest, PlanError> {
     if past.has_done_kind(StepKind::Delete) {
-        return Err(NothingLeft("the keys were deleted".into()));
+        return Err(PlanError::NothingToDo("the keys were deleted".into()));
     }
     Ok(PlanRequest::Delete(DeleteRequest { is_resumed: true, ..request }))
 }

@@ -6,7 +6,6 @@ use crate::model::member::join_labels;
 use crate::model::{AlarmKind, ClusterView, MemberId, MemberState, Quota};
 use crate::ops::engine::api::CallOutput;
 use crate::ops::engine::call::{CALL_TIMEOUT, CallContext};
-use crate::ops::journal::resume::NothingLeft;
 use crate::ops::operations::defrag::plan::advise_on_hidden;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::Condition;
@@ -106,9 +105,9 @@ impl PlanBuilder<'_> {
     }
 }
 
-pub(in crate::ops) fn remaining(view: &ClusterView) -> Result<PlanRequest, NothingLeft> {
+pub(in crate::ops) fn remaining(view: &ClusterView) -> Result<PlanRequest, PlanError> {
     if view.alarms.is_empty() {
-        Err(NothingLeft("no alarm is raised".into()))
+        Err(PlanError::NothingToDo("no alarm is raised".into()))
     } else {
         Ok(PlanRequest::Disarm)
     }

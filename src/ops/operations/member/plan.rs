@@ -23,7 +23,6 @@ use crate::model::upgrade::release_of;
 use crate::model::{ClusterView, MemberId, MemberState, MemberView};
 use crate::ops::engine::outcome::{OperationOutcome, StepOutcome};
 use crate::ops::journal::history::{PastOperation, PastStep};
-use crate::ops::journal::resume::NothingLeft;
 use crate::ops::operations::move_leader::plan::is_far;
 use crate::ops::plan::builder::{PlanBuilder, PlanError, name_to_type};
 use crate::ops::plan::conditions::{Condition, check_member, removed};
@@ -479,7 +478,7 @@ pub(in crate::ops) fn is_superseded(
 pub(in crate::ops) fn remaining(
     view: &ClusterView,
     request: MemberRequest,
-) -> Result<PlanRequest, NothingLeft> {
+) -> Result<PlanRequest, PlanError> {
     finished_reason(&request, view)
-        .map_or(Ok(PlanRequest::Member(request)), |reason| Err(NothingLeft(reason)))
+        .map_or(Ok(PlanRequest::Member(request)), |reason| Err(PlanError::NothingToDo(reason)))
 }

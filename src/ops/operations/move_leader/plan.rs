@@ -8,8 +8,7 @@ use crate::model::units::{latency, thousands};
 use crate::model::{ClusterId, ClusterView, MemberId, MemberView};
 use crate::ops::engine::outcome::StepOutcome;
 use crate::ops::engine::pending_call::LostCall;
-use crate::ops::journal::resume::NothingLeft;
-use crate::ops::plan::builder::PlanBuilder;
+use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::{
     Condition, MAX_LAG, all, diagnose, has_leader, is_healthy, lag, not_yet, voter,
 };
@@ -103,9 +102,9 @@ fn is_much_longer(round_trip: Duration, other: Duration) -> bool {
     round_trip > (other * 3).max(Duration::from_millis(10))
 }
 
-pub(in crate::ops) fn remaining(view: &ClusterView, to: MemberId) -> Result<PlanRequest, NothingLeft> {
+pub(in crate::ops) fn remaining(view: &ClusterView, to: MemberId) -> Result<PlanRequest, PlanError> {
     if view.leader == Some(to) {
-        return Err(NothingLeft(format!("{} is already the leader", view.name_of(to))));
+        return Err(PlanError::NothingToDo(format!("{} is already the leader", view.name_of(to))));
     }
     Ok(PlanRequest::MoveLeader { to })
 }

@@ -18,11 +18,12 @@ use crate::model::keys::{KUBERNETES_ROOTS, prefix_end};
 use crate::model::units::{span, thousands};
 use crate::model::{ClusterId, ClusterView, Revision};
 use crate::ops::engine::api::CallOutput;
-use crate::ops::engine::call::{CallContext, ObserveError};
+use crate::ops::engine::call::CallContext;
 use crate::ops::engine::event::Progress;
 use crate::ops::engine::lock::{self, voter_for_reads};
 use crate::ops::operations::delete::call::{MAX_PAUSE, NO_PERMISSION};
 use crate::ops::operations::delete::{format_keys, reclaim_commands};
+use crate::ops::plan::builder::PlanError;
 use crate::ops::plan::conditions::Condition;
 use crate::poll::PollScope;
 
@@ -50,8 +51,8 @@ pub async fn observe(
     dialer: &Dialer,
     view: &ClusterView,
     options: &PerfOptions,
-) -> Result<ClusterUsage, ObserveError> {
-    options.check_prefix().map_err(|e| ObserveError::Refused(e.to_string()))?;
+) -> Result<ClusterUsage, PlanError> {
+    options.check_prefix().map_err(|e| PlanError::Impossible(e.to_string()))?;
     let observing = async {
         let connection = connect(dialer, view, view.cluster_id.ok_or(EtcdError::NoLeader)?).await?;
         let (_, before) = count(&connection, &options.prefix.key).await?;
@@ -70,8 +71,9 @@ pub async fn observe(
         Ok(usage)
     };
     let observed = Box::pin(observing).await;
-    observed
-        .map_err(|e| ObserveError::new(&e, format!("cannot read the {}: {}", options.prefix, describe(&e))))
+    observed.map_err(|e| {
+        PlanError::from_read(&e, format!("cannot read the {}: {}", options.prefix, describe(&e)))
+    })
 }
 
 fn describe(error: &EtcdError) -> String {

@@ -9,7 +9,6 @@ use crate::model::{Bytes, ClusterView, MemberView};
 use crate::ops::engine::api::CallOutput;
 use crate::ops::engine::call::{CALL_TIMEOUT, CallContext};
 use crate::ops::journal::history::PastOperation;
-use crate::ops::journal::resume::NothingLeft;
 use crate::ops::operations::compact::plan::COMPACTION_IS_FINAL;
 use crate::ops::operations::defrag::DefragOptions;
 use crate::ops::operations::disarm::checks::{may_be_in_use_stale, recovery_command};
@@ -145,9 +144,9 @@ pub(in crate::ops) fn remaining(
     past: &PastOperation,
     view: &ClusterView,
     mut request: PlanRequest,
-) -> Result<PlanRequest, NothingLeft> {
+) -> Result<PlanRequest, PlanError> {
     if !view.has_no_space() {
-        return Err(NothingLeft("no NOSPACE alarm is raised".into()));
+        return Err(PlanError::NothingToDo("no NOSPACE alarm is raised".into()));
     }
     if let PlanRequest::RecoverNoSpace { directory, .. } = &mut request
         && past.has_done_kind(StepKind::Snapshot)

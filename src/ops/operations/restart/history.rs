@@ -7,9 +7,9 @@ use super::checks::skip_reason;
 use crate::model::{ClusterView, MemberId};
 use crate::ops::engine::outcome::OperationOutcome;
 use crate::ops::journal::history::{OperationHistory, PastOperation};
-use crate::ops::journal::resume::NothingLeft;
 use crate::ops::operations::member::checks::listed;
 use crate::ops::plan::PlanRequest;
+use crate::ops::plan::builder::PlanError;
 
 pub(in crate::ops) fn is_superseded(
     past: &PastOperation,
@@ -25,10 +25,10 @@ pub(in crate::ops) fn remaining(
     past: &PastOperation,
     view: &ClusterView,
     request: &RestartRequest,
-) -> Result<PlanRequest, NothingLeft> {
+) -> Result<PlanRequest, PlanError> {
     let request = past.resumed_restart(request);
     if view.member_count() > 0 && request.targets.iter().all(|t| skip_reason(&request, t, view).is_some()) {
-        return Err(NothingLeft("all its members have been restarted".into()));
+        return Err(PlanError::NothingToDo("all its members have been restarted".into()));
     }
     Ok(PlanRequest::Restart(request))
 }

@@ -8,7 +8,6 @@ use crate::model::text::shell_quoted;
 use crate::model::units::{age, thousands, time_between};
 use crate::model::{ClusterView, MemberId, MemberView, Role};
 use crate::ops::journal::history::PastOperation;
-use crate::ops::journal::resume::NothingLeft;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::Condition::{self, Failed, Met};
 use crate::ops::plan::conditions::{MAX_LAG, REPAIR_MEMBER, lag, not_yet, removed};
@@ -163,9 +162,9 @@ impl<'a> PlanBuilder<'a> {
 pub(in crate::ops) fn remaining(
     past: &PastOperation,
     request: PlanRequest,
-) -> Result<PlanRequest, NothingLeft> {
+) -> Result<PlanRequest, PlanError> {
     if past.has_done_kind(StepKind::Snapshot) {
-        Err(NothingLeft("the snapshot was saved".into()))
+        Err(PlanError::NothingToDo("the snapshot was saved".into()))
     } else {
         Ok(request)
     }
