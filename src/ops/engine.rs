@@ -28,7 +28,7 @@ use self::pending_call::PendingCall;
 use self::prepare::{PreparedStep, StepPhase};
 pub use self::state::Engine;
 use self::state::WaitError;
-use super::journal::JournalWriter;
+use super::journal::{JournalLine, JournalWriter};
 use super::operations::defrag::checks::find_full_quota;
 use super::operations::defrag::leader::LeaderChoice;
 use super::operations::defrag::schedule::RollingState;
@@ -44,9 +44,9 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     /// Carries the plan out. `by` is the user who confirmed it.
     pub async fn run(mut self, by: &str) -> OperationOutcome {
         self.cluster.follow_stop(self.stop.clone());
-        let plan = &self.plan.clone();
-        let record = if plan.changes_cluster() { self.cluster.record_mark().await } else { None };
-        let written = self.journal.write_plan(self.cluster.now(), plan, by, record).await;
+        let record = if self.plan.changes_cluster() { self.cluster.record_mark().await } else { None };
+        let written =
+            self.journal.append(JournalLine::from_plan(self.cluster.now(), &self.plan, by, record)).await;
         self.check_journal(written);
         let end = self.run_steps().await;
         let ended = OperationEvent::Ended(end.clone());

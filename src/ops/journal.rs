@@ -17,16 +17,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use rustix::io::Errno;
 use thiserror::Error;
+use tokio::task::spawn_blocking;
 
-use self::format::{JournalPlan, encode_event, encode_plan};
-use super::engine::event::OperationEvent;
-use super::plan::{Plan, PlanId, Step, StepAction};
+pub use self::format::{JournalLine, LineContent};
+use super::plan::{Plan, Step, StepAction};
 use crate::host::host_name;
+use crate::model::ClusterId;
 use crate::model::text::{printable, printable_json};
-use crate::model::{ClusterId, RecordMark};
 use crate::os::{PathRule, files};
 use crate::poll::survey::remember_snapshot_directory;
 
@@ -94,76 +93,39 @@ impl Journal {
         files::sync_directory(directory).map_err(failed)?;
         Ok(Self { path, file: Some(Arc::new(file)), lock: Some(lock) })
     }
+}
 
-    async fn append(&self, line: serde_json::Result<String>) -> Result<(), JournalError> {
+/// Where the engine writes what it does. Tests have a simulated one.
+pub trait JournalWriter: Send {
+    /// Waits until the line is on the disk.
+    fn append(
+        &self,
+        line: JournalLine<&Plan, &Step>,
+    ) -> impl Future<Output = Result<(), JournalError>> + Send;
+}
+
+impl JournalWriter for Journal {
+    async fn append(&self, line: JournalLine<&Plan, &Step>) -> Result<(), JournalError> {
         let Some(file) = self.file.clone() else { return Ok(()) };
+        if let LineContent::Confirmed { body: plan, .. } = line.content
+            && let Some(StepAction::Snapshot { file: snapshot, .. }) = plan.steps.first().map(|s| &s.action)
+        {
+            let (state, directory) =
+                (files::directory_of(&self.path).to_owned(), snapshot.with_file_name(""));
+            // The result only helps a later repair, so a failure does not stop the plan.
+            _ = spawn_blocking(move || remember_snapshot_directory(&state, &directory)).await;
+        }
         let failed = |reason| JournalError::Io { path: self.path.clone(), reason };
-        let line = line.map_err(|e| failed(e.into()))?;
+        let line = serde_json::to_string(&line).map_err(|e| failed(e.into()))?;
         let line = format!("{}\n", printable_json(&line));
         // On a thread of its own: while the disk hangs, the members are still polled.
-        let written = tokio::task::spawn_blocking(move || {
+        let written = spawn_blocking(move || {
             // An incomplete line stays in the file: another process may have written after it.
             end_last_line(&file)?;
             (&*file).write_all(line.as_bytes())?;
             file.sync_data()
         });
         written.await.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(failed)
-    }
-}
-
-/// Where the engine writes what it does. Tests have a simulated one. Each call waits until its line is on the disk.
-pub trait JournalWriter: Send {
-    /// `by` is the user who confirmed the plan, see [`current_user`].
-    fn write_plan(
-        &mut self,
-        at: Timestamp,
-        plan: &Plan,
-        by: &str,
-        record: Option<RecordMark>,
-    ) -> impl Future<Output = Result<(), JournalError>> + Send;
-
-    /// `steps` are all steps of the operation in their current order.
-    fn write_event(
-        &mut self,
-        at: Timestamp,
-        plan: &PlanId,
-        steps: &[Step],
-        event: &OperationEvent,
-    ) -> impl Future<Output = Result<(), JournalError>> + Send;
-}
-
-impl JournalWriter for Journal {
-    async fn write_plan(
-        &mut self,
-        at: Timestamp,
-        plan: &Plan,
-        by: &str,
-        record: Option<RecordMark>,
-    ) -> Result<(), JournalError> {
-        let state_directory = self.path.parent().filter(|_| self.file.is_some());
-        for step in &plan.steps {
-            if let StepAction::Snapshot { file, .. } = &step.action
-                && let Some(state) = state_directory.map(Path::to_owned)
-            {
-                let directory = file.with_file_name("");
-                // The result only helps a later repair, so a failure does not stop the plan.
-                _ = tokio::task::spawn_blocking(move || remember_snapshot_directory(&state, &directory))
-                    .await;
-            }
-        }
-        let plan = JournalPlan { by: by.to_owned(), host: host_id(), record, body: plan };
-        self.append(encode_plan(at, plan)).await
-    }
-
-    async fn write_event(
-        &mut self,
-        at: Timestamp,
-        plan: &PlanId,
-        steps: &[Step],
-        event: &OperationEvent,
-    ) -> Result<(), JournalError> {
-        let Some(line) = encode_event(at, plan, steps, event) else { return Ok(()) };
-        self.append(line).await
     }
 }
 

@@ -348,9 +348,10 @@ async fn journal_has_one_writer_and_shows_interrupted_operation() {
     assert!(history.operations[0].is_interrupted());
     assert!(history.operations[0].interrupted_step().is_some());
     // The next line starts after the incomplete one.
-    let mut journal = Journal::open(directory.path(), id).unwrap();
+    let journal = Journal::open(directory.path(), id).unwrap();
     let plan = etcdtop::ops::plan::PlanId("p1".into());
     let event = OperationEvent::Ended(OperationOutcome::Done);
-    journal.write_event(jiff::Timestamp::now(), &plan, &[], &event).await.unwrap();
+    let line = etcdtop::ops::journal::JournalLine::from_event(jiff::Timestamp::now(), &plan, &[], &event);
+    journal.append(line.unwrap()).await.unwrap();
     assert!(!history::read(directory.path(), id).operations[0].is_interrupted());
 }

@@ -1,5 +1,7 @@
 //! `diagnose --hashkv`: when it may run, and its result in the journal. Later snapshots avoid a member with different data.
 
+use std::iter::once;
+
 use color_eyre::Result;
 use color_eyre::eyre::{OptionExt, bail, ensure};
 use tokio::task::spawn_blocking;
@@ -13,7 +15,7 @@ use crate::model::{ClusterView, MemberState};
 use crate::ops::engine::event::OperationEvent;
 use crate::ops::engine::outcome::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::journal::history;
-use crate::ops::journal::{Journal, JournalWriter, current_user};
+use crate::ops::journal::{Journal, JournalLine, JournalWriter, current_user};
 use crate::ops::plan::PlanRequest;
 use crate::ops::plan::planner::{self, PlanInput};
 use crate::poll::PollHandle;
@@ -46,19 +48,19 @@ pub(super) async fn store(settings: &Settings, view: &ClusterView, check: &HashC
         let is_new = stored.unwrap_or_default() != different;
         is_new.then(|| Journal::open(&directory, cluster)).transpose()
     });
-    let Some(mut journal) = timeout(DIRECTORY_TIMEOUT, opening).await??? else { return Ok(()) };
+    let Some(journal) = timeout(DIRECTORY_TIMEOUT, opening).await??? else { return Ok(()) };
     let name = settings.cluster_name(view.cluster_id);
     let endpoints = settings.given_endpoints();
     let input = PlanInput { endpoints, ..PlanInput::new(view, &name, "") };
     let plan = planner::plan(&PlanRequest::HashCheck, &input)?;
     let stats = StepStats { hashes: Some(check.clone()), ..StepStats::default() };
-    let by = current_user(&env);
-    timeout(DIRECTORY_TIMEOUT, journal.write_plan(check.at, &plan, &by, None)).await??;
-    for event in [
+    let events = [
         OperationEvent::StepEnded { step: 0, end: StepOutcome::Done, stats },
         OperationEvent::Ended(OperationOutcome::Done),
-    ] {
-        timeout(DIRECTORY_TIMEOUT, journal.write_event(check.at, &plan.id, &plan.steps, &event)).await??;
+    ];
+    let lines = events.iter().filter_map(|e| JournalLine::from_event(check.at, &plan.id, &plan.steps, e));
+    for line in once(JournalLine::from_plan(check.at, &plan, &current_user(&env), None)).chain(lines) {
+        timeout(DIRECTORY_TIMEOUT, journal.append(line)).await??;
     }
     Ok(())
 }

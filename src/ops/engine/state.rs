@@ -13,7 +13,7 @@ use super::outcome::{OperationOutcome, StepOutcome, StepStats, StopReason};
 use crate::etcd::{EtcdError, Permit};
 use crate::model::units::age;
 use crate::model::{ClusterView, MemberId};
-use crate::ops::journal::{JournalError, JournalWriter};
+use crate::ops::journal::{JournalError, JournalLine, JournalWriter};
 use crate::ops::operations::restart::RestartTurn;
 use crate::ops::plan::conditions::{Condition, MAX_LAG, lag};
 use crate::ops::plan::guard::ConfirmedPlan;
@@ -189,8 +189,10 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
 
     /// The operation goes on after an error: a full disk is often the reason for it.
     pub(super) async fn write(&mut self, event: &OperationEvent) {
-        let written = self.journal.write_event(self.cluster.now(), &self.plan.id, &self.steps, event).await;
-        self.check_journal(written);
+        if let Some(line) = JournalLine::from_event(self.cluster.now(), &self.plan.id, &self.steps, event) {
+            let written = self.journal.append(line).await;
+            self.check_journal(written);
+        }
     }
 
     pub(super) fn check_journal(&mut self, written: Result<(), JournalError>) {

@@ -1,58 +1,40 @@
-//! Turns plans and [`OperationEvent`]s into lines of the journal, and back.
+//! The lines of the journal.
 
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
+use super::host_id;
 use crate::model::RecordMark;
 use crate::ops::engine::event::OperationEvent;
 use crate::ops::engine::outcome::{OperationOutcome, StepOutcome, StepStats};
-use crate::ops::plan::{Plan, PlanId, Step, StepAction, Subject};
+use crate::ops::plan::{Plan, PlanId, Step, StepAction};
 
+/// The plan `P` and the step `S` are written completely, and read only as far as the history needs them, so
+/// that the lines of later versions stay readable.
 #[derive(Serialize, Deserialize)]
-pub(super) struct JournalLine<T> {
-    pub(super) at: Timestamp,
-    pub(super) plan: PlanId,
+pub struct JournalLine<P, S> {
+    pub at: Timestamp,
+    pub plan: PlanId,
     #[serde(flatten)]
-    pub(super) content: T,
+    pub content: LineContent<P, S>,
 }
 
-#[allow(clippy::large_enum_variant)] // only one line is in memory at a time
-pub(super) enum LineContent<P> {
-    Plan(JournalPlan<P>),
-    Event(OperationEvent, JournalStep),
-}
-
-/// The first line of an operation. The plan `P` is written completely, and read only as far as the history needs it, so that
-/// the plans of later versions stay readable.
-#[derive(Serialize, Deserialize)]
-pub(super) struct JournalPlan<P> {
-    /// The user who confirmed it.
-    pub(super) by: String,
-    pub(super) host: String,
-    /// A record of the cluster. It tells the cluster from another one with the same id.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) record: Option<RecordMark>,
-    pub(super) body: P,
-}
-
-/// What a line says about the step of its event. The journal stores no new order, so the number alone does not identify a step.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct JournalStep {
-    pub(super) title: String,
-    #[serde(deserialize_with = "if_readable")]
-    pub(super) subject: Subject,
-    #[serde(deserialize_with = "if_readable")]
-    pub(super) action: Option<StepAction>,
-}
-
-/// The file counts steps from 1.
+/// The file counts steps from 1. It stores no new order, so the number alone does not identify a step.
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
-enum StoredContent<P, S> {
-    Confirmed(JournalPlan<P>),
+pub enum LineContent<P, S> {
+    /// The first line of an operation.
+    Confirmed {
+        /// The user who confirmed it.
+        by: String,
+        host: String,
+        /// A record of the cluster. It tells the cluster from another one with the same id.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        record: Option<RecordMark>,
+        body: P,
+    },
     StepStarted {
         step: usize,
         body: S,
@@ -77,63 +59,40 @@ enum StoredContent<P, S> {
     },
 }
 
-pub(super) fn encode_plan(at: Timestamp, plan: JournalPlan<&Plan>) -> serde_json::Result<String> {
-    encode(at, &plan.body.id, StoredContent::Confirmed(plan))
-}
+impl<'a> JournalLine<&'a Plan, &'a Step> {
+    /// `by` is the user who confirmed the plan, see [`super::current_user`].
+    pub fn from_plan(at: Timestamp, plan: &'a Plan, by: &str, record: Option<RecordMark>) -> Self {
+        let content = LineContent::Confirmed { by: by.to_owned(), host: host_id(), record, body: plan };
+        Self { at, plan: plan.id.clone(), content }
+    }
 
-/// Returns `None` for an event that the journal does not store.
-pub(super) fn encode_event(
-    at: Timestamp,
-    plan: &PlanId,
-    steps: &[Step],
-    event: &OperationEvent,
-) -> Option<serde_json::Result<String>> {
-    let content = match event.clone() {
-        OperationEvent::Waiting { .. } | OperationEvent::Instructed { .. } | OperationEvent::Reordered(_) => {
-            return None;
-        }
-        OperationEvent::StepStarted { step, .. } => {
-            StoredContent::StepStarted { step: step + 1, body: &steps[step] }
-        }
-        OperationEvent::StepAnswered { step, end, took_ms } => {
-            StoredContent::StepAnswered { step: step + 1, end, took_ms }
-        }
-        OperationEvent::StepEnded { step, end, stats } => StoredContent::StepEnded {
-            step: step + 1,
-            action: Some(steps[step].action.clone()),
-            end,
-            stats: stats.into(),
-        },
-        OperationEvent::Ended(end) => StoredContent::Ended { end },
-    };
-    Some(encode(at, plan, content))
-}
-
-fn encode(at: Timestamp, plan: &PlanId, content: StoredContent<&Plan, &Step>) -> serde_json::Result<String> {
-    serde_json::to_string(&JournalLine { at, plan: plan.clone(), content })
-}
-
-/// Returns `None` for a line that is incomplete, or of a later version.
-pub(super) fn decode<P: DeserializeOwned>(line: &[u8]) -> Option<JournalLine<LineContent<P>>> {
-    let JournalLine { at, plan, content } = serde_json::from_slice(line).ok()?;
-    let content = match content {
-        StoredContent::Confirmed(plan) => LineContent::Plan(plan),
-        StoredContent::StepStarted { step, body } => {
-            LineContent::Event(OperationEvent::StepStarted { step: step.checked_sub(1)?, at }, body)
-        }
-        StoredContent::StepAnswered { step, end, took_ms } => {
-            let event = OperationEvent::StepAnswered { step: step.checked_sub(1)?, end, took_ms };
-            LineContent::Event(event, JournalStep::default())
-        }
-        StoredContent::StepEnded { step, action, end, stats } => {
-            let event = OperationEvent::StepEnded { step: step.checked_sub(1)?, end, stats: *stats };
-            LineContent::Event(event, JournalStep { action, ..JournalStep::default() })
-        }
-        StoredContent::Ended { end } => {
-            LineContent::Event(OperationEvent::Ended(end), JournalStep::default())
-        }
-    };
-    Some(JournalLine { at, plan, content })
+    /// Returns `None` for an event that the journal does not store. `steps` are in their current order.
+    pub fn from_event(
+        at: Timestamp,
+        plan: &PlanId,
+        steps: &'a [Step],
+        event: &OperationEvent,
+    ) -> Option<Self> {
+        let content = match event.clone() {
+            OperationEvent::Waiting { .. }
+            | OperationEvent::Instructed { .. }
+            | OperationEvent::Reordered(_) => {
+                return None;
+            }
+            OperationEvent::StepStarted { step, .. } => {
+                LineContent::StepStarted { step: step + 1, body: &steps[step] }
+            }
+            OperationEvent::StepAnswered { step, end, took_ms } => {
+                LineContent::StepAnswered { step: step + 1, end, took_ms }
+            }
+            OperationEvent::StepEnded { step, end, stats } => {
+                let action = Some(steps[step].action.clone());
+                LineContent::StepEnded { step: step + 1, action, end, stats: stats.into() }
+            }
+            OperationEvent::Ended(end) => LineContent::Ended { end },
+        };
+        Some(Self { at, plan: plan.clone(), content })
+    }
 }
 
 /// Reads a value that a later version may have written in another way: then it is the default.
@@ -151,15 +110,27 @@ mod tests {
     fn stored_lines_are_read_and_written_unchanged() {
         let mut steps = Vec::new();
         for stored in include_str!("../../../tests/data/stopped-operation/8cd2d2c321664890.jsonl").lines() {
-            let JournalLine { at, plan, content } = decode::<Plan>(stored.as_bytes()).unwrap();
-            let written = match content {
-                LineContent::Plan(JournalPlan { by, host, record, body }) => {
+            let JournalLine { at, plan, content } =
+                serde_json::from_str::<JournalLine<Plan, Step>>(stored).unwrap();
+            let event = match content {
+                LineContent::Confirmed { by, host, record, body } => {
                     steps.clone_from(&body.steps);
-                    encode_plan(at, JournalPlan { by, host, record, body: &body })
+                    let line =
+                        serde_json::to_string(&JournalLine::from_plan(at, &body, &by, record)).unwrap();
+                    assert_eq!(line.replacen(&host_id(), &host, 1), stored);
+                    continue;
                 }
-                LineContent::Event(event, _) => encode_event(at, &plan, &steps, &event).unwrap(),
+                LineContent::StepStarted { step, .. } => OperationEvent::StepStarted { step: step - 1, at },
+                LineContent::StepAnswered { step, end, took_ms } => {
+                    OperationEvent::StepAnswered { step: step - 1, end, took_ms }
+                }
+                LineContent::StepEnded { step, end, stats, .. } => {
+                    OperationEvent::StepEnded { step: step - 1, end, stats: *stats }
+                }
+                LineContent::Ended { end } => OperationEvent::Ended(end),
             };
-            assert_eq!(written.unwrap(), stored);
+            let line = JournalLine::from_event(at, &plan, &steps, &event).unwrap();
+            assert_eq!(serde_json::to_string(&line).unwrap(), stored);
         }
     }
 }

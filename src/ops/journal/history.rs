@@ -11,12 +11,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::format::{JournalLine, JournalPlan, LineContent, decode, if_readable};
-use super::operation::StepState;
+use super::format::{JournalLine, LineContent, if_readable};
 use super::{host_id, lock_of, path_of, snapshot_lock_of};
 use crate::model::text::printable;
 use crate::model::{Bytes, ClusterId, MemberId, RecordMark};
-use crate::ops::engine::event::OperationEvent;
 use crate::ops::engine::outcome::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::engine::run_options::RunOptions;
 use crate::ops::plan::{PlanId, PlanRequest, StepAction, Subject};
@@ -131,9 +129,10 @@ impl PastOperation {
         format!("after step {ended} of {}", self.steps.len())
     }
 
-    /// Finds the step with this action and moves it to `index`. The engine may have changed the order,
-    /// or added a step.
-    fn step_at(&mut self, index: usize, action: Option<&StepAction>) -> Option<&mut PastStep> {
+    /// Finds the step with this action and gives it `number`, which starts at 1. The engine may have changed
+    /// the order, or added a step.
+    fn step_at(&mut self, number: usize, action: Option<&StepAction>) -> Option<&mut PastStep> {
+        let index = number.checked_sub(1)?;
         let Some(action) = action else { return self.steps.get_mut(index) };
         // The engine may have chosen another new leader than the plan.
         let moves_leader = |a: &StepAction| matches!(a, StepAction::MoveLeader { .. });
@@ -211,33 +210,27 @@ impl OperationHistory {
     }
 
     /// Adds a line of the journal. None if it belongs to no known operation or step.
-    fn apply(&mut self, line: JournalLine<LineContent<PastOperation>>) -> Option<()> {
+    fn apply(&mut self, line: JournalLine<PastOperation, PastStep>) -> Option<()> {
         let JournalLine { at, plan, content } = line;
-        let (event, named) = match content {
-            LineContent::Plan(JournalPlan { by, host, record, body }) => {
+        let past = self.operations.iter_mut().rfind(|p| p.plan == plan);
+        match content {
+            LineContent::Confirmed { by, host, record, body } => {
                 self.operations.push(PastOperation { plan, at: Some(at), record, by, host, ..body });
-                return Some(());
             }
-            LineContent::Event(event, named) => (event, named),
-        };
-        let past = self.operations.iter_mut().rev().find(|p| p.plan == plan)?;
-        if let OperationEvent::Ended(end) = event {
-            past.end = Some(end);
-            return Some(());
-        }
-        let (index, new_state) = StepState::from_event(&event)?;
-        let step = past.step_at(index, named.action.as_ref())?;
-        step.end = new_state.outcome().cloned();
-        match new_state {
-            StepState::Running(_) => {
-                (step.title, step.action, step.is_started) = (named.title, named.action, true);
-                step.subject = named.subject;
+            LineContent::StepStarted { step, body } => {
+                let step = past?.step_at(step, body.action.as_ref())?;
+                *step = PastStep { is_started: true, ..body };
             }
-            StepState::Ended(StepOutcome::Done, stats) => {
-                let selector = past.selector().to_owned();
-                self.learn(selector, at, &named.action?, stats);
+            LineContent::StepAnswered { step, end, .. } => past?.step_at(step, None)?.end = Some(end),
+            LineContent::StepEnded { step, action, end, stats } => {
+                let past = past?;
+                past.step_at(step, action.as_ref())?.end = Some(end.clone());
+                if end == StepOutcome::Done {
+                    let selector = past.selector().to_owned();
+                    self.learn(selector, at, &action?, *stats);
+                }
             }
-            _ => {}
+            LineContent::Ended { end } => past?.end = Some(end),
         }
         Some(())
     }
@@ -309,7 +302,7 @@ pub fn read(directory: &Path, cluster: ClusterId) -> OperationHistory {
     history.lock_holder = lock_holder(&lock_of(directory, cluster));
     let is_saving = lock_holder(&snapshot_lock_of(directory, cluster)).is_some();
     for line in BufReader::new(file).split(b'\n').map_while(Result::ok) {
-        if let Some(line) = decode(&line) {
+        if let Ok(line) = serde_json::from_slice(&line) {
             history.apply(line);
         }
     }

@@ -26,32 +26,6 @@ pub enum StepState {
     Ended(StepOutcome, StepStats),
 }
 
-impl StepState {
-    /// Returns the step that an event changes, and its new state. Screen, reports and history all get the states of steps from here.
-    pub(in crate::ops) fn from_event(event: &OperationEvent) -> Option<(usize, Self)> {
-        match event {
-            OperationEvent::StepStarted { step, at } => Some((*step, Self::Running(*at))),
-            OperationEvent::StepAnswered { step, end, took_ms } => {
-                Some((*step, Self::Settling(end.clone(), *took_ms)))
-            }
-            OperationEvent::StepEnded { step, end, stats } => {
-                Some((*step, Self::Ended(end.clone(), stats.clone())))
-            }
-            OperationEvent::Waiting { .. }
-            | OperationEvent::Instructed { .. }
-            | OperationEvent::Reordered(_)
-            | OperationEvent::Ended(_) => None,
-        }
-    }
-
-    pub(in crate::ops) const fn outcome(&self) -> Option<&StepOutcome> {
-        match self {
-            Self::Pending | Self::Running(_) => None,
-            Self::Settling(end, _) | Self::Ended(end, _) => Some(end),
-        }
-    }
-}
-
 /// When the call of a step was sent, and when it was over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepTime {
@@ -208,18 +182,19 @@ impl Operation {
 
     /// Returns what the last [`OperationEvent::Reordered`] means.
     pub(crate) fn describe_order(&self) -> String {
-        let left = self.steps.iter().filter(|(_, state)| state.outcome().is_none());
+        let left = self.steps.iter().filter(|(_, s)| matches!(s, StepState::Pending | StepState::Running(_)));
         format!("new order: {}", itertools::join(left.map(|(step, _)| &step.title), ", "))
+    }
+
+    fn set_state(&mut self, step: usize, new: StepState) {
+        self.waiting = None;
+        if let Some((_, state)) = self.steps.get_mut(step) {
+            *state = new;
+        }
     }
 
     /// Updates the steps and the log with an event that was received at `at`.
     pub fn apply(&mut self, event: OperationEvent, at: Timestamp) {
-        if let Some((step, new)) = StepState::from_event(&event) {
-            self.waiting = None;
-            if let Some((_, state)) = self.steps.get_mut(step) {
-                *state = new;
-            }
-        }
         match event {
             OperationEvent::Waiting { reason, .. } => {
                 self.log.push((at, format!("waiting: {reason}")));
@@ -230,13 +205,17 @@ impl Operation {
                 self.instruction = Some(instruction);
             }
             OperationEvent::StepStarted { step, at } => {
+                self.set_state(step, StepState::Running(at));
                 self.progress = Progress::default();
                 if let Some((s, _)) = self.steps.get(step) {
                     self.log.push((at, s.title.clone()));
                     self.times.push(StepTime { step, started_at: at, finished_at: None });
                 }
             }
-            OperationEvent::StepAnswered { step, took_ms, .. } => self.finish_call(step, took_ms, at),
+            OperationEvent::StepAnswered { step, end, took_ms } => {
+                self.set_state(step, StepState::Settling(end, took_ms));
+                self.finish_call(step, took_ms, at);
+            }
             OperationEvent::Reordered(steps) => {
                 // Steps that were started keep their place. Only a restart can start again, after a move of the leader.
                 let is_kept = |((old, state), new): &(&(Step, StepState), &Step)| {
@@ -255,6 +234,7 @@ impl Operation {
                 if let Some((s, _)) = self.steps.get(step) {
                     self.log.push((at, step_line(s, &end, &stats)));
                 }
+                self.set_state(step, StepState::Ended(end, stats));
             }
             OperationEvent::Ended(end) => {
                 self.log.push((at, end.to_string()));

@@ -2,12 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use jiff::Timestamp;
-
-use crate::model::RecordMark;
-use crate::ops::engine::event::OperationEvent;
-use crate::ops::journal::{JournalError, JournalWriter};
-use crate::ops::plan::{Plan, PlanId, Step};
+use crate::ops::journal::{JournalError, JournalLine, JournalWriter, LineContent};
+use crate::ops::plan::{Plan, Step};
 
 #[derive(Default)]
 pub(crate) struct SimLog {
@@ -25,8 +21,17 @@ pub(crate) struct SimJournal {
     pub(crate) max_entries: Option<usize>,
 }
 
-impl SimJournal {
-    fn append(&self, line: String) -> Result<(), JournalError> {
+impl JournalWriter for SimJournal {
+    async fn append(&self, line: JournalLine<&Plan, &Step>) -> Result<(), JournalError> {
+        let line = match line.content {
+            LineContent::Confirmed { .. } => "confirmed".into(),
+            LineContent::StepStarted { step, .. } => format!("begins {}", step - 1),
+            LineContent::StepAnswered { step, end, .. } => format!("answered {} {end:?}", step - 1),
+            LineContent::StepEnded { step, action, end, .. } => {
+                format!("ended {} {:?} {end:?}", step - 1, action.unwrap())
+            }
+            LineContent::Ended { end } => format!("over {end:?}"),
+        };
         let mut log = self.log.lock().unwrap();
         log.journal.push(line);
         if self.max_entries.is_some_and(|max| log.journal.len() > max) {
@@ -34,37 +39,5 @@ impl SimJournal {
             return Err(JournalError::Io { path: "/journal".into(), reason });
         }
         Ok(())
-    }
-}
-
-impl JournalWriter for SimJournal {
-    async fn write_plan(
-        &mut self,
-        _: Timestamp,
-        _: &Plan,
-        _: &str,
-        _: Option<RecordMark>,
-    ) -> Result<(), JournalError> {
-        self.append("confirmed".into())
-    }
-
-    async fn write_event(
-        &mut self,
-        _: Timestamp,
-        _: &PlanId,
-        steps: &[Step],
-        event: &OperationEvent,
-    ) -> Result<(), JournalError> {
-        self.append(match event {
-            OperationEvent::Waiting { .. }
-            | OperationEvent::Instructed { .. }
-            | OperationEvent::Reordered(_) => return Ok(()),
-            OperationEvent::StepStarted { step, .. } => format!("begins {step}"),
-            OperationEvent::StepAnswered { step, end, .. } => format!("answered {step} {end:?}"),
-            OperationEvent::StepEnded { step, end, .. } => {
-                format!("ended {step} {:?} {end:?}", steps[*step].action)
-            }
-            OperationEvent::Ended(end) => format!("over {end:?}"),
-        })
     }
 }
