@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use etcd_client::{
     AlarmAction, AlarmOptions, AlarmType, CompactionOptions, Compare, CompareOp, DeleteOptions, GetOptions,
-    MemberAddOptions, ResponseHeader, Txn, TxnOp, TxnOpResponse,
+    MemberAddOptions, ResponseHeader, SnapshotResponse, Txn, TxnOp, TxnOpResponse,
 };
 
 use super::connection::{Connection, MAX_VALUE_RESPONSE};
@@ -17,6 +17,9 @@ use crate::model::{AlarmKind, Bytes, ClusterId, Endpoint, MemberId, Revision};
 
 /// A later run recognises the test key by this value.
 const TEST_VALUE: &str = "etcdtop: proof that the cluster takes writes";
+
+/// A healthy cluster answers these calls at once: a move of the leader, a disarming, a put.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -68,6 +71,14 @@ impl Dialer {
 }
 
 impl Connection {
+    async fn change<T>(
+        &self,
+        permit: &Permit,
+        call: impl Future<Output = Result<T, etcd_client::Error>>,
+    ) -> Result<(), EtcdError> {
+        self.call_with_permit(permit, CALL_TIMEOUT, call).await.map(drop)
+    }
+
     /// Calls `KV.Compact` with `physical`, which returns when the old revisions are removed from this member's file. After
     /// [`EtcdError::Timeout`] and [`EtcdError::ConnectionLost`] etcd may have compacted all the same.
     pub async fn compact(
@@ -87,43 +98,25 @@ impl Connection {
     }
 
     /// Calls `Maintenance.MoveLeader`. This member must be the leader. etcd has no timeout of its own for it.
-    pub async fn move_leader(&self, permit: &Permit, to: MemberId, limit: Duration) -> Result<(), EtcdError> {
-        self.call_with_permit(permit, limit, self.maintenance().move_leader(to.0)).await.map(drop)
+    pub async fn move_leader(&self, permit: &Permit, to: MemberId) -> Result<(), EtcdError> {
+        self.change(permit, self.maintenance().move_leader(to.0)).await
     }
 
-    /// Calls `Cluster.MemberAdd`. A learner does not count for the quorum, so a wrong URL can be taken back.
-    pub async fn add_learner(
+    /// Calls `Cluster.MemberAdd`. A voter counts for the quorum before it has started. A learner does not, so
+    /// its wrong URL can be taken back.
+    pub(crate) async fn add_member(
         &self,
         permit: &Permit,
         peer_urls: &[String],
-        limit: Duration,
+        is_learner: bool,
     ) -> Result<(), EtcdError> {
-        let options = MemberAddOptions::new().with_is_learner();
-        self.call_with_permit(permit, limit, self.cluster_client().member_add(peer_urls, Some(options)))
-            .await
-            .map(drop)
-    }
-
-    /// Calls `Cluster.MemberAdd`. The member counts for the quorum before it has started.
-    pub(crate) async fn add_voter(
-        &self,
-        permit: &Permit,
-        peer_urls: &[String],
-        limit: Duration,
-    ) -> Result<(), EtcdError> {
-        self.call_with_permit(permit, limit, self.cluster_client().member_add(peer_urls, None))
-            .await
-            .map(drop)
+        let options = is_learner.then(|| MemberAddOptions::new().with_is_learner());
+        self.change(permit, self.cluster_client().member_add(peer_urls, options)).await
     }
 
     /// Calls `Cluster.MemberPromote`. A follower forwards it to the leader.
-    pub(crate) async fn promote_learner(
-        &self,
-        permit: &Permit,
-        id: MemberId,
-        limit: Duration,
-    ) -> Result<(), EtcdError> {
-        self.call_with_permit(permit, limit, self.cluster_client().member_promote(id.0)).await.map(drop)
+    pub(crate) async fn promote_learner(&self, permit: &Permit, id: MemberId) -> Result<(), EtcdError> {
+        self.change(permit, self.cluster_client().member_promote(id.0)).await
     }
 
     /// Calls `Cluster.MemberUpdate`. etcd does not check whether the quorum survives it.
@@ -132,61 +125,40 @@ impl Connection {
         permit: &Permit,
         id: MemberId,
         peer_urls: &[String],
-        limit: Duration,
     ) -> Result<(), EtcdError> {
-        self.call_with_permit(permit, limit, self.cluster_client().member_update(id.0, peer_urls))
-            .await
-            .map(drop)
+        self.change(permit, self.cluster_client().member_update(id.0, peer_urls)).await
     }
 
     /// Calls `Cluster.MemberRemove`. etcd never accepts this id again.
-    pub(crate) async fn remove_member(
-        &self,
-        permit: &Permit,
-        id: MemberId,
-        limit: Duration,
-    ) -> Result<(), EtcdError> {
-        self.call_with_permit(permit, limit, self.cluster_client().member_remove(id.0)).await.map(drop)
+    pub(crate) async fn remove_member(&self, permit: &Permit, id: MemberId) -> Result<(), EtcdError> {
+        self.change(permit, self.cluster_client().member_remove(id.0)).await
     }
 
     /// Calls `Maintenance.Alarm DEACTIVATE` for one alarm of one member. It needs a quorum.
-    pub async fn disarm(
-        &self,
-        permit: &Permit,
-        of: MemberId,
-        kind: AlarmKind,
-        limit: Duration,
-    ) -> Result<(), EtcdError> {
+    pub async fn disarm(&self, permit: &Permit, of: MemberId, kind: AlarmKind) -> Result<(), EtcdError> {
         let (kind, options) = alarm_arguments(of, kind);
-        let mut maintenance = self.maintenance();
-        let call = maintenance.alarm(AlarmAction::Deactivate, kind, Some(options));
-        self.call_with_permit(permit, limit, call).await.map(drop)
+        self.change(permit, self.maintenance().alarm(AlarmAction::Deactivate, kind, Some(options))).await
     }
 
     /// Puts a test key and deletes it, which proves that writes work. The value marks the key as ours, so a repeated
     /// test may replace a key that an earlier one left behind.
     /// A key with another value stays unchanged, and the error is `AlreadyExists`.
-    pub(crate) async fn test_write(
-        &self,
-        permit: &Permit,
-        key: &str,
-        limit: Duration,
-    ) -> Result<(), EtcdError> {
+    pub(crate) async fn test_write(&self, permit: &Permit, key: &str) -> Result<(), EtcdError> {
         let absent = Compare::create_revision(key, CompareOp::Equal, 0);
         let has_our_value = Compare::value(key, CompareOp::Equal, TEST_VALUE);
         let put = Txn::new()
             .when([absent])
             .and_then([TxnOp::put(key, TEST_VALUE, None)])
             .or_else([TxnOp::get(key, None)]);
-        let reply =
-            self.call_with_permit(permit, limit, self.kv().txn(put)).await.map_err(|error| match error {
-                EtcdError::Rpc { code, .. } if error.is_no_space() => {
-                    let message =
-                        "database space exceeded. NOSPACE is back: delete keys, or raise the quota".into();
-                    EtcdError::Rpc { code, message }
-                }
-                other => other,
-            })?;
+        let reply = self.call_with_permit(permit, CALL_TIMEOUT, self.kv().txn(put)).await;
+        let reply = reply.map_err(|error| match error {
+            EtcdError::Rpc { code, .. } if error.is_no_space() => {
+                let message =
+                    "database space exceeded. NOSPACE is back: delete keys, or raise the quota".into();
+                EtcdError::Rpc { code, message }
+            }
+            other => other,
+        })?;
         let has_test_value = |r: &TxnOpResponse| match r {
             TxnOpResponse::Get(got) => got.kvs().iter().any(|kv| kv.value() == TEST_VALUE.as_bytes()),
             _ => false,
@@ -198,11 +170,10 @@ impl Connection {
             }
             // An earlier test left the key. That is not a proof, so the test runs again.
             let put = Txn::new().when([has_our_value.clone()]).and_then([TxnOp::put(key, TEST_VALUE, None)]);
-            self.call_with_permit(permit, limit, self.kv().txn(put)).await?;
+            self.change(permit, self.kv().txn(put)).await?;
         }
         let delete = Txn::new().when([has_our_value]).and_then([TxnOp::delete(key, None)]);
-        let deleted = self.call_with_permit(permit, limit, self.kv().txn(delete)).await;
-        deleted.map(drop).map_err(|error| match error {
+        self.change(permit, self.kv().txn(delete)).await.map_err(|error| match error {
             EtcdError::Rpc { code, message } => {
                 EtcdError::Rpc { code, message: format!("{message}; the key {key} is left behind") }
             }
@@ -288,24 +259,9 @@ pub struct SnapshotStream {
     from: Connection,
 }
 
-#[derive(Debug)]
-pub struct SnapshotChunk(etcd_client::SnapshotResponse);
-
-impl SnapshotChunk {
-    /// Returns the next bytes of the snapshot file.
-    pub(crate) fn blob(&self) -> &[u8] {
-        self.0.blob()
-    }
-
-    /// Returns the remaining bytes that the member announces.
-    pub(crate) fn remaining(&self) -> Bytes {
-        Bytes(self.0.remaining_bytes())
-    }
-}
-
 impl SnapshotStream {
     /// Returns `None` after the last message.
-    pub async fn next(&mut self, limit: Duration) -> Result<Option<SnapshotChunk>, EtcdError> {
-        Ok(self.from.call(limit, self.stream.message()).await?.map(SnapshotChunk))
+    pub async fn next(&mut self, limit: Duration) -> Result<Option<SnapshotResponse>, EtcdError> {
+        self.from.call(limit, self.stream.message()).await
     }
 }

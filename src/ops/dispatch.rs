@@ -3,7 +3,7 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use super::engine::api::CallOutput;
-use super::engine::call::{CALL_TIMEOUT, CallContext};
+use super::engine::call::CallContext;
 use super::engine::outcome::StepOutcome;
 use super::engine::pending_call::LostCall;
 use super::journal::history::PastOperation;
@@ -184,7 +184,7 @@ pub(super) async fn send(call: &CallContext<'_>, action: &StepAction) -> Result<
             connection.compact(permit, *revision, timeout).await?;
         }
         StepAction::Defragment { .. } => connection.defragment(permit, *timeout).await?,
-        StepAction::MoveLeader { to, .. } => connection.move_leader(permit, *to, CALL_TIMEOUT).await?,
+        StepAction::MoveLeader { to, .. } => connection.move_leader(permit, *to).await?,
         StepAction::Disarm { member, alarm, .. } => return disarm::plan::send(call, *member, *alarm).await,
         StepAction::Snapshot { member, file, verify, numbered } => {
             let options = SaveOptions { file: file.clone(), numbered: *numbered, verify: *verify };

@@ -10,9 +10,6 @@ use crate::model::ClusterId;
 use crate::ops::operations::snapshot::save::SaveHandle;
 use crate::poll::PollHandle;
 
-/// A healthy cluster answers these calls at once: a move of the leader, a disarming, a put.
-pub(in crate::ops) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-
 pub(in crate::ops) struct CallContext<'a> {
     /// Connection to the member that the step's route names, and to the right cluster.
     pub(in crate::ops) connection: Connection,
@@ -20,7 +17,7 @@ pub(in crate::ops) struct CallContext<'a> {
     pub(in crate::ops) cluster: ClusterId,
     pub(in crate::ops) dialer: &'a Dialer,
     pub(in crate::ops) poll: &'a PollHandle,
-    /// Calls that can take minutes use it. The others use [`CALL_TIMEOUT`].
+    /// Calls that can take minutes use it. The others have a fixed timeout.
     pub(in crate::ops) timeout: Duration,
     pub(in crate::ops) progress: &'a watch::Sender<Progress>,
     pub(in crate::ops) stop: Option<&'a watch::Receiver<Option<StopRequest>>>,

@@ -5,7 +5,7 @@ use crate::etcd::EtcdError;
 use crate::model::member::join_labels;
 use crate::model::{AlarmKind, ClusterView, MemberId, MemberState, Quota};
 use crate::ops::engine::api::CallOutput;
-use crate::ops::engine::call::{CALL_TIMEOUT, CallContext};
+use crate::ops::engine::call::CallContext;
 use crate::ops::operations::defrag::plan::advise_on_hidden;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::Condition;
@@ -121,7 +121,7 @@ pub(in crate::ops) async fn send(
 ) -> Result<CallOutput, EtcdError> {
     let view = call.poll.view();
     for alarm in view.alarms.iter().filter(|a| a.kind == kind && member.is_none_or(|m| a.member == m)) {
-        call.connection.disarm(call.permit, alarm.member, kind, CALL_TIMEOUT).await?;
+        call.connection.disarm(call.permit, alarm.member, kind).await?;
     }
     Ok(CallOutput::default())
 }

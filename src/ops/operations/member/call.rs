@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use super::MemberChange;
 use super::checks::member_at;
+use crate::etcd::mutate::CALL_TIMEOUT;
 use crate::etcd::{Connection, EtcdError};
 use crate::model::ClusterView;
 use crate::model::ListedMember;
 use crate::ops::engine::api::CallOutput;
-use crate::ops::engine::call::{CALL_TIMEOUT, CallContext};
+use crate::ops::engine::call::CallContext;
 use crate::poll::PollHandle;
 
 /// Returns the view, if its member list is the current one. The poller's list can be some seconds old, and the quorum is computed from it.
@@ -37,22 +38,18 @@ pub(in crate::ops) async fn send(
 ) -> Result<CallOutput, EtcdError> {
     let CallContext { connection, permit, .. } = call;
     match change {
-        MemberChange::AddLearner { peer_urls } => {
-            connection.add_learner(permit, peer_urls, CALL_TIMEOUT).await
-        }
-        MemberChange::AddVoter { peer_urls } => connection.add_voter(permit, peer_urls, CALL_TIMEOUT).await,
+        MemberChange::AddLearner { peer_urls } => connection.add_member(permit, peer_urls, true).await,
+        MemberChange::AddVoter { peer_urls } => connection.add_member(permit, peer_urls, false).await,
         MemberChange::PromoteLearner { peer_urls } => {
             let learner = member_at(&call.poll.view(), peer_urls).and_then(|m| m.id);
             let learner =
                 learner.ok_or(EtcdError::NotReady { reason: "the learner is not in the member list" })?;
-            connection.promote_learner(permit, learner, CALL_TIMEOUT).await
+            connection.promote_learner(permit, learner).await
         }
         MemberChange::UpdateMember { member, peer_urls } => {
-            connection.update_member(permit, *member, peer_urls, CALL_TIMEOUT).await
+            connection.update_member(permit, *member, peer_urls).await
         }
-        MemberChange::RemoveMember { member } => {
-            connection.remove_member(permit, *member, CALL_TIMEOUT).await
-        }
+        MemberChange::RemoveMember { member } => connection.remove_member(permit, *member).await,
         MemberChange::WaitForJoin { .. } => Ok(()),
     }?;
     Ok(CallOutput::default())

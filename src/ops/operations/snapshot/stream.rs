@@ -59,7 +59,7 @@ pub(super) async fn copy(
         writer.write_chunk(message.blob()).await?;
         let done = Bytes(writer.received);
         // The size is fixed from the first message on, because etcd reads one transaction.
-        let all = *announced.get_or_insert(Bytes(done.0.saturating_add(message.remaining().0)));
+        let all = *announced.get_or_insert(Bytes(done.0.saturating_add(message.remaining_bytes())));
         if done.0 > all.0.saturating_add(TRAILER_SIZE as u64) {
             let reason =
                 format!("the member announced a snapshot of {all} and sends more, which etcd does not do");
