@@ -16,7 +16,6 @@ use crate::config::{
 };
 use crate::diagnose::{self, DiagnosisInput, Finding};
 use crate::etcd::ConnectionOptions;
-use crate::etcd::connection_options::MIN_KEEPALIVE;
 use crate::model::text::printable;
 use crate::model::{ClusterView, Conflict, Endpoint, MemberState, Verdict, VerdictKind};
 use crate::ops::journal::history::{self, OperationHistory, call_with_timeout};
@@ -46,7 +45,6 @@ pub(super) fn settings(global: &GlobalArgs) -> Result<Settings> {
 pub(super) fn settings_without_connection(global: &GlobalArgs) -> Result<Settings> {
     let inputs = inputs(global);
     let mut settings = if global.plugin.is_active { load_for_pods(&inputs) } else { load(&inputs) }?;
-    settings.raise_keepalive(MIN_KEEPALIVE);
     if global.plugin.is_active {
         plugin::find_pods(global, &mut settings)?;
     }

@@ -21,7 +21,6 @@ use crate::config::{
 };
 use crate::dashboard::state::fleet::FleetAccess;
 use crate::dashboard::{DisplayOptions, show_fleet};
-use crate::etcd::connection_options::MIN_KEEPALIVE;
 
 /// The results of all contexts as one document, worst first.
 #[derive(Serialize)]
@@ -30,11 +29,8 @@ struct FleetReport<'a, T> {
 }
 
 fn load_fleet(global: &GlobalArgs) -> Result<FleetContexts> {
-    let mut contexts = load_contexts(&inputs(global))?;
+    let contexts = load_contexts(&inputs(global))?;
     logging::start(&contexts.common)?;
-    for settings in contexts.each.iter_mut().filter_map(|c| c.settings.as_mut().ok()) {
-        settings.raise_keepalive(MIN_KEEPALIVE);
-    }
     Ok(contexts)
 }
 

@@ -154,26 +154,6 @@ pub struct SettingRow {
 }
 
 impl Settings {
-    /// Raises a keep-alive interval below `min`, with a warning.
-    pub(crate) fn raise_keepalive(&mut self, min: Duration) {
-        let keepalive = &mut self.keepalive_time;
-        if keepalive.value >= min {
-            return;
-        }
-        let row = self.rows.iter_mut().find(|r| r.setting == "keepalive_time");
-        let was = row.as_ref().and_then(|r| r.value.clone()).unwrap_or_default();
-        let in_force = format!("{}s", min.as_secs());
-        self.warnings.push(format!(
-            "keepalive_time {was} ({}) is raised to {in_force}, as in etcdctl: etcd disconnects clients that ping \
-                more often than every 5s",
-            keepalive.origin
-        ));
-        keepalive.value = min;
-        if let Some(row) = row {
-            row.value = Some(in_force);
-        }
-    }
-
     /// Makes these pods the cluster. Printed commands repeat `flags` to find them again.
     pub fn use_pods(&mut self, cluster: PodCluster, flags: Vec<ConnectionFlag>) {
         let endpoints: Vec<_> = cluster.pods.iter().map(EtcdPod::endpoint).collect();
