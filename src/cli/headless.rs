@@ -32,7 +32,7 @@ use crate::model::text::printable;
 use crate::model::units::short_duration;
 use crate::model::{ClusterId, ClusterView};
 use crate::ops::EngineTimeouts;
-use crate::ops::engine::launch::{LaunchError, PreparedOperation, launch};
+use crate::ops::engine::launch::{PreparedOperation, launch};
 use crate::ops::engine::outcome::OperationOutcome;
 use crate::ops::engine::run_options::RunOptions;
 use crate::ops::journal::operation::Operation;
@@ -82,15 +82,6 @@ impl From<PlanError> for NotStarted {
             PlanError::NothingToDo(reason) => Self::NothingToDo(reason),
             PlanError::Impossible(reason) => Self::Refused(reason),
             PlanError::Unreachable(reason) => Self::Unreachable(reason),
-        }
-    }
-}
-
-impl From<LaunchError> for NotStarted {
-    fn from(error: LaunchError) -> Self {
-        match error {
-            LaunchError::Journal(_) | LaunchError::Lock(_) => Self::Locked(error.to_string()),
-            LaunchError::Internal(_) => Self::Failed(error.to_string()),
         }
     }
 }

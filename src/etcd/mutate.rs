@@ -18,7 +18,7 @@ use crate::model::{AlarmKind, Bytes, ClusterId, Endpoint, MemberId, Revision};
 /// A later run recognises the test key by this value.
 const TEST_VALUE: &str = "etcdtop: proof that the cluster takes writes";
 
-/// A healthy cluster answers these calls at once: a move of the leader, a disarming, a put.
+/// A healthy cluster answers these calls at once: a move of the leader, a change of members, a put.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -135,9 +135,17 @@ impl Connection {
     }
 
     /// Calls `Maintenance.Alarm DEACTIVATE` for one alarm of one member. It needs a quorum.
-    pub async fn disarm(&self, permit: &Permit, of: MemberId, kind: AlarmKind) -> Result<(), EtcdError> {
+    pub async fn disarm(
+        &self,
+        permit: &Permit,
+        of: MemberId,
+        kind: AlarmKind,
+        limit: Duration,
+    ) -> Result<(), EtcdError> {
         let (kind, options) = alarm_arguments(of, kind);
-        self.change(permit, self.maintenance().alarm(AlarmAction::Deactivate, kind, Some(options))).await
+        let mut maintenance = self.maintenance();
+        let call = maintenance.alarm(AlarmAction::Deactivate, kind, Some(options));
+        self.call_with_permit(permit, limit, call).await.map(drop)
     }
 
     /// Puts a test key and deletes it, which proves that writes work. The value marks the key as ours, so a repeated

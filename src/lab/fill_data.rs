@@ -74,7 +74,7 @@ async fn fill(connection: &Connection, key: impl Fn(usize) -> String) -> ActionR
 
 pub(super) async fn disarm(connection: &Connection) -> Result<(), EtcdError> {
     for alarm in connection.status(WAIT_TIMEOUT).await?.alarms().filter(|a| a.kind == AlarmKind::NoSpace) {
-        connection.disarm(&permit(), alarm.member, alarm.kind).await?;
+        connection.disarm(&permit(), alarm.member, alarm.kind, WAIT_TIMEOUT).await?;
     }
     Ok(())
 }

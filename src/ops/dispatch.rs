@@ -2,9 +2,8 @@
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
-use super::engine::api::CallOutput;
 use super::engine::call::CallContext;
-use super::engine::outcome::StepOutcome;
+use super::engine::outcome::{StepOutcome, StepStats};
 use super::engine::pending_call::LostCall;
 use super::journal::history::PastOperation;
 use super::operations::defrag::DefragOptions;
@@ -175,7 +174,7 @@ pub(super) fn already_done(action: &StepAction, view: &ClusterView) -> Option<&'
 }
 
 /// Sends the call of a step, and waits for its response.
-pub(super) async fn send(call: &CallContext<'_>, action: &StepAction) -> Result<CallOutput, EtcdError> {
+pub(super) async fn send(call: &CallContext<'_>, action: &StepAction) -> Result<StepStats, EtcdError> {
     let CallContext { connection, permit, timeout, .. } = call;
     match action {
         StepAction::Compact { revision } => {
@@ -197,7 +196,7 @@ pub(super) async fn send(call: &CallContext<'_>, action: &StepAction) -> Result<
         StepAction::CheckPerf { options } => return Box::pin(perf::call::send(call, options)).await,
         StepAction::Restart { .. } => {}
     }
-    Ok(CallOutput::default())
+    Ok(StepStats::default())
 }
 
 /// Returns the outcome of a call whose response was lost, as soon as the members show it.

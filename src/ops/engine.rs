@@ -21,7 +21,7 @@ pub(super) mod state;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::api::{CallOutput, CallResult, ClusterApi, PollScope};
+use self::api::{CallResult, ClusterApi, PollScope};
 use self::event::OperationEvent;
 use self::outcome::{OperationOutcome, StepOutcome, StepStats, StopPoint, StopReason};
 use self::pending_call::PendingCall;
@@ -43,7 +43,6 @@ type StepResult = Result<(StepOutcome, Duration), WaitError>;
 impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
     /// Carries the plan out. `by` is the user who confirmed it.
     pub async fn run(mut self, by: &str) -> OperationOutcome {
-        self.cluster.follow_stop(self.stop.clone());
         let record = if self.plan.changes_cluster() { self.cluster.record_mark().await } else { None };
         let written =
             self.journal.append(JournalLine::from_plan(self.cluster.now(), &self.plan, by, record)).await;
@@ -102,6 +101,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             Err(WaitError::Stopped(reason)) => return Some(self.stopped(reason, "before")),
             Err(WaitError::Ended(end)) => return Some(end),
         };
+        // The defragmentation goes on without a move that the user has not asked for.
+        let is_optional = self.is_move_before_defrag() && self.plan.request.leader_move().is_none();
         let missed = match end {
             StepOutcome::Done => {
                 rolling.has_started |= self.step().action.is_rolling();
@@ -117,8 +118,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             StepOutcome::Unknown(reason) => {
                 return Some(OperationOutcome::Unknown(format!("{title}: {reason}")));
             }
-            // The defragmentation goes on without a move that the user has not asked for.
-            _ if self.is_move_before_defrag() && self.plan.request.leader_move().is_none() => return None,
+            StepOutcome::Skipped(_) | StepOutcome::Failed(_) if is_optional => return None,
             StepOutcome::Skipped(reason) => OperationOutcome::CheckFailed(format!("{title}: {reason}")),
             StepOutcome::Failed(reason) => OperationOutcome::Failed(format!("{title}: {reason}")),
         };
@@ -186,7 +186,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let is_cancelled = matches!(&called.outcome, Err(EtcdError::Cancelled { .. }));
         let sent_at = self.cluster.clock().saturating_sub(called.duration);
         let mut took_ms = Some(u64::try_from(called.duration.as_millis()).unwrap_or(u64::MAX));
-        let mut output = CallOutput::default();
+        let mut output = StepStats::default();
         let end = match called.outcome {
             Ok(returned) => {
                 output = returned;
@@ -223,16 +223,14 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         if end == StepOutcome::Done && output.note.is_none() {
             output.note = self.describe_result(before, &after);
         }
-        let notes = [output.note, self.journal_error.take().map(|e| format!("warning: {e}"))];
+        let notes = [output.note.take(), self.journal_error.take().map(|e| format!("warning: {e}"))];
         let db_size_in = |view: &ClusterView| view.member(self.step().action.member()?)?.db_size();
         let stats = StepStats {
             before: db_size_in(before),
             after: db_size_in(&after),
             took_ms,
             note: notes.into_iter().flatten().reduce(|first, second| format!("{first}; {second}")),
-            file: output.file,
-            hashes: output.hashes,
-            perf: output.perf,
+            ..output
         };
         let end = self.end_step(end, stats).await;
         let is_partial = matches!(end, StepOutcome::Failed(_))
@@ -258,12 +256,12 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
 
     /// Returns what a compaction has freed, or why the leader was moved or not.
     fn describe_result(&self, before: &ClusterView, after: &ClusterView) -> Option<String> {
-        match (&self.step().action, self.choose_for_leader(before)) {
-            (_, Some(LeaderChoice::Stay(note))) => Some(note),
-            _ if self.is_move_before_defrag() => self.step().note.clone(),
-            (StepAction::Compact { .. }, _) if self.pending().is_empty() => {
-                self.describe_freed(before, after)
-            }
+        if let Some(LeaderChoice::Stay(note)) = self.choose_for_leader(before) {
+            return Some(note);
+        }
+        match self.step().action {
+            StepAction::MoveLeader { .. } if self.is_move_before_defrag() => self.step().note.clone(),
+            StepAction::Compact { .. } if self.pending().is_empty() => self.describe_freed(before, after),
             _ => None,
         }
     }

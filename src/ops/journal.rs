@@ -23,6 +23,7 @@ use tokio::task::spawn_blocking;
 
 pub use self::format::{JournalLine, LineContent};
 use super::plan::{Plan, Step, StepAction};
+use super::table::StepKind;
 use crate::host::host_name;
 use crate::model::ClusterId;
 use crate::model::text::{printable, printable_json};
@@ -108,7 +109,8 @@ impl JournalWriter for Journal {
     async fn append(&self, line: JournalLine<&Plan, &Step>) -> Result<(), JournalError> {
         let Some(file) = self.file.clone() else { return Ok(()) };
         if let LineContent::Confirmed { body: plan, .. } = line.content
-            && let Some(StepAction::Snapshot { file: snapshot, .. }) = plan.steps.first().map(|s| &s.action)
+            && let Some(StepAction::Snapshot { file: snapshot, .. }) =
+                plan.steps.iter().map(|s| &s.action).find(|action| action.kind() == StepKind::Snapshot)
         {
             let (state, directory) =
                 (files::directory_of(&self.path).to_owned(), snapshot.with_file_name(""));

@@ -161,8 +161,12 @@ async fn check_lock_during_long_defragmentation(ttl: Duration) {
     let journals = tempfile::tempdir().unwrap();
     let cluster = confirmed.plan().cluster;
     let journal = Journal::open(journals.path(), cluster).unwrap();
-    let live_cluster = LiveCluster::new(dialer(&test.cluster), cluster, test.poll_watch.poll().handle())
-        .with_lock(Some(lock));
+    let live_cluster = LiveCluster::new(
+        dialer(&test.cluster),
+        test.poll_watch.poll().handle(),
+        confirmed.plan(),
+        Some(lock),
+    );
     let (_stop, stop) = watch::channel(None);
     let progress = watch::Sender::new(Progress::default());
     let (event_sender, mut events) = tokio::sync::mpsc::unbounded_channel();

@@ -186,7 +186,7 @@ async fn run_etcdtop(cluster: &Sandbox, poll: &ClusterPoller, move_leader: bool)
     let confirmed = confirm(plan, &AccessMode::ReadWrite, "bench")?;
     let directory = tempfile::tempdir()?;
     let dialer = Dialer::new(cluster.access().clone(), &cluster.endpoints())?;
-    let live_cluster = LiveCluster::new(dialer, id, poll.handle());
+    let live_cluster = LiveCluster::new(dialer, poll.handle(), confirmed.plan(), None);
     let journal = Journal::open(directory.path(), id)?;
     let (_stop, stop) = watch::channel(None);
     let (event_sender, mut events) = tokio::sync::mpsc::unbounded_channel();

@@ -138,7 +138,8 @@ pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, 
         |holder: &str| stderr_line!("etcdtop: waiting: {holder} is saving a snapshot of this cluster");
     let limit = SNAPSHOT_TIMEOUT + poll.handle().view().max_work_time();
     let prepared = launch::prepare(confirmed, directory, dialer, poll.handle(), limit, on_wait);
-    let prepared = Activity::new("taking the locks").run(Box::pin(prepared)).await?;
+    let prepared = Activity::new("taking the locks").run(Box::pin(prepared)).await;
+    let prepared = prepared.map_err(|e| NotStarted::Locked(e.to_string()))?;
     for warning in &prepared.warnings {
         print_note(prepared.confirmed.plan(), &format!("etcdtop: warning: {warning}"));
     }

@@ -1,6 +1,5 @@
 //! The cluster as the engine needs it. `LiveCluster` is the real one; tests use a simulated one.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +9,9 @@ use tokio::sync::watch;
 use super::announcement::Announcement;
 use super::event::{Progress, StopRequest};
 use super::lock::LockError;
+use super::outcome::StepStats;
 use crate::etcd::{EtcdError, Permit};
-use crate::model::hashes::HashCheck;
 use crate::model::{ClusterView, MemberId, RecordMark};
-use crate::ops::operations::perf::report::PerfReport;
 use crate::ops::plan::StepAction;
 pub(crate) use crate::poll::PollScope;
 
@@ -23,27 +21,12 @@ pub struct CallResult {
     pub via: Option<MemberId>,
     /// Time from sending until the response or the timeout.
     pub duration: Duration,
-    pub outcome: Result<CallOutput, EtcdError>,
+    pub outcome: Result<StepStats, EtcdError>,
 }
 
 impl CallResult {
-    pub(in crate::ops) const fn without_call(outcome: Result<CallOutput, EtcdError>) -> Self {
+    pub(in crate::ops) const fn without_call(outcome: Result<StepStats, EtcdError>) -> Self {
         Self { via: None, duration: Duration::ZERO, outcome }
-    }
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CallOutput {
-    pub note: Option<String>,
-    /// A snapshot was saved to this file.
-    pub file: Option<PathBuf>,
-    pub hashes: Option<HashCheck>,
-    pub perf: Option<Box<PerfReport>>,
-}
-
-impl CallOutput {
-    pub(in crate::ops) fn with_note(note: String) -> Self {
-        Self { note: Some(note), ..Self::default() }
     }
 }
 
@@ -55,8 +38,6 @@ pub trait ClusterApi: Send {
     fn record_mark(&mut self) -> impl Future<Output = Option<RecordMark>> + Send {
         std::future::ready(None)
     }
-    /// Lets an action that consists of many calls end between two of them.
-    fn follow_stop(&mut self, _: watch::Receiver<Option<StopRequest>>) {}
     /// Polls the members, and returns only what they reported after this call began.
     /// With metrics, `metrics_requested_at` is `None` for a member that has not returned them in this poll.
     fn refresh_view(&mut self, scope: PollScope) -> impl Future<Output = Arc<ClusterView>> + Send;
@@ -77,7 +58,7 @@ pub trait ClusterApi: Send {
         &mut self,
         action: &StepAction,
     ) -> impl Future<Output = Result<Self::Target, EtcdError>> + Send;
-    /// Sends an action and waits for the response.
+    /// Sends an action and waits for the response. `stop` ends an action of many calls between two of them.
     fn execute(
         &mut self,
         target: Self::Target,
@@ -85,9 +66,10 @@ pub trait ClusterApi: Send {
         action: &StepAction,
         timeout: Duration,
         progress: &watch::Sender<Progress>,
+        stop: &watch::Receiver<Option<crate::ops::StopRequest>>,
     ) -> impl Future<Output = CallResult> + Send;
     /// Waits until the work of a dropped [`Self::execute`] has ended. Returns its output if the work was completed anyway.
-    fn cancel(&mut self) -> impl Future<Output = Option<CallOutput>> + Send {
+    fn cancel(&mut self) -> impl Future<Output = Option<StepStats>> + Send {
         std::future::ready(None)
     }
     /// Removes the cluster lock, if this process holds it. No action may follow.

@@ -20,24 +20,6 @@ pub(in crate::ops) struct CallContext<'a> {
     /// Calls that can take minutes use it. The others have a fixed timeout.
     pub(in crate::ops) timeout: Duration,
     pub(in crate::ops) progress: &'a watch::Sender<Progress>,
-    pub(in crate::ops) stop: Option<&'a watch::Receiver<Option<StopRequest>>>,
+    pub(in crate::ops) stop: &'a watch::Receiver<Option<StopRequest>>,
     pub(in crate::ops) save: &'a SaveHandle,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lost_connection_is_no_refusal() {
-        for (cause, is_unreachable) in [
-            (EtcdError::ConnectionLost { reason: "reset".into() }, true),
-            (EtcdError::Timeout { after: CALL_TIMEOUT }.not_sent(), true),
-            (EtcdError::PermissionDenied, false),
-            (EtcdError::NoLeader, false),
-        ] {
-            let error = PlanError::from_read(&cause, String::new());
-            assert_eq!(matches!(error, PlanError::Unreachable(_)), is_unreachable, "{cause}");
-        }
-    }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use thiserror::Error;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinError, JoinHandle, JoinSet, spawn_blocking};
+use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
 
 use super::api::ClusterApi;
 use super::live_cluster::LiveCluster;
@@ -15,6 +15,7 @@ use crate::config::{Settings, env};
 use crate::etcd::Dialer;
 use crate::ops::journal::other_operation::describe_owner;
 use crate::ops::journal::{self, Journal, JournalError, OperationOutcome, history};
+use crate::ops::table::StepKind;
 use crate::ops::{AccessMode, ConfirmedPlan, Engine, EngineTimeouts, OperationEvent, Progress, StopRequest};
 use crate::poll::PollHandle;
 
@@ -25,8 +26,6 @@ pub enum LaunchError {
     Journal(#[from] JournalError),
     #[error(transparent)]
     Lock(#[from] LockError),
-    #[error("internal error while the journal was opened: {0}")]
-    Internal(JoinError),
 }
 
 /// The channels to an engine that runs in a task. Dropping them does not stop it.
@@ -81,6 +80,7 @@ pub async fn prepare(
     let cluster = plan.cluster;
     let is_exclusive = plan.is_exclusive();
     let deadline = Instant::now() + snapshot_timeout;
+    let path = directory.clone();
     let opened = spawn_blocking(move || {
         let open = if is_exclusive { Journal::open } else { Journal::open_for_snapshot };
         let report = Once::new();
@@ -89,30 +89,33 @@ pub async fn prepare(
                 Err(JournalError::Locked { holder }) if !is_exclusive && Instant::now() < deadline => {
                     report.call_once(|| on_wait(&holder));
                 }
-                Err(error @ JournalError::Io { .. }) => {
-                    return Ok((Journal::default(), Vec::new(), vec![error.to_string()]));
-                }
                 opened => break opened?,
             }
         };
         // No other process of this host writes it now: all its operations have ended. Other hosts may share the directory.
         let history = history::read(&directory, cluster);
         let of_host = history.operations.into_iter().filter(|past| past.host == history.this_host);
-        Ok((journal, of_host.map(|past| past.plan).collect(), Vec::new()))
+        Ok((journal, of_host.map(|past| past.plan).collect()))
     });
-    let opened: Result<_, JournalError> = opened.await.map_err(LaunchError::Internal)?;
-    let (journal, ended, mut warnings) = opened?;
+    let mut warnings = Vec::new();
+    let (journal, ended) =
+        match opened.await.unwrap_or_else(|e| Err(JournalError::Io { path, reason: e.into() })) {
+            Err(error @ JournalError::Io { .. }) => {
+                warnings.push(error.to_string());
+                (Journal::default(), Vec::new())
+            }
+            opened => opened?,
+        };
     let mut lock = None;
     if is_exclusive {
-        let owner = describe_owner(&confirmed.plan().title);
+        let owner = describe_owner(&plan.title);
         let taken = ClusterLock::acquire(dialer.clone(), poll.clone(), &confirmed, &owner, ended, lock::TTL);
         let (held, problem) = Box::pin(taken).await?;
         lock = Some(held);
         warnings.extend(problem.map(|e| e.to_string()));
     }
-    let changes_members = confirmed.plan().steps.iter().any(|s| s.action.member_change().is_some());
-    let new_members = changes_members.then(|| poll.follow_new_members(confirmed.plan().joining_urls()));
-    let live_cluster = LiveCluster::new(dialer, cluster, poll).with_lock(lock).with_plan(confirmed.plan());
+    let new_members = plan.has_step(StepKind::Member).then(|| poll.follow_new_members(plan.joining_urls()));
+    let live_cluster = LiveCluster::new(dialer, poll, plan, lock);
     Ok(PreparedOperation { confirmed, warnings, live_cluster, journal, new_members })
 }
 

@@ -7,10 +7,11 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 
 use super::announcement::Announcement;
-use super::api::{CallOutput, CallResult, ClusterApi, PollScope};
+use super::api::{CallResult, ClusterApi, PollScope};
 use super::call::CallContext;
 use super::event::{Progress, StopRequest};
 use super::lock::{ClusterLock, LockError, reachable_voters};
+use super::outcome::StepStats;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
 use crate::model::{ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView, RecordMark};
 use crate::ops::dispatch;
@@ -36,39 +37,26 @@ pub struct LiveCluster {
     poll: PollHandle,
     save: SaveHandle,
     lock: Option<ClusterLock>,
+    /// Only such a plan needs [`Self::scrape_learners`].
     changes_members: bool,
+    /// Only such a plan counts hidden voters.
     defragments: bool,
     responding_peers: Vec<MemberId>,
-    stop: Option<watch::Receiver<Option<StopRequest>>>,
 }
 
 impl LiveCluster {
-    /// `dialer` is that of the poller.
-    pub fn new(dialer: Dialer, cluster: ClusterId, poll: PollHandle) -> Self {
+    /// `dialer` is that of the poller. The `lock` is held until the operation has ended.
+    pub fn new(dialer: Dialer, poll: PollHandle, plan: &Plan, lock: Option<ClusterLock>) -> Self {
         Self {
             dialer,
-            cluster,
+            cluster: plan.cluster,
             poll,
             save: SaveHandle::default(),
-            lock: None,
-            changes_members: false,
-            defragments: false,
+            lock,
+            changes_members: plan.has_step(StepKind::Member),
+            defragments: plan.has_step(StepKind::Defragment),
             responding_peers: Vec::new(),
-            stop: None,
         }
-    }
-
-    /// Holds the cluster lock until the operation has ended.
-    #[must_use]
-    pub fn with_lock(self, lock: Option<ClusterLock>) -> Self {
-        Self { lock, ..self }
-    }
-
-    /// Only a plan that changes members needs [`Self::scrape_learners`], and only a defragmentation counts hidden voters.
-    #[must_use]
-    pub(in crate::ops) fn with_plan(self, plan: &Plan) -> Self {
-        let changes_members = plan.has_step(StepKind::Member);
-        Self { changes_members, defragments: plan.has_step(StepKind::Defragment), ..self }
     }
 
     /// Only the lock shows that another job defragments a hidden member. Under NOSPACE there is none, and the plan has warned of that.
@@ -189,10 +177,6 @@ impl ClusterApi for LiveCluster {
         SnapshotLister::new(self.poll.clone()).record().await.as_ref().map(RecordMark::new)
     }
 
-    fn follow_stop(&mut self, stop: watch::Receiver<Option<StopRequest>>) {
-        self.stop = Some(stop);
-    }
-
     async fn refresh_view(&mut self, scope: PollScope) -> Arc<ClusterView> {
         let counts_hidden = self.counts_hidden_voters();
         // A closed peer port takes seconds, so a poll of `Status` reuses the last results.
@@ -263,23 +247,23 @@ impl ClusterApi for LiveCluster {
         action: &StepAction,
         timeout: Duration,
         progress: &watch::Sender<Progress>,
+        stop: &watch::Receiver<Option<crate::ops::StopRequest>>,
     ) -> CallResult {
         let (member, connection) = match target {
             CallTarget::Member(member, connection) => (member, *connection),
             CallTarget::NotNeeded(reason) => {
-                return CallResult::without_call(Ok(CallOutput::with_note(reason.into())));
+                return CallResult::without_call(Ok(StepStats::with_note(reason.into())));
             }
         };
         self.save = SaveHandle::default();
         let sent_at = self.clock();
         let Self { cluster, ref dialer, ref poll, ref save, .. } = *self;
-        let stop = self.stop.as_ref();
         let call = CallContext { connection, permit, cluster, dialer, poll, timeout, progress, stop, save };
         let outcome = Box::pin(dispatch::send(&call, action)).await;
         CallResult { via: Some(member), duration: self.clock().saturating_sub(sent_at), outcome }
     }
 
-    async fn cancel(&mut self) -> Option<CallOutput> {
+    async fn cancel(&mut self) -> Option<StepStats> {
         self.save.cancel().await
     }
 
@@ -360,14 +344,15 @@ mod tests {
         let mut view = healthy(1);
         let endpoint = crate::model::Endpoint::parse(&hung.local_addr().unwrap().to_string()).unwrap();
         view.members[0].endpoint = Some(endpoint.clone());
-        let (member, cluster) = (view.members[0].id.unwrap(), view.cluster_id.unwrap());
+        let member = view.members[0].id.unwrap();
+        let plan = crate::testing::defrag_plan(&view, &crate::ops::PlanRequest::HashCheck);
         let access = crate::etcd::ConnectionOptions {
             dial_timeout: Duration::from_millis(100),
             command_timeout: Duration::from_millis(100),
             ..crate::etcd::ConnectionOptions::default()
         };
         let dialer = Dialer::new(access, &[endpoint]).unwrap();
-        let live = LiveCluster::new(dialer, cluster, PollHandle::still(view));
+        let live = LiveCluster::new(dialer, PollHandle::still(view), &plan, None);
         let error = live.connect_to(member, &StepAction::Defragment { member }).await.unwrap_err();
         assert!(matches!(error, EtcdError::NotSent(_)) && !error.is_outcome_unknown(), "{error:?}");
         assert!(error.to_string().contains("nothing was sent"), "{error}");

@@ -89,6 +89,12 @@ pub struct StepStats {
     pub perf: Option<Box<PerfReport>>,
 }
 
+impl StepStats {
+    pub(in crate::ops) fn with_note(note: String) -> Self {
+        Self { note: Some(note), ..Self::default() }
+    }
+}
+
 /// Why an operation is asked to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -118,13 +124,6 @@ pub struct StopPoint {
     pub cause: StopReason,
     /// Position relative to a step, such as `before defragment m2`.
     pub place: String,
-}
-
-impl StopPoint {
-    /// Returns whether the program ended, and no user decided to stop.
-    pub(in crate::ops) fn is_resumable(&self) -> bool {
-        self.cause == StopReason::ProgramEnds
-    }
 }
 
 impl fmt::Display for StopPoint {

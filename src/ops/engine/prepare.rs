@@ -42,8 +42,7 @@ struct Preparation {
     started_at: Duration,
     deadline: Duration,
     reorders: usize,
-    /// The last error of a connection. The engine reports it only once.
-    last_error: Option<EtcdError>,
+    has_connect_failed: bool,
 }
 
 /// Why one attempt did not prepare the step.
@@ -83,7 +82,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let is_started = phase == StepPhase::Started;
         let started_at = self.cluster.clock();
         let deadline = started_at + self.prepare_timeout();
-        let mut preparation = Preparation { is_started, started_at, deadline, reorders: 0, last_error: None };
+        let mut preparation =
+            Preparation { is_started, started_at, deadline, reorders: 0, has_connect_failed: false };
         loop {
             match self.attempt(&mut preparation).await {
                 Ok(prepared) => return Ok(prepared),
@@ -148,7 +148,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     async fn claim_step(&mut self, step: &Step, preparation: &Preparation) -> Result<(), WaitError> {
         self.cluster.check_lock(&step.action).await?;
         let is_worth_naming = self.steps.len() > 1 || step.action.defragmented_member().is_some();
-        if is_worth_naming && preparation.last_error.is_none() {
+        if is_worth_naming && !preparation.has_connect_failed {
             self.announce(&step.title, AnnouncedState::Running).await;
         }
         Ok(())
@@ -159,9 +159,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         if !error.is_transient() || self.cluster.clock() >= preparation.deadline {
             return Ok(());
         }
-        if preparation.last_error.replace(error.clone()).as_ref() != Some(error) {
-            self.report_waiting(error.to_string());
-        }
+        preparation.has_connect_failed = true;
+        self.report_waiting(error.to_string());
         Err(Obstacle::Temporary)
     }
 

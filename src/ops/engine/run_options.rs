@@ -72,6 +72,7 @@ impl TimeWindow {
         let trimmed = text.trim();
         let (span, utc) = trimmed.strip_suffix('Z').map_or((trimmed, false), |span| (span, true));
         let (from, to) = span.split_once('-').ok_or_else(|| fail("it has no -"))?;
+        let parse_time = |text: &str| Time::strptime("%H:%M", text.trim()).ok();
         let from = parse_time(from).ok_or_else(|| fail("the start is not a time"))?;
         let to = if to.trim() == "24:00" { Some(Time::midnight()) } else { parse_time(to) };
         let to = to.ok_or_else(|| fail("the end is not a time"))?;
@@ -96,16 +97,6 @@ impl TimeWindow {
     pub fn is_open(&self, at: Timestamp) -> bool {
         self.contains(at, &TimeZone::system())
     }
-}
-
-fn parse_time(text: &str) -> Option<Time> {
-    let (hour, minute) = text.trim().split_once(':')?;
-    Time::new(two_digits(hour)?, two_digits(minute)?, 0, 0).ok()
-}
-
-fn two_digits(text: &str) -> Option<i8> {
-    let is_valid = matches!(text.len(), 1 | 2) && text.bytes().all(|b| b.is_ascii_digit());
-    if is_valid { text.parse().ok() } else { None }
 }
 
 impl fmt::Display for TimeWindow {

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::api::{CallOutput, ClusterApi, PollScope};
+use super::api::{ClusterApi, PollScope};
 use super::event::OperationEvent;
-use super::outcome::StepOutcome;
+use super::outcome::{StepOutcome, StepStats};
 use super::pending_call::{LostCall, PendingCall};
 use super::state::{Engine, WaitError};
 use crate::etcd::EtcdError;
@@ -53,7 +53,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         &mut self,
         before: &ClusterView,
         mut pending: PendingCall,
-        output: &mut CallOutput,
+        output: &mut StepStats,
     ) -> StepOutcome {
         let action = self.step().action.clone();
         let timeout = self.timeouts.outcome_timeout;

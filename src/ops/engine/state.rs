@@ -48,6 +48,7 @@ pub struct Engine<C, J, F> {
     /// The first failed write of the journal, until a step has reported it.
     pub(in crate::ops) journal_error: Option<JournalError>,
     pub(in crate::ops) has_journal_failed: bool,
+    waiting_reason: String,
     pub(in crate::ops) restart_turn: RestartTurn,
     /// The defragmentations that have ended, for the cluster lock.
     pub(in crate::ops) ended_defragmentations: Vec<AnnouncedStep>,
@@ -113,6 +114,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             longest_stall: None,
             journal_error: None,
             has_journal_failed: false,
+            waiting_reason: String::new(),
             restart_turn: RestartTurn::default(),
             ended_defragmentations: Vec::new(),
             announced_at: None,
@@ -149,22 +151,27 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         self.stop_reason().map_or(Ok(()), |reason| Err(WaitError::Stopped(reason)))
     }
 
+    /// Reports nothing if the last event has the same reason.
     pub(in crate::ops) fn report_waiting(&mut self, reason: String) {
-        (self.report)(OperationEvent::Waiting { step: self.current, reason });
+        if self.waiting_reason != reason {
+            self.waiting_reason.clone_from(&reason);
+            (self.report)(OperationEvent::Waiting { step: self.current, reason });
+        }
     }
 
     /// Sends one call. [`StopMode::AtOnce`] cancels a call that changes nothing, such as a snapshot. Only [`StopMode::Abandon`] ends
     /// the wait for any other.
     pub(super) async fn call(&mut self, target: C::Target) -> CallResult {
-        let permit = &self.permit;
+        let mut stop = self.stop.clone();
         let action = &self.steps[self.current].action;
         let sent_at = self.cluster.clock();
-        let call = self.cluster.execute(target, permit, action, self.timeouts.call_timeout, &self.progress);
+        let timeout = self.timeouts.call_timeout;
+        let call = self.cluster.execute(target, &self.permit, action, timeout, &self.progress, &self.stop);
         let min_mode = if action.changes_cluster() { StopMode::Abandon } else { StopMode::AtOnce };
         let reason = tokio::select! {
             biased;
             called = call => return called,
-            reason = stop_requested(&mut self.stop, min_mode) => reason.to_string(),
+            reason = stop_requested(&mut stop, min_mode) => reason.to_string(),
         };
         let outcome = if action.changes_cluster() {
             Err(EtcdError::Abandoned { reason })
@@ -189,6 +196,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
 
     /// The operation goes on after an error: a full disk is often the reason for it.
     pub(super) async fn write(&mut self, event: &OperationEvent) {
+        self.waiting_reason.clear();
         if let Some(line) = JournalLine::from_event(self.cluster.now(), &self.plan.id, &self.steps, event) {
             let written = self.journal.append(line).await;
             self.check_journal(written);
@@ -224,7 +232,6 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let mut deadline = self.cluster.clock() + timeout;
         let mut lowest_lag = u64::MAX;
         let mut good_polls = 0;
-        let mut reported = String::new();
         loop {
             let view = self.poll_view(scope).await.map_err(WaitError::Stopped)?;
             match condition(&self.plan, &view) {
@@ -249,10 +256,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                         )));
                     }
                     self.check_stop()?;
-                    if refusal.reason != reported {
-                        self.report_waiting(refusal.reason.clone());
-                        reported = refusal.reason;
-                    }
+                    self.report_waiting(refusal.reason);
                 }
             }
             self.pause(scope).await;

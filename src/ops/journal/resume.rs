@@ -3,7 +3,7 @@
 use super::history::{OperationHistory, PastOperation};
 use crate::model::ClusterView;
 use crate::ops::dispatch;
-use crate::ops::engine::outcome::OperationOutcome;
+use crate::ops::engine::outcome::{OperationOutcome, StopReason};
 use crate::ops::plan::PlanRequest;
 use crate::ops::plan::builder::PlanError;
 use crate::ops::table::StepKind;
@@ -27,7 +27,8 @@ impl PastOperation {
             // The members may have different versions or flags now.
             Some(_) if self.has_done_kind(StepKind::Restart) => true,
             Some(OperationOutcome::StoppedByUser(point)) => {
-                point.is_resumable() && self.request.as_ref().is_none_or(|r| r.properties().can_resume)
+                point.cause == StopReason::ProgramEnds
+                    && self.request.as_ref().is_none_or(|r| r.properties().can_resume)
             }
             Some(_) => false,
         }

@@ -69,7 +69,7 @@ pub async fn run_with_events(
     let id = plan.cluster;
     let name = plan.confirm_name.clone();
     let confirmed = confirm(plan, &AccessMode::ReadWrite, &name).unwrap();
-    let live_cluster = LiveCluster::new(dialer.clone(), id, poll);
+    let live_cluster = LiveCluster::new(dialer.clone(), poll, confirmed.plan(), None);
     let journal = Journal::open(journals, id).unwrap();
     let (_stop, stop) = watch::channel(None);
     let (event_sender, mut event_receiver) = tokio::sync::mpsc::unbounded_channel();

@@ -6,6 +6,7 @@ use proptest::collection::vec;
 use super::sim::SimJournal;
 use super::*;
 use crate::model::{MemberId, MemberView};
+use crate::ops::engine::outcome::StepStats;
 use crate::ops::operations::member::{MemberChange, MemberRequest, NewMember};
 use crate::ops::plan::CheckResult;
 use crate::ops::plan::planner::{self, PlanInput};
@@ -141,6 +142,7 @@ impl ClusterApi for &mut MemberSim {
         action: &StepAction,
         after: Duration,
         _: &watch::Sender<Progress>,
+        _: &watch::Receiver<Option<crate::ops::StopRequest>>,
     ) -> CallResult {
         let fault = self.call_faults.pop().unwrap_or(CallFault::Nothing);
         if matches!(fault, CallFault::Nothing | CallFault::LostResponse) {
@@ -154,7 +156,7 @@ impl ClusterApi for &mut MemberSim {
             }
         }
         CallResult::without_call(match fault {
-            CallFault::Nothing => Ok(CallOutput::default()),
+            CallFault::Nothing => Ok(StepStats::default()),
             CallFault::NotReady => Err(EtcdError::NotReady { reason: "unhealthy cluster" }),
             CallFault::LostRequest | CallFault::LostResponse => Err(EtcdError::Timeout { after }),
         })

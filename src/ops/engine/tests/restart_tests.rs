@@ -8,6 +8,7 @@ use proptest::collection::vec;
 use super::sim::{SimJournal, full_cluster};
 use super::*;
 use crate::model::{Bytes, MemberView};
+use crate::ops::engine::outcome::StepStats;
 use crate::ops::journal::operation::Operation;
 use crate::ops::operations::restart::{InstructionKind, RestartGoal, RestartRequest};
 use crate::ops::plan::planner::{self, PlanError, PlanInput};
@@ -163,10 +164,11 @@ impl ClusterApi for &mut RestartSim {
         action: &StepAction,
         _: Duration,
         _: &watch::Sender<Progress>,
+        _: &watch::Receiver<Option<crate::ops::StopRequest>>,
     ) -> CallResult {
         assert!(matches!(action, StepAction::MoveLeader { .. }));
         self.view.leader = action.member();
-        CallResult::without_call(Ok(CallOutput::default()))
+        CallResult::without_call(Ok(StepStats::default()))
     }
 
     async fn sleep(&mut self, time: Duration) {

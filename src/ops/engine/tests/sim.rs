@@ -7,6 +7,7 @@ use jiff::Timestamp;
 
 use super::*;
 use crate::model::{Alarm, AlarmKind, MemberId, MemberState, Role};
+use crate::ops::engine::outcome::StepStats;
 use crate::ops::engine::run_options::RunOptions;
 use crate::ops::plan::guard::{AccessMode, confirm};
 use crate::ops::plan::planner::{self, PlanInput};
@@ -284,6 +285,7 @@ impl ClusterApi for SimCluster {
         action: &StepAction,
         _: Duration,
         _: &watch::Sender<Progress>,
+        _: &watch::Receiver<Option<crate::ops::StopRequest>>,
     ) -> CallResult {
         assert!(permit.covers(self.view.cluster_id));
         let is_raised = |kind| self.view.alarm_member_ids(kind).next().is_some();
@@ -349,7 +351,7 @@ impl ClusterApi for SimCluster {
                 let i = self.index(*member);
                 if self.view.members[i].state.is_responding() {
                     self.defragment(*member);
-                    Ok(CallOutput::default())
+                    Ok(StepStats::default())
                 } else {
                     timeout
                 }
@@ -359,13 +361,13 @@ impl ClusterApi for SimCluster {
                 if self.view.members[i].state.is_healthy() {
                     self.set_leader(Some(i));
                 }
-                Ok(CallOutput::default())
+                Ok(StepStats::default())
             }
             (_, StepAction::Disarm { alarm, .. }) => {
                 self.view.alarms.retain(|a| a.kind != *alarm);
-                Ok(CallOutput::default())
+                Ok(StepStats::default())
             }
-            _ => Ok(CallOutput::default()),
+            _ => Ok(StepStats::default()),
         };
         CallResult { via, duration: Duration::from_secs(2), outcome }
     }

@@ -96,14 +96,11 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             Some(_) => Duration::from_secs(86_400),
             None => self.timeouts.outcome_timeout,
         });
-        let mut is_reported = false;
         loop {
             let view = self.poll_view(PollScope::StatusAndMetrics).await.map_err(WaitError::Stopped)?;
             let Some(reason) = snapshot_of(self.step(), &view) else { return Ok(None) };
-            if !std::mem::replace(&mut is_reported, true) {
-                self.report_waiting(reason.clone());
-            }
-            if let Some(order) = self.defragment_another_first(&view).filter(|_| may_reorder) {
+            self.report_waiting(reason.clone());
+            if may_reorder && let Some(order) = self.defragment_another_first(&view) {
                 return Ok(Some(order));
             }
             self.check_stop()?;

@@ -11,10 +11,10 @@ use crate::etcd::{Connection, Dialer, EtcdError};
 use crate::model::keys::successor;
 use crate::model::units::thousands;
 use crate::model::{Bytes, Revision};
-use crate::ops::engine::api::CallOutput;
 use crate::ops::engine::call::CallContext;
 use crate::ops::engine::event::Progress;
 use crate::ops::engine::lock::voter_for_reads;
+use crate::ops::engine::outcome::StepStats;
 use crate::ops::plan::builder::PlanError;
 use crate::poll::PollHandle;
 
@@ -102,8 +102,8 @@ pub(in crate::ops) async fn send(
     call: &CallContext<'_>,
     target: &DeleteTarget,
     size: &DeleteSize,
-) -> Result<CallOutput, EtcdError> {
-    Deletion { call, size }.run(target).await.map(CallOutput::with_note)
+) -> Result<StepStats, EtcdError> {
+    Deletion { call, size }.run(target).await.map(StepStats::with_note)
 }
 
 struct Deletion<'a> {
@@ -149,7 +149,7 @@ impl Deletion<'_> {
     }
 
     fn check_stop(&self) -> Result<(), EtcdError> {
-        if self.call.stop.is_some_and(|stop| stop.borrow().is_some()) {
+        if self.call.stop.borrow().is_some() {
             return Err(EtcdError::Incomplete { reason: "the deletion was stopped".into() });
         }
         Ok(())

@@ -2,10 +2,11 @@
 
 use super::checks::check_before;
 use crate::etcd::EtcdError;
+use crate::etcd::mutate::CALL_TIMEOUT;
 use crate::model::member::join_labels;
 use crate::model::{AlarmKind, ClusterView, MemberId, MemberState, Quota};
-use crate::ops::engine::api::CallOutput;
 use crate::ops::engine::call::CallContext;
+use crate::ops::engine::outcome::StepStats;
 use crate::ops::operations::defrag::plan::advise_on_hidden;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::Condition;
@@ -118,10 +119,10 @@ pub(in crate::ops) async fn send(
     call: &CallContext<'_>,
     member: Option<MemberId>,
     kind: AlarmKind,
-) -> Result<CallOutput, EtcdError> {
+) -> Result<StepStats, EtcdError> {
     let view = call.poll.view();
     for alarm in view.alarms.iter().filter(|a| a.kind == kind && member.is_none_or(|m| a.member == m)) {
-        call.connection.disarm(call.permit, alarm.member, kind).await?;
+        call.connection.disarm(call.permit, alarm.member, kind, CALL_TIMEOUT).await?;
     }
-    Ok(CallOutput::default())
+    Ok(StepStats::default())
 }

@@ -3,8 +3,8 @@
 use crate::etcd::EtcdError;
 use crate::model::member::join_labels;
 use crate::model::{ClusterId, ClusterView, MemberState};
-use crate::ops::engine::api::CallOutput;
 use crate::ops::engine::call::CallContext;
+use crate::ops::engine::outcome::StepStats;
 use crate::ops::plan::builder::PlanBuilder;
 use crate::ops::plan::conditions::{Condition, WAIT, not_yet, same_cluster};
 use crate::ops::plan::{StepAction, Subject};
@@ -45,8 +45,8 @@ pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView) -> Co
     same_cluster(view, cluster)
 }
 
-pub(in crate::ops) async fn send(call: &CallContext<'_>) -> Result<CallOutput, EtcdError> {
+pub(in crate::ops) async fn send(call: &CallContext<'_>) -> Result<StepStats, EtcdError> {
     let checked = run_hash_check(&call.poll.view(), call.poll, call.dialer).await;
     let hashes = checked.map_err(|error| EtcdError::Unreachable { reason: error.to_string() }.not_sent())?;
-    Ok(CallOutput { note: Some(hashes.describe()), hashes: Some(hashes), ..CallOutput::default() })
+    Ok(StepStats { note: Some(hashes.describe()), hashes: Some(hashes), ..StepStats::default() })
 }

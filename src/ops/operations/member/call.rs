@@ -8,8 +8,8 @@ use crate::etcd::mutate::CALL_TIMEOUT;
 use crate::etcd::{Connection, EtcdError};
 use crate::model::ClusterView;
 use crate::model::ListedMember;
-use crate::ops::engine::api::CallOutput;
 use crate::ops::engine::call::CallContext;
+use crate::ops::engine::outcome::StepStats;
 use crate::poll::PollHandle;
 
 /// Returns the view, if its member list is the current one. The poller's list can be some seconds old, and the quorum is computed from it.
@@ -35,7 +35,7 @@ pub(in crate::ops) async fn verify_member_list(
 pub(in crate::ops) async fn send(
     call: &CallContext<'_>,
     change: &MemberChange,
-) -> Result<CallOutput, EtcdError> {
+) -> Result<StepStats, EtcdError> {
     let CallContext { connection, permit, .. } = call;
     match change {
         MemberChange::AddLearner { peer_urls } => connection.add_member(permit, peer_urls, true).await,
@@ -52,5 +52,5 @@ pub(in crate::ops) async fn send(
         MemberChange::RemoveMember { member } => connection.remove_member(permit, *member).await,
         MemberChange::WaitForJoin { .. } => Ok(()),
     }?;
-    Ok(CallOutput::default())
+    Ok(StepStats::default())
 }

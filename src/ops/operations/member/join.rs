@@ -82,22 +82,16 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             PlanRequest::Member(MemberRequest::Replace { member, .. }) => Some(member),
             _ => None,
         };
-        let mut reported = String::new();
         let note = loop {
             let view = self.poll_view(PollScope::Status).await.map_err(WaitError::Stopped)?;
             match join_state(self.plan.cluster, &view, &peer_urls, old) {
                 JoinState::Joined(note) => break note,
-                JoinState::Waiting(reason) if reason == reported => {}
-                JoinState::Waiting(reason) => {
-                    self.report_waiting(reason.clone());
-                    reported = reason;
-                }
+                JoinState::Waiting(reason) => self.report_waiting(reason),
             }
             self.check_stop()?;
             self.cluster.sleep(POLL_INTERVAL).await;
         };
         self.start_step().await;
-        let stats = StepStats { note: Some(note), ..StepStats::default() };
-        Ok(Some(self.end_step(StepOutcome::Done, stats).await))
+        Ok(Some(self.end_step(StepOutcome::Done, StepStats::with_note(note)).await))
     }
 }

@@ -22,7 +22,6 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         else {
             return Ok(());
         };
-        let mut reported = String::new();
         let mut last_sample: Option<(Duration, Option<u64>)> = None;
         loop {
             let view = self.poll_view(PollScope::Status).await.map_err(WaitError::Stopped)?;
@@ -36,11 +35,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                     member_at(&view, &peer_urls).filter(|m| m.state.is_healthy()).and_then(|m| lag(&view, m));
                 let rate = last_sample
                     .and_then(|(at, before)| Some(describe_rate(before?, lag?, now.saturating_sub(at))));
-                let line = format!("{reason}{}", rate.unwrap_or_default());
-                if line != reported {
-                    self.report_waiting(line.clone());
-                }
-                (reported, last_sample) = (line, Some((now, lag)));
+                self.report_waiting(format!("{reason}{}", rate.unwrap_or_default()));
+                last_sample = Some((now, lag));
             }
             self.cluster.sleep(POLL_INTERVAL).await;
         }

@@ -17,10 +17,10 @@ use crate::etcd::{Connection, Dialer, EtcdError, LeaseId};
 use crate::model::keys::{KUBERNETES_ROOTS, prefix_end};
 use crate::model::units::{span, thousands};
 use crate::model::{ClusterId, ClusterView, Revision};
-use crate::ops::engine::api::CallOutput;
 use crate::ops::engine::call::CallContext;
 use crate::ops::engine::event::Progress;
 use crate::ops::engine::lock::{self, voter_for_reads};
+use crate::ops::engine::outcome::StepStats;
 use crate::ops::operations::delete::call::{MAX_PAUSE, NO_PERMISSION};
 use crate::ops::operations::delete::{format_keys, reclaim_commands};
 use crate::ops::plan::builder::PlanError;
@@ -84,7 +84,7 @@ fn describe(error: &EtcdError) -> String {
 pub(in crate::ops) async fn send(
     call: &CallContext<'_>,
     options: &PerfOptions,
-) -> Result<CallOutput, EtcdError> {
+) -> Result<StepStats, EtcdError> {
     PerfCheck { call, options }.run().await
 }
 
@@ -102,7 +102,7 @@ struct PerfCheck<'a> {
 }
 
 impl PerfCheck<'_> {
-    async fn run(&self) -> Result<CallOutput, EtcdError> {
+    async fn run(&self) -> Result<StepStats, EtcdError> {
         let mut leases = Vec::new();
         let mut micros = Vec::new();
         let writing = Box::pin(async {
@@ -125,7 +125,7 @@ impl PerfCheck<'_> {
             Ok(elapsed) => match PerfReport::new(self.options.load, micros, elapsed) {
                 Some(report) if is_clean => {
                     let perf = Some(Box::new(report));
-                    return Ok(CallOutput { perf, ..CallOutput::with_note(note) });
+                    return Ok(StepStats { perf, ..StepStats::with_note(note) });
                 }
                 _ => format!("ended after {writes} writes; {note}"),
             },
@@ -138,7 +138,7 @@ impl PerfCheck<'_> {
         let mut poll = self.call.poll.clone();
         let term = poll.view().term;
         loop {
-            if let Some(request) = self.call.stop.and_then(|stop| *stop.borrow()) {
+            if let Some(request) = *self.call.stop.borrow() {
                 return request.reason.to_string();
             }
             let view = poll.view();

@@ -6,8 +6,8 @@ use crate::etcd::EtcdError;
 use crate::model::text::shell_quoted;
 use crate::model::units::{percent, thousands};
 use crate::model::{Bytes, ClusterView, MemberView};
-use crate::ops::engine::api::CallOutput;
 use crate::ops::engine::call::CallContext;
+use crate::ops::engine::outcome::StepStats;
 use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::compact::plan::COMPACTION_IS_FINAL;
 use crate::ops::operations::defrag::DefragOptions;
@@ -157,9 +157,9 @@ pub(in crate::ops) fn remaining(
 }
 
 /// Sends the test write, which shows that the cluster accepts writes again.
-pub(in crate::ops) async fn send(call: &CallContext<'_>, key: &str) -> Result<CallOutput, EtcdError> {
+pub(in crate::ops) async fn send(call: &CallContext<'_>, key: &str) -> Result<StepStats, EtcdError> {
     call.connection.test_write(call.permit, key).await?;
-    Ok(CallOutput::with_note(format!("put and deleted {key}")))
+    Ok(StepStats::with_note(format!("put and deleted {key}")))
 }
 
 #[cfg(test)]

@@ -17,9 +17,9 @@ use crate::host::{HostFiles, is_same_file};
 use crate::model::revisions::format_revision;
 use crate::model::units::thousands;
 use crate::model::{Bytes, MemberId, MemberView, Revision, UntrustedText};
-use crate::ops::engine::api::CallOutput;
 use crate::ops::engine::call::CallContext;
 use crate::ops::engine::event::Progress;
+use crate::ops::engine::outcome::StepStats;
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::plan::{StepAction, VerifyLevel};
 use crate::os::PathRule;
@@ -59,14 +59,14 @@ impl Drop for PartFile {
 pub struct SaveHandle {
     is_cancelled: Arc<AtomicBool>,
     /// Is locked until the thread has ended. Holds the output of a completed save.
-    output: Arc<tokio::sync::Mutex<Option<CallOutput>>>,
+    output: Arc<tokio::sync::Mutex<Option<StepStats>>>,
     /// Holds the file while it is written, so that a dropped future does not wait for the disk.
     part: Arc<tokio::sync::Mutex<Option<PartFile>>>,
 }
 
 impl SaveHandle {
     /// Cancels the save and waits until its thread has ended, for 30 s at most. Returns the output if the snapshot was already complete.
-    pub async fn cancel(&self) -> Option<CallOutput> {
+    pub async fn cancel(&self) -> Option<StepStats> {
         self.is_cancelled.store(true, Ordering::Relaxed);
         self.remove_part().await;
         timeout(STREAM_TIMEOUT, self.output.lock()).await.ok()?.take()
@@ -94,7 +94,7 @@ pub(in crate::ops) async fn send(
     call: &CallContext<'_>,
     member: MemberId,
     options: SaveOptions,
-) -> Result<CallOutput, EtcdError> {
+) -> Result<StepStats, EtcdError> {
     let CallContext { connection, save: handle, progress, .. } = call;
     let SaveOptions { file, numbered, verify } = options;
     let view = call.poll.view();
@@ -237,7 +237,7 @@ fn finalize(
     mut metadata: SnapshotMetadata,
     summaries: Option<&LeafSummaries>,
     is_cancelled: &Arc<AtomicBool>,
-) -> Result<CallOutput, EtcdError> {
+) -> Result<StepStats, EtcdError> {
     // The checksum was right, so the member itself has the damage.
     let invalid = |reason: String| EtcdError::LocalFile {
         reason: format!("the member sent an invalid database: {reason}"),
@@ -288,7 +288,7 @@ fn finalize(
         metadata.verified
     );
     let note = [vec![note], warnings].concat().join("; warning: ");
-    Ok(CallOutput { note: Some(note), file: Some(file.clone()), ..CallOutput::default() })
+    Ok(StepStats { note: Some(note), file: Some(file.clone()), ..StepStats::default() })
 }
 
 /// Removes the partial files of interrupted operations of this host, and only files that the journal names. Returns their paths.
