@@ -19,8 +19,19 @@ use crate::model::text::printable;
 use crate::model::{Bytes, Endpoint, MemberState, MemberStatus, MemberView, Term};
 use crate::poll::PollOptions;
 
-const STATUS_COLUMNS: &str = "ENDPOINT, ID, VERSION, DB SIZE, IS LEADER, IS LEARNER, RAFT TERM, \
-    RAFT INDEX, RAFT APPLIED INDEX, ERRORS";
+const STATUS_COLUMNS: &[&str] = &[
+    "ENDPOINT",
+    "ID",
+    "VERSION",
+    "DB SIZE",
+    "IS LEADER",
+    "IS LEARNER",
+    "RAFT TERM",
+    "RAFT INDEX",
+    "RAFT APPLIED INDEX",
+    "ERRORS",
+];
+const HEALTH_COLUMNS: &[&str] = &["ENDPOINT", "HEALTH", "TOOK", "ERROR"];
 
 #[derive(Args, Debug)]
 pub struct EndpointArgs {
@@ -67,10 +78,7 @@ pub(super) fn run(global: &GlobalArgs, args: &EndpointArgs) -> Result<Exit> {
                     exit = Exit::Failed;
                     stderr_line!("{endpoint} is unhealthy: {e}");
                     if args.query == EndpointQuery::Health {
-                        rows.push(format!(
-                            "{endpoint}, false, , {}",
-                            printable(&e.to_string()).replace(',', ";")
-                        ));
+                        rows.push(vec![endpoint.to_string(), "false".into(), String::new(), e.to_string()]);
                         entries.push(json!({"endpoint": endpoint, "health": false, "error": e.to_string()}));
                     }
                 }
@@ -78,8 +86,8 @@ pub(super) fn run(global: &GlobalArgs, args: &EndpointArgs) -> Result<Exit> {
         }
         let text = match (args.query, write_out.as_deref()) {
             (EndpointQuery::Status, Some("table")) => format_table(STATUS_COLUMNS, &rows),
-            (EndpointQuery::Health, Some("table")) => format_table("ENDPOINT, HEALTH, TOOK, ERROR", &rows),
-            (EndpointQuery::Status, _) => rows.into_iter().map(|row| row + "\n").collect(),
+            (EndpointQuery::Health, Some("table")) => format_table(HEALTH_COLUMNS, &rows),
+            (EndpointQuery::Status, _) => rows.iter().map(|row| row.join(", ") + "\n").collect(),
             (EndpointQuery::Health, _) => entries.iter().filter_map(healthy_line).collect(),
         };
         print_result(format, &text, &entries)?;
@@ -93,18 +101,21 @@ fn endpoint_of(member: &MemberView) -> Result<Endpoint> {
 }
 
 /// Returns the status as a row of [`STATUS_COLUMNS`], and as JSON.
-async fn read_status(dialer: &Dialer, endpoint: &Endpoint) -> Result<(String, Value)> {
+async fn read_status(dialer: &Dialer, endpoint: &Endpoint) -> Result<(Vec<String>, Value)> {
     let s = dialer.connect(endpoint).await?.status(dialer.options().command_timeout).await?;
     let MemberStatus { member_id, version, is_learner, raft_term: Term(term), .. } = &s;
-    let row = format!(
-        "{endpoint}, {:x}, {version}, {}, {}, {is_learner}, {term}, {}, {}, {}",
-        member_id.0,
+    let row = vec![
+        endpoint.to_string(),
+        format!("{:x}", member_id.0),
+        version.to_string(),
         or_dash(s.db_size.map(decimal_size)),
-        s.leader == Some(*member_id),
-        s.raft_index.0,
-        s.raft_applied_index.0,
-        s.errors.iter().join(" ")
-    );
+        (s.leader == Some(*member_id)).to_string(),
+        is_learner.to_string(),
+        term.to_string(),
+        s.raft_index.0.to_string(),
+        s.raft_applied_index.0.to_string(),
+        s.errors.iter().join(" "),
+    ];
     let status = json!({
         "header": {
             "cluster_id": s.cluster_id.0, "member_id": member_id.0, "revision": s.revision, "raft_term": term,
@@ -118,7 +129,7 @@ async fn read_status(dialer: &Dialer, endpoint: &Endpoint) -> Result<(String, Va
 }
 
 /// Returns the result as a row and as JSON. As in etcdctl, any alarm is an error.
-async fn read_health(dialer: &Dialer, endpoint: &Endpoint) -> Result<(String, Value)> {
+async fn read_health(dialer: &Dialer, endpoint: &Endpoint) -> Result<(Vec<String>, Value)> {
     let limit = dialer.options().command_timeout;
     let connection = dialer.connect(endpoint).await?;
     let took = format!("{:?}", connection.time_read(limit).await?);
@@ -126,7 +137,8 @@ async fn read_health(dialer: &Dialer, endpoint: &Endpoint) -> Result<(String, Va
     if let Some(alarm) = connection.status(limit).await.iter().flat_map(MemberStatus::alarms).next() {
         bail!("Active Alarm(s): {}", alarm.kind);
     }
-    Ok((format!("{endpoint}, true, {took}, "), json!({"endpoint": endpoint, "health": true, "took": took})))
+    let entry = json!({"endpoint": endpoint, "health": true, "took": took});
+    Ok((vec![endpoint.to_string(), "true".into(), took, String::new()], entry))
 }
 
 fn healthy_line(entry: &Value) -> Option<String> {
@@ -136,16 +148,17 @@ fn healthy_line(entry: &Value) -> Option<String> {
 }
 
 /// Scripts count the bars and the lines of this table.
-fn format_table(columns: &str, rows: &[String]) -> String {
-    let head = cells(columns);
-    let text = table(&head.iter().map(String::as_str).collect_vec(), rows.iter().map(|row| cells(row)), &[]);
+fn format_table(columns: &[&str], rows: &[Vec<String>]) -> String {
+    let head = with_bars(columns);
+    let rows = rows.iter().map(|row| with_bars(row));
+    let text = table(&head.iter().map(String::as_str).collect_vec(), rows, &[]);
     let (head, body) = text.split_once('\n').unwrap_or_default();
     let border: String = head.chars().map(|c| if c == '|' { '+' } else { '-' }).collect();
     format!("{border}\n{head}\n{border}\n{body}{border}\n")
 }
 
-fn cells(row: &str) -> Vec<String> {
-    row.split(", ").chain([""]).map(|cell| format!("| {cell}")).collect()
+fn with_bars(cells: &[impl AsRef<str>]) -> Vec<String> {
+    cells.iter().map(AsRef::as_ref).chain([""]).map(|cell| format!("| {cell}")).collect()
 }
 
 fn decimal_size(size: Bytes) -> String {

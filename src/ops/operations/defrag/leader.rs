@@ -29,9 +29,11 @@ impl PlanBuilder<'_> {
         if !self.plan.has_step(StepKind::Defragment) || self.input.view.voter_count() < 2 {
             return;
         }
+        if !can_move_leader(&self.input.view) {
+            return self.add_consequence("This host cannot move the leader.");
+        }
         let limit = short_duration(MAX_LEADER_STALL);
         self.add_consequence(match self.plan.request.leader_move() {
-            _ if !can_move_leader(&self.input.view) => "This host cannot move the leader.".into(),
             Some(true) => "The leader is moved before its defragmentation. A few writes can fail.".into(),
             Some(false) => "The leader is not moved. Short leases can expire during its turn.".into(),
             None => format!("The leader is moved first only if it would stall for more than {limit}."),
@@ -99,12 +101,13 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let choice = self.choose_for_leader(view)?;
         let mut steps = self.steps[self.current..].to_vec();
         let last = steps.iter().rposition(|s| s.action.defragmented_member().is_some())?;
-        match choice {
-            _ if last > 0 => steps[..=last].rotate_left(1),
-            LeaderChoice::Move(step) if self.reason_to_skip(view).is_none() => steps.insert(0, *step),
-            _ => return None,
+        if last > 0 {
+            steps[..=last].rotate_left(1);
+            return Some(steps);
         }
-        Some(steps)
+        let LeaderChoice::Move(step) = choice else { return None };
+        steps.insert(0, *step);
+        self.reason_to_skip(view).is_none().then_some(steps)
     }
 }
 

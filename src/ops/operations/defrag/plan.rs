@@ -110,11 +110,11 @@ impl<'a> PlanBuilder<'a> {
             return;
         }
         let Some(line) = find_full_quota(view, options) else { return };
-        match options.rule {
-            Some(_) if self.plan.steps.is_empty() => self.plan.missing.push(line),
-            // The value can be from before a compaction, because no client writes.
-            _ if view.has_no_space() => {}
-            _ => self.warn(line),
+        if options.rule.is_some() && self.plan.steps.is_empty() {
+            self.plan.missing.push(line);
+        } else if !view.has_no_space() {
+            // Under NOSPACE the value can be from before a compaction, because no client writes.
+            self.warn(line);
         }
     }
 

@@ -202,7 +202,8 @@ impl DefragRule {
 
     /// Returns whether the result can depend on the quota.
     pub(super) fn needs_quota(&self) -> bool {
-        self.0.contains("dbQuota") || self.0.contains("dbFragmented")
+        let mut words = self.0.split(|c: char| !c.is_ascii_alphabetic());
+        words.any(|word| matches!(word, "dbQuota" | "dbQuotaUsage" | "dbFragmented"))
     }
 
     /// Returns `None` unless the rule is false for the member with this size in use. `quota` is assumed for a member that
