@@ -11,6 +11,7 @@ use crate::etcd::discovery::DiscoveryError;
 use crate::keys::KeysError;
 use crate::kubectl::PluginError;
 use crate::ops::operations::restore::{RestoreError, SurvivorError};
+use crate::ops::plan::planner::PlanError;
 use crate::os::NeedsLinuxError;
 use crate::recording::recorder::RecorderError;
 
@@ -56,9 +57,11 @@ impl Exit {
             || error.downcast_ref().is_some_and(RestoreError::is_usage)
             || matches!(error.downcast_ref(), Some(RecorderError::Exists(_)));
         let is_refused = error.is::<SurvivorError>()
+            || matches!(error.downcast_ref(), Some(PlanError::Impossible(_)))
             || matches!(error.downcast_ref(), Some(PluginError::Refused(_)))
             || matches!(error.downcast_ref(), Some(KeysError::NoDirectory(_)));
         let is_unreachable = error.is::<DiscoveryError>()
+            || matches!(error.downcast_ref(), Some(PlanError::Unreachable(_)))
             || error.is::<PluginError>()
             || matches!(error.downcast_ref(), Some(KeysError::NoMember));
         if is_usage {

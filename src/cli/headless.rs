@@ -22,22 +22,21 @@ pub(super) use self::confirmation::format_checks;
 use self::old_snapshots::OldSnapshots;
 use self::prepare::ConfirmedRun;
 use self::progress::ProgressPrinter;
-use self::report::{EventJson, RunEvent, RunReport, RunResult};
+use self::report::{RunEvent, RunReport, RunResult};
 use super::connect::{output_format, warn};
 use super::exit::Exit;
 use super::output::{self, print, print_json, warn_if_unwritten};
 use super::runtime::{Deadline, Interruption, deadline_after, run_async, unless_interrupted, wait_for_end};
 use crate::config::{OutputFormat, Settings};
 use crate::model::text::printable;
-use crate::model::units::short_duration;
 use crate::model::{ClusterId, ClusterView};
-use crate::ops::EngineTimeouts;
 use crate::ops::engine::launch::{PreparedOperation, launch};
 use crate::ops::engine::outcome::OperationOutcome;
 use crate::ops::engine::run_options::RunOptions;
 use crate::ops::journal::operation::Operation;
 use crate::ops::plan::planner::PlanError;
 use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
+use crate::ops::{EngineTimeouts, StopReason};
 use crate::os::signals::Signals;
 use crate::poll::ClusterPoller;
 
@@ -45,6 +44,7 @@ use crate::poll::ClusterPoller;
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// One for each other host of a cluster with seven members.
 const MAX_LOCK_RACES: usize = 6;
+const DURING_REMOVAL: &str = "while old snapshots were removed; no new one was saved";
 
 #[derive(Clone, Debug)]
 pub(super) struct PlanCommand<'a> {
@@ -157,20 +157,14 @@ impl CommandRun {
             }
             // For example a hung disk, or an unanswered prompt.
             NotStarted::Interrupted(Interruption::Timeout(limit)) => {
-                let limit = short_duration(limit);
-                let reason = format!("timed out after {limit} (--timeout) before anything was started");
+                let reason = format!("{} before anything was started", StopReason::Timeout(limit));
                 (Exit::Refused, RunResult::Refused, reason)
             }
             NotStarted::InterruptedRemoval(Interruption::Signal(number)) => {
-                let reason = "stopped by a signal while old snapshots were removed; no new one was saved";
-                (Exit::Signal(number), RunResult::Stopped, reason.to_owned())
+                (Exit::Signal(number), RunResult::Stopped, format!("stopped by a signal {DURING_REMOVAL}"))
             }
             NotStarted::InterruptedRemoval(Interruption::Timeout(limit)) => {
-                let limit = short_duration(limit);
-                let reason = format!(
-                    "timed out after {limit} (--timeout) while old snapshots were removed; no new one was saved"
-                );
-                (Exit::Failed, RunResult::Failed, reason)
+                (Exit::Failed, RunResult::Failed, format!("{} {DURING_REMOVAL}", StopReason::Timeout(limit)))
             }
         };
         self.set_result(exit, result, &reason);
@@ -223,13 +217,11 @@ impl CommandRun {
     /// Prints the report. With `-o jsonl` it is the last line of the stream.
     pub(super) fn print(&self, format: OutputFormat) {
         let report = self.report();
-        warn_if_unwritten(match format {
-            OutputFormat::Table => print(&confirmation::format_result(self, &report)),
-            OutputFormat::Json => print_json(&report),
-            OutputFormat::Jsonl => {
-                print_json(&EventJson { at: report.finished_at, event: RunEvent::Ended(&report) })
-            }
-        });
+        match format {
+            OutputFormat::Table => warn_if_unwritten(print(&confirmation::format_result(self, &report))),
+            OutputFormat::Json => warn_if_unwritten(print_json(&report)),
+            OutputFormat::Jsonl => RunEvent::Ended(&report).print(format),
+        }
     }
 }
 

@@ -8,18 +8,16 @@ use std::time::Duration;
 
 use color_eyre::Result;
 use itertools::Itertools;
-use jiff::Timestamp;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::old_snapshots::OldSnapshots;
-use super::report::{self, EventJson, RunEvent};
+use super::report::RunEvent;
 use super::{CommandRun, NotStarted, PlanCommand, confirmation, other_job, print_note};
 use crate::cli::connect::{access, describe_change, is_reachable, output_format, poll_cluster};
-use crate::cli::output::{print_json, warn_if_unwritten};
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
 use crate::cli::upgrade_check;
-use crate::config::{OutputFormat, Settings, journal_directory, snapshot_dir};
+use crate::config::{Settings, journal_directory, snapshot_dir};
 use crate::dashboard::keymap;
 use crate::dashboard::state::ActionId;
 use crate::diagnose::{DiagnosisInput, findings};
@@ -70,13 +68,7 @@ pub(super) async fn confirm_plan(
     let dialer = options.dialer.clone();
     let (poll, view) = poll_cluster(settings, options).await?;
     (run.cluster_id, run.cluster) = (view.cluster_id, settings.cluster_name(view.cluster_id));
-    if !is_reachable(&view) {
-        let mut reasons = view.members.iter().map(|m| {
-            let detail = m.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
-            format!("{}{detail}", m.describe_state())
-        });
-        return Err(NotStarted::Unreachable(format!("no member responds: {}", reasons.join("; "))));
-    }
+    require_reachable(&view)?;
     let mut request = request(&view)?;
     let planning = Activity::new("making the plan");
     dispatch::observe(&mut request, &dialer, &poll.handle()).await?;
@@ -104,9 +96,7 @@ pub(super) async fn confirm_plan(
     if let Some(warning) = interruption_warning(&history, &resume_key).filter(|_| !is_settled) {
         print_note(&plan, &format!("etcdtop: warning: {warning}"));
     }
-    if output_format(settings) == OutputFormat::Jsonl {
-        warn_if_unwritten(print_plan(&plan));
-    }
+    RunEvent::from_plan(&plan).print(output_format(settings));
     run.plan = Some(plan.clone());
     let mode = access_mode(settings);
     if plan.blocking_checks().next().is_none() {
@@ -129,6 +119,18 @@ pub(super) async fn confirm_plan(
     let typed = typed.map_err(|e| NotStarted::Refused(e.to_string()))?;
     let confirmed = confirm(plan, &mode, &typed).map_err(|e| NotStarted::Refused(e.to_string()))?;
     Ok(ConfirmedRun { confirmed, directory, dialer, poll, history })
+}
+
+/// Fails if no member responds, and names the state of each.
+pub(in crate::cli) fn require_reachable(view: &ClusterView) -> Result<(), PlanError> {
+    if is_reachable(view) {
+        return Ok(());
+    }
+    let mut reasons = view.members.iter().map(|m| match &m.detail {
+        Some(detail) => format!("{}: {detail}", m.describe_state()),
+        None => m.describe_state(),
+    });
+    Err(PlanError::Unreachable(format!("no member responds: {}", reasons.join("; "))))
 }
 
 /// Opens the journal and takes the locks. The poller must run until the operation has ended.
@@ -166,21 +168,6 @@ fn interruption_warning(history: &OperationHistory, resume_key: &str) -> Option<
         format!("the dashboard can resume it ({resume_key})")
     };
     Some(format!("{} was interrupted {}{place} {next}", open.title, open.describe_position()))
-}
-
-/// Prints the first line of a jsonl stream: the planned steps.
-fn print_plan(plan: &Plan) -> Result<()> {
-    print_json(&EventJson {
-        at: Timestamp::now(),
-        event: RunEvent::Planned {
-            cluster_id: plan.cluster,
-            plan: &plan.id,
-            title: &plan.title,
-            steps: report::planned_steps(plan),
-            skipped: &plan.skipped,
-            checks: &plan.checks,
-        },
-    })
 }
 
 /// Plans, and plans again for up to [`STEADY_TIMEOUT`] if the plan is blocked while a member or the leader is missing.

@@ -9,11 +9,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::prepare::without_numbers;
 use super::print_note;
-use super::report::{EventJson, RunEvent};
+use super::report::RunEvent;
 use crate::cli::connect::output_format;
-use crate::cli::output::{self, print_json, warn_if_unwritten};
+use crate::cli::output;
 use crate::cli::runtime::{Deadline, wait_for_deadline};
-use crate::config::{OnHangup, OutputFormat, Settings};
+use crate::config::{OnHangup, Settings};
 use crate::dashboard::ui::fit_columns;
 use crate::model::text::printable;
 use crate::model::units::age;
@@ -150,18 +150,12 @@ impl<'a> ProgressPrinter<'a> {
         mode
     }
 
-    fn print_json(&self, event: Option<RunEvent<'_>>) {
-        if output_format(self.settings) == OutputFormat::Jsonl
-            && let Some(event) = event
-        {
-            warn_if_unwritten(print_json(&EventJson { at: Timestamp::now(), event }));
-        }
-    }
-
     fn print_event(&mut self, event: OperationEvent) {
         let can_draw = output::is_stderr_flushed();
         self.operation.apply(event.clone(), Timestamp::now());
-        self.print_json(RunEvent::from_event(&event, &self.operation));
+        if let Some(json) = RunEvent::from_event(&event, &self.operation) {
+            json.print(output_format(self.settings));
+        }
         match event {
             OperationEvent::Waiting { reason, .. } => {
                 let words = without_numbers(&reason);
@@ -217,7 +211,7 @@ impl<'a> ProgressPrinter<'a> {
             && self.progress_printed_at.is_none_or(|at| at.elapsed() >= JSON_INTERVAL)
         {
             self.progress_printed_at = Some(Instant::now());
-            self.print_json(Some(RunEvent::Progress { bytes: done, of }));
+            RunEvent::Progress { bytes: done, of }.print(output_format(self.settings));
         }
     }
 
@@ -236,8 +230,7 @@ impl<'a> ProgressPrinter<'a> {
         if !self.is_terminal || !self.operation.is_running() {
             return;
         }
-        let width =
-            rustix::termios::tcgetwinsize(std::io::stderr()).map_or(80, |size| usize::from(size.ws_col));
+        let width = usize::from(output::terminal_width(std::io::stderr()).unwrap_or(80));
         let bar = format_bar(&self.operation, self.step_started_at.elapsed(), self.settings.ascii.value);
         // A full line would wrap, and the next bar would be drawn in the wrong line.
         let text = fit_bar(&printable(&bar), width.saturating_sub(1));

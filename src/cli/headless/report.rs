@@ -5,6 +5,8 @@ use std::path::Path;
 use jiff::Timestamp;
 use serde::Serialize;
 
+use crate::cli::output::{print_json, warn_if_unwritten};
+use crate::config::OutputFormat;
 use crate::model::{Bytes, ClusterId, MemberId};
 use crate::ops::OperationEvent;
 use crate::ops::engine::outcome::StepOutcome;
@@ -114,10 +116,10 @@ impl StepJson<'_> {
 
 /// A line of `-o jsonl`.
 #[derive(Serialize)]
-pub(super) struct EventJson<'a> {
-    pub(super) at: Timestamp,
+struct EventJson<'a> {
+    at: Timestamp,
     #[serde(flatten)]
-    pub(super) event: RunEvent<'a>,
+    event: RunEvent<'a>,
 }
 
 #[derive(Serialize)]
@@ -239,6 +241,18 @@ pub(super) fn reclaimed_bytes(steps: &[StepJson<'_>]) -> u64 {
 }
 
 impl<'a> RunEvent<'a> {
+    /// Prints nothing unless the format is `-o jsonl`.
+    pub(super) fn print(self, format: OutputFormat) {
+        if format == OutputFormat::Jsonl {
+            warn_if_unwritten(print_json(&EventJson { at: Timestamp::now(), event: self }));
+        }
+    }
+
+    pub(super) fn from_plan(plan: &'a Plan) -> Self {
+        let Plan { cluster, id, title, skipped, checks, .. } = plan;
+        Self::Planned { cluster_id: *cluster, plan: id, title, steps: planned_steps(plan), skipped, checks }
+    }
+
     /// Converts an event of the engine. `operation` must have applied it. The end has its own report.
     pub(super) fn from_event(event: &'a OperationEvent, operation: &'a Operation) -> Option<Self> {
         Some(match event {

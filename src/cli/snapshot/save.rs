@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf, absolute};
 
 use clap::{Args, ValueEnum, ValueHint};
 use color_eyre::Result;
+use color_eyre::eyre::eyre;
 use tokio::time::Instant;
 
 use super::copy::{self, CopyArgs, CopyTarget};
@@ -21,6 +22,7 @@ use crate::config::{OutputFormat, Settings, snapshot_dir};
 use crate::model::{ClusterId, ClusterView};
 use crate::ops::engine::run_options::RunOptions;
 use crate::ops::journal::history::call_with_timeout;
+use crate::ops::plan::planner::PlanError;
 use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
 use crate::os::files::directory_of;
 use crate::os::require_linux;
@@ -29,8 +31,6 @@ use crate::snapshot::{
     RetentionPolicy, SavedSnapshot, SnapshotMetadata, list, mark_other_clusters, mark_shared_ids, newest,
     warn_of_lower_revision,
 };
-
-const COMMAND: &str = "snapshot save";
 
 #[derive(Args, Debug)]
 pub struct SaveArgs {
@@ -78,28 +78,21 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     args.check_later_steps()?;
     args.run.start_output();
     warn(settings);
-    let metrics_file = args.run.metrics_file.as_deref();
     let (directory, name) = target(settings, args.path.as_deref())?;
-    let not_started = |exit| {
-        if let Some(file) = metrics_file {
-            metrics::write_failed_start(file, COMMAND, settings.context_name(), exit);
-        }
-        Ok(exit)
-    };
     // etcdtop creates its default directory. Of one that the user has set, or typed with a / at its end, it creates only the last
     // part: a missing parent is mostly a typing error.
     let is_default = args.path.is_none() && settings.snapshot_dir.is_none();
     let needed = if name.is_none() { directory.parent() } else { Some(directory.as_path()) };
     if !is_default && let Some(missing) = needed.filter(|path| is_missing(path)) {
-        stderr_line!("etcdtop: the directory {} does not exist: create it first", missing.display());
-        return not_started(Exit::Refused);
+        let reason = format!("the directory {} does not exist: create it first", missing.display());
+        return Err(PlanError::Impossible(reason).into());
     }
     // The rename would replace /dev/null, or the link /dev/stdout, for the whole host.
     if let Some(file) = name.as_ref().map(|name| directory.join(name))
         && (directory == Path::new("/dev") || file.exists() && !file.is_file())
     {
-        stderr_line!("etcdtop: {} is not a regular file: for a pipe, use snapshot save -", file.display());
-        return not_started(Exit::Refused);
+        let reason = format!("{} is not a regular file: for a pipe, use snapshot save -", file.display());
+        return Err(PlanError::Impossible(reason).into());
     }
     if name.as_ref().is_some_and(|name| [".gz", ".zst", ".zip", ".xz"].iter().any(|end| name.ends_with(end)))
     {
@@ -116,7 +109,7 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     };
     let mut run = run_async(async {
         let args = &ChangeArgs::for_snapshot(args.run.clone(), args.keep);
-        let command = PlanCommand { name: COMMAND, args, options: RunOptions::default() };
+        let command = PlanCommand { name: "snapshot save", args, options: RunOptions::default() };
         Box::pin(run_plan(settings, &command, request, Signals::listen()?)).await
     })?;
     // A real run saves the snapshot even if the copy will fail.
@@ -146,11 +139,7 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         if let Some(target) = args.copy_to.clone() {
             let args = CopyArgs { file: file.clone(), target, timeout: time_left() };
             let outcome = copy::run(&args, OutputFormat::Table);
-            let retry = outcome.is_err().then(|| args.retry_advice());
-            add_outcome(&mut run, "the copy", outcome);
-            if let Some(retry) = retry {
-                stderr_line!("etcdtop: {retry}");
-            }
+            add_outcome(&mut run, "the copy", outcome.map_err(|e| eyre!("{e:#}; {}", args.retry_advice())));
         }
         if args.verify == VerifyChoice::Drill && !matches!(run.exit, Exit::Signal(_)) {
             add_outcome(&mut run, "the restore drill", drill::run(file, OutputFormat::Table, time_left()));
@@ -167,7 +156,7 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         _ => run.print(format),
     }
     run.print_last_line();
-    if let Some(metrics_file) = metrics_file {
+    if let Some(metrics_file) = &args.run.metrics_file {
         let cluster = run.report().cluster_id;
         let name = settings.cluster_name(cluster);
         let newest = call_with_timeout(DIRECTORY_TIMEOUT, move || {

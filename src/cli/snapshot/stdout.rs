@@ -6,24 +6,25 @@ use std::io::IsTerminal;
 use std::os::fd::AsFd;
 
 use color_eyre::Result;
-use color_eyre::eyre::{OptionExt, eyre};
-use itertools::Itertools;
+use color_eyre::eyre::{OptionExt, WrapErr, eyre};
 use rustix::fs::{FileType, fstat};
 
 use super::save::{SaveArgs, VerifyChoice};
-use crate::cli::connect::{access, describe_change, is_reachable, poll_cluster, read_journal, warn};
+use crate::cli::connect::{access, describe_change, poll_cluster, read_journal, warn};
 use crate::cli::exit::Exit;
+use crate::cli::headless::prepare::require_reachable;
 use crate::cli::members::find_member;
 use crate::cli::output::activity_line;
 use crate::cli::runtime::{Interruption, deadline_after, run_async, unless_interrupted, wait_for_end};
 use crate::config::Settings;
 use crate::keys::KeyReader;
-use crate::model::MemberView;
 use crate::ops::operations::snapshot::stream::write_to_output;
-use crate::ops::plan::planner::{PlanInput, plan};
+use crate::ops::plan::planner::{PlanError, PlanInput, plan};
 use crate::ops::plan::{CheckResult, PlanRequest, VerifyLevel};
 use crate::os::signals::Signals;
 use crate::poll::PollOptions;
+
+const NOT_SAVED: &str = "no snapshot was saved";
 
 pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let needs_file = [
@@ -77,33 +78,21 @@ fn incomplete(reason: impl std::fmt::Display) -> color_eyre::Report {
     eyre!("{reason}. The output is not a valid snapshot: remove it, and save again")
 }
 
-fn refuse(reason: impl std::fmt::Display) -> Exit {
-    stderr_line!("etcdtop: no snapshot was saved: {reason}");
-    Exit::Refused
-}
-
 async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let options = PollOptions::discover(settings, access(settings)?).await?;
     let dialer = options.dialer.clone();
     let (poll, view) = poll_cluster(settings, options).await?;
-    let Some(cluster) = view.cluster_id.filter(|_| is_reachable(&view)) else {
-        let states = view.members.iter().map(MemberView::describe_state).join("; ");
-        stderr_line!("etcdtop: no member responds: {states}");
-        return Ok(Exit::Unreachable);
-    };
+    require_reachable(&view)?;
     // The plan chooses the member and makes the checks, as for a file. Its step is not used.
     let member = args.member.as_ref().map(|m| find_member(&view, m)).transpose()?;
     let request =
         PlanRequest::Snapshot { member, directory: ".".into(), name: None, verify: VerifyLevel::Fast };
     let history = read_journal(&view).unwrap_or_default();
-    let name = settings.cluster_name(Some(cluster));
+    let name = settings.cluster_name(view.cluster_id);
     let input = PlanInput { different_data: history.different_data, ..PlanInput::new(&view, &name, "") };
-    let plan = match plan(&request, &input) {
-        Ok(plan) => plan,
-        Err(error) => return Ok(refuse(error)),
-    };
+    let plan = plan(&request, &input).wrap_err(NOT_SAVED)?;
     if let Some(reason) = plan.blocking_checks().next() {
-        return Ok(refuse(reason));
+        return Err(PlanError::from(reason)).wrap_err(NOT_SAVED);
     }
     for check in plan.checks.iter().filter(|check| check.result == CheckResult::Warn) {
         stderr_line!("etcdtop: warning: {}", check.line);

@@ -1,7 +1,6 @@
 //! Receives the stream of a snapshot: the bbolt file in messages of 32 KiB, then the SHA-256 of it, 32 bytes. The stream can end early
 //! without an error: without the checksum it is incomplete.
 
-use std::collections::VecDeque;
 use std::fs::File;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -19,6 +18,7 @@ use crate::snapshot::TRAILER_SIZE;
 pub(super) const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 /// A program that uploads its input stops reading while it sends a part.
 const READER_TIMEOUT: Duration = Duration::from_secs(300);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Writes a snapshot of about `size` bytes into an open file, and checks its checksum. `path` is only for messages.
 pub async fn download(
@@ -52,7 +52,8 @@ pub(super) async fn copy(
     progress: &watch::Sender<Progress>,
 ) -> Result<WrittenSnapshot, EtcdError> {
     let mut stream = connection.snapshot(STREAM_TIMEOUT).await?;
-    let mut rate = TransferRate::start();
+    let started_at = Instant::now();
+    let mut reported_at = started_at;
     let mut announced = None;
     let mut activity = None;
     while let Some(message) = stream.next(STREAM_TIMEOUT).await? {
@@ -68,43 +69,17 @@ pub(super) async fn copy(
         activity
             .get_or_insert_with(|| Activity::with_size("receiving a snapshot", all.0))
             .advance(message.blob().len() as u64);
-        if rate.add(done) {
-            let per_second = rate.per_second();
+        if reported_at.elapsed() >= PROGRESS_INTERVAL {
+            reported_at = Instant::now();
+            let per_second = average_rate(done, started_at.elapsed());
             progress.send_replace(Progress::Bytes { done, of: Some(all), per_second });
         }
     }
     writer.finish().await
 }
 
-struct TransferRate {
-    /// Received bytes at times within the last 5 s, the oldest first.
-    samples: VecDeque<(Instant, Bytes)>,
-}
-
-impl TransferRate {
-    fn start() -> Self {
-        Self { samples: VecDeque::from([(Instant::now(), Bytes(0))]) }
-    }
-
-    /// Returns whether the progress is to be reported: ten times a second at most.
-    fn add(&mut self, done: Bytes) -> bool {
-        let now = Instant::now();
-        if self.samples.back().is_some_and(|(at, _)| now.duration_since(*at) < Duration::from_millis(100)) {
-            return false;
-        }
-        if self.samples.front().is_some_and(|(at, _)| now.duration_since(*at) > Duration::from_secs(5)) {
-            self.samples.pop_front();
-        }
-        self.samples.push_back((now, done));
-        true
-    }
-
-    /// Returns `None` in the first half second, when the rate says little.
-    fn per_second(&self) -> Option<Bytes> {
-        let (since, then) = self.samples.front()?;
-        let (now, done) = self.samples.back()?;
-        let micros = now.duration_since(*since).as_micros();
-        let per_second = u128::from(done.saturating_sub(*then).0) * 1_000_000 / micros.max(1);
-        (micros > 500_000).then(|| Bytes(u64::try_from(per_second).unwrap_or(u64::MAX)))
-    }
+/// Returns bytes a second, or `None` in the first half second, when the rate says little.
+fn average_rate(done: Bytes, time: Duration) -> Option<Bytes> {
+    let millis = u64::try_from(time.as_millis()).ok()?;
+    (millis > 500).then(|| Bytes(done.0.saturating_mul(1_000) / millis))
 }
