@@ -30,22 +30,6 @@ pub struct PrometheusSettings {
 }
 
 impl PrometheusSettings {
-    /// Returns the settings for a server without authentication, with the usual labels.
-    pub fn new(url: Sourced<Url>) -> Self {
-        Self {
-            url,
-            selector: None,
-            cluster_labels: DEFAULT_CLUSTER_LABELS.split(',').map(str::to_owned).collect(),
-            tenant: None,
-            token_file: None,
-            user: None,
-            password_file: None,
-            cacert: None,
-            cert: None,
-            key: None,
-        }
-    }
-
     /// Returns the URL for messages. It is safe to print.
     pub fn address(&self) -> String {
         self.url.value.as_str().trim_end_matches('/').to_owned()

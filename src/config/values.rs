@@ -80,20 +80,18 @@ pub(super) fn parse_text(text: &str) -> Result<String, ValueError> {
 }
 
 pub(super) fn parse_installation(text: &str) -> Result<InstallationKind, ValueError> {
-    text.parse().map_err(|_| {
-        let mut names: Vec<_> = InstallationKind::VARIANTS.iter().map(ToString::to_string).collect();
-        let last = names.pop().unwrap_or_default();
-        ValueError::UnknownChoice { others: names, last }
-    })
+    text.parse().map_err(|_| unknown_choice(InstallationKind::VARIANTS.iter().map(ToString::to_string)))
 }
 
 pub(super) fn parse_choice<T: ValueEnum>(text: &str) -> Result<T, ValueError> {
-    T::from_str(text, false).map_err(|_| {
-        let values = T::value_variants().iter().filter_map(T::to_possible_value);
-        let mut names: Vec<_> = values.map(|value| value.get_name().to_owned()).collect();
-        let last = names.pop().unwrap_or_default();
-        ValueError::UnknownChoice { others: names, last }
-    })
+    let values = T::value_variants().iter().filter_map(T::to_possible_value);
+    T::from_str(text, false).map_err(|_| unknown_choice(values.map(|value| value.get_name().to_owned())))
+}
+
+fn unknown_choice(names: impl Iterator<Item = String>) -> ValueError {
+    let mut others: Vec<_> = names.collect();
+    let last = others.pop().unwrap_or_default();
+    ValueError::UnknownChoice { others, last }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use color_eyre::Result;
 use color_eyre::eyre::{bail, ensure};
-use etcdtop::config::{Origin, PrometheusSettings, Sourced};
+use etcdtop::config::{HostFiles, Inputs, load_without_cluster};
 use etcdtop::prometheus::{PARALLEL_QUERIES, fleet_queries};
 use jiff::Timestamp;
 
@@ -50,7 +50,10 @@ fn generate(clusters: u64) -> GeneratedSeries {
 }
 
 fn queries_of_fleet(url: &str) -> Result<Vec<String>> {
-    Ok(fleet_queries(&PrometheusSettings::new(Sourced { value: url.parse()?, origin: Origin::Default })))
+    let flags = [("prometheus", url.to_owned())].into();
+    let inputs = Inputs { flags, context: None, config: None, env: &|_| None, host: HostFiles::this() };
+    let settings = load_without_cluster(&inputs)?.prometheus;
+    Ok(fleet_queries(&color_eyre::eyre::OptionExt::ok_or_eyre(settings, "the URL of Prometheus is empty")?))
 }
 
 fn curl(url: &str) -> Result<f64> {
