@@ -80,7 +80,7 @@ fn read_unchanged<T: Clone>(
 fn read_db(file: &Path) -> Reading<DbPosition> {
     let to_damage = |error| match error {
         SnapshotError::Damaged { damage, .. } => Some(damage.to_string().into()),
-        SnapshotError::Io { .. } | SnapshotError::NotAFile { .. } => None,
+        SnapshotError::Io { .. } => None,
     };
     let db = Snapshot::open(file).map_err(to_damage)?;
     let report = verify_file(&db, VerifyDepth::Full).map_err(to_damage)?;

@@ -5,7 +5,7 @@ use super::file::Snapshot;
 use super::lookup::last_entry_with_reader;
 use super::mvcc::{KeyValue, RevisionKey};
 use super::reader::PageReader;
-use super::tree::{Leaf, LeafVisitor, TreeWalker};
+use super::tree::TreeWalker;
 use crate::model::Revision;
 
 /// One put or delete of a key.
@@ -33,30 +33,13 @@ pub fn visit_changes(
     collect: &mut (dyn FnMut(Box<[u8]>, StoredChange) + Send),
 ) -> Result<(), Damage> {
     let walker = TreeWalker::new(snapshot);
-    for bucket in walker.buckets().iter().filter(|b| b.name == b"key") {
-        let new_search = || ChangeSearch { is_wanted, found: Vec::new() };
-        walker.visit_bucket(bucket, new_search, |part| {
-            for (key, change) in part.found {
-                collect(key, change);
-            }
-        });
-    }
-    walker.finish()
-}
-
-struct ChangeSearch<'a> {
-    is_wanted: ChangeFilter<'a>,
-    found: Vec<(Box<[u8]>, StoredChange)>,
-}
-
-impl LeafVisitor for ChangeSearch<'_> {
-    fn leaf(&mut self, leaf: &Leaf<'_>) {
-        for (change, kv) in leaf.changes() {
-            if (self.is_wanted)(kv.key, Revision(change.main)) {
-                self.found.push((kv.key.into(), StoredChange(change)));
-            }
+    let add = |found: &mut Vec<_>, change: RevisionKey, kv: &KeyValue<'_>| {
+        if is_wanted(kv.key, Revision(change.main)) {
+            found.push((kv.key.into(), StoredChange(change)));
         }
-    }
+    };
+    walker.fold_changes(add, |found| found.into_iter().for_each(|(key, change)| collect(key, change)));
+    walker.finish()
 }
 
 /// Reads single values. It keeps the pages that it read last, so one reader should serve many reads.

@@ -79,9 +79,6 @@ impl fmt::Display for Damage {
 pub enum SnapshotError {
     #[error("{}: {reason}", path.display())]
     Io { path: PathBuf, reason: io::Error },
-    /// The path is a directory, a device, a pipe or a socket.
-    #[error("{}: not a file", path.display())]
-    NotAFile { path: PathBuf },
     #[error("{}: {damage}", path.display())]
     Damaged { path: PathBuf, damage: Damage },
 }

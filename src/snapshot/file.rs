@@ -184,12 +184,7 @@ impl Snapshot {
 }
 
 fn open_file(path: &Path) -> Result<File, SnapshotError> {
-    files::open(path).map_err(|reason| match reason.kind() {
-        io::ErrorKind::InvalidInput | io::ErrorKind::IsADirectory => {
-            SnapshotError::NotAFile { path: path.to_owned() }
-        }
-        _ => SnapshotError::Io { path: path.to_owned(), reason },
-    })
+    files::open(path).map_err(|reason| SnapshotError::Io { path: path.to_owned(), reason })
 }
 
 fn unpack(file: &File, path: &Path) -> Result<Option<UnpackedFile>, SnapshotError> {

@@ -3,7 +3,7 @@
 use super::damage::Damage;
 use super::file::Snapshot;
 use super::mvcc::{KeyValue, RevisionKey};
-use super::tree::{Leaf, LeafVisitor, TreeWalker};
+use super::tree::TreeWalker;
 use crate::model::Revision;
 use crate::model::stored_key::StoredKey;
 
@@ -18,38 +18,24 @@ pub struct KeySearchResult {
 /// Ignores changes after `max_revision`.
 pub fn find_key(snapshot: &Snapshot, key: &[u8], max_revision: Revision) -> Result<KeySearchResult, Damage> {
     let walker = TreeWalker::new(snapshot);
-    let mut result = KeySearchResult::default();
-    for bucket in walker.buckets().iter().filter(|b| b.name == b"key") {
-        let new_search = || KeySearch { key, max_revision, result: KeySearchResult::default() };
-        walker.visit_bucket(bucket, new_search, |part| {
-            if part.result.last_value.is_some() {
-                result = part.result;
-            } else {
-                result.delete_revision = part.result.delete_revision.or(result.delete_revision);
-            }
-        });
-    }
-    walker.finish()?;
-    Ok(result)
-}
-
-struct KeySearch<'a> {
-    key: &'a [u8],
-    max_revision: Revision,
-    result: KeySearchResult,
-}
-
-impl LeafVisitor for KeySearch<'_> {
-    fn leaf(&mut self, leaf: &Leaf<'_>) {
-        for (change, kv) in
-            leaf.changes().filter(|(change, kv)| kv.key == self.key && change.main <= self.max_revision.0)
-        {
-            self.result.delete_revision = change.tombstone.then_some(Revision(change.main));
+    let add = |part: &mut KeySearchResult, change: RevisionKey, kv: &KeyValue<'_>| {
+        if kv.key == key && change.main <= max_revision.0 {
+            part.delete_revision = change.tombstone.then_some(Revision(change.main));
             if !change.tombstone {
-                self.result.last_value = Some(stored_key(change, &kv));
+                part.last_value = Some(stored_key(change, kv));
             }
         }
-    }
+    };
+    let mut result = KeySearchResult::default();
+    walker.fold_changes(add, |part| {
+        if part.last_value.is_some() {
+            result = part;
+        } else {
+            result.delete_revision = part.delete_revision.or(result.delete_revision);
+        }
+    });
+    walker.finish()?;
+    Ok(result)
 }
 
 pub(super) fn stored_key(change: RevisionKey, kv: &KeyValue<'_>) -> StoredKey {

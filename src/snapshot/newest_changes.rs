@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 
 use super::file::Snapshot;
-use super::mvcc::RevisionKey;
-use super::tree::{Leaf, LeafVisitor, TreeWalker};
+use super::mvcc::{KeyValue, RevisionKey};
+use super::tree::TreeWalker;
 
 /// Keys are stored as hashes, so that the memory does not depend on their length.
 pub(super) struct NewestChanges {
@@ -23,6 +23,10 @@ pub(super) struct NewestChange {
 }
 
 impl NewestChange {
+    fn append(&mut self, later: Self) {
+        *self = Self { changes: self.changes.saturating_add(later.changes), ..later };
+    }
+
     /// Returns whether the key exists at the newest revision.
     pub(super) const fn is_live(&self) -> bool {
         self.changes > 0 && !self.is_tombstone
@@ -36,18 +40,16 @@ impl NewestChange {
 impl NewestChanges {
     pub(super) fn read(snapshot: &Snapshot) -> Self {
         let hasher = RandomState::new();
+        let add = |part: &mut HashMap<u64, NewestChange>, at: RevisionKey, kv: &KeyValue<'_>| {
+            let change = NewestChange { main: at.main, sub: at.sub, changes: 1, is_tombstone: at.tombstone };
+            part.entry(hasher.hash_one(kv.key)).or_default().append(change);
+        };
         let mut by_hash: HashMap<u64, NewestChange> = HashMap::new();
-        let walker = TreeWalker::new(snapshot);
-        for bucket in walker.buckets().iter().filter(|b| b.name == b"key") {
-            let new_visitor = || ChangeVisitor { hasher: &hasher, by_hash: HashMap::new() };
-            walker.visit_bucket(bucket, new_visitor, |part| {
-                for (key, newest) in part.by_hash {
-                    let known = by_hash.entry(key).or_default();
-                    let changes = known.changes.saturating_add(newest.changes);
-                    *known = NewestChange { changes, ..newest };
-                }
-            });
-        }
+        TreeWalker::new(snapshot).fold_changes(add, |part| {
+            for (key, newest) in part {
+                by_hash.entry(key).or_default().append(newest);
+            }
+        });
         Self { hasher, by_hash }
     }
 
@@ -58,21 +60,5 @@ impl NewestChanges {
 
     pub(super) fn live_keys(&self) -> u64 {
         self.by_hash.values().filter(|newest| newest.is_live()).count() as u64
-    }
-}
-
-struct ChangeVisitor<'a> {
-    hasher: &'a RandomState,
-    by_hash: HashMap<u64, NewestChange>,
-}
-
-impl LeafVisitor for ChangeVisitor<'_> {
-    fn leaf(&mut self, leaf: &Leaf<'_>) {
-        for (revision, kv) in leaf.changes() {
-            let known = self.by_hash.entry(self.hasher.hash_one(kv.key)).or_default();
-            let changes = known.changes.saturating_add(1);
-            let RevisionKey { main, sub, tombstone } = revision;
-            *known = NewestChange { main, sub, changes, is_tombstone: tombstone };
-        }
     }
 }

@@ -260,7 +260,8 @@ fn branch_with_keys_below_its_range_is_damaged() {
 #[test]
 fn directory_and_missing_file_are_errors() {
     let directory = tempfile::tempdir().unwrap();
-    assert!(matches!(Snapshot::open(directory.path()), Err(SnapshotError::NotAFile { .. })));
+    let Err(SnapshotError::Io { reason, .. }) = Snapshot::open(directory.path()) else { panic!() };
+    assert_eq!(reason.kind(), std::io::ErrorKind::IsADirectory);
     assert!(matches!(Snapshot::open(&directory.path().join("none")), Err(SnapshotError::Io { .. })));
 }
 

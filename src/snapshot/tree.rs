@@ -57,6 +57,16 @@ pub(super) trait LeafVisitor: Send {
 }
 
 /// Checks of the tree itself need no visitor.
+struct ChangeFold<T, F>(T, F);
+
+impl<T: Send, F: Fn(&mut T, RevisionKey, &KeyValue<'_>) + Send> LeafVisitor for ChangeFold<T, F> {
+    fn leaf(&mut self, leaf: &Leaf<'_>) {
+        for (change, kv) in leaf.changes() {
+            (self.1)(&mut self.0, change, &kv);
+        }
+    }
+}
+
 impl LeafVisitor for () {}
 
 impl<F: FnMut(&Leaf<'_>) + Send> LeafVisitor for F {
@@ -244,6 +254,17 @@ impl<'a> TreeWalker<'a> {
                 thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             }
         });
+    }
+
+    /// Works like [`Self::visit_bucket`] for the bucket `key`. `add` adds each change to the result of its part.
+    pub(super) fn fold_changes<T: Default + Send>(
+        &self,
+        add: impl Fn(&mut T, RevisionKey, &KeyValue<'_>) + Sync,
+        mut collect: impl FnMut(T) + Send,
+    ) {
+        for bucket in self.buckets().iter().filter(|b| b.name == b"key") {
+            self.visit_bucket(bucket, || ChangeFold(T::default(), &add), |part| collect(part.0));
+        }
     }
 
     /// Visits all leaves of a bucket in the order of their keys, on this thread.

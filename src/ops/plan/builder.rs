@@ -239,4 +239,17 @@ mod tests {
             assert_eq!(name_to_type(name, "c1"), "c1", "{name:?}");
         }
     }
+
+    #[test]
+    fn lost_connection_is_no_refusal() {
+        for (cause, is_unreachable) in [
+            (EtcdError::ConnectionLost { reason: "reset".into() }, true),
+            (EtcdError::Timeout { after: std::time::Duration::ZERO }.not_sent(), true),
+            (EtcdError::PermissionDenied, false),
+            (EtcdError::NoLeader, false),
+        ] {
+            let error = PlanError::from_read(&cause, String::new());
+            assert_eq!(matches!(error, PlanError::Unreachable(_)), is_unreachable, "{cause}");
+        }
+    }
 }

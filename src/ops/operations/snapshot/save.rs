@@ -244,7 +244,7 @@ fn finalize(
     };
     let failed = |e: SnapshotError| match e {
         SnapshotError::Io { path, reason } => disk_error("cannot read", &path, &reason),
-        e => invalid(e.to_string()),
+        e @ SnapshotError::Damaged { .. } => invalid(e.to_string()),
     };
     let snapshot = Snapshot::open_cancellable(&part.path, Arc::clone(is_cancelled)).map_err(failed)?;
     let damages = match verify {
