@@ -10,7 +10,7 @@ use super::damage::{Damage, SnapshotError};
 use super::file::Snapshot;
 use super::mvcc::{KeyValue, RevisionKey};
 use super::newest_changes::NewestChanges;
-use super::tree::{Leaf, LeafVisitor, TreeWalker};
+use super::tree::{Leaf, TreeWalker};
 use crate::model::keys::{GroupSizes, GroupSums, LargestSums, Summable};
 use crate::model::{Bytes, Revision};
 
@@ -205,19 +205,14 @@ fn visit_entries(
 ) -> Result<(), Damage> {
     let walker = TreeWalker::new(snapshot);
     let visit = Mutex::new(visit);
-    for bucket in walker.buckets().iter().filter(|b| b.name == bucket) {
-        walker.visit_bucket(bucket, || EntryVisitor(&visit), drop);
-    }
-    walker.finish()
-}
-
-struct EntryVisitor<'a, F>(&'a Mutex<F>);
-
-impl<F: FnMut(&[u8], &[u8]) + Send> LeafVisitor for EntryVisitor<'_, F> {
-    fn leaf(&mut self, leaf: &Leaf<'_>) {
-        let mut visit = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let visit_leaf = |leaf: &Leaf<'_>| {
+        let mut visit = visit.lock().unwrap_or_else(PoisonError::into_inner);
         for entry in leaf.elements().flatten() {
             visit(entry.key, entry.value);
         }
+    };
+    for bucket in walker.buckets().iter().filter(|b| b.name == bucket) {
+        walker.visit_bucket(bucket, || visit_leaf, drop);
     }
+    walker.finish()
 }

@@ -56,7 +56,6 @@ pub(super) trait LeafVisitor: Send {
     }
 }
 
-/// Checks of the tree itself need no visitor.
 struct ChangeFold<T, F>(T, F);
 
 impl<T: Send, F: Fn(&mut T, RevisionKey, &KeyValue<'_>) + Send> LeafVisitor for ChangeFold<T, F> {
@@ -67,6 +66,7 @@ impl<T: Send, F: Fn(&mut T, RevisionKey, &KeyValue<'_>) + Send> LeafVisitor for 
     }
 }
 
+/// Checks of the tree itself need no visitor.
 impl LeafVisitor for () {}
 
 impl<F: FnMut(&Leaf<'_>) + Send> LeafVisitor for F {
