@@ -37,25 +37,27 @@ pub(in crate::cli) fn write(file: &Path, report: &RunReport<'_>, newest: &Newest
 /// Updates the file after a run that could not start, for example because a certificate is missing. Otherwise the old
 /// success would stay. If the first run of a host fails, the file has the name of the context, but no cluster id.
 pub(in crate::cli) fn write_failed_start(file: &Path, command: &str, context: Option<&str>, exit: Exit) {
-    update(file, |before| match before {
-        "" => format_result(command, context, exit, before),
-        before => set_failed(before, jiff::Timestamp::now().as_second(), exit.number()),
+    update(file, |before| {
+        format_result(command, earlier_cluster_label(before).or(context.map(escape)), exit, before)
     });
 }
 
 /// Writes the result of a command that has no plan. Without `cluster`, the label of the old file stays.
 pub(in crate::cli) fn write_result(file: &Path, command: &str, cluster: Option<&str>, exit: Exit) {
-    update(file, |before| format_result(command, cluster, exit, before));
+    update(file, |before| {
+        format_result(command, cluster.map(escape).or(earlier_cluster_label(before)), exit, before)
+    });
 }
 
-fn format_result(command: &str, cluster: Option<&str>, exit: Exit, before: &str) -> String {
-    let cluster = cluster.map(escape).or_else(|| earlier_cluster_label(before));
-    let cluster = cluster.map_or_else(String::new, |label| format!("cluster=\"{label}\","));
+fn format_result(command: &str, cluster: Option<String>, exit: Exit, before: &str) -> String {
+    let cluster = cluster.map(|label| format!("cluster=\"{label}\",")).unwrap_or_default();
     let labels = format!("{cluster}command=\"{}\"", escape(command));
     let mut metrics = MetricsText { text: String::new(), labels };
     let now = jiff::Timestamp::now().as_second();
-    metrics.add_result(now, exit.number());
-    metrics.add_last_success(now, exit.number(), before);
+    metrics.add_result(now, exit.number(), before);
+    if exit != Exit::Done {
+        metrics.keep_snapshot(before);
+    }
     metrics.text
 }
 
@@ -78,21 +80,6 @@ fn read(file: &Path) -> io::Result<String> {
     // This follows no link: the owner of the directory must not get a copy of a file of root.
     files::open_writable(file)?.take(MAX_FILE_SIZE).read_to_string(&mut text)?;
     Ok(text)
-}
-
-/// Returns the old metrics with the time and the exit code of a failed run.
-fn set_failed(before: &str, at: i64, exit: u8) -> String {
-    let set = |line: &str| {
-        let (series, _) = line.rsplit_once(' ')?;
-        let value = match series.split('{').next()? {
-            "etcdtop_run_timestamp_seconds" => at,
-            "etcdtop_run_success" => 0,
-            "etcdtop_run_exit_code" => exit.into(),
-            _ => return None,
-        };
-        Some(format!("{series} {value}"))
-    };
-    before.lines().map(|line| set(line).unwrap_or_else(|| line.to_owned()) + "\n").collect()
 }
 
 type StepValue = fn(&StepJson<'_>) -> Option<f64>;
@@ -119,14 +106,11 @@ impl MetricsText {
         self.text.push_str(&format!("{name}{{{}}} {value}\n", self.labels));
     }
 
-    fn add_result(&mut self, finished_at: i64, exit: u8) {
+    fn add_result(&mut self, finished_at: i64, exit: u8, before: &str) {
         self.add("etcdtop_run_timestamp_seconds", "When the last run of the command ended.", finished_at);
         let success = u8::from(exit == 0);
         self.add("etcdtop_run_success", "1 if the last run succeeded or had nothing to do.", success);
         self.add("etcdtop_run_exit_code", "The exit code of the last run.", exit);
-    }
-
-    fn add_last_success(&mut self, finished_at: i64, exit: u8, before: &str) {
         let series = format!("{LAST_SUCCESS}{{{}}} ", self.labels);
         let earlier = || before.lines().find_map(|l| l.strip_prefix(&series)?.trim().parse().ok());
         if let Some(at) = if exit == 0 { Some(finished_at) } else { earlier() } {
@@ -170,6 +154,13 @@ impl MetricsText {
                 self.add_series(&name, "member_id", member, value);
             }
         }
+    }
+
+    /// Failed backups must not remove the time that the alert for old snapshots needs.
+    fn keep_snapshot(&mut self, before: &str) {
+        let name = |line: &str| line.trim_start_matches("# HELP ").trim_start_matches("# TYPE ").to_owned();
+        let old = before.lines().filter(|line| name(line).starts_with("etcdtop_snapshot_"));
+        self.text.extend(old.flat_map(|line| [line, "\n"]));
     }
 
     fn add_snapshot(&mut self, saved: Option<&SavedSnapshot>) {
@@ -216,21 +207,13 @@ fn format_metrics(report: &RunReport<'_>, newest: &NewestSnapshot, before: &str)
     let labels =
         format!("cluster=\"{}\",command=\"{}\"", cluster_label(report, before), escape(report.command));
     let mut metrics = MetricsText { text: String::new(), labels };
-    let finished_at = report.finished_at.as_second();
-    metrics.add_result(finished_at, report.exit);
+    metrics.add_result(report.finished_at.as_second(), report.exit, before);
     metrics.add("etcdtop_run_duration_seconds", "How long the last run took.", report.seconds);
-    metrics.add_last_success(finished_at, report.exit, before);
     metrics.add_steps(report);
     match newest {
         NewestSnapshot::Saved(saved) => metrics.add_snapshot(Some(saved)),
         NewestSnapshot::Missing => metrics.add_snapshot(None),
-        // Failed backups must not remove the time that the alert for old snapshots needs.
-        NewestSnapshot::Unknown => {
-            let name =
-                |line: &str| line.trim_start_matches("# HELP ").trim_start_matches("# TYPE ").to_owned();
-            let old = before.lines().filter(|line| name(line).starts_with("etcdtop_snapshot_"));
-            metrics.text.extend(old.flat_map(|line| [line, "\n"]));
-        }
+        NewestSnapshot::Unknown => metrics.keep_snapshot(before),
     }
     metrics.text
 }

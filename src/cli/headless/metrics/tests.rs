@@ -82,17 +82,29 @@ fn metrics_file_is_replaced_atomically_and_is_world_readable() {
 #[test]
 fn run_that_could_not_start_is_a_failure() {
     let page = format_metrics(&report(RunResult::Done, 0, test_time()), &NewestSnapshot::Unknown, "");
-    let later = test_time().checked_add(std::time::Duration::from_secs(60)).unwrap();
-    let failed = set_failed(&page, later.as_second(), 4);
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("etcdtop.prom");
+    fs::write(&file, page + "etcdtop_snapshot_timestamp_seconds{} 7\n").unwrap();
+    let started_at = jiff::Timestamp::now().as_second();
+    write_failed_start(
+        &file,
+        report(RunResult::Done, 0, test_time()).command,
+        Some("other"),
+        Exit::Unreachable,
+    );
+    let failed = fs::read_to_string(&file).unwrap();
     let value = |name: &str| {
         let line = failed.lines().find(|l| l.starts_with(&format!("{name}{{"))).unwrap();
         line.rsplit(' ').next().unwrap().to_owned()
     };
     assert_eq!(value("etcdtop_run_success"), "0");
     assert_eq!(value("etcdtop_run_exit_code"), "4");
-    assert_eq!(value("etcdtop_run_timestamp_seconds"), later.as_second().to_string());
+    assert!(
+        (started_at..=jiff::Timestamp::now().as_second())
+            .contains(&value("etcdtop_run_timestamp_seconds").parse().unwrap())
+    );
     assert_eq!(value(LAST_SUCCESS), test_time().as_second().to_string());
-    assert_eq!(failed.lines().count(), page.lines().count());
+    assert_eq!(value("etcdtop_snapshot_timestamp_seconds"), "7");
 }
 
 #[test]
