@@ -11,8 +11,8 @@ use super::global_args::GlobalArgs;
 use super::plugin;
 use super::runtime::DIRECTORY_TIMEOUT;
 use crate::config::{
-    HostFiles, Inputs, Origin, OutputFormat, Settings, env, load, load_for_pods, load_without_cluster,
-    state_directory,
+    HostFiles, Inputs, Origin, OutputFormat, Settings, env, journal_directory, load, load_for_pods,
+    load_without_cluster,
 };
 use crate::diagnose::{self, DiagnosisInput, Finding};
 use crate::etcd::ConnectionOptions;
@@ -48,14 +48,14 @@ pub(super) fn settings_without_connection(global: &GlobalArgs) -> Result<Setting
     if global.plugin.is_active {
         plugin::find_pods(global, &mut settings)?;
     }
-    super::logging::start(&settings)?;
+    super::logging::start(&settings);
     Ok(settings)
 }
 
 /// The settings of a command that does not connect to a cluster.
 pub(super) fn settings_without_cluster(global: &GlobalArgs) -> Result<Settings> {
     let settings = load_without_cluster(&inputs(global))?;
-    super::logging::start(&settings)?;
+    super::logging::start(&settings);
     Ok(settings)
 }
 
@@ -138,10 +138,8 @@ pub(super) async fn poll_cluster(
 
 /// Reads the journal of the polled cluster. `None` if its disk does not respond.
 pub(super) fn read_journal(view: &ClusterView) -> Option<OperationHistory> {
-    let Some((directory, cluster)) = state_directory().zip(view.cluster_id) else {
-        return Some(OperationHistory::default());
-    };
-    call_with_timeout(DIRECTORY_TIMEOUT, move || history::read(&directory, cluster))
+    let Some(cluster) = view.cluster_id else { return Some(OperationHistory::default()) };
+    call_with_timeout(DIRECTORY_TIMEOUT, move || history::read(&journal_directory(), cluster))
 }
 
 pub(super) fn is_reachable(view: &ClusterView) -> bool {

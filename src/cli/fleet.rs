@@ -30,7 +30,7 @@ struct FleetReport<'a, T> {
 
 fn load_fleet(global: &GlobalArgs) -> Result<FleetContexts> {
     let contexts = load_contexts(&inputs(global))?;
-    logging::start(&contexts.common)?;
+    logging::start(&contexts.common);
     Ok(contexts)
 }
 

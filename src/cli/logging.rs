@@ -4,8 +4,6 @@ use std::io::{self, Write};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use color_eyre::Result;
-use color_eyre::eyre::eyre;
 use tokio::time::timeout;
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
@@ -44,14 +42,14 @@ impl Write for LogWriter {
 }
 
 /// Starts the log if `--log-file` is set. `RUST_LOG` selects the lines; the default is info and above, of etcdtop only.
-pub(super) fn start(settings: &Settings) -> Result<()> {
-    let Some(file) = settings.log_file.as_ref().filter(|_| LOG.get().is_none()) else { return Ok(()) };
+pub(super) fn start(settings: &Settings) {
+    let Some(file) = settings.log_file.as_ref().filter(|_| LOG.get().is_none()) else { return };
     let name = file.value.display().to_string();
     let mut out = match files::append_output(&file.value) {
         Ok(out) => out,
         Err(e) => {
             FAILURE.get_or_init(|| format!("cannot write the log file {name} ({}): {e}", file.origin));
-            return Ok(());
+            return;
         }
     };
     let log = OutputThread::start(move |line| {
@@ -59,15 +57,17 @@ pub(super) fn start(settings: &Settings) -> Result<()> {
             FAILURE.get_or_init(|| format!("lines are missing in the log file {name}: {e}"));
         }
     });
-    let log = LogWriter(log.ok_or_else(|| eyre!("no thread could be started for the log file"))?);
-    let log = LOG.get_or_init(|| log);
+    let Some(log) = log else {
+        FAILURE.get_or_init(|| "no thread could be started for the log file".into());
+        return;
+    };
+    let log = LOG.get_or_init(|| LogWriter(log));
     let chosen = std::env::var("RUST_LOG").ok().and_then(|text| text.parse().ok());
     let filter = chosen.unwrap_or_else(|| Targets::new().with_target("etcdtop", Level::INFO));
     let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(move || log.clone());
     // A test may have installed a subscriber. It is kept.
     let _ = tracing_subscriber::registry().with(lines.with_filter(filter)).try_init();
     tracing::info!(version = env!("CARGO_PKG_VERSION"), access = settings.access_line(), "started");
-    Ok(())
 }
 
 /// Waits until the log is written. Prints a warning if lines are missing.

@@ -71,7 +71,7 @@ impl Dialer {
         let stream = self.stream(endpoint, Protocol::Http2).await?;
         let certificate = stream.certificate.clone();
         let last_error = stream.last_error.clone();
-        let scheme = if self.uses_tls(endpoint) { "https" } else { "http" };
+        let scheme = if options.uses_tls(endpoint) { "https" } else { "http" };
         let uri = format!("{scheme}://{}", authority(endpoint));
         let settings = TonicEndpoint::from_shared(uri)
             .map_err(|e| EtcdError::Unreachable { reason: e.to_string() })?

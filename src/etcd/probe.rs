@@ -82,7 +82,7 @@ impl Dialer {
     /// explanation, or `error` itself.
     pub(crate) async fn explain(&self, endpoint: &Endpoint, error: EtcdError) -> EtcdError {
         use EtcdError::{ConnectionLost, NotEtcd, Tls};
-        let better = match (self.uses_tls(endpoint), &error) {
+        let better = match (self.options().uses_tls(endpoint), &error) {
             // If plain HTTP is forbidden, the probe does not use it either.
             (false, _) if self.options().require_tls => None,
             (false, Tls { .. } | ConnectionLost { .. } | NotEtcd { .. }) => self.probe_tls(endpoint).await,

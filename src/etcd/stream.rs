@@ -50,11 +50,11 @@ impl Dialer {
     /// Reads certificates and keys if an endpoint is `https` or there is a TLS setting. Fails if they cannot be used.
     pub fn new(options: ConnectionOptions, endpoints: &[Endpoint]) -> Result<Self, ConfigError> {
         let wants_tls = options.has_tls() || endpoints.iter().any(|e| e.transport() == Transport::Tls);
-        let tls = ReloadingTls::default();
+        let dialer = Self::unchecked(options);
         if wants_tls {
-            tls.current(&options)?;
+            dialer.tls.current(&dialer.options)?;
         }
-        Ok(Self { options: Arc::new(options), tls, latency: Duration::ZERO })
+        Ok(dialer)
     }
 
     /// Does not fail for unusable TLS files. Each connection to an open port fails instead.
@@ -65,11 +65,6 @@ impl Dialer {
     /// Returns the options that apply to every connection.
     pub fn options(&self) -> &ConnectionOptions {
         &self.options
-    }
-
-    /// See [`ConnectionOptions::uses_tls`].
-    pub(crate) fn uses_tls(&self, endpoint: &Endpoint) -> bool {
-        self.options.uses_tls(endpoint)
     }
 
     /// Returns a dialer for a port that etcdtop has guessed. See [`ConnectionOptions::is_port_guessed`].
@@ -103,7 +98,7 @@ impl Dialer {
 
     /// Opens a stream without TLS, whatever the settings say. A pod has the timeout of kubectl instead of `limit`.
     pub(super) async fn open(&self, endpoint: &Endpoint, limit: Duration) -> Result<BoxedStream, EtcdError> {
-        let is_verified = self.uses_tls(endpoint) && !self.options.insecure_skip_verify;
+        let is_verified = self.options.uses_tls(endpoint) && !self.options.insecure_skip_verify;
         match (endpoint.address(), &self.options.kubernetes) {
             (Address::Pod { name, port }, Some(context)) => {
                 Ok(Box::new(Box::pin(kubectl::forward(context, name, *port)).await?))
@@ -127,7 +122,7 @@ impl Dialer {
         protocol: Protocol,
     ) -> Result<MemberStream, EtcdError> {
         let limit = self.options.dial_timeout;
-        if !self.uses_tls(endpoint) {
+        if !self.options.uses_tls(endpoint) {
             if self.options.require_tls {
                 let reason = "--insecure-transport=false does not allow plain http";
                 return Err(EtcdError::tls(reason, Some("use https://")));

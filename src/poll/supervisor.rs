@@ -28,8 +28,8 @@ const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) fn spawn(options: PollOptions) -> ClusterPoller {
     let mut merger = Merger::new(&options.endpoints);
-    merger.only_tls =
-        !options.endpoints.is_empty() && options.endpoints.iter().all(|e| options.dialer.uses_tls(e));
+    merger.only_tls = !options.endpoints.is_empty()
+        && options.endpoints.iter().all(|e| options.dialer.options().uses_tls(e));
     merger.local_peer_urls.clone_from(&options.local.peer_urls);
     merger.connection.clone_from(&options.connection);
     merger.known_members.clone_from(&options.known_members);

@@ -3,12 +3,12 @@
 use std::iter::once;
 
 use color_eyre::Result;
-use color_eyre::eyre::{OptionExt, bail, ensure};
+use color_eyre::eyre::{bail, ensure};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
-use crate::config::{Settings, env, state_directory};
+use crate::config::{Settings, env, journal_directory};
 use crate::etcd::Dialer;
 use crate::model::hashes::HashCheck;
 use crate::model::{ClusterView, MemberState};
@@ -40,8 +40,7 @@ pub(super) async fn store(settings: &Settings, view: &ClusterView, check: &HashC
     let different = check.different_members();
     let is_decided = check.all_same() || !different.is_empty();
     let Some(cluster) = view.cluster_id.filter(|_| is_decided) else { return Ok(()) };
-    let directory =
-        state_directory().ok_or_eyre("no directory for the journal: set XDG_STATE_HOME or HOME")?;
+    let directory = journal_directory();
     let selector = settings.selector();
     let opening = spawn_blocking(move || {
         let stored = history::read(&directory, cluster).different_data_by_selector.remove(&selector);

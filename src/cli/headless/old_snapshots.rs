@@ -111,13 +111,11 @@ impl OldSnapshots {
             out.push_str(&format!("{}\n", printable(problem)));
         }
         let files = self.files();
-        match files.len() {
-            _ if !self.is_requested => {}
-            0 => out.push_str("No old snapshot will be removed.\n"),
-            count => {
-                let noun = if count == 1 { "file" } else { "files" };
-                out.push_str(&format!("First removes {count} old {noun} of this cluster:\n"));
-            }
+        if !files.is_empty() {
+            let noun = if files.len() == 1 { "file" } else { "files" };
+            out.push_str(&format!("First removes {} old {noun} of this cluster:\n", files.len()));
+        } else if self.is_requested {
+            out.push_str("No old snapshot will be removed.\n");
         }
         for file in files {
             out.push_str(&format!("  {}\n", printable(&file.display().to_string())));

@@ -1,16 +1,14 @@
 //! The same cron line runs on every host of a cluster, so a job often finds the lock of another one.
 
-use std::path::Path;
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
+use super::prepare::read_history;
 use super::{NotStarted, PlanCommand};
 use crate::model::MemberState;
 use crate::ops::engine::announcement::Announcement;
 use crate::ops::engine::lock::voter_for_reads;
-use crate::ops::journal::history;
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation, read_lock};
 use crate::ops::plan::{Plan, PlanRequest};
 use crate::ops::table::StepKind;
@@ -31,7 +29,7 @@ pub(super) fn can_wait(command: &PlanCommand<'_>, request: &PlanRequest) -> bool
 ///
 /// # Errors
 /// [`NotStarted::RunsElsewhere`] if its process is alive, and does everything that the plan would do.
-pub(super) async fn wait(plan: &Plan, poll: &PollHandle, journals: &Path) -> Result<bool, NotStarted> {
+pub(super) async fn wait(plan: &Plan, poll: &PollHandle) -> Result<bool, NotStarted> {
     stderr_line!("etcdtop: waiting: another operation is running");
     let mut deadline = Instant::now() + SILENCE_TIMEOUT;
     let mut previous: Option<(OtherOperation, Option<i64>)> = None;
@@ -41,8 +39,7 @@ pub(super) async fn wait(plan: &Plan, poll: &PollHandle, journals: &Path) -> Res
         if poll.view().members.iter().any(|m| m.state == MemberState::Defragmenting) {
             deadline = Instant::now() + SILENCE_TIMEOUT;
         }
-        let (directory, cluster) = (journals.to_owned(), plan.cluster);
-        let journal = spawn_blocking(move || history::read(&directory, cluster)).await.unwrap_or_default();
+        let journal = read_history(plan.cluster).await;
         let lock = read_lock(poll).await.unwrap_or_default();
         let Some(other) = OtherOperation::find(&journal, &lock, None) else {
             if journal.lock_holder.is_none() && lock != LockStatus::Unknown {

@@ -2,7 +2,6 @@
 //! nothing in the cluster except the lock.
 
 use std::io::IsTerminal;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,8 +21,8 @@ use crate::dashboard::keymap;
 use crate::dashboard::state::ActionId;
 use crate::diagnose::{DiagnosisInput, findings};
 use crate::etcd::Dialer;
-use crate::model::ClusterView;
 use crate::model::units::short_duration;
+use crate::model::{ClusterId, ClusterView};
 use crate::ops::engine::launch::{self, PreparedOperation, access_mode};
 use crate::ops::journal::history;
 use crate::ops::journal::history::OperationHistory;
@@ -51,7 +50,6 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 /// A confirmed plan, and what it needs to take its locks.
 pub(super) struct ConfirmedRun {
     pub(super) confirmed: ConfirmedPlan,
-    directory: PathBuf,
     dialer: Dialer,
     poll: ClusterPoller,
     history: OperationHistory,
@@ -72,9 +70,7 @@ pub(super) async fn confirm_plan(
     let mut request = request(&view)?;
     let planning = Activity::new("making the plan");
     dispatch::observe(&mut request, &dialer, &poll.handle()).await?;
-    let directory = journal_directory();
-    let (mut plan, history, old_snapshots) =
-        plan_when_steady(settings, command, &poll, &request, &directory).await?;
+    let (mut plan, history, old_snapshots) = plan_when_steady(settings, command, &poll, &request).await?;
     run.old_snapshots = old_snapshots;
     run.change = describe_change(&view);
     // At the prompt, the user reads the warning of the plan.
@@ -118,7 +114,7 @@ pub(super) async fn confirm_plan(
     let typed = confirmation::ask(&plan, &view.connection, command.args, &mut run.is_plan_shown).await;
     let typed = typed.map_err(|e| NotStarted::Refused(e.to_string()))?;
     let confirmed = confirm(plan, &mode, &typed).map_err(|e| NotStarted::Refused(e.to_string()))?;
-    Ok(ConfirmedRun { confirmed, directory, dialer, poll, history })
+    Ok(ConfirmedRun { confirmed, dialer, poll, history })
 }
 
 /// Fails if no member responds, and names the state of each.
@@ -135,11 +131,11 @@ pub(in crate::cli) fn require_reachable(view: &ClusterView) -> Result<(), PlanEr
 
 /// Opens the journal and takes the locks. The poller must run until the operation has ended.
 pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, ClusterPoller), NotStarted> {
-    let ConfirmedRun { confirmed, directory, dialer, poll, history } = run;
+    let ConfirmedRun { confirmed, dialer, poll, history } = run;
     let on_wait =
         |holder: &str| stderr_line!("etcdtop: waiting: {holder} is saving a snapshot of this cluster");
     let limit = SNAPSHOT_TIMEOUT + poll.handle().view().max_work_time();
-    let prepared = launch::prepare(confirmed, directory, dialer, poll.handle(), limit, on_wait);
+    let prepared = launch::prepare(confirmed, journal_directory(), dialer, poll.handle(), limit, on_wait);
     let prepared = Activity::new("taking the locks").run(Box::pin(prepared)).await;
     let prepared = prepared.map_err(|e| NotStarted::Locked(e.to_string()))?;
     for warning in &prepared.warnings {
@@ -176,7 +172,6 @@ async fn plan_when_steady(
     command: &PlanCommand<'_>,
     poll: &ClusterPoller,
     request: &PlanRequest,
-    directory: &Path,
 ) -> Result<(Plan, OperationHistory, OldSnapshots), NotStarted> {
     let mut views = poll.views();
     let lister = SnapshotLister::new(poll.handle());
@@ -195,12 +190,12 @@ async fn plan_when_steady(
             // The engine needs the peer certificate to ask hidden followers.
             view = poll.handle().inspect_host(view).await;
         }
-        let made = plan(settings, command, &view, &poll.handle(), &lister, request, directory).await;
+        let made = plan(settings, command, &view, &poll.handle(), &lister, request).await;
         if can_wait_for_job
             && let Ok((plan, ..)) = &made
             && plan.is_locked_out
         {
-            can_wait_for_job = other_job::wait(plan, &poll.handle(), directory).await?;
+            can_wait_for_job = other_job::wait(plan, &poll.handle()).await?;
             until = Instant::now() + STEADY_TIMEOUT;
             continue;
         }
@@ -238,6 +233,10 @@ pub(super) fn without_numbers(reason: &str) -> String {
     reason.split(' ').filter(|word| !word.starts_with(|c: char| c.is_ascii_digit())).join(" ")
 }
 
+pub(super) async fn read_history(cluster: ClusterId) -> OperationHistory {
+    spawn_blocking(move || history::read(&journal_directory(), cluster)).await.unwrap_or_default()
+}
+
 async fn plan(
     settings: &Settings,
     command: &PlanCommand<'_>,
@@ -245,13 +244,9 @@ async fn plan(
     poll: &PollHandle,
     lister: &SnapshotLister,
     request: &PlanRequest,
-    directory: &Path,
 ) -> Result<(Plan, OperationHistory, OldSnapshots), PlanError> {
     let mut history = match view.cluster_id {
-        Some(cluster) => {
-            let directory = directory.to_owned();
-            spawn_blocking(move || history::read(&directory, cluster)).await.unwrap_or_default()
-        }
+        Some(cluster) => read_history(cluster).await,
         None => OperationHistory::default(),
     };
     lister.check_journal(&mut history).await;

@@ -16,7 +16,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::{
     format_revision, or_dash, print, print_json, report_removal, table, warn_if_unwritten, write_stderr,
 };
-use crate::config::{OutputFormat, Settings, snapshot_dir, state_directory};
+use crate::config::{OutputFormat, Settings, journal_directory, snapshot_dir};
 use crate::host::HostFiles;
 use crate::model::units::{age, thousands, time_between};
 use crate::model::{Bytes, ClusterId, Revision};
@@ -112,7 +112,7 @@ impl<'a> SnapshotRow<'a> {
 
 /// The names under which this host knows the clusters, from their journals. A name that two clusters have is ignored.
 fn cluster_names() -> BTreeMap<ClusterId, String> {
-    let journals = state_directory().map(|directory| read_all(&directory)).unwrap_or_default();
+    let journals = read_all(&journal_directory());
     let names =
         journals.iter().filter_map(|(id, history)| Some((&history.operations.last()?.cluster_name, *id)));
     let unique = names.into_group_map().into_iter().filter(|(name, ids)| !name.is_empty() && ids.len() == 1);
@@ -153,9 +153,7 @@ fn read_directory(settings: &Settings, named: Option<&Path>) -> Result<(PathBuf,
 pub(super) fn run_list(settings: &Settings, named: Option<&Path>) -> Result<Exit> {
     let (directory, mut listing) = read_directory(settings, named)?;
     if named.is_none() {
-        listing
-            .snapshots
-            .extend(last_snapshots_elsewhere(&state_directory().unwrap_or_default(), &directory));
+        listing.snapshots.extend(last_snapshots_elsewhere(&journal_directory(), &directory));
         listing.snapshots.extend(distribution_snapshots(&HostFiles::this(), &directory));
         listing.snapshots.sort_by_key(|s| std::cmp::Reverse(s.taken_at));
     }

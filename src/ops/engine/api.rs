@@ -66,7 +66,7 @@ pub trait ClusterApi: Send {
         action: &StepAction,
         timeout: Duration,
         progress: &watch::Sender<Progress>,
-        stop: &watch::Receiver<Option<crate::ops::StopRequest>>,
+        stop: &watch::Receiver<Option<StopRequest>>,
     ) -> impl Future<Output = CallResult> + Send;
     /// Waits until the work of a dropped [`Self::execute`] has ended. Returns its output if the work was completed anyway.
     fn cancel(&mut self) -> impl Future<Output = Option<StepStats>> + Send {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use thiserror::Error;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
+use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::api::ClusterApi;
 use super::live_cluster::LiveCluster;
@@ -15,7 +15,6 @@ use crate::config::{Settings, env};
 use crate::etcd::Dialer;
 use crate::ops::journal::other_operation::describe_owner;
 use crate::ops::journal::{self, Journal, JournalError, OperationOutcome, history};
-use crate::ops::table::StepKind;
 use crate::ops::{AccessMode, ConfirmedPlan, Engine, EngineTimeouts, OperationEvent, Progress, StopRequest};
 use crate::poll::PollHandle;
 
@@ -43,8 +42,6 @@ pub struct PreparedOperation {
     pub warnings: Vec<String>,
     live_cluster: LiveCluster,
     journal: Journal,
-    /// The task that watches the members that the plan adds.
-    new_members: Option<JoinSet<()>>,
 }
 
 impl PreparedOperation {
@@ -114,14 +111,13 @@ pub async fn prepare(
         lock = Some(held);
         warnings.extend(problem.map(|e| e.to_string()));
     }
-    let new_members = plan.has_step(StepKind::Member).then(|| poll.follow_new_members(plan.joining_urls()));
     let live_cluster = LiveCluster::new(dialer, poll, plan, lock);
-    Ok(PreparedOperation { confirmed, warnings, live_cluster, journal, new_members })
+    Ok(PreparedOperation { confirmed, warnings, live_cluster, journal })
 }
 
 /// Hands a plan to its engine.
 pub fn launch(prepared: PreparedOperation, timeouts: EngineTimeouts) -> RunningOperation {
-    let PreparedOperation { confirmed, live_cluster, journal, new_members, .. } = prepared;
+    let PreparedOperation { confirmed, live_cluster, journal, .. } = prepared;
     let (event_sender, events) = mpsc::unbounded_channel();
     let (stop, stopped) = watch::channel(None);
     let (progress_tx, progress) = watch::channel(Progress::default());
@@ -131,9 +127,6 @@ pub fn launch(prepared: PreparedOperation, timeouts: EngineTimeouts) -> RunningO
     };
     let engine = Engine::new(confirmed, live_cluster, journal, report, timeouts, stopped, progress_tx);
     let by = journal::current_user(&env);
-    let task = tokio::spawn(async move {
-        let _new_members = new_members;
-        Box::pin(engine.run(&by)).await
-    });
+    let task = tokio::spawn(async move { Box::pin(engine.run(&by)).await });
     RunningOperation { events, progress, stop, task }
 }

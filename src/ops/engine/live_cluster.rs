@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use super::announcement::Announcement;
 use super::api::{CallResult, ClusterApi, PollScope};
 use super::call::CallContext;
 use super::event::{Progress, StopRequest};
-use super::lock::{ClusterLock, LockError, reachable_voters};
+use super::lock::{ClusterLock, LEADER_DEFRAG_TTL, LockError, reachable_voters};
 use super::outcome::StepStats;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
 use crate::model::{ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView, RecordMark};
@@ -37,8 +38,8 @@ pub struct LiveCluster {
     poll: PollHandle,
     save: SaveHandle,
     lock: Option<ClusterLock>,
-    /// Only such a plan needs [`Self::scrape_learners`].
-    changes_members: bool,
+    /// The task that watches the members that the plan adds. `None` if the plan changes no member.
+    new_members: Option<JoinSet<()>>,
     /// Only such a plan counts hidden voters.
     defragments: bool,
     responding_peers: Vec<MemberId>,
@@ -50,10 +51,12 @@ impl LiveCluster {
         Self {
             dialer,
             cluster: plan.cluster,
+            new_members: plan
+                .has_step(StepKind::Member)
+                .then(|| poll.follow_new_members(plan.joining_urls())),
             poll,
             save: SaveHandle::default(),
             lock,
-            changes_members: plan.has_step(StepKind::Member),
             defragments: plan.has_step(StepKind::Defragment),
             responding_peers: Vec::new(),
         }
@@ -194,7 +197,7 @@ impl ClusterApi for LiveCluster {
         if counts_hidden {
             confirm_hidden(Arc::make_mut(&mut view), &self.responding_peers, Timestamp::now());
         }
-        if self.changes_members && self.dialer.options().user.is_some() {
+        if self.new_members.is_some() && self.dialer.options().user.is_some() {
             Box::pin(self.scrape_learners(Arc::make_mut(&mut view))).await;
         }
         view
@@ -204,7 +207,7 @@ impl ClusterApi for LiveCluster {
         let Some(lock) = self.lock.as_ref().filter(|_| action.is_exclusive()) else { return Ok(()) };
         let leader = self.poll.view().leader;
         let is_leader_defrag = action.defragmented_member().is_some_and(|m| leader == Some(m));
-        if is_leader_defrag { lock.check_for_leader_defrag().await } else { lock.check().await }
+        if is_leader_defrag { lock.check_with_ttl(LEADER_DEFRAG_TTL).await } else { lock.check().await }
     }
 
     async fn announce_step(&mut self, title: &str, announcement: &Announcement) {
@@ -247,7 +250,7 @@ impl ClusterApi for LiveCluster {
         action: &StepAction,
         timeout: Duration,
         progress: &watch::Sender<Progress>,
-        stop: &watch::Receiver<Option<crate::ops::StopRequest>>,
+        stop: &watch::Receiver<Option<StopRequest>>,
     ) -> CallResult {
         let (member, connection) = match target {
             CallTarget::Member(member, connection) => (member, *connection),

@@ -27,7 +27,7 @@ pub const TTL: Duration = Duration::from_secs(120);
 
 /// The time to live while the leader is being defragmented, because etcd renews no lease until that is done (etcd#13313).
 /// It is as long as the engine waits, see `EngineTimeouts::call_timeout` and `EngineTimeouts::outcome_timeout`.
-const LEADER_DEFRAG_TTL: Duration = Duration::from_secs(600 + 1_800);
+pub(super) const LEADER_DEFRAG_TTL: Duration = Duration::from_secs(600 + 1_800);
 
 /// A step does not wait longer for a write that only informs other processes.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -178,12 +178,8 @@ impl ClusterLock {
         self.check_with_ttl(self.holder.ttl).await
     }
 
-    /// Works like [`Self::check`], and makes the lock outlast a defragmentation of the leader.
-    pub(super) async fn check_for_leader_defrag(&self) -> Result<(), LockError> {
-        self.check_with_ttl(LEADER_DEFRAG_TTL).await
-    }
-
-    async fn check_with_ttl(&self, ttl: Duration) -> Result<(), LockError> {
+    /// Works like [`Self::check`], and gives the lock this time to live.
+    pub(super) async fn check_with_ttl(&self, ttl: Duration) -> Result<(), LockError> {
         let holder = &self.holder;
         let mut lease = holder.lease.lock().await;
         let is_fresh = |held: &LockLease| {

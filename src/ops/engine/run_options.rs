@@ -57,27 +57,23 @@ pub struct TimeWindow {
     utc: bool,
 }
 
-/// A text that is not a [`TimeWindow`].
+/// Why a text is not a [`TimeWindow`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a time window: {reason}. Write 02:00-04:00, or 02:00-04:00Z for UTC")]
-pub struct TimeWindowError {
-    text: String,
-    reason: &'static str,
-}
+#[error("{0}. Write 02:00-04:00, or 02:00-04:00Z for UTC")]
+pub struct TimeWindowError(&'static str);
 
 impl TimeWindow {
     /// Reads the value of `--window`. The end can be `24:00`.
     pub fn parse(text: &str) -> Result<Self, TimeWindowError> {
-        let fail = |reason| TimeWindowError { text: text.into(), reason };
         let trimmed = text.trim();
         let (span, utc) = trimmed.strip_suffix('Z').map_or((trimmed, false), |span| (span, true));
-        let (from, to) = span.split_once('-').ok_or_else(|| fail("it has no -"))?;
+        let (from, to) = span.split_once('-').ok_or(TimeWindowError("it has no -"))?;
         let parse_time = |text: &str| Time::strptime("%H:%M", text.trim()).ok();
-        let from = parse_time(from).ok_or_else(|| fail("the start is not a time"))?;
+        let from = parse_time(from).ok_or(TimeWindowError("the start is not a time"))?;
         let to = if to.trim() == "24:00" { Some(Time::midnight()) } else { parse_time(to) };
-        let to = to.ok_or_else(|| fail("the end is not a time"))?;
+        let to = to.ok_or(TimeWindowError("the end is not a time"))?;
         if from == to {
-            return Err(fail("start and end are equal"));
+            return Err(TimeWindowError("start and end are equal"));
         }
         Ok(Self { from, to, utc })
     }

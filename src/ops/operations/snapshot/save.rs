@@ -79,9 +79,6 @@ impl SaveHandle {
     }
 }
 
-/// Snapshots of the same second in one directory.
-const MAX_SAVES: u32 = 20;
-
 pub(in crate::ops) struct SaveOptions {
     pub file: PathBuf,
     /// Whether the name gets the time and the revision of the snapshot.
@@ -103,7 +100,8 @@ pub(in crate::ops) async fn send(
     progress.send_replace(Progress::Bytes { done: Bytes(0), of: size, per_second: None });
     // On a thread of its own: while the disk hangs, the members are still polled.
     let (file, part, opened, scanner) = run_blocking(move || {
-        let file = if numbered { unused_name(&file) } else { file };
+        // Another host, or another cluster with this name, may save into the same directory in the same second.
+        let file = if numbered { first_free(file, |file| !part_of(file).exists()) } else { file };
         let (part, opened) = open(&file, size)?;
         let scanner = (verify == VerifyLevel::Full).then(|| LeafScanner::new(directory_of(&file))).flatten();
         Ok((file, part, opened, scanner))
@@ -168,17 +166,11 @@ fn part_of(file: &Path) -> PathBuf {
     files::with_suffix(file, ".part")
 }
 
-/// Another host, or another cluster with this name, may save into the same directory in the same second.
-fn unused_name(requested: &Path) -> PathBuf {
-    let stem = requested.file_stem().unwrap_or_default();
-    let mut file = requested.to_owned();
-    for n in 2..=MAX_SAVES {
-        if !part_of(&file).exists() {
-            break;
-        }
-        file = requested.with_file_name(format!("{}-{n}.db", stem.display()));
-    }
-    file
+/// Returns the first free name of `x.db`, `x-2.db`, `x-3.db` and so on.
+fn first_free(file: PathBuf, is_free: impl Fn(&PathBuf) -> bool) -> PathBuf {
+    let stem = file.file_stem().unwrap_or_default().display();
+    let others = (2..u32::MAX).map(|n| file.with_file_name(format!("{stem}-{n}.db")));
+    std::iter::once(file.clone()).chain(others).find(is_free).unwrap_or(file)
 }
 
 /// Like [`check_directory`], but a host without etcd needs no spare space.
@@ -223,10 +215,8 @@ pub(super) fn with_time(file: &Path, at: jiff::Timestamp) -> PathBuf {
 
 /// Returns `x-rev1285023.db` for `x.db`, or `x-rev1285023-2.db` if that exists.
 fn with_revision(file: &Path, revision: Revision) -> PathBuf {
-    let stem = format!("{}-rev{}", file.file_stem().unwrap_or_default().display(), revision.0);
-    let mut others = (2..u32::MAX).map(|n| file.with_file_name(format!("{stem}-{n}.db")));
-    let first = file.with_file_name(format!("{stem}.db"));
-    if first.exists() { others.find(|file| !file.exists()).unwrap_or(first) } else { first }
+    let name = format!("{}-rev{}.db", file.file_stem().unwrap_or_default().display(), revision.0);
+    first_free(file.with_file_name(name), |file| !file.exists())
 }
 
 /// Verifies a complete partial file, gives it its final name, and writes its metadata file. Sets the fields of `metadata` that
