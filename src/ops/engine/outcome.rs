@@ -126,6 +126,13 @@ pub struct StopPoint {
     pub place: String,
 }
 
+impl StopPoint {
+    /// Returns whether the program ended, and no user decided to stop.
+    pub(in crate::ops) fn is_resumable(&self) -> bool {
+        self.cause == StopReason::ProgramEnds
+    }
+}
+
 impl fmt::Display for StopPoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}, {}", self.cause, self.place)

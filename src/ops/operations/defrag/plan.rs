@@ -199,7 +199,7 @@ impl<'a> PlanBuilder<'a> {
 
     /// Checks a cluster whose voters are all healthy or hidden. The engine waits for a sign of life from the hidden ones.
     fn hidden_voter_checks(&mut self, targets: &[&MemberView]) {
-        let mut view = self.input.view.clone();
+        let mut view = ClusterView::clone(&self.input.view);
         view.members.iter_mut().for_each(|m| m.is_confirmed = m.is_hidden());
         self.warn(advise_on_hidden(&view));
         let conditions = targets.iter().filter_map(|m| m.id).map(|id| can_defragment(&view, id));

@@ -51,7 +51,7 @@ impl PlanBuilder<'_> {
             return Ok(());
         }
         let find = |id| listed(view, id).ok_or_else(|| PlanError::from(removed(view, id)));
-        let mut planner = MemberPlanner { builder: self, expected: view.clone() };
+        let mut planner = MemberPlanner { builder: self, expected: ClusterView::clone(view) };
         let (title, name, effect) = match request {
             MemberRequest::Add { new, stays_learner } => {
                 let role = if *stays_learner { JoinAs::Learner } else { JoinAs::LearnerThenVoter };
