@@ -28,7 +28,7 @@ use self::pending_call::PendingCall;
 use self::prepare::{PreparedStep, StepPhase};
 pub use self::state::Engine;
 use self::state::WaitError;
-use super::journal::{JournalLine, JournalWriter};
+use super::journal::JournalLine;
 use super::operations::defrag::checks::find_full_quota;
 use super::operations::defrag::leader::LeaderChoice;
 use super::operations::defrag::schedule::RollingState;
@@ -40,7 +40,7 @@ use crate::model::ClusterView;
 /// The outcome of a step, and the time for which its member was unavailable.
 type StepResult = Result<(StepOutcome, Duration), WaitError>;
 
-impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+impl<C: ClusterApi> Engine<'_, C> {
     /// Carries the plan out. `by` is the user who confirmed it.
     pub async fn run(mut self, by: &str) -> OperationOutcome {
         let record = if self.plan.changes_cluster() { self.cluster.record_mark().await } else { None };

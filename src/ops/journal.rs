@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use rustix::io::Errno;
 use thiserror::Error;
 use tokio::task::spawn_blocking;
@@ -99,35 +100,38 @@ impl Journal {
 /// Where the engine writes what it does. Tests have a simulated one.
 pub trait JournalWriter: Send {
     /// Waits until the line is on the disk.
-    fn append(
-        &self,
-        line: JournalLine<&Plan, &Step>,
-    ) -> impl Future<Output = Result<(), JournalError>> + Send;
+    fn append<'a>(&'a self, line: JournalLine<&'a Plan, &'a Step>)
+    -> BoxFuture<'a, Result<(), JournalError>>;
 }
 
 impl JournalWriter for Journal {
-    async fn append(&self, line: JournalLine<&Plan, &Step>) -> Result<(), JournalError> {
-        let Some(file) = self.file.clone() else { return Ok(()) };
-        if let LineContent::Confirmed { body: plan, .. } = line.content
-            && let Some(StepAction::Snapshot { file: snapshot, .. }) =
-                plan.steps.iter().map(|s| &s.action).find(|action| action.kind() == StepKind::Snapshot)
-        {
-            let (state, directory) =
-                (files::directory_of(&self.path).to_owned(), snapshot.with_file_name(""));
-            // The result only helps a later repair, so a failure does not stop the plan.
-            _ = spawn_blocking(move || remember_snapshot_directory(&state, &directory)).await;
-        }
-        let failed = |reason| JournalError::Io { path: self.path.clone(), reason };
-        let line = serde_json::to_string(&line).map_err(|e| failed(e.into()))?;
-        let line = format!("{}\n", printable_json(&line));
-        // On a thread of its own: while the disk hangs, the members are still polled.
-        let written = spawn_blocking(move || {
-            // An incomplete line stays in the file: another process may have written after it.
-            end_last_line(&file)?;
-            (&*file).write_all(line.as_bytes())?;
-            file.sync_data()
-        });
-        written.await.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(failed)
+    fn append<'a>(
+        &'a self,
+        line: JournalLine<&'a Plan, &'a Step>,
+    ) -> BoxFuture<'a, Result<(), JournalError>> {
+        Box::pin(async move {
+            let Some(file) = self.file.clone() else { return Ok(()) };
+            if let LineContent::Confirmed { body: plan, .. } = line.content
+                && let Some(StepAction::Snapshot { file: snapshot, .. }) =
+                    plan.steps.iter().map(|s| &s.action).find(|action| action.kind() == StepKind::Snapshot)
+            {
+                let (state, directory) =
+                    (files::directory_of(&self.path).to_owned(), snapshot.with_file_name(""));
+                // The result only helps a later repair, so a failure does not stop the plan.
+                _ = spawn_blocking(move || remember_snapshot_directory(&state, &directory)).await;
+            }
+            let failed = |reason| JournalError::Io { path: self.path.clone(), reason };
+            let line = serde_json::to_string(&line).map_err(|e| failed(e.into()))?;
+            let line = format!("{}\n", printable_json(&line));
+            // On a thread of its own: while the disk hangs, the members are still polled.
+            let written = spawn_blocking(move || {
+                // An incomplete line stays in the file: another process may have written after it.
+                end_last_line(&file)?;
+                (&*file).write_all(line.as_bytes())?;
+                file.sync_data()
+            });
+            written.await.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(failed)
+        })
     }
 }
 

@@ -6,11 +6,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::api::ClusterApi;
-use super::event::OperationEvent;
 use super::outcome::{StepOutcome, StepStats};
 use super::state::Engine;
 use crate::model::{Bytes, MemberId};
-use crate::ops::journal::JournalWriter;
 use crate::ops::journal::operation::{StepState, StepTime};
 use crate::ops::plan::{Step, StepAction, Subject};
 use crate::ops::table::StepKind;
@@ -87,7 +85,7 @@ impl AnnouncedStep {
     }
 }
 
-impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+impl<C: ClusterApi> Engine<'_, C> {
     /// Shows `title` to other processes. `state` is that of the current step.
     pub(in crate::ops) async fn announce(&mut self, title: &str, state: AnnouncedState) {
         let started_at = (state == AnnouncedState::Running).then(|| self.cluster.now());

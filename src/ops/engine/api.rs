@@ -35,24 +35,16 @@ pub trait ClusterApi: Send {
     /// A verified connection to the member that carries an action out.
     type Target: Send;
     /// A record that tells the cluster from another one with the same id. `None` if no member returns one.
-    fn record_mark(&mut self) -> impl Future<Output = Option<RecordMark>> + Send {
-        std::future::ready(None)
-    }
+    fn record_mark(&mut self) -> impl Future<Output = Option<RecordMark>> + Send;
     /// Polls the members, and returns only what they reported after this call began.
     /// With metrics, `metrics_requested_at` is `None` for a member that has not returned them in this poll.
     fn refresh_view(&mut self, scope: PollScope) -> impl Future<Output = Arc<ClusterView>> + Send;
     /// Makes sure, right before an action, that no other process changes the cluster. The error says which one does.
-    fn check_lock(&mut self, _: &StepAction) -> impl Future<Output = Result<(), LockError>> + Send {
-        std::future::ready(Ok(()))
-    }
+    fn check_lock(&mut self, action: &StepAction) -> impl Future<Output = Result<(), LockError>> + Send;
     /// Shows the title of the next step, and the progress of all defragmentations, to other processes.
-    fn announce_step(&mut self, _: &str, _: &Announcement) -> impl Future<Output = ()> + Send {
-        std::future::ready(())
-    }
+    fn announce_step(&mut self, title: &str, steps: &Announcement) -> impl Future<Output = ()> + Send;
     /// Makes every member commit its db, and changes no key. Returns false if etcd refuses that, as under an alarm.
-    fn cause_commit(&mut self) -> impl Future<Output = bool> + Send {
-        std::future::ready(false)
-    }
+    fn cause_commit(&mut self) -> impl Future<Output = bool> + Send;
     /// Connects to the member that is to carry an action out. The action itself is not sent yet.
     fn connect(
         &mut self,
@@ -69,13 +61,9 @@ pub trait ClusterApi: Send {
         stop: &watch::Receiver<Option<StopRequest>>,
     ) -> impl Future<Output = CallResult> + Send;
     /// Waits until the work of a dropped [`Self::execute`] has ended. Returns its output if the work was completed anyway.
-    fn cancel(&mut self) -> impl Future<Output = Option<StepStats>> + Send {
-        std::future::ready(None)
-    }
+    fn cancel(&mut self) -> impl Future<Output = Option<StepStats>> + Send;
     /// Removes the cluster lock, if this process holds it. No action may follow.
-    fn release_lock(&mut self) -> impl Future<Output = ()> + Send {
-        std::future::ready(())
-    }
+    fn release_lock(&mut self) -> impl Future<Output = ()> + Send;
     fn sleep(&mut self, time: Duration) -> impl Future<Output = ()> + Send;
     /// Returns the time of day, for the journal.
     fn now(&self) -> Timestamp;

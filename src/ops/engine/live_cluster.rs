@@ -210,9 +210,9 @@ impl ClusterApi for LiveCluster {
         if is_leader_defrag { lock.check_with_ttl(LEADER_DEFRAG_TTL).await } else { lock.check().await }
     }
 
-    async fn announce_step(&mut self, title: &str, announcement: &Announcement) {
+    async fn announce_step(&mut self, title: &str, steps: &Announcement) {
         if let Some(lock) = &self.lock {
-            lock.announce(title, announcement).await;
+            lock.announce(title, steps).await;
         }
     }
 

@@ -5,14 +5,12 @@ use std::time::Duration;
 
 use super::announcement::AnnouncedState;
 use super::api::{ClusterApi, PollScope};
-use super::event::OperationEvent;
 use super::outcome::StepOutcome;
 use super::state::{Engine, MAX_REORDERS, WaitError};
 use crate::etcd::EtcdError;
 use crate::model::ClusterView;
 use crate::model::units::age;
 use crate::ops::dispatch;
-use crate::ops::journal::JournalWriter;
 use crate::ops::operations::defrag::checks::{find_full_disk, snapshot_of};
 use crate::ops::operations::delete::plan::has_keys_to_delete;
 use crate::ops::plan::conditions::{Condition, all};
@@ -76,7 +74,7 @@ fn condition_without_snapshot(plan: &Plan, step: &Step, view: &ClusterView) -> C
     all([own, hazards::check_before(plan, &step.action, view), has_keys_to_delete(plan, &step.action, view)])
 }
 
-impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+impl<C: ClusterApi> Engine<'_, C> {
     /// Makes attempts until the current step may start. It can change the order of the steps, unless the step has started.
     pub(super) async fn prepare(&mut self, phase: StepPhase) -> Result<PreparedStep<C::Target>, WaitError> {
         let is_started = phase == StepPhase::Started;

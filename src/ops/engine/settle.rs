@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::api::{ClusterApi, PollScope};
-use super::event::OperationEvent;
 use super::outcome::{StepOutcome, StepStats};
 use super::pending_call::{LostCall, PendingCall};
 use super::state::{Engine, WaitError};
@@ -11,12 +10,11 @@ use crate::etcd::EtcdError;
 use crate::model::ClusterView;
 use crate::model::units::age;
 use crate::ops::dispatch;
-use crate::ops::journal::JournalWriter;
 use crate::ops::plan::conditions::Condition;
 use crate::ops::plan::{Plan, PlanRequest, StepAction};
 use crate::ops::table::properties::LostResponse;
 
-impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+impl<C: ClusterApi> Engine<'_, C> {
     /// Waits for the condition after a step that was done.
     pub(super) async fn settle(&mut self, before: &ClusterView) -> Result<Arc<ClusterView>, WaitError> {
         let action = self.step().action.clone();

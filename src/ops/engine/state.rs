@@ -22,9 +22,8 @@ use crate::ops::plan::{Plan, Step};
 /// A cluster whose leader changes more often before one step is not fit for it.
 pub(in crate::ops) const MAX_REORDERS: usize = 8;
 
-/// Runs one plan on the cluster `C`, writes to the journal `J`, and reports each event to `F`.
-#[derive(Debug)]
-pub struct Engine<C, J, F> {
+/// Runs one plan on the cluster `C`, writes to the journal, and reports each event.
+pub struct Engine<'a, C> {
     pub(in crate::ops) plan: Plan,
     pub(in crate::ops) permit: Permit,
     /// The steps in the order in which they are done, which can differ from the plan.
@@ -32,8 +31,8 @@ pub struct Engine<C, J, F> {
     /// The index of the step whose turn it is.
     pub(in crate::ops) current: usize,
     pub(in crate::ops) cluster: C,
-    pub(in crate::ops) journal: J,
-    pub(in crate::ops) report: F,
+    pub(in crate::ops) journal: Box<dyn JournalWriter + 'a>,
+    pub(in crate::ops) report: Box<dyn FnMut(OperationEvent) + Send + 'a>,
     pub(in crate::ops) timeouts: EngineTimeouts,
     pub(in crate::ops) stop: watch::Receiver<Option<StopRequest>>,
     pub(in crate::ops) progress: watch::Sender<Progress>,
@@ -86,13 +85,13 @@ async fn stop_requested(stop: &mut watch::Receiver<Option<StopRequest>>, min_mod
     }
 }
 
-impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+impl<'a, C: ClusterApi> Engine<'a, C> {
     /// Starts the clock of `total_timeout`. Nothing is sent before [`Self::run`].
     pub fn new(
         confirmed: ConfirmedPlan,
         cluster: C,
-        journal: J,
-        report: F,
+        journal: impl JournalWriter + 'a,
+        report: impl FnMut(OperationEvent) + Send + 'a,
         timeouts: EngineTimeouts,
         stop: watch::Receiver<Option<StopRequest>>,
         progress: watch::Sender<Progress>,
@@ -104,8 +103,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             started_at: cluster.clock(),
             current: 0,
             cluster,
-            journal,
-            report,
+            journal: Box::new(journal),
+            report: Box::new(report),
             timeouts,
             stop,
             progress,

@@ -17,6 +17,27 @@ use crate::testing::healthy;
 use sim::{SimFault, SimLog, defragment_all, full_cluster, run_plan, run_plan_with, try_run_plan};
 use tokio::sync::watch;
 
+/// A simulated cluster has no lock, no record and no work that outlasts a call.
+macro_rules! without_lock {
+    () => {
+        async fn record_mark(&mut self) -> Option<crate::model::RecordMark> {
+            None
+        }
+
+        async fn check_lock(&mut self, _: &StepAction) -> Result<(), crate::ops::engine::lock::LockError> {
+            Ok(())
+        }
+
+        async fn announce_step(&mut self, _: &str, _: &crate::ops::engine::announcement::Announcement) {}
+
+        async fn cancel(&mut self) -> Option<StepStats> {
+            None
+        }
+
+        async fn release_lock(&mut self) {}
+    };
+}
+
 mod sim;
 
 mod schedule_tests;

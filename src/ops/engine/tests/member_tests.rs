@@ -111,6 +111,12 @@ impl MemberSim {
 impl ClusterApi for &mut MemberSim {
     type Target = ();
 
+    without_lock!();
+
+    async fn cause_commit(&mut self) -> bool {
+        false
+    }
+
     async fn refresh_view(&mut self, _: PollScope) -> Arc<ClusterView> {
         self.polls += 1;
         let members = &mut self.view.members;

@@ -119,6 +119,12 @@ impl RestartSim {
 impl ClusterApi for &mut RestartSim {
     type Target = ();
 
+    without_lock!();
+
+    async fn cause_commit(&mut self) -> bool {
+        false
+    }
+
     async fn refresh_view(&mut self, _: PollScope) -> Arc<ClusterView> {
         self.polls += 1;
         self.follow_instruction();

@@ -241,6 +241,8 @@ impl SimCluster {
 impl ClusterApi for SimCluster {
     type Target = ();
 
+    without_lock!();
+
     async fn connect(&mut self, action: &StepAction) -> Result<(), EtcdError> {
         self.next_moment();
         self.pass_time(Duration::from_millis(20));

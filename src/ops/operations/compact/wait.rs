@@ -5,15 +5,13 @@ use std::sync::Arc;
 use super::checks::{COMMITS_UNTIL_UPDATED, check_compacted, is_in_use_updated};
 use crate::model::{ClusterView, MemberView};
 use crate::ops::engine::api::{ClusterApi, PollScope};
-use crate::ops::engine::event::OperationEvent;
 use crate::ops::engine::state::{Engine, WaitError};
-use crate::ops::journal::JournalWriter;
 use crate::ops::plan::Plan;
 
 /// A slow disk puts several writes into one commit.
 const MAX_WRITES: u64 = 15;
 
-impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+impl<C: ClusterApi> Engine<'_, C> {
     /// Each member deletes the old revisions by itself, and only `/metrics` show when it has finished.
     pub(in crate::ops) async fn wait_for_compaction(
         &mut self,

@@ -8,9 +8,7 @@ use std::time::Duration;
 use crate::model::units::{latency, short_duration};
 use crate::model::{ClusterView, MemberId, MemberView};
 use crate::ops::engine::api::ClusterApi;
-use crate::ops::engine::event::OperationEvent;
 use crate::ops::engine::state::Engine;
-use crate::ops::journal::JournalWriter;
 use crate::ops::journal::history::defragmentation_work;
 use crate::ops::operations::move_leader::plan::move_to_best_voter;
 use crate::ops::plan::builder::PlanBuilder;
@@ -52,7 +50,7 @@ pub(in crate::ops) enum LeaderChoice {
     Stay(String),
 }
 
-impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+impl<C: ClusterApi> Engine<'_, C> {
     pub(in crate::ops) fn is_move_before_defrag(&self) -> bool {
         self.step().action.kind() == StepKind::MoveLeader && self.plan.has_step(StepKind::Defragment)
     }

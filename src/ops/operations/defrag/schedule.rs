@@ -8,10 +8,8 @@ use crate::model::units::{age, short_duration};
 use crate::model::{Bytes, ClusterView, MemberView};
 use crate::ops::engine::announcement::AnnouncedState;
 use crate::ops::engine::api::{ClusterApi, PollScope};
-use crate::ops::engine::event::OperationEvent;
 use crate::ops::engine::outcome::OperationOutcome;
 use crate::ops::engine::state::{Engine, WaitError};
-use crate::ops::journal::JournalWriter;
 use crate::ops::plan::conditions::Condition;
 use crate::ops::plan::{DefragOptions, OnStepFailure, Plan, PlanRequest, Step, StepAction};
 
@@ -60,7 +58,7 @@ impl RollingState {
     }
 }
 
-impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+impl<C: ClusterApi> Engine<'_, C> {
     /// Waits between two members if the user asked for that, and checks whether there is time for the next step.
     pub(in crate::ops) async fn schedule(&mut self, rolling: &RollingState) -> Result<(), WaitError> {
         if !self.step().action.blocks_clients() {

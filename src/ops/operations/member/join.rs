@@ -5,10 +5,8 @@ use super::learner::POLL_INTERVAL;
 use super::{MemberChange, MemberRequest};
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView};
 use crate::ops::engine::api::{ClusterApi, PollScope};
-use crate::ops::engine::event::OperationEvent;
 use crate::ops::engine::outcome::{StepOutcome, StepStats};
 use crate::ops::engine::state::{Engine, WaitError};
-use crate::ops::journal::JournalWriter;
 use crate::ops::plan::conditions::{Condition, Refusal, all, check_member, has_leader};
 use crate::ops::plan::{Plan, PlanRequest};
 
@@ -71,7 +69,7 @@ fn join_state(cluster: ClusterId, view: &ClusterView, urls: &[String], old: Opti
     }
 }
 
-impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+impl<C: ClusterApi> Engine<'_, C> {
     /// Returns `None` unless the current step is [`MemberChange::WaitForJoin`]. It has no timeout.
     pub(in crate::ops) async fn wait_for_join(&mut self) -> Result<Option<StepOutcome>, WaitError> {
         let Some(MemberChange::WaitForJoin { peer_urls }) = self.step().action.member_change().cloned()

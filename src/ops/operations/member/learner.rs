@@ -6,16 +6,14 @@ use super::MemberChange;
 use super::checks::{check_learner, member_at};
 use crate::model::units::{age, thousands};
 use crate::ops::engine::api::{ClusterApi, PollScope};
-use crate::ops::engine::event::OperationEvent;
 use crate::ops::engine::state::{Engine, WaitError};
-use crate::ops::journal::JournalWriter;
 use crate::ops::plan::conditions::{Condition, Refusal, lag};
 
 /// The wait can take hours, so it polls and reports less often than the others.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
-impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+impl<C: ClusterApi> Engine<'_, C> {
     /// Returns at once unless the current step is a promotion. It has no timeout. The conditions of the step are checked afterwards.
     pub(in crate::ops) async fn wait_for_learner(&mut self) -> Result<(), WaitError> {
         let Some(MemberChange::PromoteLearner { peer_urls }) = self.step().action.member_change().cloned()

@@ -13,7 +13,6 @@ use crate::ops::engine::api::{ClusterApi, PollScope};
 use crate::ops::engine::event::OperationEvent;
 use crate::ops::engine::outcome::{StepOutcome, StepStats};
 use crate::ops::engine::state::{Engine, MAX_REORDERS, WaitError};
-use crate::ops::journal::JournalWriter;
 use crate::ops::operations::member::checks::listed;
 use crate::ops::plan::conditions::{Condition, has_leader, is_raised};
 use crate::ops::plan::{PlanRequest, StepAction};
@@ -30,7 +29,7 @@ enum RestartState {
     Done(String),
 }
 
-impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+impl<C: ClusterApi> Engine<'_, C> {
     /// Returns `None` if the current step is a call to etcd.
     pub(in crate::ops) async fn guide_restart(&mut self) -> Result<Option<StepOutcome>, WaitError> {
         let PlanRequest::Restart(request) = self.plan.request.clone() else { return Ok(None) };

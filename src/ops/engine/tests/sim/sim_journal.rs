@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
+use futures_util::future::BoxFuture;
+
 use crate::ops::journal::{JournalError, JournalLine, JournalWriter, LineContent};
 use crate::ops::plan::{Plan, Step};
 
@@ -22,22 +24,27 @@ pub(crate) struct SimJournal {
 }
 
 impl JournalWriter for SimJournal {
-    async fn append(&self, line: JournalLine<&Plan, &Step>) -> Result<(), JournalError> {
-        let line = match line.content {
-            LineContent::Confirmed { .. } => "confirmed".into(),
-            LineContent::StepStarted { step, .. } => format!("begins {}", step - 1),
-            LineContent::StepAnswered { step, end, .. } => format!("answered {} {end:?}", step - 1),
-            LineContent::StepEnded { step, action, end, .. } => {
-                format!("ended {} {:?} {end:?}", step - 1, action.unwrap())
+    fn append<'a>(
+        &'a self,
+        line: JournalLine<&'a Plan, &'a Step>,
+    ) -> BoxFuture<'a, Result<(), JournalError>> {
+        Box::pin(async move {
+            let line = match line.content {
+                LineContent::Confirmed { .. } => "confirmed".into(),
+                LineContent::StepStarted { step, .. } => format!("begins {}", step - 1),
+                LineContent::StepAnswered { step, end, .. } => format!("answered {} {end:?}", step - 1),
+                LineContent::StepEnded { step, action, end, .. } => {
+                    format!("ended {} {:?} {end:?}", step - 1, action.unwrap())
+                }
+                LineContent::Ended { end } => format!("over {end:?}"),
+            };
+            let mut log = self.log.lock().unwrap();
+            log.journal.push(line);
+            if self.max_entries.is_some_and(|max| log.journal.len() > max) {
+                let reason = std::io::Error::other("no space left");
+                return Err(JournalError::Io { path: "/journal".into(), reason });
             }
-            LineContent::Ended { end } => format!("over {end:?}"),
-        };
-        let mut log = self.log.lock().unwrap();
-        log.journal.push(line);
-        if self.max_entries.is_some_and(|max| log.journal.len() > max) {
-            let reason = std::io::Error::other("no space left");
-            return Err(JournalError::Io { path: "/journal".into(), reason });
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }
