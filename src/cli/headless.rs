@@ -34,7 +34,7 @@ use crate::ops::engine::launch::{PreparedOperation, launch};
 use crate::ops::engine::outcome::OperationOutcome;
 use crate::ops::engine::run_options::RunOptions;
 use crate::ops::journal::operation::Operation;
-use crate::ops::plan::planner::PlanError;
+use crate::ops::plan::planner::PlanError::{self, Impossible, NothingToDo, Unreachable};
 use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
 use crate::ops::{EngineTimeouts, StopReason};
 use crate::os::signals::Signals;
@@ -44,7 +44,6 @@ use crate::poll::ClusterPoller;
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// One for each other host of a cluster with seven members.
 const MAX_LOCK_RACES: usize = 6;
-const DURING_REMOVAL: &str = "while old snapshots were removed; no new one was saved";
 
 #[derive(Clone, Debug)]
 pub(super) struct PlanCommand<'a> {
@@ -55,16 +54,13 @@ pub(super) struct PlanCommand<'a> {
 
 enum NotStarted {
     Error(Report),
-    /// The cluster is already in the requested state.
-    NothingToDo(String),
+    NoPlan(PlanError),
     /// Another process is doing the same job.
     RunsElsewhere(String),
     /// Another process has taken a lock since the plan was made.
     Locked(String),
     DryRun,
-    Refused(String),
     Failed(String),
-    Unreachable(String),
     Interrupted(Interruption),
     /// Old snapshots may have been removed already.
     InterruptedRemoval(Interruption),
@@ -78,11 +74,7 @@ impl From<Report> for NotStarted {
 
 impl From<PlanError> for NotStarted {
     fn from(error: PlanError) -> Self {
-        match error {
-            PlanError::NothingToDo(reason) => Self::NothingToDo(reason),
-            PlanError::Impossible(reason) => Self::Refused(reason),
-            PlanError::Unreachable(reason) => Self::Unreachable(reason),
-        }
+        Self::NoPlan(error)
     }
 }
 
@@ -133,12 +125,14 @@ impl CommandRun {
     fn set_not_started(&mut self, cause: NotStarted, is_snapshot: bool) -> Result<()> {
         // Old snapshots may have been removed already.
         let effect = if is_snapshot { "no snapshot was saved" } else { "nothing was changed" };
-        let has_effect_line =
-            matches!(cause, NotStarted::Refused(_) | NotStarted::Locked(_) | NotStarted::Failed(_));
+        let has_effect_line = matches!(
+            cause,
+            NotStarted::NoPlan(Impossible(_)) | NotStarted::Locked(_) | NotStarted::Failed(_)
+        );
         let (exit, result, reason) = match cause {
             NotStarted::Error(error) => return Err(error),
             NotStarted::DryRun => (Exit::Done, RunResult::Planned, "--dry-run: nothing was done".to_owned()),
-            NotStarted::NothingToDo(reason) => {
+            NotStarted::NoPlan(NothingToDo(reason)) => {
                 stderr_line!("etcdtop: nothing to do: {reason}");
                 (Exit::Done, RunResult::NothingToDo, reason)
             }
@@ -146,25 +140,24 @@ impl CommandRun {
                 stderr_line!("etcdtop: skipped: {reason}");
                 (Exit::Done, RunResult::Skipped, reason)
             }
-            NotStarted::Refused(reason) | NotStarted::Locked(reason) => {
+            NotStarted::NoPlan(Impossible(reason)) | NotStarted::Locked(reason) => {
                 (Exit::Refused, RunResult::Refused, reason)
             }
             NotStarted::Failed(reason) => (Exit::Failed, RunResult::Failed, reason),
-            NotStarted::Unreachable(reason) => (Exit::Unreachable, RunResult::Unreachable, reason),
-            NotStarted::Interrupted(Interruption::Signal(number)) => {
-                let reason = "stopped by a signal before anything was started";
-                (Exit::Signal(number), RunResult::Stopped, reason.to_owned())
+            NotStarted::NoPlan(Unreachable(reason)) => (Exit::Unreachable, RunResult::Unreachable, reason),
+            NotStarted::Interrupted(Interruption::Signal(number))
+            | NotStarted::InterruptedRemoval(Interruption::Signal(number)) => {
+                (Exit::Signal(number), RunResult::Stopped, format!("stopped by a signal: {effect}"))
             }
             // For example a hung disk, or an unanswered prompt.
             NotStarted::Interrupted(Interruption::Timeout(limit)) => {
                 let reason = format!("{} before anything was started", StopReason::Timeout(limit));
                 (Exit::Refused, RunResult::Refused, reason)
             }
-            NotStarted::InterruptedRemoval(Interruption::Signal(number)) => {
-                (Exit::Signal(number), RunResult::Stopped, format!("stopped by a signal {DURING_REMOVAL}"))
-            }
             NotStarted::InterruptedRemoval(Interruption::Timeout(limit)) => {
-                (Exit::Failed, RunResult::Failed, format!("{} {DURING_REMOVAL}", StopReason::Timeout(limit)))
+                let reason =
+                    format!("{} while old snapshots were removed: {effect}", StopReason::Timeout(limit));
+                (Exit::Failed, RunResult::Failed, reason)
             }
         };
         self.set_result(exit, result, &reason);

@@ -149,12 +149,6 @@ impl SnapshotMetadata {
         files::with_suffix(snapshot, ".json")
     }
 
-    /// Writes the metadata file again, with another value of `verified`. The old file is kept if that fails.
-    pub(crate) fn store_verified(mut self, snapshot: &Path, how: Verification) -> std::io::Result<()> {
-        self.verified = how;
-        self.store(snapshot)
-    }
-
     /// Ignores a time in the future: a wrong clock would hide missing drills for years.
     pub(super) fn drill_time(&self) -> Option<Timestamp> {
         self.last_drill_at.filter(|at| !is_in_future(*at))
@@ -187,7 +181,7 @@ impl SnapshotMetadata {
             _ => return,
         };
         // A user without write access to the directory still sees the result.
-        let _ = metadata.store_verified(snapshot, how);
+        let _ = Self { verified: how, ..metadata }.store(snapshot);
     }
 
     /// Returns whether the snapshot was modified after its metadata file, which each verification writes. This does not prove a change of

@@ -78,7 +78,7 @@ pub(super) async fn confirm_plan(
         && (command.args.yes || !std::io::stdin().is_terminal())
         && (plan.has_step(StepKind::Compact) || plan.has_step(StepKind::Delete))
     {
-        return Err(NotStarted::Refused(change.clone()));
+        return Err(PlanError::Impossible(change.clone()).into());
     }
     upgrade_check::add_to_plan(&mut plan, settings, poll.handle(), &dialer).await;
     drop(planning);
@@ -102,18 +102,18 @@ pub(super) async fn confirm_plan(
     }
     match refusal(&plan, &mode) {
         Some(ConfirmError::NothingToDo(reason)) if plan.missing.is_empty() => {
-            return Err(NotStarted::NothingToDo(reason));
+            return Err(PlanError::NothingToDo(reason).into());
         }
         Some(ConfirmError::NothingToDo(_)) => return Err(NotStarted::Failed(plan.missing.join("; "))),
-        Some(refusal) => return Err(NotStarted::Refused(refusal.to_string())),
+        Some(refusal) => return Err(PlanError::Impossible(refusal.to_string()).into()),
         None => {}
     }
     if command.args.run.dry_run {
         return Err(NotStarted::DryRun);
     }
     let typed = confirmation::ask(&plan, &view.connection, command.args, &mut run.is_plan_shown).await;
-    let typed = typed.map_err(|e| NotStarted::Refused(e.to_string()))?;
-    let confirmed = confirm(plan, &mode, &typed).map_err(|e| NotStarted::Refused(e.to_string()))?;
+    let typed = typed.map_err(|e| PlanError::Impossible(e.to_string()))?;
+    let confirmed = confirm(plan, &mode, &typed).map_err(|e| PlanError::Impossible(e.to_string()))?;
     Ok(ConfirmedRun { confirmed, dialer, poll, history })
 }
 

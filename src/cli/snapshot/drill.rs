@@ -125,7 +125,8 @@ fn store_result(file: &Path, result: Verification) {
     if result != Verification::DrillFailed {
         metadata.last_drill_at = Some(Timestamp::now());
     }
-    if let Err(e) = metadata.store_verified(file, result) {
+    metadata.verified = result;
+    if let Err(e) = metadata.store(file) {
         stderr_line!("etcdtop: {}: {e}", SnapshotMetadata::path_of(file).display());
     }
 }
