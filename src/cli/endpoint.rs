@@ -62,28 +62,26 @@ pub(super) fn run(global: &GlobalArgs, args: &EndpointArgs) -> Result<Exit> {
             endpoints = started.map(endpoint_of).try_collect()?;
         }
         let mut exit = Exit::Done;
-        let mut rows = Vec::new();
-        let mut entries = Vec::new();
+        let mut answers = Vec::new();
         for endpoint in &endpoints {
             let answer = match args.query {
                 EndpointQuery::Status => read_status(&options.dialer, endpoint).await,
                 EndpointQuery::Health => read_health(&options.dialer, endpoint).await,
             };
             match answer {
-                Ok((row, entry)) => {
-                    rows.push(row);
-                    entries.push(entry);
-                }
+                Ok(answer) => answers.push(answer),
                 Err(e) => {
                     exit = Exit::Failed;
                     stderr_line!("{endpoint} is unhealthy: {e}");
                     if args.query == EndpointQuery::Health {
-                        rows.push(vec![endpoint.to_string(), "false".into(), String::new(), e.to_string()]);
-                        entries.push(json!({"endpoint": endpoint, "health": false, "error": e.to_string()}));
+                        let row = vec![endpoint.to_string(), "false".into(), String::new(), e.to_string()];
+                        let entry = json!({"endpoint": endpoint, "health": false, "error": e.to_string()});
+                        answers.push((row, entry));
                     }
                 }
             }
         }
+        let (rows, entries): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
         let text = match (args.query, write_out.as_deref()) {
             (EndpointQuery::Status, Some("table")) => format_table(STATUS_COLUMNS, &rows),
             (EndpointQuery::Health, Some("table")) => format_table(HEALTH_COLUMNS, &rows),

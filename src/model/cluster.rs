@@ -446,9 +446,8 @@ impl ClusterView {
     pub(crate) fn revisions_to_keep(&self) -> u64 {
         // If the compact revision is unknown, the cluster was probably never compacted. The plan assumes the same.
         let compacted = self.compact_revision.map_or(0, |r| r.0.max(0));
-        super::revisions::revisions_to_keep(
-            self.revision.map_or(u64::MAX, |current| current.0.abs_diff(compacted)),
-        )
+        let count = self.revision.map_or(u64::MAX, |current| current.0.abs_diff(compacted));
+        super::revisions::revisions_to_keep(count)
     }
 
     /// Returns [`Bytes::max_work_time`] of the largest db.

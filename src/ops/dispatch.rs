@@ -2,7 +2,7 @@
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
-use super::engine::call::CallContext;
+use super::engine::live_cluster::CallContext;
 use super::engine::outcome::{StepOutcome, StepStats};
 use super::engine::pending_call::LostCall;
 use super::journal::history::PastOperation;

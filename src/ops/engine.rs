@@ -6,7 +6,6 @@
 
 pub(crate) mod announcement;
 pub(crate) mod api;
-pub(crate) mod call;
 pub(crate) mod event;
 pub mod launch;
 pub mod live_cluster;

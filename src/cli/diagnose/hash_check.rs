@@ -49,8 +49,7 @@ pub(super) async fn store(settings: &Settings, view: &ClusterView, check: &HashC
     });
     let Some(journal) = timeout(DIRECTORY_TIMEOUT, opening).await??? else { return Ok(()) };
     let name = settings.cluster_name(view.cluster_id);
-    let endpoints = settings.given_endpoints();
-    let input = PlanInput { endpoints, ..PlanInput::new(view, &name, "") };
+    let input = PlanInput { endpoints: settings.given_endpoints(), ..PlanInput::new(view, &name, "") };
     let plan = planner::plan(&PlanRequest::HashCheck, &input)?;
     let stats = StepStats { hashes: Some(check.clone()), ..StepStats::default() };
     let events = [

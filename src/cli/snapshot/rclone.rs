@@ -26,11 +26,8 @@ const MAX_TEXT_SIZE: u64 = 64 << 20;
 
 /// Returns the names in the directory. Fails if rclone is missing, or cannot list the directory.
 pub(super) async fn list(directory: &str) -> Result<Vec<String>> {
-    Ok(run(&["lsf", "--dir-slash=false", "--", directory], read_text)
-        .await?
-        .lines()
-        .map(Into::into)
-        .collect())
+    let listing = run(&["lsf", "--dir-slash=false", "--", directory], read_text).await?;
+    Ok(listing.lines().map(Into::into).collect())
 }
 
 /// A complete copy that exists is only compared. Another old file is renamed. It is then removed if it is

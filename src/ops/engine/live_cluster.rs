@@ -9,7 +9,6 @@ use tokio::task::JoinSet;
 
 use super::announcement::Announcement;
 use super::api::{CallResult, ClusterApi, PollScope};
-use super::call::CallContext;
 use super::event::{Progress, StopRequest};
 use super::lock::{ClusterLock, LEADER_DEFRAG_TTL, LockError, reachable_voters};
 use super::outcome::StepStats;
@@ -30,6 +29,21 @@ use crate::poll::metrics_scraper::scrape_once;
 
 /// A member that has not responded to a poll after this time counts as hung.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a step needs to send its call.
+pub(in crate::ops) struct CallContext<'a> {
+    /// Connection to the member that the step's route names, and to the right cluster.
+    pub(in crate::ops) connection: Connection,
+    pub(in crate::ops) permit: &'a Permit,
+    pub(in crate::ops) cluster: ClusterId,
+    pub(in crate::ops) dialer: &'a Dialer,
+    pub(in crate::ops) poll: &'a PollHandle,
+    /// Calls that can take minutes use it. The others have a fixed timeout.
+    pub(in crate::ops) timeout: Duration,
+    pub(in crate::ops) progress: &'a watch::Sender<Progress>,
+    pub(in crate::ops) stop: &'a watch::Receiver<Option<StopRequest>>,
+    pub(in crate::ops) save: &'a SaveHandle,
+}
 
 #[derive(Debug)]
 pub struct LiveCluster {

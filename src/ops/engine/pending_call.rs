@@ -50,13 +50,12 @@ impl PendingCall {
         if let StepAction::MoveLeader { to, .. } = action {
             members.push(*to);
         }
-        let needs_leader = properties.route.can_retry_elsewhere();
         Self {
             via,
             error,
             sent_at,
             members,
-            needs_leader,
+            needs_leader: properties.route.can_retry_elsewhere(),
             responding_since: None,
             observed_at: sent_at,
             outage: Duration::ZERO,

@@ -27,8 +27,7 @@ impl PastOperation {
             // The members may have different versions or flags now.
             Some(_) if self.has_done_kind(StepKind::Restart) => true,
             Some(OperationOutcome::StoppedByUser(point)) => {
-                point.cause == StopReason::ProgramEnds
-                    && self.request.as_ref().is_none_or(|r| r.properties().can_resume)
+                point.is_resumable() && self.request.as_ref().is_none_or(|r| r.properties().can_resume)
             }
             Some(_) => false,
         }

@@ -9,7 +9,6 @@ use super::{CheckResult, Plan, PlanRequest, PreflightCheck};
 use crate::diagnose::Finding;
 use crate::model::ClusterView;
 use crate::model::hashes::HashCheck;
-use crate::ops::engine::run_options::RunOptions;
 use crate::ops::journal::history::{OperationHistory, PastOperation};
 use crate::ops::journal::operation::Operation;
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation};
@@ -60,8 +59,7 @@ impl PlanInput {
             own_operation: running.map(|own| Refusal::new(&own.plan.title, WAIT)),
             other_operation: find_other_operation(&sources),
             is_lock_read: *sources.lock != LockStatus::Unknown,
-            has_snapshot: false,
-            options: RunOptions::default(),
+            ..Self::default()
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::etcd::EtcdError;
 use crate::etcd::mutate::CALL_TIMEOUT;
 use crate::model::member::join_labels;
 use crate::model::{AlarmKind, ClusterView, MemberId, MemberState, Quota};
-use crate::ops::engine::call::CallContext;
+use crate::ops::engine::live_cluster::CallContext;
 use crate::ops::engine::outcome::StepStats;
 use crate::ops::operations::defrag::plan::advise_on_hidden;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};

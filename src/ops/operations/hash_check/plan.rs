@@ -3,7 +3,7 @@
 use crate::etcd::EtcdError;
 use crate::model::member::join_labels;
 use crate::model::{ClusterId, ClusterView, MemberState};
-use crate::ops::engine::call::CallContext;
+use crate::ops::engine::live_cluster::CallContext;
 use crate::ops::engine::outcome::StepStats;
 use crate::ops::plan::builder::PlanBuilder;
 use crate::ops::plan::conditions::{Condition, WAIT, not_yet, same_cluster};

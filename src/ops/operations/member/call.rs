@@ -8,7 +8,7 @@ use crate::etcd::mutate::CALL_TIMEOUT;
 use crate::etcd::{Connection, EtcdError};
 use crate::model::ClusterView;
 use crate::model::ListedMember;
-use crate::ops::engine::call::CallContext;
+use crate::ops::engine::live_cluster::CallContext;
 use crate::ops::engine::outcome::StepStats;
 use crate::poll::PollHandle;
 

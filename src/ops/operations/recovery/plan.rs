@@ -6,7 +6,7 @@ use crate::etcd::EtcdError;
 use crate::model::text::shell_quoted;
 use crate::model::units::{percent, thousands};
 use crate::model::{Bytes, ClusterView, MemberView};
-use crate::ops::engine::call::CallContext;
+use crate::ops::engine::live_cluster::CallContext;
 use crate::ops::engine::outcome::StepStats;
 use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::compact::plan::COMPACTION_IS_FINAL;
