@@ -27,7 +27,7 @@ use super::plan::{Plan, Step, StepAction};
 use super::table::StepKind;
 use crate::host::host_name;
 use crate::model::ClusterId;
-use crate::model::text::{printable, printable_json};
+use crate::model::text::printable_json;
 use crate::os::{PathRule, files};
 use crate::poll::survey::remember_snapshot_directory;
 
@@ -84,9 +84,7 @@ impl Journal {
         files::create_directory(directory, PathRule::Own).map_err(failed)?;
         let mut lock = files::append_own(lock_path).map_err(failed)?;
         if !try_lock(&lock).map_err(failed)? {
-            let holder = files::read_to_string(lock_path).unwrap_or_default();
-            let holder = printable(holder.trim()).into_owned();
-            return Err(JournalError::Locked { holder });
+            return Err(JournalError::Locked { holder: history::lock_holder(lock_path).unwrap_or_default() });
         }
         // The text only tells other processes who holds the lock: on a full disk it may be missing.
         let host = host_name();

@@ -254,15 +254,12 @@ async fn plan(
     if let (PlanRequest::Snapshot { directory, .. }, Some(policy)) = (request, command.args.retention) {
         old_snapshots = OldSnapshots::find(settings, view, lister, directory, policy).await;
     }
-    let mut space = match request.snapshot_directory() {
-        Some(directory) => {
-            let directory = directory.to_owned();
-            let timed_out = snapshot::DirectoryError::Timeout(directory.clone());
-            let checking = spawn_blocking(move || snapshot_space(&directory));
-            timeout(DIRECTORY_TIMEOUT, checking).await.map_or(Some(Err(timed_out)), Result::ok)
-        }
-        None => None,
-    };
+    let mut space = None;
+    if let Some(directory) = request.snapshot_directory().map(ToOwned::to_owned) {
+        let timed_out = snapshot::DirectoryError::Timeout(directory.clone());
+        let checking = spawn_blocking(move || snapshot_space(&directory));
+        space = timeout(DIRECTORY_TIMEOUT, checking).await.map_or(Some(Err(timed_out)), Result::ok);
+    }
     if let Some(Ok(space)) = &mut space {
         space.free.0 = space.free.0.saturating_add(old_snapshots.size().0);
     }

@@ -335,7 +335,7 @@ pub(crate) fn journal_version(directory: &Path, cluster: ClusterId) -> JournalVe
     }
 }
 
-fn lock_holder(path: &Path) -> Option<String> {
+pub(super) fn lock_holder(path: &Path) -> Option<String> {
     let lock = files::open_own(path).ok()?;
     // A shared lock, so that two processes that only check do not see each other. It is released at once.
     let is_free = rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockShared).is_ok();
