@@ -158,7 +158,7 @@ pub struct Plan {
     pub instructions: Vec<String>,
     /// What is not done, and why: `m4: a learner cannot be defragmented`.
     pub skipped: Vec<String>,
-    /// Parts of the job that the plan cannot do, each with its next step. The operation is then only done in part.
+    /// What the plan cannot do, each with its next step. The operation is then only done in part.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<String>,
     pub checks: Vec<PreflightCheck>,

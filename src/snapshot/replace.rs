@@ -96,7 +96,7 @@ pub fn check_replaceable(
     }
 }
 
-/// A key keeps its create revision through all compactions, so an earlier snapshot must have the keys of its time.
+/// No compaction changes a create revision, so an earlier snapshot must have the keys of its time.
 fn lacks_old_key(old: &Snapshot, new: &Snapshot) -> bool {
     let end = current_revision(old);
     let mut keys =

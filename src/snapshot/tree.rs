@@ -256,7 +256,7 @@ impl<'a> TreeWalker<'a> {
         });
     }
 
-    /// Works like [`Self::visit_bucket`] for the bucket `key`. `add` adds each change to the result of its part.
+    /// Works like [`Self::visit_bucket`] for the bucket `key`. Each part has its own `T`.
     pub(super) fn fold_changes<T: Default + Send>(
         &self,
         add: impl Fn(&mut T, RevisionKey, &KeyValue<'_>) + Sync,

@@ -43,7 +43,7 @@ pub trait ClusterApi: Send {
     fn check_lock(&mut self, action: &StepAction) -> impl Future<Output = Result<(), LockError>> + Send;
     /// Shows the title of the next step, and the progress of all defragmentations, to other processes.
     fn announce_step(&mut self, title: &str, steps: &Announcement) -> impl Future<Output = ()> + Send;
-    /// Makes every member commit its db, and changes no key. Returns false if etcd refuses that, as under an alarm.
+    /// Makes every member commit its db, and changes no key. Returns false if etcd refuses that.
     fn cause_commit(&mut self) -> impl Future<Output = bool> + Send;
     /// Connects to the member that is to carry an action out. The action itself is not sent yet.
     fn connect(

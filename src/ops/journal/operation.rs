@@ -168,7 +168,7 @@ impl Operation {
         }
     }
 
-    /// Returns the notes that belong to the result: what a compaction has freed, and the choice for the leader.
+    /// Returns the notes for the result: what a compaction has freed, and the choice for the leader.
     pub(crate) fn result_notes(&self) -> impl Iterator<Item = &str> {
         self.steps.iter().filter_map(|(step, state)| match state {
             StepState::Ended(_, stats)

@@ -1,4 +1,4 @@
-//! The evidence for a plan. The commands and the dashboard read it in different ways, and both collect it here. No I/O.
+//! The evidence for a plan. The commands and the dashboard both collect it here. No I/O.
 
 use std::path::Path;
 use std::sync::Arc;

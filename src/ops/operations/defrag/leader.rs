@@ -18,7 +18,7 @@ use crate::ops::table::StepKind;
 /// The longest stall for which the leader stays. The measurements are in `docs/reference/benchmarks.md`.
 pub const MAX_LEADER_STALL: Duration = Duration::from_secs(3);
 
-/// Bytes a second, for a member that was never measured. A quarter of the rate in our benchmarks, for slower disks.
+/// Bytes a second, for a member that was never measured: a quarter of the rate in our benchmarks.
 const ASSUMED_RATE: f64 = 50.0 * 1024.0 * 1024.0;
 
 impl PlanBuilder<'_> {

@@ -73,7 +73,7 @@ impl PlanBuilder<'_> {
         );
     }
 
-    /// Disarms NOSPACE, except for hidden voters: the plan does not defragment them, so their files are still full.
+    /// Disarms NOSPACE, except for hidden voters: the plan leaves their files full.
     pub(in crate::ops) fn disarm_after_defragmentation(&mut self) {
         let view = &self.input.view;
         let (hidden, others): (Vec<_>, Vec<_>) = view

@@ -100,7 +100,7 @@ pub(in crate::ops) async fn send(
     progress.send_replace(Progress::Bytes { done: Bytes(0), of: size, per_second: None });
     // On a thread of its own: while the disk hangs, the members are still polled.
     let (file, part, opened, scanner) = run_blocking(move || {
-        // Another host, or another cluster with this name, may save into the same directory in the same second.
+        // Another host or cluster may save under this name in the same second.
         let file = if numbered { first_free(file, |file| !part_of(file).exists()) } else { file };
         let (part, opened) = open(&file, size)?;
         let scanner = (verify == VerifyLevel::Full).then(|| LeafScanner::new(directory_of(&file))).flatten();
