@@ -96,7 +96,7 @@ impl Journal {
 }
 
 /// Where the engine writes what it does. Tests have a simulated one.
-pub trait JournalWriter: Send {
+pub trait JournalWriter: Send + Sync {
     /// Waits until the line is on the disk.
     fn append<'a>(&'a self, line: JournalLine<&'a Plan, &'a Step>)
     -> BoxFuture<'a, Result<(), JournalError>>;

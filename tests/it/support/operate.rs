@@ -64,7 +64,7 @@ pub async fn run_with_events(
     plan: Plan,
     limits: EngineTimeouts,
     journals: &Path,
-    on_event: impl Fn(&OperationEvent) + Send,
+    on_event: impl Fn(&OperationEvent) + Send + Sync,
 ) -> OperationResult {
     let id = plan.cluster;
     let name = plan.confirm_name.clone();
