@@ -25,7 +25,8 @@ pub(super) struct ClusterIdentity<'a> {
 }
 
 impl ClusterIdentity<'_> {
-    /// Returns the newest file first. `replaced` are the db files that restores have moved aside, and `unused` are other db files.
+    /// Returns the newest file first, and snapshots from after a change that was not accepted last.
+    /// `replaced` are the db files that restores have moved aside, and `unused` are other db files.
     pub(super) fn find_copies(
         &self,
         snapshot_directories: &[PathBuf],
@@ -33,13 +34,19 @@ impl ClusterIdentity<'_> {
         unused: &[PathBuf],
     ) -> Vec<DataCopy> {
         let directories = snapshot_directories.iter().unique_by(|path| path.canonicalize().ok());
-        let saved = directories.filter_map(|path| list(path).ok()).flat_map(|listing| listing.snapshots);
-        let mut copies = saved.filter_map(|saved| self.snapshot_copy(&saved)).collect_vec();
+        let saved = directories.filter_map(|path| list(path).ok()).flat_map(|l| l.snapshots).collect_vec();
+        let mut copies = saved.iter().filter_map(|saved| self.snapshot_copy(saved)).collect_vec();
         copies.extend(replaced.iter().filter_map(|db| read_old_data(db)));
         copies.extend(unused.iter().filter_map(|db| self.database_copy(db)));
         copies.retain(|copy| copy.revision.0 > 1);
-        copies.sort_by_key(|copy| Reverse(copy.written_at));
+        let doubtful = saved.iter().filter(|s| !self.is_accepted(s)).map(|s| &s.path).collect_vec();
+        copies.sort_by_key(|copy| (doubtful.contains(&&copy.path), Reverse(copy.written_at)));
         copies
+    }
+
+    /// The remembered time stands still until the user accepts a change.
+    fn is_accepted(&self, saved: &SavedSnapshot) -> bool {
+        !saved.is_after_change() || self.remembered.is_some_and(|r| r.at > saved.taken_at)
     }
 
     /// Returns `None` for a db whose cluster never had this host.
@@ -88,9 +95,7 @@ impl ClusterIdentity<'_> {
             let has_url = members.iter().any(|m| m.has_peer_url(&self.own.peer_urls));
             (newest_revision(file).ok()?, has_id, has_url, CopyKind::Snapshot)
         };
-        // The remembered time stands still until the user accepts a change.
-        let is_accepted = !saved.is_after_change() || self.remembered.is_some_and(|r| r.at > saved.taken_at);
-        let is_current = is_accepted
+        let is_current = self.is_accepted(saved)
             && has_ids == Some(true)
             && self.has_same_history(file.as_ref(), revision, saved.taken_at);
         (is_current || has_url).then(|| DataCopy {

@@ -67,7 +67,8 @@ impl OldSnapshots {
         let revision = |s: &SavedSnapshot| s.metadata.as_ref().map(|m| m.revision);
         if let Some(newer) = snapshots.iter().find(|s| revision(s) > view.revision) {
             return keep_all(format!(
-                "{} is newer than the data of this cluster, which has lost data or has the same id as another cluster",
+                "{} is newer than the data of this cluster, which was restored, has lost data, or has the \
+                 same id as another cluster. Move the snapshots of the old data to another directory",
                 newer.path.display()
             ));
         }

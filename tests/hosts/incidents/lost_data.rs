@@ -74,6 +74,9 @@ fn snapshot_after_a_change_is_not_advised_even_with_a_higher_revision() {
     m1.run("systemctl stop etcd; rm -r /var/lib/etcd/member");
     let found = diagnose(m1).expect("", "restore the snapshot");
     assert!(found.command.contains(&good), "{}", found.command);
+    // A new host remembers nothing.
+    m1.run("rm -r /var/lib/etcdtop/clusters");
+    m1.try_run("etcdtop diagnose --for 0s -o json").expect_text(&format!("snapshot restore {good}"));
 }
 
 /// etcd#6420
