@@ -124,6 +124,20 @@ async fn copy_has_its_metadata_and_replaces_only_an_earlier_copy() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-rest: rclone"]
+async fn remote_copy_of_a_snapshot_of_etcdctl_is_replaced() {
+    let host = BackupHost::with_rclone().await;
+    let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
+    for night in ["1", "2"] {
+        cluster.etcdctl(&["put", "night", night]);
+        cluster.etcdctl(&["snapshot", "save", &host.expand("@/first/e.db")]);
+        host.expect(&format!("snapshot copy @/first/e.db {REMOTE}"), 0, "");
+    }
+    assert_eq!(host.copied_files(), 1);
+    assert!(fs::read(host.path("second/e.db")).unwrap() == fs::read(host.path("first/e.db")).unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: rclone"]
 async fn failed_copy_fails_the_job_and_keeps_the_snapshots() {
     let host = BackupHost::with_rclone().await;
     let save = "snapshot save @/first/b.db --copy-to=@/unmounted --metrics-file=@/m.prom";

@@ -52,7 +52,8 @@ pub(super) async fn copy(file: &Path, directory: &str, name: &str) -> Result<()>
         if has_own_metadata && is_equal(file, &path).await? {
             return Ok(());
         }
-        is_outdated &= !has_own_metadata && check_old_copy(&path, file, metadata.as_ref()).await.is_ok();
+        let is_damaged = has_own_metadata && metadata.is_some();
+        is_outdated &= !is_damaged && check_old_copy(&path, file, metadata.as_ref()).await.is_ok();
         renames.push((path, format!("{directory}{kept}")));
     }
     upload(file, directory, name, &renames).await?;
