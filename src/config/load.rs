@@ -115,10 +115,11 @@ pub(super) fn read_file(inputs: &Inputs<'_>) -> Result<Option<ConfigFile>, Confi
     let is_default = named_file(named, inputs.env).is_none();
     let home = (inputs.env)("HOME").and_then(|home| Path::new(&home).metadata().ok());
     let has_own_home = home.is_some_and(|home| home.uid() == rustix::process::geteuid().as_raw());
+    let is_chosen = (inputs.env)("XDG_CONFIG_HOME").is_some() && path.exists();
     let is_foreign = path.metadata().is_ok_and(|file| !is_own_user(file.uid()));
     let remedy = match error.kind() {
         ErrorKind::NotFound | ErrorKind::NotADirectory if is_default => return Ok(None),
-        ErrorKind::PermissionDenied if is_default && !has_own_home => return Ok(None),
+        ErrorKind::PermissionDenied if is_default && !has_own_home && !is_chosen => return Ok(None),
         _ if is_default && is_foreign => return Ok(None),
         ErrorKind::NotFound => "use a file that exists, or remove --config",
         ErrorKind::PermissionDenied => "make it readable for this user",

@@ -151,6 +151,10 @@ fn home_of_another_user_stops_no_snapshot() {
     host.try_run(&format!("HOME=/open {save}")).expect_code(0).expect_text("config.toml is ignored");
     // This file may select another cluster.
     host.try_run(&format!("HOME=/own {save}")).expect_code(2).expect_text("make it readable");
+    host.run("install -D -m 600 /dev/null /etc/etcdtop/config.toml");
+    host.try_run(&format!("HOME=/ XDG_CONFIG_HOME=/etc {save}"))
+        .expect_code(2)
+        .expect_text("make it readable");
 }
 
 #[test]
