@@ -401,7 +401,7 @@ async fn recovery_from_nospace_runs_without_a_terminal() {
     // The files are full of old revisions, so etcd would raise the alarm again immediately.
     let refused = job.expect_exit(3, &["alarms", "disarm", "--yes"]).await;
     // How much of the size is in use differs between runs, and so does the next step.
-    let next_steps = [&job.printed_command("recover nospace"), "compact and defragment"];
+    let next_steps = ["recover nospace", "defrag --auto-disarm"].map(|next| job.printed_command(next));
     assert!(
         refused.err.contains("of its quota") && next_steps.iter().any(|next| refused.err.contains(next)),
         "{}",

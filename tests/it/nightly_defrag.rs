@@ -12,7 +12,7 @@ use crate::support::held_call::HeldCall;
 use crate::support::job::JobHost;
 use crate::support::operate::fill;
 use crate::support::process::send;
-use crate::support::proxy::{behind_proxies, endpoints_of};
+use crate::support::proxy::{FaultProxy, ProxyFault, behind_proxies, endpoints_of, free_port};
 use crate::support::wait_for;
 
 const NIGHTLY: &[&str] = &["defrag", "--yes", "--rule", "dbFragmented"];
@@ -65,6 +65,16 @@ async fn leader_with_a_small_db_stays() {
         .await;
     assert!(ran.out.contains("leader not moved (estimated stall"), "{}", ran.all());
     assert_eq!(crate::headless::leader_name(&cluster), leader);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_is_not_moved_to_an_excluded_member() {
+    let cluster = TestCluster::new().await;
+    let leader = crate::headless::leader_name(&cluster);
+    let followers: Vec<_> = ["m1", "m2", "m3"].into_iter().filter(|name| *name != leader).collect();
+    let args = ["defrag", "--yes", "--move-leader=true", "--exclude", followers[0]];
+    JobHost::new(cluster.endpoints_text()).expect_exit(0, &args).await;
+    assert_eq!(crate::headless::leader_name(&cluster), followers[1]);
 }
 
 async fn compact_idle_cluster(version: &str) {
@@ -162,6 +172,66 @@ async fn wait_for_turn(args: &[&str]) {
     }
 }
 
+/// A host that reaches only its own member cannot renew the lock while that member is defragmented.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: 35 s"]
+async fn lock_outlasts_the_stall_of_a_hidden_follower_and_the_next_host_waits() {
+    let (cluster, advertised) = behind_proxies(SandboxOptions::default()).await;
+    let leader = crate::headless::leader_name(&cluster);
+    for proxy in &advertised {
+        proxy.set(ProxyFault::Cut);
+    }
+    let followers: Vec<_> = cluster.members().iter().filter(|m| m.name != leader).collect();
+    let proxies = [FaultProxy::to(followers[0].client.raw().replace("http://", "")).await];
+    let hosts = [JobHost::new(endpoints_of(&proxies)), JobHost::new(followers[1].client.raw())];
+    let mut call = HeldCall::new(&proxies, "Defragment");
+    let first = hosts[0].start(&["defrag", "--yes"]);
+    call.wait().await;
+    let lock = wait_for("the step in the lock", || {
+        let lock = cluster.etcdctl(&["get", "etcdtop/lock", "-w", "fields"]);
+        lock.contains("running").then_some(lock)
+    });
+    send(first.pid(), Signal::STOP);
+    let lease: i64 =
+        lock.lines().find_map(|line| line.strip_prefix("\"Lease\" : ")).unwrap().parse().unwrap();
+    let granted = cluster.etcdctl(&["lease", "timetolive", &format!("{lease:x}")]);
+    let second = hosts[1].start(&["defrag", "--yes"]);
+    // This time is the fault: a job waits only 30 s for a process without a sign of life.
+    tokio::time::sleep(std::time::Duration::from_secs(35)).await;
+    send(first.pid(), Signal::CONT);
+    drop(call);
+    assert!(granted.contains("TTL(2400s)"), "{granted}");
+    for running in [first, second] {
+        let (code, last, err) = running.wait_for_exit().await;
+        assert_eq!((code, last["result"].as_str()), (0, Some("done")), "{last}\n{err}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn job_is_not_skipped_for_another_cluster_with_the_same_id() {
+    let options = || SandboxOptions {
+        members: 1,
+        peers: vec![(free_port(), "127.0.0.1:1".to_owned())],
+        ..SandboxOptions::default()
+    };
+    let (east, west) = TestCluster::start_two(options(), options()).await;
+    let proxies = [FaultProxy::to(east.members()[0].client.raw().replace("http://", "")).await];
+    let host = JobHost::new(endpoints_of(&proxies));
+    let mut call = HeldCall::new(&proxies, "Defragment");
+    let first = host.start(&["defrag", "--yes", "--cluster=false"]);
+    call.wait().await;
+    let mut second = host.start(&["defrag", "--yes", "--endpoints", &west.endpoints_text()]);
+    let mut messages = BufReader::new(second.child.stderr.take().unwrap()).lines();
+    while !messages.next_line().await.unwrap().unwrap().contains("waiting: another") {}
+    // This time is the fault: the second job reads the journal while the first one runs.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    drop(call);
+    for running in [first, second] {
+        let (code, last, err) = running.wait_for_exit().await;
+        assert_eq!((code, last["result"].as_str()), (0, Some("done")), "{last}\n{err}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_of_a_killed_defragmentation_is_not_a_running_job() {
     let (cluster, proxies) = behind_proxies(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
@@ -186,8 +256,14 @@ async fn recovery_step_by_step_gets_no_false_warning() {
     fill(&cluster, 1, 1_000, 64);
     job.expect_exit(0, &["snapshot", "save", "--yes"]).await;
     job.expect_exit(0, &["compact", "--keep", "0", "--yes"]).await;
+    let nightly = job.run(&[NIGHTLY, &["--dry-run"]].concat()).await.all();
+    assert!(!nightly.contains("cannot free"), "{nightly}");
     let ran = job.expect_exit(0, &["defrag", "--yes"]).await;
-    assert!(ran.out.contains("puts fail until") && !ran.err.contains("cannot free"), "{}", ran.all());
+    assert!(
+        ran.out.contains(&job.printed_command("alarms disarm")) && !ran.err.contains("cannot free"),
+        "{}",
+        ran.all()
+    );
     job.expect_exit(0, &["alarm", "disarm", "--yes"]).await;
     cluster.etcdctl(&["put", "a", "1"]);
 }

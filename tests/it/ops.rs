@@ -136,7 +136,7 @@ async fn recover_from_nospace(version: &str) {
     let disarm = plan(&PlanRequest::Disarm, &view).unwrap();
     let refusal = confirm(disarm, &AccessMode::ReadWrite, "test").unwrap_err().to_string();
     // How much of the size is in use differs between runs, and so does the next step.
-    let has_next = refusal.contains("etcdtop recover nospace") || refusal.contains("compact and defragment");
+    let has_next = refusal.contains("etcdtop recover nospace") || refusal.contains("defrag --auto-disarm");
     assert!(refusal.contains("of its quota") && has_next, "{version}: {refusal}");
     let directory = tempfile::tempdir().unwrap();
     let request = PlanRequest::RecoverNoSpace {

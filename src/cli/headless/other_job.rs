@@ -6,8 +6,8 @@ use tokio::time::{Instant, sleep};
 
 use super::prepare::read_history;
 use super::{NotStarted, PlanCommand};
-use crate::model::MemberState;
-use crate::ops::engine::announcement::Announcement;
+use crate::model::{ClusterView, MemberState, MemberView};
+use crate::ops::engine::announcement::{AnnouncedState, Announcement};
 use crate::ops::engine::lock::voter_for_reads;
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation, read_lock};
 use crate::ops::plan::{Plan, PlanRequest};
@@ -35,8 +35,8 @@ pub(super) async fn wait(plan: &Plan, poll: &PollHandle) -> Result<bool, NotStar
     let mut previous: Option<(OtherOperation, Option<i64>)> = None;
     while Instant::now() < deadline {
         sleep(INTERVAL).await;
-        // A leader renews no lease during its defragmentation.
-        if poll.view().members.iter().any(|m| m.state == MemberState::Defragmenting) {
+        let other = previous.as_ref().map(|(other, _)| &other.announcement);
+        if may_be_defragmenting(&poll.view(), other) {
             deadline = Instant::now() + SILENCE_TIMEOUT;
         }
         let journal = read_history(plan.cluster).await;
@@ -53,7 +53,8 @@ pub(super) async fn wait(plan: &Plan, poll: &PollHandle) -> Result<bool, NotStar
             || previous.is_some_and(|(old, old_seconds)| {
                 old != other || old_seconds.is_some() && old_seconds < seconds_left
             });
-        if is_alive && covers(&other.announcement, plan) {
+        // Without the cluster lock, the operation can be for another cluster with the same id.
+        if is_alive && other.has_lock && covers(&other.announcement, plan) {
             let reason = format!("{} is already running, by {}", other.title, other.by);
             return Err(NotStarted::RunsElsewhere(reason));
         }
@@ -64,6 +65,14 @@ pub(super) async fn wait(plan: &Plan, poll: &PollHandle) -> Result<bool, NotStar
         previous = Some((other, seconds_left));
     }
     Ok(false)
+}
+
+/// The holder may be unable to renew the lock during a defragmentation. Only the lock shows that of a hidden member.
+fn may_be_defragmenting(view: &ClusterView, other: Option<&Announcement>) -> bool {
+    let mut steps = other.iter().flat_map(|other| &other.defragmentations);
+    let running = steps.find(|step| step.state == AnnouncedState::Running);
+    running.and_then(|step| view.member(step.member)).is_some_and(MemberView::is_hidden)
+        || view.members.iter().any(|m| m.state == MemberState::Defragmenting)
 }
 
 async fn read_seconds_left(poll: &PollHandle) -> Option<i64> {

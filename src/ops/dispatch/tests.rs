@@ -128,7 +128,7 @@ fn nospace_is_only_disarmed_below_the_quota() {
     };
     assert_eq!(check(&with_sizes(899, 100)), Met);
     assert!(
-        matches!(check(&with_sizes(900, 100)), Failed(s) if s.to_string().contains("compact and defragment first"))
+        matches!(check(&with_sizes(900, 100)), Failed(s) if s.to_string().contains("defrag --auto-disarm"))
     );
     assert!(
         matches!(check(&with_sizes(990, 950)), Failed(s) if s.to_string().contains("raise --quota-backend-bytes"))

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::announcement::Announcement;
 use super::api::{CallResult, ClusterApi, PollScope};
 use super::event::{Progress, StopRequest};
-use super::lock::{ClusterLock, LEADER_DEFRAG_TTL, LockError, reachable_voters};
+use super::lock::{ClusterLock, LockError, STALL_TTL, reachable_voters};
 use super::outcome::StepStats;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
 use crate::model::{ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView, RecordMark};
@@ -219,9 +219,12 @@ impl ClusterApi for LiveCluster {
 
     async fn check_lock(&mut self, action: &StepAction) -> Result<(), LockError> {
         let Some(lock) = self.lock.as_ref().filter(|_| action.is_exclusive()) else { return Ok(()) };
-        let leader = self.poll.view().leader;
-        let is_leader_defrag = action.defragmented_member().is_some_and(|m| leader == Some(m));
-        if is_leader_defrag { lock.check_with_ttl(LEADER_DEFRAG_TTL).await } else { lock.check().await }
+        let view = self.poll.view();
+        // A renewal needs the leader, and a voter that responds to this host.
+        let stops_renewal = action.defragmented_member().is_some_and(|id| {
+            view.leader == Some(id) || reachable_voters(&view).iter().all(|m| m.id == Some(id))
+        });
+        if stops_renewal { lock.check_with_ttl(STALL_TTL).await } else { lock.check().await }
     }
 
     async fn announce_step(&mut self, title: &str, steps: &Announcement) {

@@ -25,9 +25,9 @@ use crate::poll::PollHandle;
 /// The lock of a killed process expires after this time. An election must be shorter, because it delays the renewal.
 pub const TTL: Duration = Duration::from_secs(120);
 
-/// The time to live while the leader is being defragmented, because etcd renews no lease until that is done (etcd#13313).
+/// The time to live during a defragmentation that stops the renewal, such as that of the leader (etcd#13313).
 /// It is as long as the engine waits, see `EngineTimeouts::call_timeout` and `EngineTimeouts::outcome_timeout`.
-pub(super) const LEADER_DEFRAG_TTL: Duration = Duration::from_secs(600 + 1_800);
+pub(super) const STALL_TTL: Duration = Duration::from_secs(600 + 1_800);
 
 /// A step does not wait longer for a write that only informs other processes.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);

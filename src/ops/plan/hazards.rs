@@ -210,7 +210,7 @@ fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHaz
 fn advise_repair(view: &ClusterView, m: &MemberView, different_data: &[MemberId]) -> String {
     let command = |verb: &str, m: &MemberView| view.connection.etcdtop(&format!("{verb} {}", m.argument()));
     let from = m.id.filter(|_| m.id == view.leader);
-    let step = from.and_then(|from| move_to_best_voter(view, from, different_data, None));
+    let step = from.and_then(|from| move_to_best_voter(view, from, different_data, &[]));
     match step.and_then(|step| view.member(step.action.member()?)) {
         Some(to) => format!("first move the leader: {}", command("move-leader", to)),
         None if m.learner => format!("remove it, and add it again: {}", command("member remove", m)),

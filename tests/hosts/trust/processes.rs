@@ -252,6 +252,8 @@ fn password_goes_over_plain_http_only_if_the_user_has_chosen_it() {
     for flags in ["", "--insecure-transport", "--endpoints http://127.0.0.1:2379"] {
         m1.try_run(&format!("{etcdtop} status -o json {flags}")).expect_text("the password was not sent");
     }
+    m1.try_run(&format!("{etcdtop} --endpoints 127.0.0.1:2379 defrag --dry-run -o json"))
+        .expect_text("m2: not reachable from this host: the password was not sent");
     assert_eq!(login_count(m2), "0");
     m1.run(&format!("{etcdtop} --endpoints 127.0.0.1:2379 snapshot save /root/"));
 

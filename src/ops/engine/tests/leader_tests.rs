@@ -47,3 +47,11 @@ fn stall_of_a_single_member_is_estimated_also_if_it_becomes_the_leader_after_the
         assert_eq!(moves_leader(&request, view, vec![(1, SimFault::NewLeader(1))]), is_moved);
     }
 }
+
+#[test]
+fn leader_that_is_known_to_be_slow_is_moved_after_fast_followers() {
+    let mut view = healthy(3);
+    let status = view.members[0].status.as_mut().unwrap();
+    (status.db_size, status.db_size_in_use) = (Some(Bytes(7 << 30)), Some(Bytes(6 << 30)));
+    assert!(moves_leader(&PlanRequest::Defragment(DefragOptions::default()), view, Vec::new()));
+}

@@ -26,6 +26,7 @@ impl PlanBuilder<'_> {
         let available = current.0.saturating_sub(compacted);
         if revision.0 <= compacted.max(0) {
             self.plan.skipped.push(match keep {
+                KeepRevisions::Last(_) if available <= 0 => "there are no old revisions".into(),
                 KeepRevisions::Last(n) => format!(
                     "there are only {} revisions, and {} are to be kept: keep fewer",
                     shown(available),

@@ -72,8 +72,11 @@ pub(in crate::ops) fn find_full_disk(action: &StepAction, view: &ClusterView) ->
 pub(in crate::ops) fn find_full_quota(view: &ClusterView, options: &DefragOptions) -> Option<String> {
     let sizes = view.responding().filter_map(|m| m.in_use().zip(m.quota().bytes().or(options.quota)));
     let share = sizes.map(|(in_use, quota)| in_use.share_of(quota)).find(|s| *s > to_share(QUOTA_WARNING))?;
-    let disarm = if view.has_no_space() { " --auto-disarm" } else { "" };
-    let arguments = format!("defrag --compaction --keep {}{disarm}", view.revisions_to_keep());
+    // The size in use can be from before a compaction, because no client writes.
+    if view.has_no_space() {
+        return Some(format!("NOSPACE is raised. Run: {}", view.connection.etcdtop("recover nospace")));
+    }
+    let arguments = format!("defrag --compaction --keep {}", view.revisions_to_keep());
     Some(format!(
         "{} of the quota is in use, and a defragmentation cannot free that. To remove old revisions, \
          run: {}. If that frees too little, delete keys or raise the quota",

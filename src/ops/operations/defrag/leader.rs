@@ -12,7 +12,7 @@ use crate::ops::engine::state::Engine;
 use crate::ops::journal::history::defragmentation_work;
 use crate::ops::operations::move_leader::plan::move_to_best_voter;
 use crate::ops::plan::builder::PlanBuilder;
-use crate::ops::plan::{Step, StepAction};
+use crate::ops::plan::{PlanRequest, Step, StepAction};
 use crate::ops::table::StepKind;
 
 /// The longest stall for which the leader stays. The measurements are in `docs/reference/benchmarks.md`.
@@ -66,9 +66,13 @@ impl<C: ClusterApi> Engine<'_, C> {
             None => self.judge_stall(view, leader),
         };
         if should_move {
-            // A member with a slow disk must not become the leader.
+            // The user may have excluded a member for its full disk. A slow disk is the next worst.
             let slowest = self.longest_stall.map(|(_, member)| member);
-            match move_to_best_voter(view, leader, &self.plan.different_data, slowest) {
+            let avoided = match &self.plan.request {
+                PlanRequest::Defragment(options) if !options.excluded.is_empty() => &options.excluded,
+                _ => slowest.as_slice(),
+            };
+            match move_to_best_voter(view, leader, &self.plan.different_data, avoided) {
                 Some(step) if can_move_leader(view) => {
                     let note = Some(format!("leader moved ({reason})"));
                     return Some(LeaderChoice::Move(Box::new(Step { note, ..step })));
@@ -85,9 +89,13 @@ impl<C: ClusterApi> Engine<'_, C> {
         if matches!(previous, Some(StepAction::MoveLeader { from, .. }) if *from == leader) {
             return (false, "the move did not work".into());
         }
+        let estimate = estimate_stall(self.step(), view.member(leader));
+        // An earlier run may have measured that the leader is slower than the followers.
         let (stall, source) = match self.longest_stall {
-            Some((stall, _)) => (stall, "a follower took"),
-            None => (estimate_stall(self.step(), view.member(leader)), "estimated stall"),
+            Some((stall, _)) if self.step().estimate.is_none() || stall >= estimate => {
+                (stall, "a follower took")
+            }
+            _ => (estimate, "estimated stall"),
         };
         let limit = short_duration(MAX_LEADER_STALL);
         (stall > MAX_LEADER_STALL, format!("{source} {}, the limit is {limit}", latency(stall)))

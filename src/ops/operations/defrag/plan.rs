@@ -40,7 +40,8 @@ impl<'a> PlanBuilder<'a> {
             } else if m.learner {
                 self.plan.skipped.push(format!("{}: etcd does not defragment learners", m.label()));
             } else if m.is_hidden() && options.members.is_empty() {
-                self.plan.skipped.push(format!("{}: not reachable from this host", m.label()));
+                let detail = m.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
+                self.plan.skipped.push(format!("{}: not reachable from this host{detail}", m.label()));
             } else if !m.state.is_responding() {
                 down.push(format!("{}: it cannot be defragmented now", m.describe_state()));
             } else if let Some(reason) = rule.and_then(|r| r.reason_to_skip(m, m.in_use()?, options.quota)) {
@@ -83,7 +84,8 @@ impl<'a> PlanBuilder<'a> {
         if options.disarm {
             self.disarm_after_defragmentation();
         } else if self.input.view.has_no_space() {
-            self.plan.skipped.push("disarming NOSPACE: puts fail until you disarm it".into());
+            let command = self.input.view.connection.etcdtop("alarms disarm");
+            self.plan.skipped.push(format!("disarming NOSPACE: puts fail until you run: {command}"));
         }
         if self.plan.options.continue_on_error {
             self.plan.after_failure = OnStepFailure::Continue;
@@ -113,7 +115,7 @@ impl<'a> PlanBuilder<'a> {
         if options.rule.is_some() && self.plan.steps.is_empty() {
             self.plan.missing.push(line);
         } else if !view.has_no_space() {
-            // Under NOSPACE the value can be from before a compaction, because no client writes.
+            // Under NOSPACE the result names the alarm and its next step.
             self.warn(line);
         }
     }
@@ -249,7 +251,7 @@ impl<'a> PlanBuilder<'a> {
     fn defragment_warnings(&mut self, targets: &[&'a MemberView]) {
         let (reclaimable, size) = self.reclaimable();
         if size.0 > 0 && reclaimable.0 < size.0 / 50 && !self.compacts() {
-            self.warn(format!("it reclaims almost nothing: about {reclaimable} of {size}"));
+            self.warn(format!("the defragmentation reclaims almost nothing: about {reclaimable} of {size}"));
         }
         if self.plan.steps.is_empty() {
             return;

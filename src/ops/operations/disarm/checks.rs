@@ -79,7 +79,9 @@ fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, be
         let next: String = view.installation().learner_advice("promote it or remove it");
         format!("a learner cannot be defragmented: {next}")
     } else if in_use.share_of(quota) >= below && may_be_in_use_stale(m) && recovery_command(view).is_none() {
-        view.quota_advice("defragment; if that has freed nothing, delete keys or raise --quota-backend-bytes")
+        view.quota_advice(
+            "defragment; if that is done, live keys fill the db: delete keys or raise --quota-backend-bytes",
+        )
     } else if in_use.share_of(quota) >= below {
         let command = recovery_command(view)
             .map_or_else(String::new, |command| format!("run: {command}; if that frees too little, "));
@@ -87,7 +89,7 @@ fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, be
             "all of it is in use: {command}delete keys or raise --quota-backend-bytes"
         ))
     } else {
-        "compact and defragment first".into()
+        format!("defragment all members first: {}", view.connection.etcdtop("defrag --auto-disarm"))
     };
     failed(
         format!(

@@ -62,7 +62,7 @@ pub(in crate::ops) fn move_to_best_voter(
     view: &ClusterView,
     from: MemberId,
     different_data: &[MemberId],
-    avoided: Option<MemberId>,
+    avoided: &[MemberId],
 ) -> Option<Step> {
     let is_behind = |m: &MemberView| lag(view, m).is_none_or(|lag| lag > MAX_LAG);
     let best = other_healthy_voters(view, Some(from)).min_by_key(|m| {
@@ -70,7 +70,7 @@ pub(in crate::ops) fn move_to_best_voter(
             view.has_different_data(m) || m.id.is_some_and(|id| different_data.contains(&id)),
             is_far(view, m, from),
             is_behind(m),
-            m.id == avoided,
+            m.id.is_some_and(|id| avoided.contains(&id)),
             m.latency,
         )
     })?;
@@ -160,7 +160,7 @@ mod tests {
             m.metrics_mut().peer_rtt =
                 ids.iter().enumerate().map(|(j, id)| (*id, histogram((i < 3) == (j < 3)))).collect();
         }
-        let step = move_to_best_voter(&view, ids[0], &[], None).unwrap();
+        let step = move_to_best_voter(&view, ids[0], &[], &[]).unwrap();
         assert!(ids[3..].contains(&step.action.member().unwrap()), "{}", step.title);
     }
 

@@ -11,6 +11,7 @@ use crate::ops::engine::outcome::StepStats;
 use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::compact::plan::COMPACTION_IS_FINAL;
 use crate::ops::operations::defrag::DefragOptions;
+use crate::ops::operations::defrag::plan::advise_on_hidden;
 use crate::ops::operations::disarm::checks::{may_be_in_use_stale, recovery_command};
 use crate::ops::operations::snapshot::VerifyLevel;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
@@ -70,9 +71,12 @@ impl<'a> PlanBuilder<'a> {
         let etcdctl = [format!("put {quoted} etcdtop"), format!("del {quoted}")]
             .map(|arguments| self.input.view.connection.etcdctl(&arguments))
             .join(" && ");
-        if self.plan.missing.is_empty() {
+        if !self.input.view.voters().any(MemberView::is_hidden) {
             let action = StepAction::TestWrite { key };
             self.step(action, Subject::Cluster, "test that writes work".into(), etcdctl);
+        } else if self.plan.missing.is_empty() {
+            let advice = advise_on_hidden(self.input.view);
+            self.plan.skipped.push(format!("the test write: other members may still be full, and {advice}"));
         }
         let reason = if self.compacts() {
             COMPACTION_IS_FINAL
