@@ -1,4 +1,4 @@
-//! `etcdtop member`: lists, adds, promotes, updates, removes, replaces and restarts members.
+//! `etcdtop member`: lists, adds, promotes, updates, removes and replaces members.
 
 use clap::{Args, Subcommand, ValueHint};
 use color_eyre::Result;
@@ -14,14 +14,12 @@ use super::members::find_member;
 use super::output::{fits_width, or_dash, print_result, table, terminal_width, wrap_note};
 use super::runtime::run_async;
 use super::status;
-use crate::config::{Settings, parse_size};
-use crate::model::units::{age, time_between};
-use crate::model::{Bytes, ClusterView, MemberView};
+use crate::config::Settings;
+use crate::model::{ClusterView, MemberView};
 use crate::ops::engine::outcome::OperationOutcome;
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::operations::member::checks::{LearnerState, listed, member_at};
 use crate::ops::operations::member::{MemberRequest, NewMember};
-use crate::ops::operations::restart::{RestartGoal, RestartRequest, VersionGoal};
 use crate::ops::plan::PlanRequest;
 
 #[derive(Debug, Subcommand)]
@@ -74,44 +72,6 @@ pub enum MemberChangeCommand {
         #[command(flatten)]
         target: MemberArgs,
     },
-    /// Guide a rolling restart: you restart each member when etcdtop says so; run it again to resume
-    Restart(RestartArgs),
-}
-
-#[derive(Args, Debug)]
-pub struct RestartArgs {
-    /// The members, by name, id or endpoint [default: all]
-    #[arg(value_name = "MEMBER", value_hint = ValueHint::Other)]
-    members: Vec<String>,
-    /// Each member must come back with this version of etcd, such as 3.6 or 3.5.32
-    #[arg(long, value_name = "VERSION", value_hint = ValueHint::Other)]
-    to_version: Option<VersionGoal>,
-    /// Each member must come back with this quota, such as 8GiB
-    #[arg(long, value_name = "SIZE", value_hint = ValueHint::Other, value_parser = parse_size)]
-    quota: Option<Bytes>,
-    /// Do not resume an unfinished rolling restart
-    #[arg(long)]
-    start_over: bool,
-    #[command(flatten)]
-    change: ChangeArgs,
-}
-
-impl RestartArgs {
-    fn request(&self, view: &ClusterView, selector: &str) -> Result<RestartRequest> {
-        let members: Vec<_> = self.members.iter().map(|text| find_member(view, text)).try_collect()?;
-        if let Some(id) = members.iter().find(|id| listed(view, **id).is_none()) {
-            return Err(usage_error!("{} is not in the member list", view.name_of(*id)));
-        }
-        let wanted =
-            RestartRequest::new(view, &members, RestartGoal { version: self.to_version, quota: self.quota });
-        let unfinished = read_history(view)?.unfinished_restart(&wanted, view, selector);
-        let Some((at, rest)) = unfinished.filter(|_| !self.start_over) else { return Ok(wanted) };
-        stderr_line!(
-            "etcdtop: this resumes the restart of {} ago; --start-over does not",
-            age(time_between(at, view.at))
-        );
-        Ok(rest)
-    }
 }
 
 #[derive(Args, Debug)]
@@ -131,14 +91,12 @@ impl MemberChangeCommand {
             Self::Update { target, .. } => ("member update", &target.change),
             Self::Remove(target) => ("member remove", &target.change),
             Self::Replace { target, .. } => ("member replace", &target.change),
-            Self::Restart(args) => ("member restart", &args.change),
         }
     }
 
-    fn request(&self, view: &ClusterView, selector: &str) -> Result<PlanRequest> {
+    fn request(&self, view: &ClusterView) -> Result<PlanRequest> {
         let find = |target: &MemberArgs| find_member(view, &target.member);
         Ok(PlanRequest::Member(match self {
-            Self::Restart(args) => return args.request(view, selector).map(PlanRequest::Restart),
             Self::Add { name, peer_urls, voter: true, .. } => MemberRequest::AddVoter {
                 new: NewMember { name: name.clone(), peer_urls: peer_urls.clone() },
             },
@@ -168,9 +126,7 @@ pub(super) fn run(global: &GlobalArgs, command: &MemberCommand) -> Result<Exit> 
             "{name} does not take --window, which could end it half way: remove the flag"
         ));
     }
-    headless::run(&settings, &PlanCommand { name, args, options }, |view| {
-        command.request(view, &settings.selector())
-    })
+    headless::run(&settings, &PlanCommand { name, args, options }, |view| command.request(view))
 }
 
 fn read_history(view: &ClusterView) -> Result<OperationHistory> {

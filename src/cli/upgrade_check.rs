@@ -17,16 +17,14 @@ use super::exit::{Exit, PluginStatus};
 use super::global_args::GlobalArgs;
 use super::output::{print_result, table};
 use super::runtime::run_async;
-use crate::config::Settings;
-use crate::diagnose::upgrade::{UpgradeEvidence, check_restart, check_upgrade, default_target, not_visible};
-use crate::etcd::Dialer;
+use crate::diagnose::upgrade::{UpgradeEvidence, check_upgrade, default_target, not_visible};
 use crate::keys::{KeyReader, TempDirectories};
 use crate::model::known_defects::Release;
 use crate::model::upgrade::{MinorVersion, UpgradeCheck, members_below};
 use crate::model::{ClusterId, MemberView, Severity, UntrustedText};
-use crate::ops::{Plan, SnapshotLister};
+use crate::ops::SnapshotLister;
+use crate::poll::PollOptions;
 use crate::poll::history::ClusterHistory;
-use crate::poll::{PollHandle, PollOptions};
 
 #[derive(Args, Debug)]
 pub struct UpgradeCheckArgs {
@@ -49,9 +47,6 @@ struct UpgradeReport {
     checks: Vec<UpgradeCheck>,
     not_visible: Vec<&'static str>,
     order: Vec<String>,
-    /// The command for a guided upgrade.
-    #[serde(skip)]
-    restart_command: Option<String>,
 }
 
 pub(super) fn run(global: &GlobalArgs, args: &UpgradeCheckArgs) -> Result<Exit> {
@@ -80,22 +75,10 @@ pub(super) fn run(global: &GlobalArgs, args: &UpgradeCheckArgs) -> Result<Exit> 
             checks,
             not_visible: not_visible(&view, target),
             order: left.map(MemberView::label).collect(),
-            restart_command: target
-                .map(|to| view.connection.etcdtop(&format!("member restart --to-version {to}"))),
         })
     })?;
     print_result(output_format(&settings), &report.format_table(), &report)?;
     Ok(Exit::Plugin(report.status()))
-}
-
-/// Adds these checks to a plan that changes the minor version of etcd. Other plans stay as they are.
-pub(super) async fn add_to_plan(plan: &mut Plan, settings: &Settings, poll: PollHandle, dialer: &Dialer) {
-    let view = poll.view();
-    let Some(target) = plan.new_minor_version(&view) else { return };
-    let reader = KeyReader { poll, dialer: dialer.clone() };
-    let directories = TempDirectories::from_settings(settings);
-    let evidence = Box::pin(evidence::collect(&reader, &view, target, Some(&directories))).await;
-    plan.add_upgrade_checks(&check_restart(&view, target, Some(&evidence)));
 }
 
 impl UpgradeReport {
@@ -138,9 +121,7 @@ impl UpgradeReport {
         out.extend(self.not_visible.iter().map(|what| format!("- {what}\n")));
         if !self.order.is_empty() && matches!(self.status(), PluginStatus::Ok | PluginStatus::Warning) {
             out += &format!("\nOrder, followers first: {}\n", self.order.join(", "));
-            out.extend(
-                self.restart_command.iter().map(|command| format!("To be guided through it: {command}\n")),
-            );
+            out += "Upgrade one member at a time. Before the next one, wait until all are healthy and have no lag.\n";
         }
         out
     }

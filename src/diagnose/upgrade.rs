@@ -90,31 +90,6 @@ pub fn check_upgrade(
     checks
 }
 
-/// Returns the checks for a rolling restart to another minor version. Its plan checks the health and the backup itself.
-/// `evidence` is `None` on the dashboard.
-pub fn check_restart(
-    view: &ClusterView,
-    target: MinorVersion,
-    evidence: Option<&UpgradeEvidence>,
-) -> Vec<UpgradeCheck> {
-    let Some(evidence) = evidence else {
-        let mut checks = check_restart(view, target, Some(&UpgradeEvidence::default()));
-        let mut check = UpgradeCheck::new("members", "flags and data of the members");
-        let command = view.connection.etcdtop(&format!("member restart --to-version {target} --dry-run"));
-        check
-            .not_checked
-            .push(format!("the dashboard does not check flags and data of the members: run {command}"));
-        checks.push(check);
-        return checks;
-    };
-    if view.members.iter().any(|m| minor_of(m) > Some(target)) {
-        return flags::check_flags(view, target, evidence).into_iter().collect();
-    }
-    let mut checks = vec![check_versions(view, Some(target), evidence)];
-    checks.extend(check_members(view, target, evidence));
-    checks
-}
-
 /// Checks whether `target` can start with the flags and the data of each member.
 fn check_members(view: &ClusterView, target: MinorVersion, evidence: &UpgradeEvidence) -> Vec<UpgradeCheck> {
     let mut checks: Vec<_> = flags::check_flags(view, target, evidence).into_iter().collect();
@@ -161,8 +136,9 @@ fn check_versions(
         let required = [MIN_3_5, MIN_3_6].into_iter().find(|r| MinorVersion::from(*r).next() == target);
         if minor > target {
             let line = format!("{subject} is newer than {target}");
-            let command = view.connection.etcdtop(&format!("member restart --to-version {target} --dry-run"));
-            let next = format!("correct --to, or see how to go back to {target}: {command}");
+            let next = format!(
+                "correct --to. To go back to {target}, follow https://etcd.io/docs/latest/downgrades/"
+            );
             check.add("version_too_new", Severity::Critical, line, next);
         } else if minor.next() < target {
             let line = format!("{subject} cannot skip a minor version");

@@ -236,32 +236,10 @@ fn variable<'a>(container: &'a Value, name: &str) -> Option<&'a str> {
     items(&container["env"]).iter().find(|variable| variable["name"] == name)?["value"].as_str()
 }
 
-fn has_removal_hook(container: &Value) -> bool {
-    let hook = items(&container["lifecycle"]["preStop"]["exec"]["command"]).iter().map(text).join(" ");
-    let is_disabled = matches!(variable(container, "ETCD_DISABLE_PRESTOP"), Some("yes" | "true" | "1"));
-    hook.contains("member remove") || (hook.contains("prestop") && !is_disabled)
-}
-
 fn mount_of<'a>(container: &'a Value, directory: &str) -> Option<&'a Value> {
     let mounts = items(&container["volumeMounts"]).iter();
     let above = mounts.filter(|mount| Path::new(directory).starts_with(text(&mount["mountPath"])));
     above.max_by_key(|mount| text(&mount["mountPath"]).len())
-}
-
-/// Returns the volume that has the directory in this setting of etcd.
-fn volume_of<'a>(pod: &'a Value, name: &str) -> Option<&'a Value> {
-    let container = main_container(pod);
-    let mount = mount_of(container, &setting(container, name)?)?;
-    items(&pod["spec"]["volumes"]).iter().find(|volume| volume["name"] == mount["name"])
-}
-
-fn has_persistent_data(pod: &Value) -> bool {
-    let is_persistent = |name| {
-        volume_of(pod, name)
-            .is_some_and(|v| v["persistentVolumeClaim"].is_object() || v["hostPath"].is_object())
-    };
-    let has_own_wal = setting(main_container(pod), "wal-dir").is_some();
-    is_static(pod) || (is_persistent("data-dir") && (!has_own_wal || is_persistent("wal-dir")))
 }
 
 /// Returns a mount for a debug container, which may have no `subPath`, and the quoted path of `directory` there.
@@ -332,8 +310,6 @@ fn read_pod(pod: &Value) -> EtcdPod {
         is_ready: items(&status["conditions"]).iter().any(|c| c["type"] == "Ready" && c["status"] == "True"),
         has_tls,
         tls_files: files.collect(),
-        has_removal_hook: has_removal_hook(container),
-        has_persistent_data: has_persistent_data(pod),
         installation: if is_static(pod) { Installation::default() } else { read_installation(pod) },
         variables: items(&container["env"])
             .iter()
@@ -398,23 +374,18 @@ mod tests {
     }
 
     #[test]
-    fn chart_hook_and_volume_are_recognised() {
+    fn chart_and_its_directories_are_recognised() {
         let container = json!({
             "name": "etcd",
             "args": ["--data-dir=/v/data", "--wal-dir=/v/wal"],
             "env": [{"name": "ETCD_ON_K8S", "value": "yes"}],
-            "lifecycle": {"preStop": {"exec": {"command": ["/scripts/prestop.sh"]}}},
             "volumeMounts": [{"name": "v", "mountPath": "/v", "subPath": "a"}],
         });
-        for (volume, is_persistent) in [("persistentVolumeClaim", true), ("emptyDir", false)] {
-            let mut pod = pod("a-0", "StatefulSet", &container);
-            pod["spec"]["volumes"] = json!([{"name": "v", volume: {}}]);
-            let found = read_pod(&pod);
-            assert_eq!(kind_of(&pod), InstallationKind::Bitnami);
-            assert_eq!((found.has_removal_hook, found.has_persistent_data), (true, is_persistent));
-            assert_eq!(found.installation.directories.unwrap(), "/v/a/wal /v/a/data/member");
-            assert_eq!(found.installation.set_existing, ClusterStateSource::Variable);
-        }
+        let chart = pod("a-0", "StatefulSet", &container);
+        let found = read_pod(&chart);
+        assert_eq!(kind_of(&chart), InstallationKind::Bitnami);
+        assert_eq!(found.installation.directories.unwrap(), "/v/a/wal /v/a/data/member");
+        assert_eq!(found.installation.set_existing, ClusterStateSource::Variable);
         assert_eq!(kind_of(&pod("a-0", "EtcdCluster", &json!({"name": "etcd"}))), InstallationKind::Operator);
     }
 

@@ -21,7 +21,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 pub use self::pods::ClusterStateSource;
-pub use self::row::{BackupFormat, Guide, InstallationRow, MAKE_CHANGE, MemberOwner, Recovery};
+pub use self::row::{BackupFormat, Guide, InstallationRow, MemberOwner, Recovery};
 use super::local_etcd::LocalContainer;
 use super::text::{printable, quoted_path, shell_quoted};
 use super::{ClusterView, Endpoint, MemberView};

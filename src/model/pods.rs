@@ -41,7 +41,6 @@ impl KubeContext {
 
 /// A pod that runs one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct EtcdPod {
     pub name: String,
     pub node: String,
@@ -58,10 +57,6 @@ pub struct EtcdPod {
     pub tls_files: Vec<(&'static str, String)>,
     /// Names of the variables in the container.
     pub variables: Vec<String>,
-    /// Whether a `preStop` hook removes the member when the pod is deleted.
-    pub has_removal_hook: bool,
-    /// Whether the data is known to be on a volume that outlives the pod.
-    pub has_persistent_data: bool,
     /// The names that the pods of one `StatefulSet` have in common. Its kind is not set.
     pub installation: Installation,
 }

@@ -9,7 +9,7 @@ use super::journal::history::PastOperation;
 use super::operations::defrag::DefragOptions;
 use super::operations::snapshot::save::SaveOptions;
 use super::operations::{
-    compact, defrag, delete, disarm, hash_check, member, move_leader, perf, recovery, restart, snapshot,
+    compact, defrag, delete, disarm, hash_check, member, move_leader, perf, recovery, snapshot,
 };
 use super::plan::builder::{PlanBuilder, PlanError};
 use super::plan::conditions::{Condition, has_leader, is_back, is_raised};
@@ -35,8 +35,7 @@ pub async fn observe(request: &mut PlanRequest, dialer: &Dialer, poll: &PollHand
         | PlanRequest::Snapshot { .. }
         | PlanRequest::HashCheck
         | PlanRequest::RecoverNoSpace { .. }
-        | PlanRequest::Member(_)
-        | PlanRequest::Restart(_) => {}
+        | PlanRequest::Member(_) => {}
     }
     Ok(())
 }
@@ -59,7 +58,6 @@ pub(super) fn add_steps(builder: &mut PlanBuilder<'_>, request: &PlanRequest) ->
         PlanRequest::CheckPerf { options, usage } => {
             builder.check_perf(options, usage.ok_or("the cluster was not observed")?);
         }
-        PlanRequest::Restart(request) => builder.restart(request)?,
     }
     Ok(())
 }
@@ -80,7 +78,7 @@ pub fn dialog_title(plan: &Plan) -> String {
         PlanRequest::RecoverNoSpace { .. } => format!("Recover {cluster} from NOSPACE"),
         PlanRequest::Delete(_) => format!("Delete keys of {cluster}"),
         PlanRequest::Member(_) => format!("{} ({cluster})", plan.title.trim_end()),
-        PlanRequest::Restart(_) | PlanRequest::CheckPerf { .. } => plan.title.clone(),
+        PlanRequest::CheckPerf { .. } => plan.title.clone(),
         PlanRequest::HashCheck => format!("Compare the data of all members of {cluster}"),
         PlanRequest::Disarm => format!("Disarm the alarms of {cluster}"),
         PlanRequest::MoveLeader { .. } => {
@@ -97,7 +95,6 @@ pub(super) fn is_superseded(past: &PastOperation, later: &[PastOperation]) -> bo
         PlanRequest::Delete(request) => delete::plan::is_superseded(past, later, &request.target),
         PlanRequest::Member(request) => member::plan::is_superseded(past, later, request),
         PlanRequest::CheckPerf { .. } => perf::plan::is_superseded(past, later),
-        PlanRequest::Restart(request) => restart::history::is_superseded(past, later, request),
         PlanRequest::Compact(_)
         | PlanRequest::MoveLeader { .. }
         | PlanRequest::Disarm
@@ -127,7 +124,6 @@ pub(super) fn remaining_request(
         PlanRequest::Delete(request) => delete::plan::remaining(past, request),
         PlanRequest::Member(request) => member::plan::remaining(view, request),
         PlanRequest::CheckPerf { .. } => Err(PlanError::NothingToDo("its keys expire by themselves".into())),
-        PlanRequest::Restart(request) => restart::history::remaining(past, view, &request),
     }
 }
 
@@ -146,9 +142,6 @@ pub(super) fn check_before(cluster: ClusterId, action: &StepAction, view: &Clust
         StepAction::Delete { .. } => delete::plan::check_before(cluster, view),
         StepAction::Member { change } => member::checks::check_before(cluster, view, change),
         StepAction::CheckPerf { options } => perf::checks::check_before(cluster, view, options),
-        StepAction::Restart { member, has_downtime } => {
-            restart::checks::can_stop(cluster, view, *member, *has_downtime)
-        }
     }
 }
 
@@ -168,8 +161,7 @@ pub(super) fn already_done(action: &StepAction, view: &ClusterView) -> Option<&'
         | StepAction::TestWrite { .. }
         | StepAction::Delete { .. }
         | StepAction::Member { .. }
-        | StepAction::CheckPerf { .. }
-        | StepAction::Restart { .. } => None,
+        | StepAction::CheckPerf { .. } => None,
     }
 }
 
@@ -194,7 +186,6 @@ pub(super) async fn send(call: &CallContext<'_>, action: &StepAction) -> Result<
         StepAction::Delete { target, size } => return Box::pin(delete::call::send(call, target, size)).await,
         StepAction::Member { change } => return Box::pin(member::call::send(call, change)).await,
         StepAction::CheckPerf { options } => return Box::pin(perf::call::send(call, options)).await,
-        StepAction::Restart { .. } => {}
     }
     Ok(StepStats::default())
 }
@@ -215,10 +206,7 @@ pub(super) fn resolve(action: &StepAction, lost: &LostCall<'_>) -> Option<StepOu
             Some(lost.fail(&format!("its keys expire within {}", span(options.max_ttl()))))
         }
         // No poll shows the outcome of these, so their `LostResponse` decides.
-        StepAction::Snapshot { .. }
-        | StepAction::HashCheck
-        | StepAction::TestWrite { .. }
-        | StepAction::Restart { .. } => None,
+        StepAction::Snapshot { .. } | StepAction::HashCheck | StepAction::TestWrite { .. } => None,
     }
 }
 
@@ -234,17 +222,14 @@ pub(super) fn leftovers(action: &StepAction) -> Option<String> {
         | StepAction::Snapshot { .. }
         | StepAction::HashCheck
         | StepAction::Member { .. }
-        | StepAction::CheckPerf { .. }
-        | StepAction::Restart { .. } => None,
+        | StepAction::CheckPerf { .. } => None,
     }
 }
 
 /// Returns what must be true after a step, before the next one starts.
 pub(super) fn check_after(cluster: ClusterId, action: &StepAction, view: &ClusterView) -> Condition {
     match action {
-        StepAction::Defragment { member } | StepAction::Restart { member, .. } => {
-            is_back(cluster, view, *member)
-        }
+        StepAction::Defragment { member } => is_back(cluster, view, *member),
         StepAction::MoveLeader { to, .. } => move_leader::plan::check_after(cluster, view, *to),
         StepAction::Disarm { member, alarm, .. } => disarm::checks::check_after(view, *member, *alarm),
         StepAction::Member { change } => member::checks::check_after(cluster, view, change),

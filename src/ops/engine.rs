@@ -126,9 +126,6 @@ impl<C: ClusterApi> Engine<'_, C> {
 
     async fn run_step(&mut self, rolling: &RollingState) -> StepResult {
         self.check_stop()?;
-        if let Some(end) = self.guide_restart().await? {
-            return Ok((end, Duration::ZERO));
-        }
         self.schedule(rolling).await?;
         if let Some(end) = self.wait_for_join().await? {
             return Ok((end, Duration::ZERO));

@@ -9,6 +9,5 @@ pub mod member;
 pub(super) mod move_leader;
 pub(crate) mod perf;
 pub(super) mod recovery;
-pub mod restart;
 pub(crate) mod restore;
 pub(crate) mod snapshot;

@@ -153,7 +153,7 @@ pub struct Plan {
     /// What it does to the cluster, one sentence each.
     pub consequences: Vec<String>,
     pub steps: Vec<Step>,
-    /// How the user starts a new member after it was added, or restarts a member, line by line.
+    /// How the user starts a new member after it was added, line by line.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub instructions: Vec<String>,
     /// What is not done, and why: `m4: a learner cannot be defragmented`.
@@ -178,10 +178,10 @@ pub struct Plan {
 impl Plan {
     /// Returns the heading that says when to follow the `instructions`.
     pub(crate) fn instructions_heading(&self) -> &'static str {
-        match self.request {
-            PlanRequest::Restart(_) => "When etcdtop names a member",
-            _ if !self.joining_urls().is_empty() => "When etcdtop waits for the new member",
-            _ => "When the member has been added",
+        if self.joining_urls().is_empty() {
+            "When the member has been added"
+        } else {
+            "When etcdtop waits for the new member"
         }
     }
 

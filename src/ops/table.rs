@@ -21,7 +21,6 @@ use super::operations::defrag::DefragOptions;
 use super::operations::delete::{DeleteRequest, DeleteSize, DeleteTarget};
 use super::operations::member::{MemberChange, MemberRequest};
 use super::operations::perf::{ClusterUsage, PerfOptions};
-use super::operations::restart::RestartRequest;
 use super::operations::snapshot::VerifyLevel;
 use crate::glossary::GlossaryEntry;
 use crate::model::{AlarmKind, MemberId, Revision};
@@ -62,7 +61,6 @@ pub enum PlanRequest {
         /// `None` until the cluster is observed. A plan needs it.
         usage: Option<ClusterUsage>,
     },
-    Restart(RestartRequest),
 }
 
 /// What a step does: in most cases one call to etcd.
@@ -116,12 +114,6 @@ pub enum StepAction {
     Member { change: MemberChange },
     /// `KV.Put` at a fixed rate, and the removal of these keys.
     CheckPerf { options: PerfOptions },
-    /// No call: the user restarts the member.
-    Restart {
-        member: MemberId,
-        /// The user has confirmed that the other voters are too few for a quorum.
-        has_downtime: bool,
-    },
 }
 
 impl PlanRequest {
@@ -140,7 +132,6 @@ impl PlanRequest {
             Self::Delete(_)             => (Cluster, ByDefault, true,  true,  true,  Some("a deletion")),
             Self::Member(_)             => (Members, Never,     true,  true,  true,  None),
             Self::CheckPerf { .. }      => (Load,    Never,     true,  true,  false, Some("a performance check")),
-            Self::Restart(_)            => (Members, Never,     true,  true,  true,  None),
         };
         RequestProperties { scope, snapshot_first, needs_lock, reads_disks, can_resume, risk }
     }
@@ -172,8 +163,7 @@ impl PlanRequest {
             | Self::Disarm
             | Self::HashCheck
             | Self::Member(_)
-            | Self::CheckPerf { .. }
-            | Self::Restart(_) => None,
+            | Self::CheckPerf { .. } => None,
         }
     }
 }
@@ -184,7 +174,7 @@ impl StepKind {
     pub(crate) const fn properties(self) -> StepProperties {
         use ClientImpact::{Rolling, Unaffected, Wait};
         use LostResponse::{CheckAndResend, Fail, Poll, Resend};
-        use Route::{AnyVoter, CurrentLeader, NoCall, OtherVoter, OwnMember, RespondingVoter};
+        use Route::{AnyVoter, CurrentLeader, OtherVoter, OwnMember, RespondingVoter};
         use SafePoint::{AfterBatch, AfterCleanup, AfterStep, Now, NowWithoutFile};
         let                     (label,            clients,    route,           lost_response,  safe_point,     needs_metrics) = match self {
             Self::Compact    => ("compact",        Wait,       AnyVoter,        Resend,         AfterStep,      true),
@@ -197,7 +187,6 @@ impl StepKind {
             Self::Delete     => ("delete keys",    Wait,       AnyVoter,        CheckAndResend, AfterBatch,     false),
             Self::Member     => ("change members", Unaffected, OtherVoter,      Poll,           AfterStep,      false),
             Self::CheckPerf  => ("test write",     Wait,       AnyVoter,        Fail,           AfterCleanup,   false),
-            Self::Restart    => ("restart",        Unaffected, NoCall,          Fail,           Now,            false),
         };
         StepProperties { label, clients, route, lost_response, safe_point, needs_metrics }
     }
@@ -212,7 +201,6 @@ impl StepKind {
             Self::HashCheck => &operations::hash_check::EXPLANATION,
             Self::Delete => &operations::delete::EXPLANATION,
             Self::Member => &operations::member::EXPLANATION,
-            Self::Restart => &operations::restart::EXPLANATION,
             Self::TestWrite | Self::CheckPerf => &operations::recovery::EXPLANATION,
         }
     }
@@ -240,9 +228,7 @@ impl StepAction {
     /// Returns the member that the step is shown at.
     pub const fn member(&self) -> Option<MemberId> {
         match self {
-            Self::Defragment { member } | Self::Snapshot { member, .. } | Self::Restart { member, .. } => {
-                Some(*member)
-            }
+            Self::Defragment { member } | Self::Snapshot { member, .. } => Some(*member),
             Self::Disarm { member, .. } => *member,
             Self::MoveLeader { to, .. } => Some(*to),
             Self::Member { change } => change.member(),
@@ -258,14 +244,6 @@ impl StepAction {
     pub const fn defragmented_member(&self) -> Option<MemberId> {
         match self {
             Self::Defragment { member } => Some(*member),
-            _ => None,
-        }
-    }
-
-    /// Returns `None` unless the step is a restart.
-    pub(crate) const fn restarted_member(&self) -> Option<MemberId> {
-        match self {
-            Self::Restart { member, .. } => Some(*member),
             _ => None,
         }
     }

@@ -390,9 +390,9 @@ async fn name_that_every_kubeadm_cluster_has_confirms_no_plan() {
 #[tokio::test(flavor = "multi_thread")]
 async fn advice_for_a_stateful_set_does_not_lead_to_the_control_plane() {
     let laptop = Laptop::for_stateful_set(TestCluster::shared().await);
-    let line = "plugin -n db -l app=etcd member restart --dry-run -o json";
+    let line = "plugin -n db -l app=etcd member replace m2 --dry-run";
     let plan = laptop.try_run(line).1;
-    assert!(plan.contains("--namespace=db delete pod m1"), "{plan}");
+    assert!(plan.contains("--namespace=db delete pod m2"), "{plan}");
     assert!(!plan.contains("/etc/kubernetes") && !plan.contains("systemctl"), "{plan}");
 }
 

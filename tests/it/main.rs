@@ -58,7 +58,6 @@ mod prometheus;
 mod quiet;
 mod random_faults;
 mod replay;
-mod restart;
 mod restore;
 mod restore_member;
 mod revision_limits;

@@ -33,13 +33,12 @@ enum Operation {
     Remove,
     Replace,
     Update,
-    Restart,
     /// The other members still run, so this is always a mistake of the user.
     RecoverQuorum,
 }
 
 impl Operation {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 13] = [
         Self::Compact,
         Self::Defragment,
         Self::MoveLeader,
@@ -52,16 +51,12 @@ impl Operation {
         Self::Remove,
         Self::Replace,
         Self::Update,
-        Self::Restart,
         Self::RecoverQuorum,
     ];
 
     /// If a member fails right after the last check of such an operation, the quorum is lost without a mistake of etcdtop.
     const fn changes_quorum(self) -> bool {
-        matches!(
-            self,
-            Self::Add | Self::AddVoter | Self::Remove | Self::Replace | Self::Update | Self::Restart
-        )
+        matches!(self, Self::Add | Self::AddVoter | Self::Remove | Self::Replace | Self::Update)
     }
 }
 
@@ -120,11 +115,11 @@ async fn run_sequence(seed: u64, tally: &mut Tally) -> Result<(), String> {
     site.check_writes().await
 }
 
-/// `FAULT_SEEDS` is one seed, or a range such as `1-200`. The default seeds have a restore, a restart, and killed and hung members.
+/// `FAULT_SEEDS` is one seed, or a range such as `1-200`. The default seeds have a restore, and killed and hung members.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-rest: slow; make test-faults runs 200 seeds"]
 async fn sequences_do_no_harm() {
-    let seeds = std::env::var("FAULT_SEEDS").unwrap_or_else(|_| "10-12".into());
+    let seeds = std::env::var("FAULT_SEEDS").unwrap_or_else(|_| "11-13".into());
     let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
     let mut tally = Tally::new();
     let (first, last): (u64, u64) = (first.parse().unwrap(), last.parse().unwrap());

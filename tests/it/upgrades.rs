@@ -1,4 +1,4 @@
-//! Upgrades and downgrades with `upgrade-check` and `member restart`. The tests follow the advice, and then start the new version.
+//! Upgrades and downgrades with `upgrade-check`. The tests follow the advice, and then start the new version.
 
 use std::process::Command;
 
@@ -6,14 +6,11 @@ use etcdtop::model::ClusterView;
 use etcdtop::model::upgrade::flags::unsupported_flags;
 use etcdtop::model::upgrade::{MinorVersion, V3_5, V3_6, V3_7, cluster_version, minor_of};
 use etcdtop::sandbox::SandboxOptions;
-use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::member::{listed, start};
-use crate::restart::{finish, ids, instruction, next_member, wait_until_restarted};
 use crate::support::cluster::{TestCluster, binaries};
 use crate::support::job::JobHost;
-use crate::support::process::send;
 use crate::support::watch::PollWatch;
 use crate::support::{wait_for, wait_timeout};
 
@@ -48,7 +45,7 @@ pub fn wait_for_version(cluster: &TestCluster, version: &str) {
 }
 
 /// A new cluster has a leader before it has a version. If a member starts after the election, the version is 3.0 for some seconds.
-pub async fn wait_for_cluster_version(cluster: &TestCluster) {
+async fn wait_for_cluster_version(cluster: &TestCluster) {
     let has_version = |view: &ClusterView| {
         cluster_version(view).is_some_and(|version| view.members.iter().all(|m| minor_of(m) == Some(version)))
     };
@@ -56,17 +53,26 @@ pub async fn wait_for_cluster_version(cluster: &TestCluster) {
     watch.wait_until("the cluster version", has_version).await;
 }
 
-/// Runs `upgrade-check`, and returns a finding of it.
-async fn finding(job: &JobHost, name: &str) -> Option<Value> {
-    let report = crate::cli::json(&job.run(&["upgrade-check", TIMEOUT, "-o", "json"]).await);
+/// Runs `upgrade-check`, and returns its findings.
+async fn findings(job: &JobHost, to: &str) -> Vec<Value> {
+    let report = crate::cli::json(&job.run(&["upgrade-check", "--to", to, TIMEOUT, "-o", "json"]).await);
     let checks = report["checks"].as_array().unwrap();
-    checks.iter().flat_map(|check| check["findings"].as_array().unwrap()).find(|f| f["name"] == name).cloned()
+    checks.iter().flat_map(|check| check["findings"].as_array().unwrap()).cloned().collect()
 }
 
-async fn expect_plan(job: &JobHost, version: &str, code: i32, text: &str) {
-    let output =
-        job.expect_exit(code, &["member", "restart", "--to-version", version, "--dry-run", TIMEOUT]).await;
-    assert!(output.err.contains(text), "{}", output.all());
+async fn finding(job: &JobHost, to: &str, name: &str) -> Option<Value> {
+    findings(job, to).await.into_iter().find(|f| f["name"] == name)
+}
+
+async fn expect_no_critical(job: &JobHost, to: &str) {
+    let found = findings(job, to).await;
+    assert!(found.iter().all(|f| f["severity"] != "critical"), "{found:?}");
+}
+
+async fn expect_removed_flag(job: &JobHost, to: &str, flag: &str) {
+    let found = finding(job, to, "flag_removed").await.unwrap();
+    assert_eq!(found["severity"], "critical");
+    assert!(found["line"].to_string().contains(&format!("m1 runs with {flag}")), "{found}");
 }
 
 #[tokio::test]
@@ -76,9 +82,9 @@ async fn entries_of_3_5_block_the_upgrade_to_3_7_until_a_raft_snapshot() {
     wait_for_cluster_version(&cluster).await;
     restart(&mut cluster, 0, "3.6").await;
     wait_for_version(&cluster, "3.6");
-    let next = finding(&job, "wal_has_3_5_entries").await.unwrap()["next"].to_string();
-    assert!(next.contains("--snapshot-count=1") && next.contains("member restart m1"), "{next}");
-    expect_plan(&job, "3.7", 3, "3.7 would panic").await;
+    let found = finding(&job, "3.7", "wal_has_3_5_entries").await.unwrap();
+    assert_eq!(found["severity"], "critical");
+    assert!(found["next"].to_string().contains("restart m1 with 3.6 and --snapshot-count=1"), "{found}");
     // The check uses these values for a member on another host.
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     let view = watch.wait_until("the metrics", |view| view.members.iter().any(|m| m.metrics.is_some())).await;
@@ -100,7 +106,7 @@ async fn entries_of_3_5_block_the_upgrade_to_3_7_until_a_raft_snapshot() {
     restart(&mut cluster, 0, "3.6").await;
     // After a restart, etcd can report the storage version 3.5 for some seconds.
     wait_for_version(&cluster, "3.6");
-    expect_plan(&job, "3.7", 0, "").await;
+    expect_no_critical(&job, "3.7").await;
     restart(&mut cluster, 0, "3.7").await;
     wait_for_version(&cluster, "3.7");
 }
@@ -110,21 +116,21 @@ async fn entries_of_3_5_block_the_upgrade_to_3_7_until_a_raft_snapshot() {
 async fn removed_flag_blocks_the_upgrade_until_it_is_replaced() {
     let (mut cluster, job) = start_single("3.6", &["--experimental-initial-corrupt-check=true"]).await;
     wait_for_version(&cluster, "3.6");
-    let next = finding(&job, "flag_removed").await.unwrap()["next"].to_string();
+    let next = finding(&job, "3.7", "flag_removed").await.unwrap()["next"].to_string();
     assert!(next.contains("--feature-gates=InitialCorruptCheck=true"), "{next}");
-    expect_plan(&job, "3.7", 3, "m1 runs with --experimental-initial-corrupt-check").await;
+    expect_removed_flag(&job, "3.7", "--experimental-initial-corrupt-check").await;
 
     cluster.remove_flag(0, "--experimental-initial-corrupt-check");
     cluster.set_flag(0, "--feature-gates", "InitialCorruptCheck=true");
     restart(&mut cluster, 0, "3.6").await;
     wait_for_version(&cluster, "3.6");
-    expect_plan(&job, "3.7", 0, "").await;
+    expect_no_critical(&job, "3.7").await;
     cluster.etcdctl(&["downgrade", "enable", "3.5"]);
     wait_for("the downgrade", || {
         let status = cluster.try_etcdctl(&["endpoint", "status", "-w", "json"]).ok()?;
         (!status.contains(r#""storageVersion":"3.6.0""#)).then_some(())
     });
-    expect_plan(&job, "3.5", 3, "m1 runs with --feature-gates").await;
+    expect_removed_flag(&job, "3.5", "--feature-gates").await;
 }
 
 #[tokio::test]
@@ -145,7 +151,7 @@ async fn removed_key_of_a_config_file_is_a_warning() {
     std::fs::write(&file, config.to_string()).unwrap();
     cluster.set_flag(0, "--config-file", file.to_str().unwrap());
     restart(&mut cluster, 0, "3.6").await;
-    assert_eq!(finding(&job, "setting_ignored").await.unwrap()["severity"], "warning");
+    assert_eq!(finding(&job, "3.7", "setting_ignored").await.unwrap()["severity"], "warning");
     restart(&mut cluster, 0, "3.7").await;
 }
 
@@ -157,10 +163,10 @@ async fn feature_gate_of_3_7_blocks_the_downgrade_until_it_is_removed() {
     wait_for_version(&cluster, "3.7");
     cluster.etcdctl(&["downgrade", "enable", "3.6"]);
     wait_for_version(&cluster, "3.6");
-    expect_plan(&job, "3.6", 3, "m1 runs with --feature-gates=FastLeaseKeepAlive").await;
+    expect_removed_flag(&job, "3.6", "--feature-gates=FastLeaseKeepAlive").await;
     cluster.set_flag(0, "--feature-gates", "InitialCorruptCheck=true");
     restart(&mut cluster, 0, "3.7").await;
-    expect_plan(&job, "3.6", 0, "").await;
+    assert_eq!(finding(&job, "3.6", "flag_removed").await, None);
     restart(&mut cluster, 0, "3.6").await;
 }
 
@@ -221,18 +227,18 @@ async fn old_cluster_version_is_critical_until_the_absent_learner_is_removed() {
     let url = cluster.members()[learner].peer_url.clone();
     cluster.etcdctl(&["member", "add", "m2", "--learner", "--peer-urls", &url]);
     restart(&mut cluster, 0, "3.6").await;
-    assert_eq!(finding(&job, "cluster_version_old").await.unwrap()["severity"], "critical");
+    assert_eq!(finding(&job, "3.7", "cluster_version_old").await.unwrap()["severity"], "critical");
     let (id, _) = listed(&cluster, learner).unwrap();
     cluster.etcdctl(&["member", "remove", &id]);
     wait_for_version(&cluster, "3.6");
-    assert_eq!(finding(&job, "cluster_version_old").await, None);
+    assert_eq!(finding(&job, "3.7", "cluster_version_old").await, None);
 }
 
 #[tokio::test]
 #[ignore = "make test-rest: older etcd"]
 async fn authentication_on_3_4_is_a_warning() {
     let (cluster, job) = start_single("3.4", &[]).await;
-    assert_eq!(finding(&job, "auth_from_3_4").await, None);
+    assert_eq!(finding(&job, "3.5", "auth_from_3_4").await, None);
     cluster.etcdctl(&["user", "add", "root:secret"]);
     cluster.etcdctl(&["user", "grant-role", "root", "root"]);
     cluster.etcdctl(&["auth", "enable"]);
@@ -240,50 +246,26 @@ async fn authentication_on_3_4_is_a_warning() {
     assert!(output.out.contains("authentication is on, and etcd does not support"), "{}", output.all());
 }
 
-/// Restarts the members that etcdtop names with the version `to`, and returns them.
-async fn go_back(cluster: &mut TestCluster, job: &JobHost, to: &str, count: usize) -> Vec<usize> {
-    let ids = ids(cluster);
-    let mut running = job.start(&["member", "restart", "--yes", "--to-version", &to[..3]]);
-    let mut restarted = Vec::new();
-    for _ in 0..count {
-        let index = next_member(&mut running, &ids).await;
-        restart(cluster, index, to).await;
-        wait_until_restarted(&mut running).await;
-        restarted.push(index);
-    }
-    finish(running).await;
-    restarted
-}
-
+/// "Go back" in the runbook has this case and the next.
 #[tokio::test]
 #[ignore = "make test-rest: older etcd"]
-async fn first_upgraded_member_is_taken_back() {
+async fn first_upgraded_member_starts_with_the_old_version_again() {
     for (old, new) in [("3.6", "3.7"), (PATCHED, "3.6")] {
         let mut cluster = start(old, 3).await;
-        let (job, first) = (JobHost::new(cluster.endpoints_text()), cluster.follower());
+        let first = cluster.follower();
         restart(&mut cluster, first, new).await;
-        assert_eq!(go_back(&mut cluster, &job, old, 1).await, [first]);
+        restart(&mut cluster, first, old).await;
     }
 }
 
 #[tokio::test]
 #[ignore = "make test-rest: older etcd"]
-async fn downgrade_is_guided_while_it_is_enabled() {
+async fn all_members_start_with_the_old_version_after_a_downgrade_is_enabled() {
     let mut cluster = start("3.7", 3).await;
-    let job = JobHost::new(cluster.endpoints_text());
-    let enable = |cluster: &TestCluster| {
-        wait_for_version(cluster, "3.7");
-        cluster.etcdctl(&["downgrade", "enable", "3.6"]);
-        wait_for_version(cluster, "3.6");
-    };
-    expect_plan(&job, "3.6", 3, "downgrade enable 3.6").await;
-    enable(&cluster);
-    let mut running = job.start(&["member", "restart", "--yes", "--to-version=3.6"]);
-    instruction(&mut running, "restart", "").await;
-    cluster.etcdctl(&["downgrade", "cancel"]);
-    instruction(&mut running, "do_not_restart", "downgrade enable 3.6").await;
-    send(running.pid(), Signal::INT);
-    running.wait_for_exit().await;
-    enable(&cluster);
-    go_back(&mut cluster, &job, "3.6", 3).await;
+    wait_for_version(&cluster, "3.7");
+    cluster.etcdctl(&["downgrade", "enable", "3.6"]);
+    wait_for_version(&cluster, "3.6");
+    for index in 0..3 {
+        restart(&mut cluster, index, "3.6").await;
+    }
 }

@@ -15,7 +15,6 @@ use super::report::RunEvent;
 use super::{CommandRun, NotStarted, PlanCommand, confirmation, other_job, print_note};
 use crate::cli::connect::{access, describe_change, is_reachable, output_format, poll_cluster};
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
-use crate::cli::upgrade_check;
 use crate::config::{Settings, journal_directory, snapshot_dir};
 use crate::dashboard::keymap;
 use crate::dashboard::state::ActionId;
@@ -70,7 +69,7 @@ pub(super) async fn confirm_plan(
     let mut request = request(&view)?;
     let planning = Activity::new("making the plan");
     dispatch::observe(&mut request, &dialer, &poll.handle()).await?;
-    let (mut plan, history, old_snapshots) = plan_when_steady(settings, command, &poll, &request).await?;
+    let (plan, history, old_snapshots) = plan_when_steady(settings, command, &poll, &request).await?;
     run.old_snapshots = old_snapshots;
     run.change = describe_change(&view);
     // At the prompt, the user reads the warning of the plan.
@@ -80,7 +79,6 @@ pub(super) async fn confirm_plan(
     {
         return Err(PlanError::Impossible(change.clone()).into());
     }
-    upgrade_check::add_to_plan(&mut plan, settings, poll.handle(), &dialer).await;
     drop(planning);
     // A member operation needs no warning if this command resumes it, or if nothing is left of it.
     let is_settled = history.resumable_operation().is_some_and(|open| {

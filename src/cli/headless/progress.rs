@@ -20,7 +20,6 @@ use crate::model::units::age;
 use crate::ops::engine::launch::RunningOperation;
 use crate::ops::engine::outcome::step_line;
 use crate::ops::journal::operation::{Operation, StepState};
-use crate::ops::operations::restart::{Instruction, InstructionKind};
 use crate::ops::{OperationEvent, Progress, StopMode, StopReason, StopRequest};
 use crate::os::activity;
 use crate::os::signals::{Signal, Signals};
@@ -47,8 +46,6 @@ pub(super) struct ProgressPrinter<'a> {
     is_bar_shown: bool,
     /// The instructions of the plan, until they are printed.
     instructions: Vec<String>,
-    /// Whether the guide for the current restart is not printed yet.
-    is_guide_due: bool,
     progress_printed_at: Option<Instant>,
     /// The last reason for waiting that was printed, without its numbers.
     waiting_reason: String,
@@ -64,7 +61,6 @@ impl<'a> ProgressPrinter<'a> {
             signals: Vec::new(),
             is_terminal: output::activity_line::can_redraw(),
             is_bar_shown: false,
-            is_guide_due: false,
             progress_printed_at: None,
             waiting_reason: String::new(),
         }
@@ -167,11 +163,8 @@ impl<'a> ProgressPrinter<'a> {
             OperationEvent::StepStarted { step, .. } => {
                 self.waiting_reason.clear();
                 self.step_started_at = Instant::now();
-                match self.operation.steps.get(step).map(|(s, _)| s.clone()) {
-                    // Its title would read like the instruction, which needs one more check.
-                    Some(step) if step.action.restarted_member().is_some() => self.is_guide_due = true,
-                    Some(step) => self.print_line(&step.title),
-                    None => {}
+                if let Some((step, _)) = self.operation.steps.get(step) {
+                    self.print_line(&step.title.clone());
                 }
             }
             OperationEvent::StepEnded { step, end, stats } => {
@@ -180,7 +173,6 @@ impl<'a> ProgressPrinter<'a> {
                 }
             }
             OperationEvent::Reordered(_) => self.print_line(&self.operation.describe_order()),
-            OperationEvent::Instructed { instruction, .. } => self.print_instruction(&instruction),
             OperationEvent::StepAnswered { .. } | OperationEvent::Ended(_) => {}
         }
         if self.operation.has_new_learner() {
@@ -191,18 +183,6 @@ impl<'a> ProgressPrinter<'a> {
         }
         if can_draw {
             self.draw_bar();
-        }
-    }
-
-    fn print_instruction(&mut self, instruction: &Instruction) {
-        self.print_line(&instruction.line);
-        if instruction.kind.needs_user() && std::mem::take(&mut self.is_guide_due) {
-            for line in &instruction.guide {
-                print_note(&self.operation.plan, line);
-            }
-        } else if instruction.kind == InstructionKind::DoNotRestart && self.is_terminal {
-            // The bell, because the user works in another window now.
-            output::write_stderr("\x07");
         }
     }
 
@@ -297,7 +277,6 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> String
     };
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     let full = (((ended as f64 + share) / total as f64 * BAR_WIDTH as f64) as usize).min(BAR_WIDTH);
-    let text = operation.instruction.as_ref().map_or(&text, |instruction| &instruction.line);
     let (done, pending) = if ascii { ("#", ".") } else { ("█", "·") };
     format!("[{}{}] {ended}/{total}  {text}", done.repeat(full), pending.repeat(BAR_WIDTH - full))
 }

@@ -12,7 +12,6 @@ use crate::ops::OperationEvent;
 use crate::ops::engine::outcome::StepOutcome;
 use crate::ops::journal::operation::{Operation, StepState};
 use crate::ops::operations::perf::report::PerfReport;
-use crate::ops::operations::restart::InstructionKind;
 use crate::ops::plan::{Plan, PlanId, PreflightCheck, Step, StepAction};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -138,13 +137,6 @@ pub(super) enum RunEvent<'a> {
         step: usize,
         reason: &'a str,
     },
-    Instruction {
-        step: usize,
-        member_id: MemberId,
-        #[serde(rename = "action")]
-        kind: InstructionKind,
-        reason: &'a str,
-    },
     StepStarted {
         step: usize,
         title: &'a str,
@@ -265,12 +257,6 @@ impl<'a> RunEvent<'a> {
                     member_id: started.action.member(),
                 }
             }
-            OperationEvent::Instructed { step, instruction } => Self::Instruction {
-                step: step + 1,
-                member_id: instruction.member,
-                kind: instruction.kind,
-                reason: &instruction.line,
-            },
             OperationEvent::Reordered(_) => {
                 Self::Reordered { steps: operation.steps.iter().map(|(s, _)| s.title.as_str()).collect() }
             }

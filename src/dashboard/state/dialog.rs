@@ -21,8 +21,6 @@ use crate::ops::table::properties::SnapshotFirst;
 pub enum PlanField {
     NewName,
     PeerUrls,
-    Version,
-    Quota,
     Keep,
     /// The member that the snapshot is saved from.
     Source,
@@ -98,9 +96,7 @@ impl PlanDialog {
 
     /// Returns the first field that the user must still fill in.
     pub fn empty_field(&self) -> Option<PlanField> {
-        let is_empty =
-            |field: &PlanField| self.texts.get(field).is_some_and(|input| input.value().is_empty());
-        [PlanField::NewName, PlanField::PeerUrls].into_iter().find(is_empty)
+        self.texts.iter().find(|(_, input)| input.value().is_empty()).map(|(field, _)| *field)
     }
 
     pub fn can_start(&self) -> bool {

@@ -109,7 +109,6 @@ static OTHER_ACTIONS: &[Action] = &[
     action!(UpdateMember, "update_member", ["O"], Change, "change the member's peer URL", "peer URL"),
     action!(RemoveMember, "remove_member", ["E"], Change, "remove the selected member", "remove"),
     action!(ReplaceMember, "replace_member", ["M"], Change, "replace the selected member", "replace"),
-    action!(RollingRestart, "rolling_restart", ["B"], Change, "guide a rolling restart or upgrade"),
     action!(Recover, "recover", ["R"], Change, "recover from NOSPACE with one plan", "recover"),
     action!(Delete, "delete", ["X"], Change, "delete the selected key or prefix", "delete"),
     action!(Resume, "resume", ["o"], Change, "resume the interrupted operation", "resume"),

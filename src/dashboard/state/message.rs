@@ -64,7 +64,6 @@ pub enum ActionId {
     UpdateMember,
     RemoveMember,
     ReplaceMember,
-    RollingRestart,
     Recover,
     Resume,
     Stop,

@@ -296,7 +296,6 @@ fn perform(state: &mut State, id: ActionId) {
         | ActionId::UpdateMember
         | ActionId::RemoveMember
         | ActionId::ReplaceMember
-        | ActionId::RollingRestart
         | ActionId::Recover
         | ActionId::HashCheck
         | ActionId::Resume => plan_dialog::open(state, id),

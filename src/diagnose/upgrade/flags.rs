@@ -25,8 +25,8 @@ pub(super) fn check_flags(
         for FlagInUse { flag, prevents_start } in local.iter().flat_map(|local| &local.flags) {
             let text = format!("{}{}", flag.name, flag.value.map_or_else(String::new, |v| format!("={v}")));
             let change = flag.replacement.as_ref().map_or_else(|| "remove it".into(), |r| format!("use {r}"));
-            let command = view.connection.etcdtop("member restart");
-            let next = format!("{change} on each member, and restart them with the same version: {command}");
+            let next =
+                format!("{change} on each member, and restart them with the same version, one at a time");
             if *prevents_start {
                 let line = format!("{name} runs with --{text}, and {target} does not start with it");
                 check.add("flag_removed", Severity::Critical, line, next);

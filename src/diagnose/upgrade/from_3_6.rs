@@ -48,10 +48,10 @@ pub(super) fn check_wal(view: &ClusterView, evidence: &UpgradeEvidence) -> Optio
     };
     // All members get the same entries, so the cure is also for those whose WAL was not read.
     let suspects = having(&[OldEntries::Found, OldEntries::Likely, OldEntries::Unknown]);
-    let names = suspects.iter().map(|m| m.argument()).join(" ");
-    let command = view.connection.etcdtop(&format!("member restart {names}"));
-    let cure =
-        format!("start 3.6 once with --snapshot-count=1, and remove that flag at the next start: {command}");
+    let cure = format!(
+        "restart {} with 3.6 and --snapshot-count=1, one at a time, and remove that flag at the next start",
+        join_labels(suspects)
+    );
     let select = |state| Some(join_labels(having(&[state]))).filter(|labels| !labels.is_empty());
     if let Some(labels) = select(OldEntries::Found) {
         let line = format!("3.7 would panic at entries of 3.5 in the WAL of {labels}");

@@ -112,7 +112,7 @@ fn metrics_stand_in_for_a_wal_that_was_not_read() {
             (metrics.was_cluster_3_5, metrics.raft_snapshots) = (was_3_5, Some(snapshots));
             metrics.wal_fsync = Some(Histogram { buckets: vec![(f64::INFINITY, fsyncs)] });
         }
-        let checks = check_restart(&view, V3_7, Some(&UpgradeEvidence::default()));
+        let checks = check_members(&view, V3_7, &UpgradeEvidence::default());
         assert_eq!(summary(&checks), expected);
         assert_eq!(checks.iter().all(|c| c.not_checked.is_empty()), is_complete, "{checks:?}");
     }

@@ -9,10 +9,11 @@ fn check_prepared(lab: &GoalContext<'_>) -> GoalResult {
     require(lab.has_done(|action| *action == UpgradeCheck), "upgrade-check has not run")
 }
 
-fn check_upgraded(lab: &GoalContext<'_>) -> GoalResult {
-    let is_old = |m: &&MemberView| m.status.as_ref().is_none_or(|s| !s.version.raw().starts_with(UPGRADE_TO));
-    let old: Vec<_> = lab.now.members.iter().filter(is_old).map(MemberView::label).collect();
-    require(old.is_empty(), &format!("not upgraded: {}", old.join(", ")))?;
+/// The goal is met if `count` members run the new version, and the cluster is ready for the next restart.
+fn check_upgraded(lab: &GoalContext<'_>, count: usize) -> GoalResult {
+    let is_new = |m: &&MemberView| m.status.as_ref().is_some_and(|s| s.version.raw().starts_with(UPGRADE_TO));
+    let upgraded = lab.now.members.iter().filter(is_new).count();
+    require(upgraded >= count, &format!("members with {UPGRADE_TO}: {upgraded} of 3"))?;
     check_healthy_and_writable(lab)
 }
 
@@ -41,13 +42,31 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_prepared,
         },
         ScenarioStep {
-            task: "Plan a rolling restart: press B, and set the version to 3.7. Upgrade each member (A) when the plan names it.",
-            where_to_look: "1 Overview: the next member",
+            task: "Upgrade one follower (A). Then wait until it is healthy and has no lag.",
+            where_to_look: "1 Overview: the state, the lag and the version of each member",
             hints: &[
-                "The plan names one member at a time, the leader last, and waits until it has caught up.",
-                "Press B. Select the version with up or down, type 3.7, and confirm the plan. Then A: upgrade the member that the plan names.",
+                "While it restarts, the other two members are the quorum. Do not stop one of them.",
+                "A: upgrade {B}. Then wait.",
             ],
-            goal: check_upgraded,
+            goal: |lab| check_upgraded(lab, 1),
+        },
+        ScenarioStep {
+            task: "Upgrade the other follower (A), and wait again.",
+            where_to_look: "1 Overview: the finding about versions names the next member",
+            hints: &[
+                "The leader comes last, so that the leader changes only once.",
+                "A: upgrade {C}. Then wait.",
+            ],
+            goal: |lab| check_upgraded(lab, 2),
+        },
+        ScenarioStep {
+            task: "Select an upgraded member (n), and make it the leader (L). Then upgrade the last member (A).",
+            where_to_look: "1 Overview: the leader",
+            hints: &[
+                "If you move the leader first, clients do not depend on a clean stop of the old leader.",
+                "Select {B}, press L, and confirm the plan. Then A: upgrade {A}.",
+            ],
+            goal: |lab| check_upgraded(lab, 3),
         },
     ],
     offers: &[One(UpgradeCheck), Each(Upgrade)],

@@ -1,7 +1,7 @@
 //! The rows of Kubernetes distributions that manage the members themselves. docs/reference/compatibility.md names the sources.
 
 use super::recovery;
-use super::row::{BackupFormat, InstallationRow, MAKE_CHANGE, MemberOwner, Recovery};
+use super::row::{BackupFormat, InstallationRow, MemberOwner, Recovery};
 
 pub(super) const MOVE_DATA: &str =
     "  test ! -e {data_dir} || mv -T --backup=numbered {data_dir} {data_dir}.old";
@@ -17,7 +17,6 @@ pub(super) const K3S: InstallationRow = InstallationRow {
     stop: "systemctl stop k3s",
     start: "start it (systemctl start k3s)",
     check_kubelet: None,
-    restart: &[MAKE_CHANGE, "Restart k3s:", "  systemctl restart k3s"],
     set_flag: "add {flag}={value} to etcd-arg in /etc/rancher/{kind}/config.yaml",
     set_version: "install a release of {kind} that has etcd {version}",
     rejoin: &[
@@ -54,11 +53,6 @@ pub(super) const RKE2: InstallationRow = InstallationRow {
     print_log: Some("cat $(ls -tr /var/log/pods/kube-system_etcd-*/etcd/*.log)"),
     find_stopper: "look for failed probes in the log of the kubelet, and read journalctl -u rke2-server",
     renew_certificates: "renew it: systemctl stop rke2-server && rke2 certificate rotate && systemctl start rke2-server",
-    restart: &[
-        MAKE_CHANGE,
-        "Restart RKE2. If nothing of etcd has changed, etcd keeps running: then first run rke2-killall.sh, which stops all pods of the node.",
-        "  systemctl restart rke2-server",
-    ],
     rejoin: &[
         "If Rancher has made this cluster, replace the machine in Rancher instead.",
         "Stop RKE2 and all its pods, and move its data aside:",
@@ -87,7 +81,6 @@ pub(super) const K0S: InstallationRow = InstallationRow {
     start: "start it (k0s start)",
     renew_certificates: "renew it by a restart: k0s stop && k0s start",
     backup_format: BackupFormat::Archive { command: "k0s backup" },
-    restart: &[MAKE_CHANGE, "Restart k0s:", "  k0s stop && k0s start"],
     set_flag: "set {flag}: \"{value}\" under spec.storage.etcd.extraArgs in /etc/k0s/k0s.yaml",
     rejoin: &[
         "Create a token on {healthy_host}, and copy the file to {host}. Without a token, k0s starts an empty cluster:",
@@ -124,12 +117,6 @@ pub(super) const OPENSHIFT: InstallationRow = InstallationRow {
         command: "cluster-backup.sh",
         resources: "static_kuberesources",
     },
-    restart: &[
-        MAKE_CHANGE,
-        "After a change, the operator restarts all members: do not restart one yourself. Without a change, stop etcd, and start it:",
-        "  /usr/local/bin/disable-etcd.sh",
-        "  mv /home/core/assets/manifests-stopped/etcd-pod.yaml /etc/kubernetes/manifests/",
-    ],
     set_flag: "set {flag} to {value} with oc edit etcd cluster, if your release has a field for it",
     set_version: "get a release that has etcd {version} with oc adm upgrade",
     rejoin: &[
@@ -163,11 +150,6 @@ pub(super) const TALOS: InstallationRow = InstallationRow {
     start: "start its node, or reboot it (talosctl -n {host} reboot)",
     renew_certificates: "renew it by a reboot: talosctl -n {host} reboot",
     backup_format: BackupFormat::Snapshot,
-    restart: &[
-        MAKE_CHANGE,
-        "Talos restarts etcd only with its node. Unless the change has rebooted it, run:",
-        "  talosctl -n {host} reboot",
-    ],
     set_flag: "set {flag}: \"{value}\" under cluster.etcd.extraArgs with talosctl -n {host} edit mc",
     set_version: "install a release that has etcd {version} with talosctl upgrade",
     rejoin: &[

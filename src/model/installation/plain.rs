@@ -1,6 +1,6 @@
 //! The rows of installations on hosts where the user manages the members.
 
-use super::row::{BackupFormat, InstallationRow, MAKE_CHANGE, MemberOwner, Recovery};
+use super::row::{BackupFormat, InstallationRow, MemberOwner, Recovery};
 
 /// Names no command, because a command of another kind can do harm.
 pub(super) const UNKNOWN: InstallationRow = InstallationRow {
@@ -14,7 +14,6 @@ pub(super) const UNKNOWN: InstallationRow = InstallationRow {
     stop: "stop etcd",
     start: "start it",
     check_kubelet: None,
-    restart: &[MAKE_CHANGE, "Restart etcd. For the exact commands, use --installation KIND."],
     set_flag: "set --{flag}={value}",
     set_version: "install etcd {version}",
     rejoin: &["For the exact commands, use --installation KIND."],
@@ -40,7 +39,6 @@ pub(super) const PROCESS: InstallationRow = InstallationRow {
     find_stopper: "find the script or the supervisor that stops it; check its health check and its timeouts",
     stop: "stop the etcd process",
     start: "start it with its former command line",
-    restart: &[MAKE_CHANGE, "Stop the etcd process with SIGTERM. Start it again when it has exited."],
     set_flag: "set --{flag}={value} in its command line",
     rejoin: &["Set the flags in its command line, or in its --config-file if it has one."],
     ..UNKNOWN
@@ -53,7 +51,6 @@ pub(super) const SYSTEMD: InstallationRow = InstallationRow {
     find_stopper: "if you did not stop it, read journalctl -u etcd. A guess: remove WatchdogSec, or raise TimeoutStartSec",
     stop: "systemctl stop etcd",
     start: "start it (systemctl start etcd)",
-    restart: &[MAKE_CHANGE, "Restart the service:", "  systemctl daemon-reload && systemctl restart etcd"],
     set_flag: "set --{flag}={value} in ExecStart or {variable}={value} in the EnvironmentFile (not both)",
     rejoin: &[
         "The flags belong in ExecStart. Stop etcd with systemctl stop etcd. When its data is moved, start it:",
@@ -73,14 +70,6 @@ pub(super) const KUBEADM: InstallationRow = InstallationRow {
     stop: "stop etcd (mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/)",
     start: "start it (mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/)",
     check_kubelet: Some("check that the kubelet runs (systemctl status kubelet)"),
-    restart: &[
-        "Stop etcd:",
-        "  mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/",
-        MAKE_CHANGE,
-        "When etcd has stopped, start it:",
-        "  mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/",
-        "At the end, make the same change under etcd.local in the ConfigMap kubeadm-config. Otherwise the next kubeadm upgrade reverts it.",
-    ],
     set_flag: "set --{flag}={value} in etcd.yaml and in the ConfigMap kubeadm-config",
     set_version: "set the image to etcd {version}",
     rejoin: &[
@@ -99,12 +88,6 @@ pub(super) const DOCKER: InstallationRow = InstallationRow {
     find_stopper: "check its health check and its memory limit: {kind} events --since 1h --until 0s --filter container={container}",
     stop: "{kind} stop {container}",
     start: "start it ({kind} start {container})",
-    restart: &[
-        MAKE_CHANGE,
-        "For new flags or a new image, create the container again with the same volume. Without a volume, that deletes its data.",
-        "For any other change, restart it:",
-        "  {kind} restart {container}",
-    ],
     set_flag: "set --{flag}={value} in the command of the container",
     set_version: "set the image to etcd {version}",
     rejoin: &[
@@ -117,11 +100,6 @@ pub(super) const DOCKER: InstallationRow = InstallationRow {
 /// Replaces the row of Docker or Podman for a container with the labels of Compose.
 pub(super) const COMPOSE: InstallationRow = InstallationRow {
     name: "Compose",
-    restart: &[
-        MAKE_CHANGE,
-        "Check that its data is in a volume: a new container loses all other files. Then create the container again:",
-        "  {compose}",
-    ],
     set_flag: "set --{flag}={value} in the Compose file",
     rejoin: &[
         "On the host, its data is in {data_dir}/member.",

@@ -1,6 +1,6 @@
 //! The rows of installations in the pods of a Kubernetes cluster that has its own etcd.
 
-use super::row::{BackupFormat, InstallationRow, MAKE_CHANGE, MemberOwner, Recovery};
+use super::row::{BackupFormat, InstallationRow, MemberOwner, Recovery};
 
 /// The place where a `StatefulSet` sets `--initial-cluster-state`. etcd refuses to start with both the flag and the variable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,13 +45,6 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
     stop: "stop etcd ({kubectl} set image pod/{pod} {container}=registry.k8s.io/pause:3.10)",
     start: "find out why its pod does not start ({kubectl} describe pod {pod})",
     check_kubelet: None,
-    restart: &[
-        "Before any change, keep Kubernetes from restarting the other pods:",
-        ON_DELETE,
-        MAKE_CHANGE,
-        "Delete the pod of the member:",
-        DELETE_POD,
-    ],
     set_flag: "set --{flag}={value} in the StatefulSet",
     set_version: "set the image to etcd {version}",
     rejoin: &[
@@ -93,12 +86,6 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
 pub(super) const BITNAMI: InstallationRow = InstallationRow {
     name: "Bitnami's chart",
     owner: MemberOwner::Distribution,
-    restart: &[
-        "Set updateStrategy.type=OnDelete in the Helm values before you change others.",
-        MAKE_CHANGE,
-        "Delete the pod of the member:",
-        DELETE_POD,
-    ],
     set_flag: "set {variable}={value} in extraEnvVars of the Helm values",
     set_version: "set image.tag to etcd {version} in the Helm values",
     rejoin: &[
@@ -133,11 +120,6 @@ pub(super) const OPERATOR: InstallationRow = InstallationRow {
     may_start_empty: false,
     remove_member: Some("lower the size in the resource of the operator"),
     stop: "stop it through the resource of the operator",
-    restart: &[
-        MAKE_CHANGE,
-        "Change settings only in the resource of the operator, which then restarts the pods. Without a change, delete the pod:",
-        DELETE_POD,
-    ],
     set_flag: "set {flag} to {value} in the resource of the operator",
     set_version: "set etcd {version} in the resource of the operator",
     rejoin: &["Let the operator create the member with an empty volume. Its manual has the steps."],

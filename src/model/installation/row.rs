@@ -3,9 +3,6 @@
 /// Lines for the user. A line that starts with two spaces is a command, or text to copy.
 pub type Guide = &'static [&'static str];
 
-/// The line of a `restart` guide that a goal replaces.
-pub const MAKE_CHANGE: &str = "Make your change.";
-
 /// The words and paths of one kind of installation.
 ///
 /// A text is part of a sentence, and has no full stop. Texts and guides can have the placeholders of
@@ -30,8 +27,6 @@ pub struct InstallationRow {
     pub start: &'static str,
     /// Replaces `start` for a static pod whose manifest is in place.
     pub check_kubelet: Option<&'static str>,
-    /// Restarts one member with its data and its changed settings. It has the line [`MAKE_CHANGE`].
-    pub restart: Guide,
     /// Sets etcd's flag `{flag}`, whose variable is `{variable}`, to `{value}`.
     pub set_flag: &'static str,
     /// Installs etcd `{version}`.

@@ -17,7 +17,7 @@ use crate::ops::table::StepKind;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Announcement {
-    /// Whether the operation changes or restarts members. It then waits for the user, and puts no load on the cluster.
+    /// Whether the operation changes the member list. It then waits for the user, and puts no load on the cluster.
     pub is_member_operation: bool,
     pub has_compaction: bool,
     /// The defragmentations of the operation, in their order.

@@ -10,7 +10,6 @@ use super::outcome::{OperationOutcome, StepOutcome, StepStats, StopReason};
 use crate::model::Bytes;
 use crate::model::hashes::HashCheck;
 use crate::model::units::{age, percent, thousands};
-use crate::ops::operations::restart::Instruction;
 use crate::ops::plan::Step;
 
 /// How far the running step is.
@@ -66,11 +65,6 @@ pub enum OperationEvent {
     Waiting {
         step: usize,
         reason: String,
-    },
-    /// Only a rolling restart has it.
-    Instructed {
-        step: usize,
-        instruction: Instruction,
     },
     StepStarted {
         step: usize,

@@ -135,7 +135,7 @@ impl LiveCluster {
         match action.properties().route {
             Route::OwnMember => action.member().ok_or_else(|| unreachable("the step names no member")),
             Route::CurrentLeader => view.leader.ok_or(EtcdError::NoLeader),
-            Route::AnyVoter | Route::NoCall => voters.next().ok_or(EtcdError::NoLeader),
+            Route::AnyVoter => voters.next().ok_or(EtcdError::NoLeader),
             Route::OtherVoter => {
                 voters.min_by_key(|id| Some(*id) == action.member()).ok_or(EtcdError::NoLeader)
             }

@@ -23,9 +23,9 @@ impl<C: ClusterApi> Engine<'_, C> {
         }
         let good_polls = if action.changes_cluster() { self.timeouts.good_polls } else { 1 };
         let condition = |plan: &Plan, view: &ClusterView| match (&plan.request, &action, view.leader) {
-            // An election may have chosen another member since. That is as good for a rolling defragmentation or restart.
+            // An election may have chosen another member since. That is as good for a rolling defragmentation.
             (
-                PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. } | PlanRequest::Restart(_),
+                PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. },
                 StepAction::MoveLeader { from, .. },
                 Some(to),
             ) => dispatch::check_after(plan.cluster, &StepAction::MoveLeader { from: *from, to }, view),

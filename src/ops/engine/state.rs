@@ -14,13 +14,12 @@ use crate::etcd::{EtcdError, Permit};
 use crate::model::units::age;
 use crate::model::{ClusterView, MemberId};
 use crate::ops::journal::{JournalError, JournalLine, JournalWriter};
-use crate::ops::operations::restart::RestartTurn;
 use crate::ops::plan::conditions::{Condition, MAX_LAG, lag};
 use crate::ops::plan::guard::ConfirmedPlan;
 use crate::ops::plan::{Plan, Step};
 
 /// A cluster whose leader changes more often before one step is not fit for it.
-pub(in crate::ops) const MAX_REORDERS: usize = 8;
+pub(super) const MAX_REORDERS: usize = 8;
 
 /// Runs one plan on the cluster `C`, writes to the journal, and reports each event.
 pub struct Engine<'a, C> {
@@ -48,7 +47,6 @@ pub struct Engine<'a, C> {
     pub(in crate::ops) journal_error: Option<JournalError>,
     pub(in crate::ops) has_journal_failed: bool,
     waiting_reason: String,
-    pub(in crate::ops) restart_turn: RestartTurn,
     /// The defragmentations that have ended, for the cluster lock.
     pub(in crate::ops) ended_defragmentations: Vec<AnnouncedStep>,
     /// When the cluster lock first showed the current step as running.
@@ -114,7 +112,6 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
             journal_error: None,
             has_journal_failed: false,
             waiting_reason: String::new(),
-            restart_turn: RestartTurn::default(),
             ended_defragmentations: Vec::new(),
             announced_at: None,
         }

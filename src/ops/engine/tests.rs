@@ -46,8 +46,6 @@ mod leader_tests;
 
 mod member_tests;
 
-mod restart_tests;
-
 fn fault() -> impl Strategy<Value = SimFault> {
     let i = 0_usize..9;
     prop_oneof![

@@ -74,9 +74,7 @@ impl<'a> JournalLine<&'a Plan, &'a Step> {
         event: &OperationEvent,
     ) -> Option<Self> {
         let content = match event.clone() {
-            OperationEvent::Waiting { .. }
-            | OperationEvent::Instructed { .. }
-            | OperationEvent::Reordered(_) => {
+            OperationEvent::Waiting { .. } | OperationEvent::Reordered(_) => {
                 return None;
             }
             OperationEvent::StepStarted { step, .. } => {

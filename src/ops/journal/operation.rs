@@ -9,7 +9,6 @@ use crate::model::MemberId;
 use crate::ops::engine::event::{OperationEvent, Progress};
 use crate::ops::engine::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};
 use crate::ops::operations::member::MemberChange;
-use crate::ops::operations::restart::Instruction;
 use crate::ops::plan::{Plan, PlanRequest, Step};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::SafePoint;
@@ -43,8 +42,6 @@ pub struct Operation {
     pub steps: Vec<(Step, StepState)>,
     /// What the engine waits for.
     pub waiting: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub instruction: Option<Instruction>,
     pub progress: Progress,
     pub log: Vec<(Timestamp, String)>,
     /// Only steps that were started have a time.
@@ -65,7 +62,6 @@ impl Operation {
             plan,
             steps,
             waiting: None,
-            instruction: None,
             progress: Progress::default(),
             log,
             times: Vec::new(),
@@ -200,10 +196,6 @@ impl Operation {
                 self.log.push((at, format!("waiting: {reason}")));
                 self.waiting = Some(reason);
             }
-            OperationEvent::Instructed { instruction, .. } => {
-                self.log.push((at, instruction.line.clone()));
-                self.instruction = Some(instruction);
-            }
             OperationEvent::StepStarted { step, at } => {
                 self.set_state(step, StepState::Running(at));
                 self.progress = Progress::default();
@@ -217,20 +209,14 @@ impl Operation {
                 self.finish_call(step, took_ms, at);
             }
             OperationEvent::Reordered(steps) => {
-                // Steps that were started keep their place. Only a restart can start again, after a move of the leader.
-                let is_kept = |((old, state), new): &(&(Step, StepState), &Step)| {
-                    *state != StepState::Pending && old.action == new.action
-                };
-                let kept = self.steps.iter().zip(&steps).take_while(is_kept).count();
-                self.steps.truncate(kept);
-                self.times.retain(|time| time.step < kept);
+                // Steps that were started keep their place.
+                self.steps.retain(|(_, state)| *state != StepState::Pending);
                 let pending = steps.into_iter().skip(self.steps.len());
                 self.steps.extend(pending.map(|step| (step, StepState::Pending)));
                 self.log.push((at, self.describe_order()));
             }
             OperationEvent::StepEnded { step, end, stats } => {
                 self.finish_call(step, stats.took_ms, at);
-                self.instruction = None;
                 if let Some((s, _)) = self.steps.get(step) {
                     self.log.push((at, step_line(s, &end, &stats)));
                 }

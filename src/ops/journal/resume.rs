@@ -6,7 +6,6 @@ use crate::ops::dispatch;
 use crate::ops::engine::outcome::OperationOutcome;
 use crate::ops::plan::PlanRequest;
 use crate::ops::plan::builder::PlanError;
-use crate::ops::table::StepKind;
 
 impl PastOperation {
     /// Returns whether a later operation resumed this one and was interrupted or stopped itself.
@@ -24,8 +23,6 @@ impl PastOperation {
             Some(OperationOutcome::Done) => false,
             // However it ended, the cluster may lack a voter now.
             Some(_) if self.is_started_replacement() => true,
-            // The members may have different versions or flags now.
-            Some(_) if self.has_done_kind(StepKind::Restart) => true,
             Some(OperationOutcome::StoppedByUser(point)) => {
                 point.is_resumable() && self.request.as_ref().is_none_or(|r| r.properties().can_resume)
             }

@@ -2,8 +2,6 @@
 //!
 //! The conditions in the directory of an operation cover what only that operation needs, such as a quorum or enough disk space.
 
-use std::collections::BTreeSet;
-
 use itertools::Itertools;
 use strum::IntoEnumIterator;
 
@@ -66,7 +64,6 @@ enum Column {
     Remove,
     #[strum(to_string = "check perf")]
     CheckPerf,
-    Restart,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
@@ -97,20 +94,20 @@ impl Hazard {
         const BW: Cell = (Block, Warn);
         const BB: Cell = (Block, Block);
         let row: [Cell; <Column as strum::EnumCount>::COUNT] = match self {
-            //                      compact defrag leader disarm snapshot hash delete add promote update remove perf restart
-            Self::DifferentData => [WW,     WW,    BI,    WW,    WI,      II,  WW,    BW, BW,     II,    IW,    BB,  WI],
+            //                      compact defrag leader disarm snapshot hash delete add promote update remove perf
+            Self::DifferentData => [WW,     WW,    BI,    WW,    WI,      II,  WW,    BW, BW,     II,    IW,    BB],
             Self::UnknownDifference
-                                => [II,     II,    WW,    II,    WW,      II,  WW,    BB, BB,     II,    WW,    BB,  II],
-            Self::Corrupt       => [BB,     BB,    II,    II,    II,      II,  BB,    WW, WW,     WW,    WW,    BB,  WW],
-            Self::NoSpace       => [II,     II,    II,    II,    II,      II,  II,    WW, II,     II,    II,    BB,  II],
-            Self::LostData      => [WW,     WW,    WW,    WW,    WW,      WW,  WW,    WW, WW,     WW,    WW,    BB,  WW],
-            Self::Split         => [WW,     II,    II,    II,    WI,      II,  WW,    WW, WW,     WW,    IW,    BB,  WW],
-            Self::UnsafeSetting => [II,     II,    II,    II,    II,      II,  II,    WW, WW,     II,    II,    II,  WI],
-            Self::ClosedPeerUrl => [II,     II,    II,    II,    II,      II,  II,    WW, WW,     IQ,    IQ,    II,  IQ],
-            Self::PeerCut       => [II,     II,    WI,    II,    II,      II,  II,    WW, WW,     WW,    WW,    WW,  WW],
-            Self::Certificate   => [II,     II,    II,    II,    II,      II,  II,    WW, II,     WW,    II,    II,  WW],
-            Self::FullDisk      => [II,     II,    WI,    II,    II,      II,  WW,    II, WI,     II,    IW,    BB,  WW],
-            Self::SlowDisk      => [II,     WI,    WI,    II,    II,      WI,  II,    II, WI,     II,    II,    II,  II],
+                                => [II,     II,    WW,    II,    WW,      II,  WW,    BB, BB,     II,    WW,    BB],
+            Self::Corrupt       => [BB,     BB,    II,    II,    II,      II,  BB,    WW, WW,     WW,    WW,    BB],
+            Self::NoSpace       => [II,     II,    II,    II,    II,      II,  II,    WW, II,     II,    II,    BB],
+            Self::LostData      => [WW,     WW,    WW,    WW,    WW,      WW,  WW,    WW, WW,     WW,    WW,    BB],
+            Self::Split         => [WW,     II,    II,    II,    WI,      II,  WW,    WW, WW,     WW,    IW,    BB],
+            Self::UnsafeSetting => [II,     II,    II,    II,    II,      II,  II,    WW, WW,     II,    II,    II],
+            Self::ClosedPeerUrl => [II,     II,    II,    II,    II,      II,  II,    WW, WW,     IQ,    IQ,    II],
+            Self::PeerCut       => [II,     II,    WI,    II,    II,      II,  II,    WW, WW,     WW,    WW,    WW],
+            Self::Certificate   => [II,     II,    II,    II,    II,      II,  II,    WW, II,     WW,    II,    II],
+            Self::FullDisk      => [II,     II,    WI,    II,    II,      II,  WW,    II, WI,     II,    IW,    BB],
+            Self::SlowDisk      => [II,     WI,    WI,    II,    II,      WI,  II,    II, WI,     II,    II,    II],
         };
         row[column as usize]
     }
@@ -137,16 +134,6 @@ struct FoundHazard {
     /// `None` for the whole cluster, and if the member is unknown.
     member: Option<MemberId>,
     refusal: Refusal,
-}
-
-/// Returns whether the member has wrong data, so that it must not become the leader. The arguments are those of [`find_in_view`].
-pub(in crate::ops) fn has_wrong_data(
-    view: &ClusterView,
-    different_data: &[MemberId],
-    m: &MemberView,
-) -> bool {
-    let mut found = find_in_view(view, different_data).into_iter();
-    found.any(|found| found.hazard == Hazard::DifferentData && found.member == m.id)
 }
 
 /// `different_data` has the members that the last hash check has named.
@@ -251,7 +238,6 @@ fn classify(
         StepAction::TestWrite { .. } => return None,
         StepAction::Delete { .. } => Column::Delete,
         StepAction::CheckPerf { .. } => Column::CheckPerf,
-        StepAction::Restart { .. } => Column::Restart,
         StepAction::Member { change } => match change {
             MemberChange::AddLearner { .. }
             | MemberChange::AddVoter { .. }
@@ -285,19 +271,16 @@ impl FoundHazard {
     ) -> Response {
         let mut leader = view.leader;
         let mut worst = Response::Ignore;
-        let mut closed: BTreeSet<_> = view.closed_peer_urls.iter().copied().collect();
         for action in steps {
             let Some((column, own)) = classify(action, view, leader) else { continue };
             worst = worst.max(match self.response(column, &own) {
-                Response::Quorum if can_spare(view, &own, &closed) => Response::Warn,
+                Response::Quorum if can_spare(view, &own) => Response::Warn,
                 response => response,
             });
             let is_own = self.member.is_some() && self.member == action.member();
             match column {
                 Column::MoveLeader => leader = action.member(),
                 Column::Remove if is_own => break,
-                Column::Restart if is_own && self.hazard == Hazard::ClosedPeerUrl => break,
-                Column::Restart => closed.retain(|id| !own.contains(id)),
                 _ => {}
             }
         }
@@ -306,8 +289,8 @@ impl FoundHazard {
 }
 
 /// A member that is already down costs no vote. One with a lag, or with an unknown lag, still votes.
-fn can_spare(view: &ClusterView, own: &[MemberId], closed: &BTreeSet<MemberId>) -> bool {
-    let voters = view.voters().filter(|m| m.id.is_some_and(|id| !closed.contains(&id)));
+fn can_spare(view: &ClusterView, own: &[MemberId]) -> bool {
+    let voters = view.voters().filter(|m| m.id.is_some_and(|id| !view.closed_peer_urls.contains(&id)));
     let (spared, others): (Vec<_>, Vec<_>) = voters.partition(|m| m.id.is_some_and(|id| own.contains(&id)));
     let healthy = others.into_iter().filter(|m| check_member(view, m) == Condition::Met).count();
     !spared.into_iter().any(may_be_healthy_voter) || Some(healthy) >= view.quorum()

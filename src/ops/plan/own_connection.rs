@@ -15,7 +15,7 @@ impl PlanBuilder<'_> {
         let view = &self.input.view;
         let Some(pods) = &view.connection.pods else { return };
         let stops_member = |action: &&StepAction| {
-            matches!(action, StepAction::Defragment { .. } | StepAction::Restart { .. })
+            matches!(action, StepAction::Defragment { .. })
                 || matches!(action.member_change(), Some(MemberChange::RemoveMember { .. }))
         };
         let actions = self.plan.steps.iter().map(|step| &step.action);

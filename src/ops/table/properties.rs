@@ -66,8 +66,6 @@ pub enum Route {
     OtherVoter,
     /// The step needs no leader. Any voter that responds can confirm that this is the right cluster.
     RespondingVoter,
-    /// The user does the step.
-    NoCall,
 }
 
 impl Route {
@@ -75,7 +73,7 @@ impl Route {
     pub(crate) const fn can_retry_elsewhere(self) -> bool {
         match self {
             Self::CurrentLeader | Self::AnyVoter | Self::OtherVoter => true,
-            Self::OwnMember | Self::RespondingVoter | Self::NoCall => false,
+            Self::OwnMember | Self::RespondingVoter => false,
         }
     }
 }

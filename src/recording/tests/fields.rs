@@ -33,7 +33,6 @@ const SEARCHED: &[&str] = &[
     "server_id",
     "subject",
     // Operations and the journal.
-    "announced",
     "cluster",
     "cluster_name",
     "consequences",

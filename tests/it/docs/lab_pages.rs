@@ -75,7 +75,6 @@ fn describe_answer(steps: &[AnswerStep], slots: &SlotAssignment) -> String {
         AnswerStep::AddMember => Some(format!("`I`, then `A` {start_new}")),
         AnswerStep::ReplaceMember(slot) => Some(format!("`M` on {}, then `A` {start_new}", slots.name(slot))),
         AnswerStep::RemoveLearner => Some("`E` on the learner".into()),
-        AnswerStep::RollingUpgrade => Some("`B`, then `A` upgrade each member that the plan names".into()),
         AnswerStep::RunAction(action) => Some(format!("`A` {}", action.choice(slots).title)),
         AnswerStep::WaitForGoal => None,
     };

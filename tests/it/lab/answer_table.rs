@@ -13,7 +13,7 @@ use etcdtop::lab::scenarios::TABLE;
 
 use AnswerStep::{
     AddMember, Compact, Defragment, Disarm, HashCheck, MoveLeader, Recover, RemoveLearner, ReplaceMember,
-    RollingDefrag, RollingUpgrade, RunAction, Snapshot, WaitForGoal,
+    RollingDefrag, RunAction, Snapshot, WaitForGoal,
 };
 
 /// A key of the dashboard with its plan confirmed, or an action.
@@ -37,8 +37,6 @@ pub enum AnswerStep {
     ReplaceMember(MemberSlot),
     /// The user presses `E` on the only learner.
     RemoveLearner,
-    /// The user presses `B`, and runs [`LabAction::Upgrade`] for each member that the plan names.
-    RollingUpgrade,
     RunAction(LabAction),
     /// Wait until the goal of this step is reached.
     WaitForGoal,
@@ -234,7 +232,17 @@ static ANSWERS: &[ScenarioAnswers] = &[
     },
     ScenarioAnswers {
         scenario: "upgrade",
-        right: &[Snapshot, RunAction(UpgradeCheck), WaitForGoal, RollingUpgrade],
+        right: &[
+            Snapshot,
+            RunAction(UpgradeCheck),
+            WaitForGoal,
+            RunAction(Upgrade(B)),
+            WaitForGoal,
+            RunAction(Upgrade(C)),
+            WaitForGoal,
+            MoveLeader(B),
+            RunAction(Upgrade(A)),
+        ],
         wrong: &[RunAction(Upgrade(A))],
         is_wrong_refused: false,
         wrong_message: "the upgrade has started, and there is no snapshot",

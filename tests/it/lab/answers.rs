@@ -16,8 +16,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use etcdtop::etcd::Dialer;
-use etcdtop::lab::actions::UPGRADE_FROM;
-use etcdtop::lab::actions::{LabAction, MemberSlot, UPGRADE_TO};
+use etcdtop::lab::actions::{LabAction, MemberSlot, UPGRADE_FROM};
 use etcdtop::lab::scenario::Scenario;
 use etcdtop::lab::scenarios::{TABLE, find, mystery};
 use etcdtop::lab::session::{LabSession, SessionOptions};
@@ -28,10 +27,9 @@ use etcdtop::model::{ClusterView, MemberView};
 use etcdtop::ops::engine::launch::{launch, prepare};
 use etcdtop::ops::journal::OperationOutcome;
 use etcdtop::ops::operations::member::{MemberRequest, NewMember};
-use etcdtop::ops::operations::restart::{InstructionKind, RestartGoal, RestartRequest};
 use etcdtop::ops::plan::planner::{self, PlanInput};
 use etcdtop::ops::plan::{CheckResult, DefragOptions, KeepRevisions, Plan, PlanRequest, VerifyLevel};
-use etcdtop::ops::{AccessMode, EngineTimeouts, OperationEvent, confirm};
+use etcdtop::ops::{AccessMode, EngineTimeouts, confirm};
 use etcdtop::poll::PollScope;
 use etcdtop::poll::{ClusterPoller, HUNG_TIMEOUT, PollOptions};
 use etcdtop::sandbox::free_ports;
@@ -334,10 +332,6 @@ impl ScenarioPlayer {
                 };
                 PlanRequest::Member(MemberRequest::Add { new, stays_learner: false })
             }
-            AnswerStep::RollingUpgrade => {
-                let goal = RestartGoal::parse(UPGRADE_TO, "").unwrap();
-                PlanRequest::Restart(RestartRequest::new(&view, &[], goal))
-            }
             AnswerStep::RemoveLearner => {
                 let learner = view.members.iter().find(|m| m.listed && m.learner).and_then(|m| m.id);
                 PlanRequest::Member(MemberRequest::Remove {
@@ -408,23 +402,11 @@ impl ScenarioPlayer {
         let running = launch(Box::pin(running).await.map_err(|e| e.to_string())?, EngineTimeouts::default());
         // If the sender of stop requests were dropped, the operation would stop.
         let (mut events, _progress, _stop) = (running.events, running.progress, running.stop);
-        let mut old_members = vec![MemberSlot::A, MemberSlot::B, MemberSlot::C];
         while let Some(event) =
             timeout(STEP_TIMEOUT, events.recv()).await.map_err(|_| "the operation makes no progress")?
         {
             if let Some(comparison) = event.hashes() {
                 self.session.add_hash_check(comparison.clone());
-            }
-            if let OperationEvent::Instructed { instruction, .. } = event
-                && instruction.kind == InstructionKind::Restart
-            {
-                let view = self.poll.handle().view();
-                let is_named =
-                    |slot: &MemberSlot| self.session.slots.id(*slot, &view) == Some(instruction.member);
-                // An instruction is repeated after it was withdrawn.
-                if let Some(index) = old_members.iter().position(is_named) {
-                    self.run_action(LabAction::Upgrade(old_members.remove(index))).await?;
-                }
             }
         }
         match running.task.await {

@@ -190,10 +190,8 @@ async fn promoted_learners_are_named_until_they_are_repaired() {
     }
     // The update alone is not enough: m1 still had the defect when the others started.
     expect(&host, &[], 2, "no_backup role_changes role_changes too_many_learners").await;
-    let refused = host
-        .expect_exit(3, &[&["member", "restart", "--to-version=3.6", "--yes"], &CHECK[1..]].concat())
-        .await;
-    assert!(refused.err.contains("3.6 would treat the voter"), "{}", refused.all());
+    let refused = host.expect_exit(2, &CHECK).await;
+    assert!(refused.out.contains("3.6 would treat the voter"), "{}", refused.all());
     for index in [2, 1, 0] {
         restart(&mut cluster, index, PATCHED).await;
     }

@@ -1,4 +1,4 @@
-//! Runs one step of a sequence, like a user who confirms every plan that is not blocked and does what etcdtop says.
+//! Runs one step of a sequence, like a user who confirms every plan that is not blocked.
 
 use std::time::{Duration, Instant};
 
@@ -71,11 +71,10 @@ fn command(site: &mut Site, step: Step, file: &str) -> String {
         Operation::Remove => format!("member remove {name} --confirm={name}"),
         Operation::Replace => format!("member replace {name} --confirm={:x}", host.id.unwrap()),
         // The only voter would be down while it moves to the new URL.
-        Operation::Update if site.voters().len() == 1 => format!("member restart {name} --yes"),
+        Operation::Update if site.voters().len() == 1 => "compact --keep=0 --yes".into(),
         Operation::Update => {
             format!("member update {name} --peer-urls=http://127.0.0.1:{} --yes", free_port())
         }
-        Operation::Restart => format!("member restart {name} --yes"),
         Operation::RecoverQuorum => {
             format!("recover quorum --name={name} --data-dir={} --confirm={name}", site.data_directory(index))
         }
@@ -123,23 +122,11 @@ async fn run_command(site: &mut Site, args: &[&str], step: Step) -> Result<Optio
                     return Ok(None);
                 }
             }
-            Some("instruction") if event["action"] == "restart" => restart(site, &event).await?,
             _ => {}
         }
     }
     let (code, _, messages) = running.wait_for_exit().await;
     check_exit(&args.join(" "), code, &messages).map(Some)
-}
-
-async fn restart(site: &mut Site, instruction: &Value) -> Result<(), String> {
-    let id = u64::from_str_radix(instruction["member_id"].as_str().unwrap(), 16).ok();
-    site.stop(site.hosts.iter().position(|host| host.id == id).unwrap());
-    // With fewer voters, the plan has announced a downtime.
-    if site.voters().len() >= 3 {
-        site.check_quorum().await?;
-    }
-    site.repair();
-    Ok(())
 }
 
 async fn restore(site: &mut Site, file: &str) -> Result<(), String> {

@@ -6,13 +6,11 @@ use tui_input::Input;
 
 use super::{PlanDialog, PlanField, Typing, UserChange};
 use crate::dashboard::state::confirmation::Confirmation;
-use crate::diagnose::upgrade::check_restart;
 use crate::model::text::printable;
 use crate::model::{ClusterView, MemberState, MemberView};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::delete::DeleteRequest;
 use crate::ops::operations::member::MemberRequest;
-use crate::ops::operations::restart::RestartGoal;
 use crate::ops::plan::evidence::mark_resumed;
 use crate::ops::plan::planner::{self, PlanError, PlanInput};
 use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
@@ -114,10 +112,6 @@ impl PlanDialog {
                 (new.name, new.peer_urls) = (text(PlanField::NewName).to_owned(), urls);
             }
             PlanRequest::Member(MemberRequest::Update { peer_urls, .. }) => *peer_urls = urls,
-            PlanRequest::Restart(restart) => {
-                let goal = RestartGoal::parse(text(PlanField::Version), text(PlanField::Quota));
-                restart.goal = goal.map_err(|e| PlanError::Impossible(e.to_string()))?;
-            }
             _ => {}
         }
         self.evidence.has_snapshot = self.has_snapshot;
@@ -125,9 +119,6 @@ impl PlanDialog {
         let mut plan = planner::plan(&self.request, &self.evidence)?;
         if let Some(past) = &self.resumed {
             mark_resumed(&mut plan, past);
-        }
-        if let Some(target) = plan.new_minor_version(&self.evidence.view) {
-            plan.add_upgrade_checks(&check_restart(&self.evidence.view, target, None));
         }
         Ok(plan)
     }
@@ -188,9 +179,6 @@ fn text_fields(request: &PlanRequest) -> BTreeMap<PlanField, Input> {
         }
         PlanRequest::Member(MemberRequest::Update { peer_urls, .. }) => {
             vec![(PlanField::PeerUrls, peer_urls.join(","))]
-        }
-        PlanRequest::Restart(_) => {
-            vec![(PlanField::Version, String::new()), (PlanField::Quota, String::new())]
         }
         _ => Vec::new(),
     };

@@ -12,7 +12,6 @@ use crate::model::event::EventKind;
 use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::operation::Operation;
-use crate::ops::operations::restart::InstructionKind;
 use crate::ops::plan::PlanRequest;
 
 /// The user may have gone on with something else after this time.
@@ -81,17 +80,6 @@ pub(super) fn on_quit_key(state: &mut State, key: Key) {
 }
 
 pub(super) fn on_event(state: &mut State, event: OperationEvent) {
-    if let OperationEvent::Instructed { instruction, .. } = &event {
-        // The user works in another window now.
-        if state.display.notifies
-            && matches!(instruction.kind, InstructionKind::Restart | InstructionKind::DoNotRestart)
-        {
-            state.effects.push(Effect::Notify(instruction.line.clone()));
-        }
-        if instruction.kind == InstructionKind::DoNotRestart {
-            state.shown.add_event(Severity::Warning, EventKind::Operation, instruction.line.clone());
-        }
-    }
     let hashes = event.hashes().cloned();
     let has_ended = matches!(event, OperationEvent::Ended(_));
     let Some(operation) = &mut state.shown.operations.operation else { return };

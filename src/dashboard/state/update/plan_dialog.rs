@@ -11,7 +11,6 @@ use crate::ops::journal::history::PastOperation;
 use crate::ops::journal::operation::Operation;
 use crate::ops::operations::member::checks::listed;
 use crate::ops::operations::member::{MemberRequest, NewMember};
-use crate::ops::operations::restart::{RestartGoal, RestartRequest};
 use crate::ops::plan::evidence::EvidenceSources;
 use crate::ops::plan::planner::PlanInput;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
@@ -24,9 +23,6 @@ pub(super) fn open(state: &mut State, id: ActionId) {
         ActionId::Snapshot => {
             let directory = state.session.snapshot_path.clone();
             PlanRequest::Snapshot { member: None, directory, name: None, verify: VerifyLevel::Full }
-        }
-        ActionId::RollingRestart => {
-            PlanRequest::Restart(RestartRequest::new(view, &[], RestartGoal::default()))
         }
         ActionId::Disarm => PlanRequest::Disarm,
         ActionId::HashCheck => PlanRequest::HashCheck,

@@ -19,7 +19,7 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
     let mut lines = Vec::new();
     let instructions = instructions::paragraphs(state, columns).concat();
     if !instructions.is_empty() {
-        lines.push((instructions::heading(state), theme.strong));
+        lines.push((instructions::HEADING.into(), theme.strong));
         lines.extend(instructions.into_iter().chain([String::new()]).map(|line| (line, theme.text)));
     }
     let findings =

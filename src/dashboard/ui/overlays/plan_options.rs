@@ -52,8 +52,6 @@ fn option_row(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, field: PlanField) 
     let (label, value): (_, Row) = match (field, &dialog.request) {
         (PlanField::NewName, _) => ("New name", text("its --name")?),
         (PlanField::PeerUrls, _) => ("Peer URL", text("such as https://10.0.0.4:2380")?),
-        (PlanField::Version, _) => ("Version", text("only for an upgrade, such as 3.7")?),
-        (PlanField::Quota, _) => ("Quota", text("only for a new quota, such as 4GiB")?),
         (PlanField::Keep, _) => ("Keep", choice(&thousands(dialog.keep()?), "newest revisions".into())),
         (PlanField::Source, _) => {
             let m = dialog.source()?;

@@ -67,7 +67,7 @@ fn blocked_plan_stays_blocked_on_another_cluster_and_with_a_wrong_field() {
     assert_shows(&mut s, "blocked: m3 is hung");
 
     let mut s = state(&[healthy(3)]);
-    press(&mut s, "B down x");
+    press(&mut s, "I m 4 enter x");
     feed(&mut s, healthy(3));
     assert_shows(&mut s, "blocked: ");
 }

@@ -295,39 +295,3 @@ fn selected_member_gets_the_typed_peer_url() {
         (&s.shown.operations.running().unwrap().plan.steps[0], s.shown.view.members[1].id.unwrap());
     assert_eq!(step.etcdctl, format!("etcdctl member update {id} --peer-urls=https://10.0.0.4:2380"));
 }
-
-#[test]
-fn restart_takes_a_goal_and_a_paused_display_shows_the_withdrawn_instruction() {
-    use crate::ops::operations::restart::{Instruction, InstructionKind};
-    let mut s = state(&[healthy(3)]);
-    press(&mut s, "B up 4 G i x");
-    assert!(text(&mut s, 80, 24).contains("blocked: \"4Gix\" is not a size"));
-    press(&mut s, "backspace B");
-    insta::assert_snapshot!("restart_plan_80x24", text(&mut s, 80, 24));
-    press(&mut s, "enter p r o d - e u 1 enter");
-    s.shown.operations.is_starting = false;
-    let member = s.shown.view.members[1].id.unwrap();
-    for (kind, line) in
-        [(InstructionKind::Restart, "restart m2 now"), (InstructionKind::DoNotRestart, "DO NOT RESTART m2")]
-    {
-        let event = OperationEvent::Instructed {
-            step: 0,
-            instruction: Instruction { member, kind, line: line.into(), guide: Vec::new() },
-        };
-        update(&mut s, Message::Recorded(RecordingEntry::Operation(event)));
-        let screen = text(&mut s, 80, 24);
-        assert!(screen.contains(line), "{screen}");
-        assert_eq!(screen.contains("--quota-backend-bytes=4294967296"), kind.needs_user(), "{screen}");
-        press(&mut s, "p");
-    }
-}
-
-#[test]
-fn upgrade_from_an_early_patch_release_is_blocked() {
-    let mut view = healthy(3);
-    view.members.iter_mut().for_each(|m| m.status.as_mut().unwrap().version = "3.6.4".into());
-    let mut s = state(&[view]);
-    press(&mut s, "B down 3 . 7");
-    let screen = text(&mut s, 120, 40);
-    assert!(screen.contains("blocked: 3.6.4 on m1, m2, m3 is too old"), "{screen}");
-}

@@ -297,7 +297,6 @@ fn cluster_actions_are_disabled_in_a_replay() {
             "update_member",
             "remove_member",
             "replace_member",
-            "rolling_restart",
             "recover",
             "resume",
             "stop",

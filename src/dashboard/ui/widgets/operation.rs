@@ -15,7 +15,6 @@ use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16, top};
 use crate::model::MemberView;
 use crate::model::units::{latency, time_between};
 use crate::ops::journal::operation::Operation;
-use crate::ops::plan::PlanRequest;
 pub use header::{
     draw as draw_header, draw_position, height as header_height, reclaimed, stop_point, without_cluster,
 };
@@ -25,12 +24,11 @@ const MIN_LOG: u16 = 4;
 /// The smallest chart of a defragmentation, and one line of its log.
 pub const MIN_DEFRAGMENTATION_ROWS: u16 = chart::MIN_HEIGHT + 1;
 
-/// Returns the change of members or the restart that replaces the charts of the Overview, because the user takes part in it.
+/// Returns the change of members that replaces the charts of the Overview, because the user takes part in it.
 pub fn of_members(state: &State) -> Option<&Operation> {
     state.shown.operations.on_screen(state.screen).filter(|operation| {
         operation.plan.request.is_member_operation() && operation.steps.len() > 1
             || operation.has_new_learner()
-            || matches!(operation.plan.request, PlanRequest::Restart(_))
     })
 }
 
@@ -122,7 +120,6 @@ pub fn draw_with_log(
 /// Returns what a step does to this member now, such as `defragment m2: 1.9 s`.
 pub fn note(state: &State, m: &MemberView) -> Option<String> {
     let operation = state.shown.operations.running()?;
-    let (step, started_at) =
-        operation.step_on_member(m.id?).filter(|(step, _)| step.action.restarted_member().is_none())?;
+    let (step, started_at) = operation.step_on_member(m.id?)?;
     Some(format!("{}: {}", step.title, latency(time_between(started_at, state.shown.data_time))))
 }

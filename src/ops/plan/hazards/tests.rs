@@ -6,7 +6,6 @@ use crate::model::{Alarm, AlarmKind, Revision};
 use crate::ops::operations::delete::DeleteTarget;
 use crate::ops::operations::member::{MemberRequest, NewMember};
 use crate::ops::operations::perf::{ClusterUsage, PerfLoad, PerfOptions};
-use crate::ops::operations::restart::{RestartGoal, RestartRequest};
 use crate::ops::plan::planner::plan;
 use crate::ops::plan::{CheckResult, DefragOptions, KeepRevisions, Plan, PlanRequest, VerifyLevel};
 use crate::testing::{delete_request, healthy, replace_request};
@@ -65,7 +64,6 @@ fn request(column: Column, view: &ClusterView) -> (PlanRequest, Option<usize>) {
                 None,
             );
         }
-        Column::Restart => PlanRequest::Restart(RestartRequest::new(view, &[member], RestartGoal::default())),
     };
     (request, Some(1))
 }
@@ -191,38 +189,12 @@ fn under_corrupt_only_a_hash_check_allows_a_new_member() {
 }
 
 #[test]
-fn rolling_restart_never_moves_the_leader_to_a_member_with_different_data() {
-    let view = healthy(3);
-    for (wrong, restarted) in (1..3).cartesian_product([&[0, 1, 2][..], &[0], &[0, 1], &[0, 2]]) {
-        let members = restarted.iter().map(|index| id(&view, *index)).collect_vec();
-        let request = PlanRequest::Restart(RestartRequest::new(&view, &members, RestartGoal::default()));
-        let input =
-            PlanInput { different_data: vec![id(&view, wrong)], ..PlanInput::new(&view, "prod", "k") };
-        let moved = StepAction::MoveLeader { from: id(&view, 0), to: id(&view, 3 - wrong) };
-        let steps = plan(&request, &input).unwrap().steps;
-        assert!(steps.iter().any(|step| step.action == moved), "{wrong}, {restarted:?}: {steps:?}");
-    }
-}
-
-#[test]
 fn addition_at_the_peer_url_of_a_dead_voter_leads_to_its_replacement() {
     let view = crate::testing::with_state(healthy(3), 2, crate::model::MemberState::Refused, "refused");
     let new = NewMember::from_view(&view.members[2]);
     let request = PlanRequest::Member(MemberRequest::Add { new, stays_learner: false });
     let refusal = plan_for(&request, &view).blocking_checks().next().unwrap().to_owned();
     assert!(refusal.ends_with("etcdtop member replace m3"), "{refusal}");
-}
-
-#[test]
-fn member_that_does_not_listen_at_its_peer_url_is_restarted_first() {
-    let mut view = healthy(3);
-    view.closed_peer_urls.extend([id(&view, 1), id(&view, 2)]);
-    let restart = |indices: &[usize]| {
-        let members = indices.iter().map(|index| id(&view, *index)).collect_vec();
-        let request = PlanRequest::Restart(RestartRequest::new(&view, &members, RestartGoal::default()));
-        worst_check(&plan_for(&request, &view), "does not listen")
-    };
-    assert_eq!([restart(&[0]), restart(&[2])], [Some(CheckResult::Block), Some(CheckResult::Warn)]);
 }
 
 #[test]

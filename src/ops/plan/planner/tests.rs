@@ -7,9 +7,8 @@ use crate::model::installation::word_check::assert_fit;
 use crate::model::installation::{InstallationKind, Recovery};
 use crate::model::{ClusterView, MemberState};
 use crate::ops::operations::member::{MemberRequest, NewMember};
-use crate::ops::operations::restart::{RestartGoal, RestartRequest};
 use crate::ops::plan::PlanRequest;
-use crate::testing::{cluster_without_findings, replace_request, test_time, with_state};
+use crate::testing::{cluster_without_findings, replace_request, with_state};
 
 fn requests(view: &ClusterView) -> Vec<PlanRequest> {
     let member = view.members[2].id.unwrap();
@@ -22,10 +21,7 @@ fn requests(view: &ClusterView) -> Vec<PlanRequest> {
         MemberRequest::Update { member, peer_urls: new.peer_urls },
         MemberRequest::Remove { member, name: "m3".into() },
     ];
-    let restarts = iproduct!(["", "3.7.9", "3.6"], ["", "8GiB"]).map(|(version, quota)| {
-        PlanRequest::Restart(RestartRequest::new(view, &[], RestartGoal::parse(version, quota).unwrap()))
-    });
-    restarts.chain(changes.map(PlanRequest::Member)).chain([replace_request(&view.members[2])]).collect()
+    changes.map(PlanRequest::Member).into_iter().chain([replace_request(&view.members[2])]).collect()
 }
 
 #[test]
@@ -37,10 +33,6 @@ fn each_plan_has_the_words_of_its_kind() {
         view.connection.installation = kind;
         view.members[2].learner = is_new && state == MemberState::Ok;
         view.members[2].client_urls.retain(|_| !is_new);
-        for m in &mut view.members {
-            m.metrics_mut().started_at = Some(jiff::Timestamp::UNIX_EPOCH);
-            m.metrics_at = Some(test_time());
-        }
         for request in requests(&view) {
             let plan = match super::plan(&request, &super::PlanInput::new(&view, "prod", "key")) {
                 Ok(plan) => plan,
@@ -49,8 +41,7 @@ fn each_plan_has_the_words_of_its_kind() {
                     continue;
                 }
             };
-            if matches!(request, PlanRequest::Restart(_) | PlanRequest::Member(MemberRequest::Replace { .. }))
-            {
+            if matches!(request, PlanRequest::Member(MemberRequest::Replace { .. })) {
                 assert!(
                     !plan.instructions.is_empty() || plan.blocking_checks().count() > 0,
                     "{kind}: {plan:?}"

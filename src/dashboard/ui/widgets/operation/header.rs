@@ -50,10 +50,10 @@ pub fn draw_summary(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, op
         None => {
             let progress = OperationProgress::new(&state.shown, operation);
             draw_position(canvas, area, &name, &progress);
-            let (text, style) = match instructions::current(state) {
-                Some(instruction) => (instruction.line.clone(), instructions::style(instruction, theme)),
-                None if operation.is_stopping => (format!("stops {}", stop_point(operation)), theme.warning),
-                None => (detail(state, operation, &progress), theme.text),
+            let (text, style) = if operation.is_stopping {
+                (format!("stops {}", stop_point(operation)), theme.warning)
+            } else {
+                (detail(state, operation, &progress), theme.text)
             };
             canvas.text(row(area, 1), 1, &text, style);
             return ROWS;
@@ -176,9 +176,6 @@ fn detail(state: &State, operation: &Operation, progress: &OperationProgress) ->
     let current =
         operation.steps.iter().find(|(_, s)| matches!(s, StepState::Running(_) | StepState::Settling(..)));
     match (current, &operation.waiting) {
-        (Some((step, _)), _) if step.action.restarted_member().is_some() => {
-            return "checking the quorum".into();
-        }
         (Some((step, StepState::Running(_))), None) if !step.action.is_rolling() => {
             let since = operation.current().map_or(Duration::ZERO, |(_, _, at)| state.shown.time_since(at));
             let known = if operation.progress == Progress::Unknown {

@@ -1,43 +1,16 @@
-//! How the user starts or restarts the member that the running operation waits for.
+//! How the user starts the new member that the running operation waits for.
 
 use ratatui::layout::Rect;
-use ratatui::style::Style;
 
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16};
-use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::ops::operations::member::checks::{has_started, member_at};
-use crate::ops::operations::restart::{Instruction, InstructionKind};
 
-/// Returns the newest instruction, because a paused display must not show a withdrawn instruction.
-pub(super) fn current(state: &State) -> Option<&Instruction> {
-    state.newest().operations.running()?.instruction.as_ref()
-}
-
-pub(super) const fn style(instruction: &Instruction, theme: &Theme) -> Style {
-    match instruction.kind {
-        InstructionKind::DoNotRestart => theme.critical,
-        InstructionKind::Restart | InstructionKind::Start => theme.accent,
-        InstructionKind::Wait => theme.text,
-    }
-}
-
-pub fn heading(state: &State) -> String {
-    current(state).map_or_else(
-        || "START THE NEW MEMBER".into(),
-        |i| format!("ON THE HOST OF {}", state.shown.view.name_of(i.member)),
-    )
-}
+pub const HEADING: &str = "START THE NEW MEMBER";
 
 /// Returns nothing once the learner has started, because it must keep its data then.
 pub(super) fn pending(state: &State) -> &[String] {
-    if let Some(instruction) = current(state).filter(|instruction| instruction.kind.needs_user()) {
-        if !instruction.guide.is_empty() {
-            return &instruction.guide;
-        }
-        return state.newest().operations.running().map_or(&[], |operation| &operation.plan.instructions);
-    }
     let is_started = state.shown.view.members.iter().any(|m| m.listed && m.learner && has_started(m));
     let waiting =
         state.shown.operations.running().filter(|operation| operation.has_new_learner() && !is_started);
@@ -72,7 +45,7 @@ pub(super) fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> 
     if paragraphs.is_empty() {
         return area;
     }
-    let rest = canvas.section(area, &heading(state));
+    let rest = canvas.section(area, HEADING);
     let mut more = None;
     while paragraphs.concat().len() + more.iter().len() > rest.height.into() && paragraphs.pop().is_some() {
         let key = state.keymap.first(ActionId::Explain);

@@ -45,7 +45,6 @@ pub fn draw_lines(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, oper
 /// Returns the state of the step that the line is about.
 fn sign(canvas: &ThemedBuffer<'_>, operation: &Operation, line: &str) -> StyledText {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    // An instruction can start with the title too: `restart m2 now`.
     let about = operation
         .steps
         .iter()

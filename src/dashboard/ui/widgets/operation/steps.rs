@@ -2,7 +2,6 @@
 
 use ratatui::layout::Rect;
 
-use super::instructions;
 use crate::dashboard::state::State;
 use crate::dashboard::state::operation_progress::{OperationProgress, StepProgress};
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, to_u16, width, wrap_to};
@@ -39,7 +38,7 @@ const LAG: Column<StepRow> = Column::fitted("LAG", members::lag_width, 4, |r: &C
 })
 .align_right();
 
-/// Changes of the member list and restarts use these columns, because they change no size.
+/// Changes of the member list use these columns, because they change no size.
 const MEMBER_COLUMNS: &[Column<StepRow>] = &[
     MEMBER,
     ROLE,
@@ -72,8 +71,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: 
     let at = steps.iter().position(is_current).or(next).unwrap_or(steps.len().saturating_sub(1));
     let row = |i: usize| StepRow { step: steps[i].clone(), is_rolling, is_next: next == Some(i) };
     let rows: Vec<_> = (0..steps.len()).map(row).collect();
-    let is_of_members =
-        steps.iter().any(|s| matches!(s.action, StepAction::Member { .. } | StepAction::Restart { .. }));
+    let is_of_members = steps.iter().any(|s| matches!(s.action, StepAction::Member { .. }));
     let columns = if is_of_members { MEMBER_COLUMNS } else { COLUMNS };
     let mut table = Table::new(columns, &rows, "");
     table.list.position = at;
@@ -148,13 +146,10 @@ pub fn draw_condition(
     if !operation.is_running() {
         return 0;
     }
-    let instruction =
-        instructions::current(state).map(|i| (i.line.clone(), instructions::style(i, canvas.theme)));
-    let waiting =
-        operation.waiting.as_ref().map(|reason| (format!("waiting: {reason}"), canvas.theme.warning));
-    if let Some((text, style)) = instruction.or(waiting) {
+    if let Some(reason) = &operation.waiting {
+        let text = format!("waiting: {reason}");
         let lines = wrap_to(&text, area.width.saturating_sub(2), area.height.max(1).into());
-        canvas.lines(area, 1, &lines, style);
+        canvas.lines(area, 1, &lines, canvas.theme.warning);
         return to_u16(lines.len());
     }
     let name = |action: &StepAction| action.member().map(|id| state.shown.view.name_of(id));
