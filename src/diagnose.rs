@@ -263,10 +263,8 @@ pub enum RuleId {
     TlsSetting,
     Unreachable,
     UnsafeSetting,
-    UpgradeAtRisk,
     UrlUnusable,
     VersionKnownBad,
-    VersionUnsupported,
     VersionsDiffer,
     WritersFight,
 }

@@ -107,6 +107,7 @@ impl UpgradeReport {
         out += &table(&["CHECK", "RESULT", "WHAT"], rows, &[]);
         for f in self.checks.iter().flat_map(|c| &c.findings).sorted_by_key(|f| Reverse(f.severity)) {
             out += &format!("\n{:<8}  {}\n", f.severity.as_str(), f.line);
+            out.extend(f.evidence.iter().map(|line| format!("          - {line}\n")));
             out += &format!("          next: {}\n", f.next);
         }
         if !self.complete {

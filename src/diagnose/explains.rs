@@ -144,7 +144,7 @@ const fn effects_of_rule(rule: RuleId) -> Effects {
         | ProposalsFailed | ProposalsPending | QuorumRecovery | QuotaLarge | QuotaNearlyFull | QuotaSoon
         | QuotasDiffer | Recording | RequestsFailed | Restored | RevisionsDiffer | RevisionsPileUp
         | SeparateCluster | Settings | SingleVoter | SizesContradict | SizesDiffer | SlowApplies | SlowWatchers
-        | StrayEndpoint | UnsafeSetting | UpgradeAtRisk | VersionKnownBad | VersionUnsupported
+        | StrayEndpoint | UnsafeSetting | VersionKnownBad
         | VersionsDiffer | Growth | PastTrouble | WritersFight | SettingUnfit
         | ApiServerSetting | SettingUnused | TlsSetting => &[],
     }

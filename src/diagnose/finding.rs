@@ -120,15 +120,7 @@ impl Finding {
 
     /// Returns whether it is advice about how the cluster is set up, and not about its state now.
     pub(crate) fn can_wait(&self) -> bool {
-        let rules = [
-            RuleId::EvenVoters,
-            RuleId::NeverRestored,
-            RuleId::QuotaLarge,
-            RuleId::SingleVoter,
-            RuleId::UpgradeAtRisk,
-            RuleId::VersionKnownBad,
-            RuleId::VersionUnsupported,
-        ];
+        let rules = [RuleId::EvenVoters, RuleId::NeverRestored, RuleId::QuotaLarge, RuleId::SingleVoter];
         self.severity == Severity::Note && rules.contains(&self.key.rule)
     }
 

@@ -169,8 +169,6 @@ fn each_rule_finds_its_problem() {
         ),
         ("versions_differ", Severity::Warning, changed(|v| version(v, 1, "3.5.20"))),
         ("version_known_bad", Severity::Warning, all_versions("3.5.4")),
-        ("upgrade_at_risk", Severity::Note, all_versions("3.5.25")),
-        ("version_unsupported", Severity::Note, all_versions("3.4.23")),
         (
             "leaders_differ",
             Severity::Warning,

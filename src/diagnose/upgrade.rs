@@ -13,12 +13,12 @@ use itertools::Itertools;
 pub use self::from_3_5::{MemberLists, MemberStores, V2Store, members_to_read};
 use super::{DiagnosisInput, Finding, LatestSnapshot, RuleId, findings};
 use crate::model::host::HostValue;
-use crate::model::known_defects::{Release, UPGRADE_TO_3_6, defects_of};
+use crate::model::known_defects::{Release, UPGRADE_TO_3_6, defects_of, is_supported, last_fix_for};
 use crate::model::member::join_labels;
 use crate::model::next_step::{Action, NextStep, Reader};
 use crate::model::upgrade::{
-    LocalMember, MinorVersion, UpgradeCheck, V3_5, V3_7, cluster_version, downgrade_target, minor_of,
-    release_of,
+    LocalMember, MinorVersion, UpgradeCheck, UpgradeFinding, V3_5, V3_7, cluster_version, downgrade_target,
+    minor_of, release_of,
 };
 use crate::model::{ClusterView, MemberId, Severity};
 
@@ -72,6 +72,7 @@ pub fn check_upgrade(
             _ => add_finding(&mut health, input.view, f),
         }
     }
+    add_release_notes(&mut versions, input.view);
     let mut checks = vec![health, versions, backup];
     checks.extend(target.into_iter().flat_map(|target| check_members(input.view, target, evidence)));
     // The rule `versions_differ` knows nothing of the other checks, and may advise to go on.
@@ -121,7 +122,7 @@ fn check_versions(
     evidence: &UpgradeEvidence,
 ) -> UpgradeCheck {
     let mut check =
-        UpgradeCheck::new("versions", "upgrade path, patch release, cluster version, running downgrade");
+        UpgradeCheck::new("versions", "upgrade path, defects, support, cluster version, downgrade");
     let members = || view.members.iter().filter(|m| !view.is_unmatched_endpoint(m));
     let unknown = members().filter(|m| release_of(m).is_none());
     check.not_checked.extend(unknown.map(|m| format!("the version of {} is unknown", m.label())));
@@ -162,6 +163,26 @@ fn check_versions(
         check.add("auth_from_3_4", Severity::Warning, line.into(), next);
     }
     check
+}
+
+fn add_release_notes(check: &mut UpgradeCheck, view: &ClusterView) {
+    for release in view.members.iter().filter_map(release_of).sorted().dedup() {
+        if let Some(fixed) = last_fix_for(release) {
+            check.findings.push(UpgradeFinding {
+                name: "known_defects",
+                severity: Severity::Note,
+                line: format!(
+                    "etcd {release} has known defects; {fixed} has all fixes for this minor version"
+                ),
+                evidence: defects_of(release).map(|d| d.describe(release)).collect(),
+                next: format!("update to the newest {} patch release", MinorVersion::from(release)),
+            });
+        }
+        if !is_supported(release, view.at) {
+            let line = format!("etcd {release} is out of support");
+            check.add("version_unsupported", Severity::Note, line, "upgrade, one minor version at a time");
+        }
+    }
 }
 
 /// The last upgrade is complete only when the leader has raised the cluster version.

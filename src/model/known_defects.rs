@@ -35,15 +35,9 @@ pub enum DefectCondition {
     Always,
     /// Members can have different data without any further action.
     AlwaysDataLoss,
-    Tls,
-    Authentication,
-    Learners,
-    Leases,
     Defragmentation,
-    /// etcd does not report this condition.
-    Unreported(&'static str),
-    /// The defect needs a rare action of the operator.
-    Action(&'static str),
+    /// Any other condition, in words.
+    Other(&'static str),
 }
 
 impl DefectCondition {
@@ -51,12 +45,8 @@ impl DefectCondition {
     pub const fn describe(self) -> &'static str {
         match self {
             Self::Always | Self::AlwaysDataLoss => "",
-            Self::Tls => "with TLS",
-            Self::Authentication => "with authentication enabled",
-            Self::Learners => "with learners",
-            Self::Leases => "with leases",
             Self::Defragmentation => "during a defragmentation",
-            Self::Unreported(words) | Self::Action(words) => words,
+            Self::Other(words) => words,
         }
     }
 }
@@ -82,7 +72,7 @@ impl Defect {
     }
 
     /// Returns the first patch release of the same minor version without the defect.
-    pub fn fix_for(&self, release: Release) -> Option<Release> {
+    fn fix_for(&self, release: Release) -> Option<Release> {
         self.fixed_in.iter().copied().find(|fixed| MinorVersion::from(*fixed) == release.into())
     }
 
@@ -101,6 +91,11 @@ impl Defect {
 /// Returns the defects of a release, the most harmful first, whatever their conditions.
 pub fn defects_of(release: Release) -> impl Iterator<Item = &'static Defect> {
     DEFECTS.iter().filter(move |d| d.affects(release))
+}
+
+/// Returns the first patch release with all known fixes for the defects of `release`. `None` if no patch release fixes any.
+pub fn last_fix_for(release: Release) -> Option<Release> {
+    defects_of(release).filter_map(|d| d.fix_for(release)).max()
 }
 
 /// Minor versions without support, and since when (UTC). The etcd project supports the newest two; 3.5 for one
@@ -141,42 +136,42 @@ pub const DEFECTS: &[Defect] = &[
         what: "members can have different data",
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 7, 0)],
-        condition: DefectCondition::Unreported("with transactions that read at a given revision"),
+        condition: DefectCondition::Other("with transactions that read at a given revision"),
         source: "etcd#18667",
     },
     Defect {
         what: "connections without a handshake use up the memory; Kubernetes is affected too",
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 5, 33), Release(3, 6, 14), Release(3, 7, 1)],
-        condition: DefectCondition::Tls,
+        condition: DefectCondition::Other("with TLS"),
         source: "CVE-2026-73500",
     },
     Defect {
         what: "a user who may read one key can watch all keys after it",
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 5, 33), Release(3, 6, 14), Release(3, 7, 1)],
-        condition: DefectCondition::Authentication,
+        condition: DefectCondition::Other("with authentication enabled"),
         source: "CVE-2026-73499",
     },
     Defect {
         what: "transactions bypass permissions",
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 4, 44), Release(3, 5, 30), Release(3, 6, 11)],
-        condition: DefectCondition::Authentication,
+        condition: DefectCondition::Other("with authentication enabled"),
         source: "CVE-2026-44283",
     },
     Defect {
         what: "several calls, and nested transactions, bypass permissions",
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 4, 42), Release(3, 5, 28), Release(3, 6, 9)],
-        condition: DefectCondition::Authentication,
+        condition: DefectCondition::Other("with authentication enabled"),
         source: "CVE-2026-33413, CVE-2026-33343",
     },
     Defect {
         what: "revoked client certificates are accepted",
         since: Release(3, 5, 8),
         fixed_in: &[Release(3, 5, 32), Release(3, 6, 13), Release(3, 7, 0)],
-        condition: DefectCondition::Unreported("with --listen-client-http-urls and a revocation list"),
+        condition: DefectCondition::Other("with --listen-client-http-urls and a revocation list"),
         source: "GHSA-3wh4-j44w-pg92",
     },
     Defect {
@@ -197,42 +192,42 @@ pub const DEFECTS: &[Defect] = &[
         what: "a former leader can revoke leases that are alive",
         since: Release(3, 5, 0),
         fixed_in: &[Release(3, 5, 13)],
-        condition: DefectCondition::Leases,
+        condition: DefectCondition::Other("with leases"),
         source: "changelog 3.5.13",
     },
     Defect {
         what: "renewing a revoked lease reports success",
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 4, 38), Release(3, 5, 23), Release(3, 6, 5)],
-        condition: DefectCondition::Leases,
+        condition: DefectCondition::Other("with leases"),
         source: "changelog 3.6.5",
     },
     Defect {
         what: "MemberUpdate promotes a learner",
         since: Release(3, 5, 0),
         fixed_in: &[Release(3, 5, 31), Release(3, 6, 12)],
-        condition: DefectCondition::Learners,
+        condition: DefectCondition::Other("with learners"),
         source: "changelog 3.6.12",
     },
     Defect {
         what: "many reads can starve watchers; the fix needs --listen-client-http-urls, too",
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 5, 8)],
-        condition: DefectCondition::Unreported("in large clusters with TLS"),
+        condition: DefectCondition::Other("in large clusters with TLS"),
         source: "etcd#15402",
     },
     Defect {
         what: "no member can be added while another one is down",
         since: Release(3, 5, 0),
         fixed_in: &[Release(3, 5, 30), Release(3, 6, 11)],
-        condition: DefectCondition::Action("when you add a member"),
+        condition: DefectCondition::Other("when you add a member"),
         source: "changelog 3.6.11",
     },
     Defect {
         what: "the member can become unusable",
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 5, 36), Release(3, 6, 17), Release(3, 7, 4)],
-        condition: DefectCondition::Action("when you start a member with --force-new-cluster"),
+        condition: DefectCondition::Other("when you start a member with --force-new-cluster"),
         source: "etcd#22686",
     },
     Defect {
@@ -252,9 +247,9 @@ pub const DEFECTS: &[Defect] = &[
 ];
 
 /// Early releases of 3.5 are not ready for this upgrade.
-pub const UPGRADE_TO_3_6: DefectCondition = DefectCondition::Action("when you upgrade to 3.6");
+pub const UPGRADE_TO_3_6: DefectCondition = DefectCondition::Other("when you upgrade to 3.6");
 /// Early releases of 3.6 are not ready for this upgrade.
-pub const UPGRADE_TO_3_7: DefectCondition = DefectCondition::Action("when you upgrade to 3.7");
+pub const UPGRADE_TO_3_7: DefectCondition = DefectCondition::Other("when you upgrade to 3.7");
 
 #[cfg(test)]
 mod tests {

@@ -138,6 +138,7 @@ pub struct UpgradeFinding {
     pub name: &'static str,
     pub severity: Severity,
     pub line: String,
+    pub evidence: Vec<String>,
     pub next: String,
 }
 
@@ -153,7 +154,7 @@ impl UpgradeCheck {
         line: String,
         next: impl Into<String>,
     ) {
-        self.findings.push(UpgradeFinding { name, severity, line, next: next.into() });
+        self.findings.push(UpgradeFinding { name, severity, line, evidence: Vec::new(), next: next.into() });
     }
 
     /// Returns the worst severity, or `None` without a finding. The check can still be incomplete.

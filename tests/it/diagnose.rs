@@ -25,14 +25,14 @@ async fn diagnose_prints_table_and_json() {
     let endpoints = cluster.endpoints_text();
     let output = run_blocking(&["diagnose", "--endpoints", &endpoints, "--for", "1s", "--explain"]).await;
     assert_eq!(output.code, 0, "notes do not change the exit code: {}", output.all());
-    for words in [
-        "HEALTHY\n",
-        "note      one voter: the cluster tolerates no failure\n",
-        "next: plan an upgrade",
-        "name: version_unsupported",
-    ] {
+    for words in
+        ["HEALTHY\n", "note      one voter: the cluster tolerates no failure\n", "name: single_voter"]
+    {
         assert!(output.out.contains(words), "{words}: {}", output.out);
     }
+    assert!(!output.out.contains("out of support"), "{}", output.out);
+    let check = run_blocking(&["upgrade-check", "--endpoints", &endpoints]).await;
+    assert!(check.out.contains("is out of support") && check.out.contains("- with TLS: "), "{}", check.all());
     let diagnosis =
         json(&run_blocking(&["diagnose", "--endpoints", &endpoints, "--for", "1s", "-o", "json"]).await);
     assert_eq!(

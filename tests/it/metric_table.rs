@@ -112,7 +112,7 @@ fn is_read_from_prometheus(name: &str) -> bool {
 fn check(name: &str, row: &MetricRow) -> Option<String> {
     let fields = parsed_fields(name);
     let rules = row.text.split('`').skip(1).step_by(2).collect_vec();
-    if rules.iter().any(|rule| rule.parse::<RuleId>().is_err())
+    if rules.iter().any(|rule| *rule != "upgrade-check" && rule.parse::<RuleId>().is_err())
         || row.usage.starts_with("judged") && rules.is_empty()
     {
         return Some("name the rules that judge it".into());

@@ -4,7 +4,7 @@ use crate::diagnose::{DiagnosisInput, Finding, findings};
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::local_etcd::LocalEtcd;
 use crate::model::member::{CertificateAuthority, PeerCertificate};
-use crate::model::metrics::{GrpcMethod, Histogram};
+use crate::model::metrics::Histogram;
 use crate::model::next_step::Action;
 use crate::model::verdict::assess_cluster;
 use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, Endpoint, MemberState, Revision, Role, Severity};
@@ -75,13 +75,11 @@ fn nospace_names_the_member_with_free_pages() {
 }
 
 #[test]
-fn learner_changes_the_advice_on_voters_but_not_the_known_defects() {
-    let mut view = versions(["3.4.23"; 3]);
-    let defects = found(&view, "version_known_bad").line;
+fn learner_changes_the_advice_on_voters() {
+    let mut view = cluster_without_findings(3);
     for (index, rule) in [(2, "even_voters"), (1, "single_voter")] {
         (view.members[index].learner, view.members[index].role) = (true, Role::Learner);
         assert!(found(&view, rule).next.to_string().starts_with("finish adding m"));
-        assert_eq!(found(&view, "version_known_bad").line, defects);
     }
 }
 
@@ -262,28 +260,15 @@ fn mixed_versions_finding_names_upgrade_or_downgrade() {
 }
 
 #[test]
-fn known_defects_are_reported_only_if_they_apply() {
+fn only_a_release_that_corrupts_data_is_a_finding() {
     let f = found(&versions(["3.5.4"; 3]), "version_known_bad");
     assert!(f.severity == Severity::Warning && f.next.to_string().starts_with("compare the data"), "{f:?}");
     assert!(f.next.to_string().contains("newest 3.5 patch release, not to a later minor version"), "{f:?}");
 
-    let has = |view: &ClusterView, source: &str| {
-        let all = findings(&DiagnosisInput::new(view, &ClusterHistory::default()));
-        all.iter().any(|f| {
-            f.key.rule.as_str() == "version_known_bad" && f.evidence.iter().any(|e| e.contains(source))
-        })
-    };
-    // `/metrics` contain only methods that clients have called.
-    let mut view = versions(["3.7.0"; 3]);
-    view.members.iter_mut().for_each(|m| m.metrics_mut().keys = Some(1));
-    assert!(!has(&view, "CVE-2026-73500") && !has(&view, "CVE-2026-73499"), "neither TLS nor users");
-    let login = (GrpcMethod("Auth/Authenticate".into()), crate::model::metrics::MethodStats::default());
-    view.members[0].metrics_mut().methods = vec![login];
-    assert!(!has(&view, "CVE-2026-73500") && has(&view, "CVE-2026-73499"), "users, but no TLS");
-    view.members[0].certificate = Some(certificate(400, None));
-    assert!(has(&view, "CVE-2026-73500"));
-    // A defect that no patch release fixes has no finding of its own.
-    assert!(!has(&versions(["3.6.17"; 3]), "etcd#18667") && has(&versions(["3.6.4"; 3]), "etcd#18667"));
+    for version in ["3.4.23", "3.5.6", "3.6.4", "3.7.0"] {
+        let all = findings(&DiagnosisInput::new(&versions([version; 3]), &ClusterHistory::default()));
+        assert_eq!(all, [], "{version}");
+    }
 }
 
 fn certificate(days: i64, authority: Option<CertificateAuthority>) -> PeerCertificate {

@@ -20,8 +20,10 @@ fn check(view: &ClusterView, target: &str, stores: Vec<MemberStores>) -> Vec<Upg
     check_upgrade(&DiagnosisInput::new(view, &ClusterHistory::default()), target.parse().ok(), &evidence)
 }
 
+/// Lists the findings that change the exit code.
 fn summary(checks: &[UpgradeCheck]) -> String {
-    checks.iter().flat_map(|c| &c.findings).map(|f| format!("{} {}", f.severity.as_str(), f.name)).join(", ")
+    let problems = checks.iter().flat_map(|c| &c.findings).filter(|f| f.severity != Severity::Note);
+    problems.map(|f| format!("{} {}", f.severity.as_str(), f.name)).join(", ")
 }
 
 #[test]
@@ -49,6 +51,25 @@ fn versions_must_follow_the_upgrade_guides() {
     let mut view = cluster(["3.6.17"; 3]);
     view.members[0].status.as_mut().unwrap().downgrade_target = Some("3.5.0".into());
     assert_eq!(summary(&check(&view, "3.7", Vec::new())), "critical downgrade");
+}
+
+#[test]
+fn defects_and_end_of_support_are_notes() {
+    let notes = |version: &str| -> Vec<UpgradeFinding> {
+        let all = check(&cluster([version; 3]), "", Vec::new()).into_iter().flat_map(|c| c.findings);
+        all.filter(|f| f.severity == Severity::Note).collect()
+    };
+    assert_eq!(
+        notes("3.4.23").iter().map(|f| f.name).collect_vec(),
+        ["known_defects", "version_unsupported"]
+    );
+    for (version, text) in
+        [("3.7.0", "with TLS: "), ("3.6.4", "etcd#18667"), ("3.5.25", "when you upgrade to 3.6")]
+    {
+        assert!(notes(version)[0].evidence.iter().any(|line| line.contains(text)), "{version}");
+    }
+    // No patch release fixes its only defect.
+    assert!(notes("3.6.17").is_empty());
 }
 
 #[test]

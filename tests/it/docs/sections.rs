@@ -31,7 +31,7 @@ pub fn findings() -> String {
     }
     out.push_str(
         "\n## Known defects of etcd releases\n\n\
-         `version_known_bad` and the preflight checks of a defragmentation use this table. A minor version without a \
+         `upgrade-check`, `version_known_bad` and the preflight checks of a defragmentation use this table. A minor version without a \
          fix in the\n\
          last column has the defect in all of its releases if it is older than the ones that are named.\n\n\
          | what can happen | when | source | from | fixed in |\n|---|---|---|---|---|\n",

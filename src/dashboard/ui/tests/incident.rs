@@ -18,22 +18,16 @@ fn footer(s: &mut State) -> String {
     text(s, 80, 24).lines().last().unwrap().trim_end_matches("q quit").trim().to_owned()
 }
 
-fn old_cluster() -> ClusterView {
-    let mut view = cluster_without_findings(3);
-    view.members.iter_mut().for_each(|m| m.status.as_mut().unwrap().version = "3.5.16".into());
-    view
-}
-
 #[test]
 fn advice_that_can_wait_is_one_row_and_absent_in_the_lab() {
-    let mut s = state(&[old_cluster()]);
+    let mut s = state(&[cluster_without_findings(1)]);
     let shown = text(&mut s, 120, 40);
-    assert!(shown.contains("\n 2 notes: e\n") && !shown.contains("known defects"), "{shown}");
+    assert!(shown.contains("\n 1 note: e\n") && !shown.contains("one voter"), "{shown}");
     press(&mut s, "e");
-    assert!(text(&mut s, 120, 40).contains("known defects"));
+    assert!(text(&mut s, 120, 40).contains("one voter"));
 
     s.session.lab = true;
-    feed(&mut s, 1, old_cluster());
+    feed(&mut s, 1, cluster_without_findings(1));
     assert_eq!(s.shown.findings, []);
 }
 
