@@ -15,6 +15,7 @@ pub mod keymap;
 pub(crate) mod keys;
 pub(crate) mod list;
 pub(crate) mod list_rows;
+pub(crate) mod member_menu;
 pub mod message;
 mod observation;
 pub(crate) mod operation_progress;

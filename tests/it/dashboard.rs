@@ -40,7 +40,8 @@ fn lab_shows_a_cluster_and_removes_it_on_quit() {
     p.keys("4");
     p.wait("SINCE START");
     // A click on the first tab.
-    p.keys("m\x1b[<0;5;39M\x1b[<0;5;39m");
+    p.keys(":mouse\r");
+    p.keys("\x1b[<0;5;39M\x1b[<0;5;39m");
     p.wait("ALARMS   none");
     send(members[2], Signal::KILL);
     p.wait("quorum lost: 1 of 3 voters responds");

@@ -244,7 +244,7 @@ fn read_only_mode_refuses_changes_and_names_the_setting() {
         p.keys(key);
         p.wait("read-only: changes are not allowed");
         // Replace the message with another one, so that the test does not find the old message for the next key.
-        p.keys("m");
+        p.keys(":mouse\r");
         p.wait("mouse o");
     }
     // A snapshot is allowed, because it does not change the cluster.

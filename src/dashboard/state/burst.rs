@@ -181,7 +181,7 @@ fn is_final(state: &State, key: Key) -> bool {
 fn can_act_at_once(state: &State, key: Key) -> bool {
     match state.overlay {
         _ if state.has_text_field() => !is_line_end(key),
-        Some(Overlay::ConfirmQuit | Overlay::LabMenu(_)) => false,
+        Some(Overlay::ConfirmQuit | Overlay::MemberMenu(_) | Overlay::LabMenu(_)) => false,
         _ => is_navigation(state, key),
     }
 }

@@ -13,6 +13,7 @@ pub struct Action {
     pub id: ActionId,
     /// The config file and the palette use this name.
     pub name: &'static str,
+    /// An action without a key runs from the palette, or from the menu of a member.
     pub keys: &'static [&'static str],
     pub help: &'static str,
     /// The footer shows this text. An action without one is not in the footer.
@@ -104,11 +105,12 @@ static OTHER_ACTIONS: &[Action] = &[
     action!(Snapshot, "snapshot", ["s"], Change, "save a snapshot", "snapshot"),
     action!(Disarm, "alarms", ["a"], Change, "disarm alarms", "disarm"),
     action!(MoveLeader, "move_leader", ["L"], Change, "make the selected member the leader", "move leader"),
-    action!(AddMember, "add_member", ["I"], Change, "add a member, as a learner first", "add"),
-    action!(PromoteMember, "promote_member", ["U"], Change, "promote the selected learner", "promote"),
-    action!(UpdateMember, "update_member", ["O"], Change, "change the member's peer URL", "peer URL"),
-    action!(RemoveMember, "remove_member", ["E"], Change, "remove the selected member", "remove"),
-    action!(ReplaceMember, "replace_member", ["M"], Change, "replace the selected member", "replace"),
+    action!(MemberMenu, "member_menu", ["m"], Change, "menu of the member: replace, remove, add", "actions"),
+    action!(AddMember, "add_member", [], Change, "add a learner, wait for it, and promote it"),
+    action!(PromoteMember, "promote_member", [], Change, "make the selected learner a voter"),
+    action!(UpdateMember, "update_member", [], Change, "change the peer URL of the selected member"),
+    action!(RemoveMember, "remove_member", [], Change, "remove the selected member for good"),
+    action!(ReplaceMember, "replace_member", [], Change, "remove the selected member, and add a new one"),
     action!(Recover, "recover", ["R"], Change, "recover from NOSPACE with one plan", "recover"),
     action!(Delete, "delete", ["X"], Change, "delete the selected key or prefix", "delete"),
     action!(Resume, "resume", ["o"], Change, "resume the interrupted operation", "resume"),
@@ -140,7 +142,7 @@ static OTHER_ACTIONS: &[Action] = &[
     action!(Record, "record", ["w"], Display, "start or stop a recording"),
     action!(Palette, "palette", [":"], Program, "a command, screen, member or time", "commands"),
     action!(Theme, "theme", ["t"], Program, "the next theme"),
-    action!(Mouse, "mouse", ["m"], Program, "mouse on or off (off: select text)"),
+    action!(Mouse, "mouse", [], Program, "mouse on or off (off: select text)"),
     action!(Redraw, "redraw", ["ctrl-l"], Program, "redraw the screen"),
     action!(Suspend, "suspend", ["ctrl-z"], Program, "suspend: back to the shell until fg"),
     action!(Quit, "quit", ["q", "ctrl-c"], Program, "quit", "quit"),
@@ -169,7 +171,8 @@ pub fn markdown() -> String {
     let mut out = String::from("| keys | action | what it does |\n|---|---|---|\n");
     for a in ACTIONS.iter() {
         let keys: Vec<_> = a.keys.iter().map(|k| format!("`{k}`")).collect();
-        out.push_str(&format!("| {} | `{}` | {} |\n", keys.join(" "), a.name, a.help));
+        let keys = if keys.is_empty() { format!("`:{}`", a.name) } else { keys.join(" ") };
+        out.push_str(&format!("| {keys} | `{}` | {} |\n", a.name, a.help));
     }
     out
 }

@@ -59,6 +59,7 @@ pub enum ActionId {
     Prune,
     Disarm,
     MoveLeader,
+    MemberMenu,
     AddMember,
     PromoteMember,
     UpdateMember,

@@ -3,6 +3,7 @@
 use tui_input::Input;
 
 use super::dialog::PlanDialog;
+use super::member_menu::MemberMenu;
 use super::prune::PruneDialog;
 use crate::model::coach::ActionChoice;
 
@@ -18,6 +19,7 @@ pub enum Overlay {
     Plan(Box<PlanDialog>),
     Prune(Box<PruneDialog>),
     ConfirmQuit,
+    MemberMenu(MemberMenu),
     LabMenu(LabMenu),
     Coach {
         scroll: u16,
@@ -54,7 +56,11 @@ impl Overlay {
         match self {
             Self::Help { scroll } | Self::Explain { scroll, .. } | Self::Coach { scroll } => Some(scroll),
             Self::Prune(prune) => Some(&mut prune.scroll),
-            Self::Plan(_) | Self::Palette { .. } | Self::ConfirmQuit | Self::LabMenu(_) => None,
+            Self::Plan(_)
+            | Self::Palette { .. }
+            | Self::ConfirmQuit
+            | Self::MemberMenu(_)
+            | Self::LabMenu(_) => None,
         }
     }
 }

@@ -9,6 +9,7 @@ mod interrupted;
 mod keys;
 mod list;
 mod maintenance;
+mod member_menu;
 mod mouse;
 mod operation;
 mod overlay;
@@ -299,6 +300,7 @@ fn perform(state: &mut State, id: ActionId) {
         | ActionId::Recover
         | ActionId::HashCheck
         | ActionId::Resume => plan_dialog::open(state, id),
+        ActionId::MemberMenu => member_menu::open(state),
         ActionId::Stop => operation::stop(state),
         ActionId::Hint => state.effects.push(Effect::Lab(LabRequest::Hint)),
         ActionId::LabMenu => coach::open_menu(state),

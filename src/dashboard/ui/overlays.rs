@@ -3,6 +3,7 @@
 mod coach;
 mod explain;
 mod help;
+mod member_menu;
 mod palette;
 mod plan;
 mod plan_details;
@@ -29,6 +30,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, overlay: &
         Overlay::Plan(dialog) => plan::draw(state, canvas, area, dialog),
         Overlay::Prune(prune) => prune::draw(state, canvas, area, prune),
         Overlay::ConfirmQuit => quit::draw(state, canvas, area),
+        Overlay::MemberMenu(menu) => member_menu::draw(state, canvas, area, menu),
         Overlay::LabMenu(menu) => coach::draw_menu(canvas, area, menu),
         Overlay::Coach { scroll } => coach::draw(state, canvas, area, *scroll),
         Overlay::Explain { scroll, under } => explain::draw(state, canvas, area, *scroll, under.as_deref()),

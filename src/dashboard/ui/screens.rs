@@ -55,8 +55,7 @@ macro_rules! screens {
 screens! {
     Fleet: "Fleet", fleet, Fleet, [Open, Sort, Copy];
     Overview: "Overview", overview, Cluster, [Compact, Defragment, RollingDefrag, Snapshot];
-    Member: "Member", member, Member,
-        [NextMember, Defragment, MoveLeader, Snapshot, ReplaceMember, RemoveMember, PromoteMember, AddMember];
+    Member: "Member", member, Member, [NextMember, MemberMenu, Defragment, MoveLeader, Snapshot];
     Storage: "Storage", storage, Storage, [Compact, Defragment, RollingDefrag, Snapshot, Zoom];
     Raft: "Raft", raft, Raft, [MoveLeader, HashCheck, Open];
     Operations: "Ops", operations, Cluster, [Resume, RollingDefrag, Snapshot];

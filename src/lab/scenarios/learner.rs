@@ -41,11 +41,11 @@ pub(super) static SCENARIO: Scenario = Scenario {
     check_symptom: |lab| lab.check_healthy_for(Duration::from_secs(6)),
     steps: &[
         ScenarioStep {
-            task: "Add {New} as a learner (I) at http://127.0.0.1:9380 or another free port, and start it (A).",
+            task: "Add {New} as a learner (m) at http://127.0.0.1:9380 or another free port, and start it (A).",
             where_to_look: "1 Overview: its row, first unstarted, then learner; 9 Internals: its log",
             hints: &[
                 "A voter counts for the quorum even if it does not run.",
-                "I adds the learner and waits for it. Then A: start {New} for the first time.",
+                "Press m, and choose \"add a new member\". The plan waits for the learner. Then A: start {New} for the first time.",
             ],
             goal: check_learner_runs,
         },
@@ -54,7 +54,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             where_to_look: "1 Overview: tolerates 0 failures, then 1",
             hints: &[
                 "etcd refuses this while the lag of the learner is too large.",
-                "The plan of I promotes it when it has caught up. If no plan runs, select {New} and press U.",
+                "The plan promotes it when it has caught up. If no plan runs, select {New}, press m, and choose \"promote\".",
             ],
             goal: check_promoted,
         },

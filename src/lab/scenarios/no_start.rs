@@ -32,12 +32,12 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_cause_found,
         },
         ScenarioStep {
-            task: "Its damaged WAL cannot be repaired. Select {C} (n), and replace it (M). Change \"New \
+            task: "Its damaged WAL cannot be repaired. Select {C} (n), and replace it (m). Change \"New \
                 name\" to {New} there.",
             where_to_look: "1 Overview: the row of {C}",
             hints: &[
                 "The other two members have all data. But {C} cannot come back with its old id.",
-                "Select {C} and press M. Name the new member {New}.",
+                "Select {C}, press m, and choose \"replace\". Name the new member {New}.",
             ],
             goal: |lab| require(lab.is_removed(C), "{C} is still in the member list"),
         },
@@ -46,7 +46,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             where_to_look: "1 Overview: the plan, and the row of {New}",
             hints: &[
                 "The plan adds {New} as a learner, and promotes it when it has caught up.",
-                "A: start {New} for the first time. If no plan runs, press I to add it first.",
+                "A: start {New} for the first time. If no plan runs, add it first: press m, and choose \"add a new member\".",
             ],
             goal: check_three_voters,
         },

@@ -33,12 +33,12 @@ pub(super) static SCENARIO: Scenario = Scenario {
     check_symptom: check_c_is_down,
     steps: &[
         ScenarioStep {
-            task: "Select the dead member (n), and replace it (M). Change \"New name\" to {New} there.",
+            task: "Select the dead member (n), and replace it (m). Change \"New name\" to {New} there.",
             where_to_look: "1 Overview: 2 of 3 members healthy, tolerates 0 failures",
             hints: &[
                 "A dead member counts for the quorum as long as it is in the member list. If you added another one \
                     first, the quorum would be three of four.",
-                "Select {C} and press M: one plan removes it, adds a learner and promotes it. Name the new member {New}.",
+                "Select {C}, press m, and choose \"replace\": one plan removes it, adds a learner and promotes it. Name the new member {New}.",
             ],
             goal: |lab| {
                 require(lab.is_removed(C), "{C} is still in the member list and counts for the quorum")
@@ -49,7 +49,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             where_to_look: "1 Overview: its row, its role, its state",
             hints: &[
                 "As in the scenario `learner`: it joins without a vote.",
-                "M has added the learner; otherwise A: add {New} as a learner. Then A: start {New} for the first time.",
+                "The plan has added the learner; otherwise A: add {New} as a learner. Then A: start {New} for the first time.",
             ],
             goal: check_new_member,
         },
@@ -58,7 +58,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             where_to_look: "1 Overview: tolerates 1 failure",
             hints: &[
                 "A learner has no vote.",
-                "The plan of M promotes it. If no plan runs, select {New} and press U.",
+                "The plan promotes it. If no plan runs, select {New}, press m, and choose \"promote\".",
             ],
             goal: check_three_voters,
         },

@@ -19,20 +19,20 @@ pub(super) static SCENARIO: Scenario = Scenario {
     check_symptom: |lab| require(has_stuck_learner(lab), "the learner is not in the member list yet"),
     steps: &[
         ScenarioStep {
-            task: "Why can {New} not join at 127.0.0.1? Select the learner (n), and remove it (E).",
+            task: "Why can {New} not join at 127.0.0.1? Select the learner (n), and remove it (m).",
             where_to_look: "2 Member: the peer URL of the learner",
             hints: &[
                 "A new member must have exactly the peer URL that is in the member list.",
-                "Select the learner and press E to remove it. It has no vote and no data.",
+                "Select the learner, press m, and choose \"remove\". It has no vote and no data.",
             ],
             goal: |lab| require(!has_stuck_learner(lab), "the learner in the member list cannot start"),
         },
         ScenarioStep {
-            task: "Make {New} a voter: add it (I) at http://127.0.0.1:9380 or another free port, and start it (A).",
+            task: "Make {New} a voter: add it (m) at http://127.0.0.1:9380 or another free port, and start it (A).",
             where_to_look: "1 Overview: tolerates 0 failures, then 1",
             hints: &[
-                "I adds a learner, waits for it, and promotes it.",
-                "While the plan of I waits, A: start {New} for the first time.",
+                "Press m, and choose \"add a new member\". The plan adds a learner, waits for it, and promotes it.",
+                "While the plan waits, A: start {New} for the first time.",
             ],
             goal: check_promoted,
         },

@@ -72,9 +72,11 @@ fn describe_answer(steps: &[AnswerStep], slots: &SlotAssignment) -> String {
         AnswerStep::MoveLeader(slot) => Some(format!("`L` on {}", slots.name(slot))),
         AnswerStep::Recover => Some("`R`".into()),
         AnswerStep::HashCheck => Some("`H`".into()),
-        AnswerStep::AddMember => Some(format!("`I`, then `A` {start_new}")),
-        AnswerStep::ReplaceMember(slot) => Some(format!("`M` on {}, then `A` {start_new}", slots.name(slot))),
-        AnswerStep::RemoveLearner => Some("`E` on the learner".into()),
+        AnswerStep::AddMember => Some(format!("`m` add a new member, then `A` {start_new}")),
+        AnswerStep::ReplaceMember(slot) => {
+            Some(format!("`m` replace {}, then `A` {start_new}", slots.name(slot)))
+        }
+        AnswerStep::RemoveLearner => Some("`m` remove the learner".into()),
         AnswerStep::RunAction(action) => Some(format!("`A` {}", action.choice(slots).title)),
         AnswerStep::WaitForGoal => None,
     };

@@ -31,11 +31,11 @@ pub enum AnswerStep {
     MoveLeader(MemberSlot),
     Recover,
     HashCheck,
-    /// The user presses `I`, and runs [`LabAction::StartNew`] while the plan waits.
+    /// The user adds a member with `m`, and runs [`LabAction::StartNew`] while the plan waits.
     AddMember,
-    /// The user presses `M`, and runs [`LabAction::StartNew`] while the plan waits.
+    /// The user replaces the member with `m`, and runs [`LabAction::StartNew`] while the plan waits.
     ReplaceMember(MemberSlot),
-    /// The user presses `E` on the only learner.
+    /// The user removes the only learner with `m`.
     RemoveLearner,
     RunAction(LabAction),
     /// Wait until the goal of this step is reached.

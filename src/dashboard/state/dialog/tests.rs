@@ -62,7 +62,7 @@ fn name_and_enter_start_a_plan_whatever_is_selected() {
         ("j d", "m 2"),
         ("s", "p r o d"),
         ("R", "p r o d"),
-        ("j E", "m 2"),
+        ("j m 5 enter", "m 2"),
     ] {
         for selected in ["", "up ", "up up ", "down ", "tab tab "] {
             let mut s = prod(if opener == "R" { no_space() } else { healthy(3) }, 9 * GIB);
@@ -86,7 +86,7 @@ fn enter_alone_starts_only_a_plan_that_needs_no_name() {
         ("d", false),
         ("c", false),
         ("D", false),
-        ("j E", false),
+        ("j m 5 enter", false),
     ] {
         let mut s = prod(healthy(3), 9 * GIB);
         assert_eq!(starts(&mut s, &format!("{keys} enter")), is_started, "{keys}");

@@ -3,15 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
+use crate::dashboard::state::member_menu::ENTRIES;
 use crate::dashboard::state::{Key, Keymap};
 
 #[test]
-fn default_keys_bind_every_action_without_conflict() {
+fn default_keys_have_no_conflict() {
     let keymap = Keymap::build(BTreeMap::new()).unwrap();
     let mut names = BTreeSet::new();
     for action in ACTIONS.iter() {
         assert!(names.insert(action.name), "two actions have the name {}", action.name);
-        assert!(!keymap.keys(action.id).is_empty(), "{} has no key", action.name);
+        let is_in_menu = ENTRIES.iter().any(|(id, _)| *id == action.id);
+        assert!(
+            !action.keys.is_empty() || is_in_menu || action.id == ActionId::Mouse,
+            "{} has no key",
+            action.name
+        );
         assert_eq!(
             keymap.keys(action.id).len(),
             action.keys.len(),

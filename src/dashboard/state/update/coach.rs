@@ -87,21 +87,12 @@ pub(super) fn open_menu(state: &mut State) {
 pub(super) fn on_menu_key(state: &mut State, key: Key) {
     let action = state.keymap.action(key);
     let Some(Overlay::LabMenu(menu)) = &mut state.overlay else { return };
-    let last = menu.choices.len();
     match (key.code, action) {
         (KeyCode::Enter, _) => run_chosen(state),
-        (KeyCode::Char(c @ '1'..='9'), _) => {
-            let index = usize::from(c as u8 - b'1');
-            menu.chosen = if index <= last { index } else { menu.chosen };
-        }
-        (_, Some(ActionId::Down)) => menu.chosen = (menu.chosen + 1).min(last),
-        (_, Some(ActionId::Up)) => menu.chosen = menu.chosen.saturating_sub(1),
-        (_, Some(ActionId::First)) => menu.chosen = 0,
-        (_, Some(ActionId::Last)) => menu.chosen = last,
         (KeyCode::Esc, _) | (_, Some(ActionId::Back | ActionId::Quit | ActionId::LabMenu)) => {
             state.overlay = None;
         }
-        _ => {}
+        _ => menu.chosen = super::overlay::choose_entry(key, action, menu.chosen, menu.choices.len()),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use tui_input::{Input, InputRequest};
 
-use super::{coach, list, operation, perform, plan_dialog, replay, snapshot_directory};
+use super::{coach, list, member_menu, operation, perform, plan_dialog, replay, snapshot_directory};
 use crate::dashboard::state::key::MAX_PASTED_CHARS;
 use crate::dashboard::state::list_rows::ListRow;
 use crate::dashboard::state::overlay::Overlay;
@@ -41,9 +41,25 @@ pub(super) fn on_key(state: &mut State, key: Key) {
         Some(Overlay::Plan(_)) if key.code == KeyCode::F(1) => explain(state),
         Some(Overlay::Plan(_)) => plan_dialog::on_key(state, key),
         Some(Overlay::Prune(_)) => snapshot_directory::on_prune_key(state, key),
+        Some(Overlay::MemberMenu(_)) => member_menu::on_key(state, key),
         Some(Overlay::LabMenu(_)) => coach::on_menu_key(state, key),
         Some(Overlay::ConfirmQuit) => operation::on_quit_key(state, key),
         None => {}
+    }
+}
+
+/// Returns the index of the entry that a menu has selected after this key.
+pub(super) fn choose_entry(key: Key, action: Option<ActionId>, chosen: usize, last: usize) -> usize {
+    match (key.code, action) {
+        (KeyCode::Char(c @ '1'..='9'), _) => {
+            let index = usize::from(c as u8 - b'1');
+            if index <= last { index } else { chosen }
+        }
+        (_, Some(ActionId::Down)) => (chosen + 1).min(last),
+        (_, Some(ActionId::Up)) => chosen.saturating_sub(1),
+        (_, Some(ActionId::First)) => 0,
+        (_, Some(ActionId::Last)) => last,
+        _ => chosen,
     }
 }
 

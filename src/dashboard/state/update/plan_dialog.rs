@@ -4,13 +4,11 @@ use crate::dashboard::state::confirmation::DialogResult;
 use crate::dashboard::state::dialog::PlanDialog;
 use crate::dashboard::state::operations::OperationFollowUp;
 use crate::dashboard::state::overlay::Overlay;
-use crate::dashboard::state::{ActionId, Effect, Key, Observation, State};
-use crate::model::{MemberView, Role};
+use crate::dashboard::state::{ActionId, Effect, Key, Observation, State, member_menu};
+use crate::model::MemberId;
 use crate::ops::Plan;
 use crate::ops::journal::history::PastOperation;
 use crate::ops::journal::operation::Operation;
-use crate::ops::operations::member::checks::listed;
-use crate::ops::operations::member::{MemberRequest, NewMember};
 use crate::ops::plan::evidence::EvidenceSources;
 use crate::ops::plan::planner::PlanInput;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
@@ -26,51 +24,31 @@ pub(super) fn open(state: &mut State, id: ActionId) {
         }
         ActionId::Disarm => PlanRequest::Disarm,
         ActionId::HashCheck => PlanRequest::HashCheck,
-        ActionId::AddMember => {
-            PlanRequest::Member(MemberRequest::Add { new: NewMember::default(), stays_learner: false })
-        }
+        ActionId::AddMember => member_menu::add_request(),
         ActionId::Recover => recovery_request(state),
         ActionId::Resume => return resume(state),
-        _ => return open_for_selected_member(state, id),
+        _ => {
+            let Some(member) = require_selected_member(state) else { return };
+            return open_for_member(state, id, member);
+        }
     };
     open_request(state, request, None);
 }
 
-fn open_for_selected_member(state: &mut State, id: ActionId) {
-    let view = &state.newest().view;
-    let selected = state.members().selected().and_then(|m| view.member(m.id?));
-    let Some(&MemberView { id: Some(member), role, .. }) = selected else {
-        return state.show_error("no member is selected: select one first");
-    };
-    let request = match id {
-        ActionId::Defragment if role == Role::Learner => {
-            return state.show_error("etcd does not defragment learners");
-        }
-        ActionId::Defragment => {
-            PlanRequest::Defragment(DefragOptions { members: vec![member], ..DefragOptions::default() })
-        }
-        ActionId::MoveLeader => match role {
-            Role::Leader => return state.show_error("it is already the leader: select another member"),
-            Role::Learner => return state.show_error("a learner has no vote and cannot be the leader"),
-            _ => PlanRequest::MoveLeader { to: member },
-        },
-        ActionId::PromoteMember => PlanRequest::Member(MemberRequest::Promote { member }),
-        ActionId::UpdateMember => {
-            PlanRequest::Member(MemberRequest::Update { member, peer_urls: Vec::new() })
-        }
-        ActionId::RemoveMember => {
-            PlanRequest::Member(MemberRequest::Remove { member, name: view.name_of(member) })
-        }
-        ActionId::ReplaceMember => {
-            let Some(m) = listed(view, member) else {
-                return state.show_error("it is not in the member list");
-            };
-            let new = NewMember::from_view(m);
-            PlanRequest::Member(MemberRequest::Replace { member, name: m.label(), new })
-        }
-        _ => return,
-    };
-    open_request(state, request, None);
+/// Shows an error if no member is selected.
+pub(super) fn require_selected_member(state: &mut State) -> Option<MemberId> {
+    let member = super::list::selected_member(state);
+    if member.is_none() {
+        state.show_error("no member is selected: select one first");
+    }
+    member
+}
+
+pub(super) fn open_for_member(state: &mut State, id: ActionId, member: MemberId) {
+    match member_menu::request(&state.newest().view, id, member) {
+        Ok(request) => open_request(state, request, None),
+        Err(reason) => state.show_error(reason),
+    }
 }
 
 fn resume(state: &mut State) {

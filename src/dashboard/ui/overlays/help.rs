@@ -3,8 +3,9 @@
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
-use crate::dashboard::state::State;
-use crate::dashboard::state::keymap::{ACTIONS, Group};
+use crate::dashboard::state::keymap::{ACTIONS, Action, Group};
+use crate::dashboard::state::member_menu::ENTRIES;
+use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width, wrap};
 use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::rows::scroll_keys;
@@ -16,10 +17,21 @@ struct HelpLine {
     text_style: Style,
 }
 
+/// Returns the keys of an action, or its name in the palette. `None` if only the menu of a member shows it.
+fn label(state: &State, action: &Action) -> Option<String> {
+    if !state.keymap.keys(action.id).is_empty() {
+        Some(state.keymap.key_label(action.id))
+    } else if ENTRIES.iter().any(|(id, _)| *id == action.id) {
+        None
+    } else {
+        Some(format!("{}{}", state.keymap.first(ActionId::Palette), action.name))
+    }
+}
+
 /// Returns the column of the texts, after the longest keys.
 fn text_column(state: &State, groups: &[Group]) -> u16 {
     let actions = ACTIONS.iter().filter(|a| groups.contains(&a.group));
-    actions.map(|a| width(&state.keymap.key_label(a.id))).max().unwrap_or(0).min(20) + 2
+    actions.filter_map(|a| label(state, a)).map(|keys| width(&keys)).max().unwrap_or(0).min(20) + 2
 }
 
 /// Returns a row for each key, wrapped to `columns`. A key that does nothing now is muted, with the reason.
@@ -42,12 +54,13 @@ fn lines(state: &State, theme: &Theme, groups: &[Group], columns: u16) -> Vec<He
             add(format!(" {line}"), theme.muted, "", theme.text);
         }
         for (action, reason) in actions.into_iter().zip(reasons) {
+            let Some(keys) = label(state, action) else { continue };
             let [key_style, style] =
                 if reason.is_some() { [theme.muted; 2] } else { [theme.key, theme.text] };
             let mut texts = wrap(action.help, text_columns);
             let reason = reason.filter(|_| common.is_none()).map(|reason| format!("not now: {reason}"));
             texts.extend(reason.iter().flat_map(|reason| wrap(reason, text_columns)));
-            let keys = std::iter::once(format!(" {}", state.keymap.key_label(action.id)));
+            let keys = std::iter::once(format!(" {keys}"));
             for (keys, text) in keys.chain(std::iter::repeat(String::new())).zip(texts) {
                 add(keys, key_style, &text, style);
             }

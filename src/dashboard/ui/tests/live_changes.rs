@@ -67,7 +67,7 @@ fn blocked_plan_stays_blocked_on_another_cluster_and_with_a_wrong_field() {
     assert_shows(&mut s, "blocked: m3 is hung");
 
     let mut s = state(&[healthy(3)]);
-    press(&mut s, "I m 4 enter x");
+    press(&mut s, "m 7 enter m 4 enter x");
     feed(&mut s, healthy(3));
     assert_shows(&mut s, "blocked: ");
 }
@@ -83,7 +83,7 @@ fn no_other_member_is_selected_when_the_selected_one_is_replaced() {
         feed(&mut s, replaced);
         assert_shows(&mut s, &format!("m{} has left the cluster", index + 1));
         assert!(!text(&mut s, 80, 24).contains('▸'));
-        for keys in ["E", "d", "2 M", "3 L"] {
+        for keys in ["m", "d", "2 : r e m o v e enter", "3 L"] {
             press(&mut s, keys);
             assert_shows(&mut s, "no member is selected: select one first");
         }

@@ -249,7 +249,7 @@ fn plan_of_a_deletion_shows_a_long_prefix_and_its_warnings() {
 #[test]
 fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
     let mut s = state(&[with_state(healthy(3), 2, MemberState::Refused, "nothing listens")]);
-    press(&mut s, "G M");
+    press(&mut s, "G m 4 enter");
     insta::assert_snapshot!("replacement_plan_80x24", text(&mut s, 80, 24));
     update(&mut s, Message::Paste("8e9e05c52164694f".into()));
     press(&mut s, "enter");
@@ -270,9 +270,36 @@ fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
 }
 
 #[test]
+fn member_menu_says_why_an_entry_is_not_possible() {
+    let mut s = state(&[healthy(3)]);
+    press(&mut s, "m 3");
+    insta::assert_snapshot!("member_menu_80x24", text(&mut s, 80, 24));
+    press(&mut s, "enter");
+    let screen = text(&mut s, 80, 24);
+    assert!(
+        screen.contains("Actions on m1") && screen.matches("it is already a voter").count() == 2,
+        "{screen}"
+    );
+    press(&mut s, "d");
+    assert!(text(&mut s, 80, 24).contains("Defragment m1"));
+}
+
+#[test]
+fn member_menu_opens_no_plan_for_the_successor_of_its_member() {
+    let mut s = state(&[healthy(3)]);
+    press(&mut s, "j m 5");
+    let mut replaced = healthy(3);
+    replaced.members[1].id = Some(crate::model::MemberId(0x99));
+    update(&mut s, Message::Recorded(RecordingEntry::View(replaced.into())));
+    press(&mut s, "enter");
+    let screen = text(&mut s, 80, 24);
+    assert!(screen.contains("Actions on m2") && screen.contains("it has left the cluster"), "{screen}");
+}
+
+#[test]
 fn new_member_is_added_with_the_typed_name_and_url() {
     let mut s = state(&[healthy(3)]);
-    press(&mut s, "I");
+    press(&mut s, ": a d d enter");
     insta::assert_snapshot!("empty_form_80x24", text(&mut s, 80, 24));
     press(&mut s, "m 4 enter");
     assert!(!text(&mut s, 80, 24).contains("blocked"));
@@ -287,7 +314,7 @@ fn new_member_is_added_with_the_typed_name_and_url() {
 #[test]
 fn selected_member_gets_the_typed_peer_url() {
     let mut s = state(&[healthy(3)]);
-    press(&mut s, "n O");
+    press(&mut s, "n m 6 enter");
     assert!(!text(&mut s, 80, 24).contains("blocked"));
     update(&mut s, Message::Paste("https://10.0.0.4:2380".into()));
     press(&mut s, "down m 2 enter");

@@ -292,6 +292,7 @@ fn cluster_actions_are_disabled_in_a_replay() {
             "snapshot",
             "alarms",
             "move_leader",
+            "member_menu",
             "add_member",
             "promote_member",
             "update_member",
