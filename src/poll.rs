@@ -233,9 +233,8 @@ impl PollHandle {
     }
 
     /// Looks for new members that run as a separate cluster, until the returned task is dropped.
-    pub(crate) fn follow_new_members(&self, joining_urls: &[String]) -> JoinSet<()> {
-        let urls = joining_urls.iter().map(|url| url.as_str().into()).collect();
-        JoinSet::from_iter([self.local.clone().follow_new_members(self.views.clone(), urls)])
+    pub(crate) fn follow_new_members(&self) -> JoinSet<()> {
+        JoinSet::from_iter([self.local.clone().follow_new_members(self.views.clone())])
     }
 
     /// Reads the host, and compares the cluster with earlier runs, until the returned tasks are dropped.

@@ -12,12 +12,10 @@ use super::repair::{
     choose_repair, describe_cause, repair_evidence, started_members,
 };
 use super::start_advice::{ask_other_hosts, describe_denied_file, describe_unmounted_file, fit_to_host};
-use super::{
-    Chart, DiagnosisInput, FindingCollector, Rule, RuleId, lost_data, member_command, missing_voters,
-};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, lost_data, missing_voters};
 use crate::model::host::WAL_SEGMENT;
-use crate::model::installation::Recovery;
 use crate::model::installation::supervisor::SupervisorReport;
+use crate::model::installation::{Procedure, Repairs};
 use crate::model::local_etcd::{CertificateFile, CertificateRole, DataReport, LocalEtcd, PortState};
 use crate::model::log::LogError;
 use crate::model::messages::{self, MORE_MEMORY};
@@ -172,14 +170,18 @@ fn advise_on_lost_data(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> NextStep
     if let Some((evidence, choice)) = choose(input) {
         return advise(&evidence, &choice);
     }
-    if etcd.installation.row().recover_quorum != Recovery::Etcdtop {
-        let condition = "if the other members have a quorum, see etcdtop member replace --help. If not";
-        return etcd.installation.new_cluster_step(condition, "the host with the newest data");
+    if etcd.installation.row().repairs != Repairs::Etcdtop {
+        let replace = match etcd.installation.manual(Procedure::Replace) {
+            Some(manual) => format!("replace it, as {} says", manual.url),
+            None => "see etcdtop member replace --help".into(),
+        };
+        let condition = format!("if the other members have a quorum, {replace}. If not");
+        return etcd.installation.new_cluster_step(&condition, "the host with the newest data");
     }
     let stop = etcd.installation.stop_advice();
     let is_cluster_intact = input.view.outage().is_none() && input.view.alarming_change().is_none();
     if let Some(m) = input.view.row_of(etcd).filter(|m| m.listed && is_cluster_intact) {
-        return NextStep::new("replace it", member_command("replace", m)).after(&stop);
+        return input.view.replace_step("replace it", m).after(&stop);
     }
     if let Some(advice) = etcd.installation.volume_advice() {
         if let Some(next) = ask_other_hosts(input.view, etcd) {
@@ -311,10 +313,13 @@ fn from_log(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: &str, error: &L
     };
     let next = match (known.row().remedy.advice(&etcd.installation), &etcd.restore) {
         (Some(advice), _) => fit_to_host(advice, etcd, known, error.quote.raw()).into(),
-        _ if known == messages::Cause::Removed && input.view.members.is_empty() => NextStep::new(
-            "keep it stopped. If you still need it, add it again",
-            Means::Offline("member add --help".into()),
-        ),
+        _ if known == messages::Cause::Removed && input.view.members.is_empty() => {
+            etcd.installation.repair_step(
+                Procedure::Replace,
+                "keep it stopped. If you still need it, add it again",
+                Means::Offline("member add --help".into()),
+            )
+        }
         _ if known.row().remedy.needs_new_data() => advise_on_lost_data(input, etcd),
         (None, Some(restore)) if !restore.other_members.is_empty() => {
             format!("this member is restored: restore the others too, with --restore-id={}", restore.id)

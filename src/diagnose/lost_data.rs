@@ -7,9 +7,9 @@ use super::repair::{
     Repair, TWO_CLUSTERS, advise, advise_remote_restore, advise_restore_of, choose_repair, host_of,
     old_members, repair_evidence,
 };
-use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, member_command};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::cluster_change::ClusterChange;
-use crate::model::installation::Recovery;
+use crate::model::installation::{Procedure, Repairs};
 use crate::model::member::join_labels;
 use crate::model::next_step::{Action, Means, NextStep};
 use crate::model::repair::{CopyKind, PeerState, RepairEvidence};
@@ -147,8 +147,11 @@ fn changed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         // While this member runs, a command on this host reaches it, and not the other members.
         (Some(name), _) if input.view.member_count() == 1 => {
             let replace = Means::Etcdtop(format!("member replace {}", shell_quoted(name.raw())));
-            let stop = input.view.installation().stop_advice();
-            NextStep::new("replace it", replace).after(&format!("on {name}, {stop}"))
+            let installation = input.view.installation();
+            let stop = installation.stop_advice();
+            installation
+                .repair_step(Procedure::Replace, "replace it", replace)
+                .after(&format!("on {name}, {stop}"))
         }
         _ if !down.is_empty() && !input.view.installation().row().can_inspect_host => {
             format!("keep etcd stopped on {down}, and copy that data: it may have the lost writes").into()
@@ -232,10 +235,7 @@ fn separate(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         };
         let separate = format!("{name} is a separate cluster: its clients use other data");
         let (line, next) = match (is_empty_cluster(view, m), view.outage()) {
-            (true, None) => (
-                separate,
-                NextStep::new(format!("replace it{loss}"), member_command("replace", m)).after(&stop),
-            ),
+            (true, None) => (separate, view.replace_step(format!("replace it{loss}"), m).after(&stop)),
             (true, Some(_)) => {
                 let next = format!("repair the other voters, and replace it when they have a quorum{loss}");
                 (separate, NextStep::from(next).after(&stop))
@@ -322,10 +322,11 @@ fn not_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let is_old = |m: &&MemberView| {
         if is_left_behind(view) { m.state.is_responding() } else { waits_for_restore(view, m) }
     };
+    let installation = view.installation();
     for m in view.members.iter().filter(is_old) {
         let next = match &view.local_etcd {
-            _ if view.installation().row().restore != Recovery::Etcdtop => {
-                "finish the steps that etcdtop snapshot restore prints".into()
+            _ if installation.row().repairs != Repairs::Etcdtop => {
+                installation.repair_step(Procedure::Restore, "finish the steps of the restore", Means::Advice)
             }
             Some(etcd) if !is_left_behind(view) => advise_restore_of(etcd, &m.name),
             _ => NextStep::new(
@@ -349,10 +350,14 @@ fn advise_on_revisions(view: &ClusterView) -> NextStep {
     let newest = revisions.iter().max_by_key(|(_, revision)| *revision);
     let save = newest
         .map_or(Means::Advice, |(m, _)| Means::Etcdtop(format!("snapshot save --member {}", m.argument())));
-    let recover = if view.installation().row().can_inspect_host {
-        "stop etcd everywhere, last on the right host, and run etcdtop recover quorum there"
-    } else {
-        "restore the right snapshot"
+    let recover = match view.installation().row().repairs {
+        Repairs::Etcdtop => {
+            "stop etcd everywhere, last on the right host, and run etcdtop recover quorum there".into()
+        }
+        Repairs::Guided { .. } => "restore the right snapshot".into(),
+        Repairs::Manual(manuals) => {
+            format!("restore the right snapshot, as {} says", manuals.of(Procedure::Restore).url)
+        }
     };
     let text = format!(
         "save a snapshot of each member, and compare them (revisions: {list}). If a majority is right, replace the others. \
@@ -366,7 +371,7 @@ fn revisions_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         let Conflict::RevisionsDiffer { member } = conflict else { continue };
         let next = match member.and_then(|id| input.view.member(id)) {
             Some(m) if !input.view.is_ahead_with_different_data(m) => {
-                NextStep::new("replace it", member_command("replace", m)).after("save a snapshot")
+                input.view.replace_step("replace it", m).after("save a snapshot")
             }
             _ => advise_on_revisions(input.view),
         };

@@ -5,6 +5,7 @@ use super::repair::{Repair, advise, alternatives, choose_repair, repair_evidence
 use super::{
     Chart, DiagnosisInput, FindingCollector, Rule, RuleId, local_member, lost_data, missing_voters, outage,
 };
+use crate::model::installation::Procedure;
 use crate::model::member::join_labels;
 use crate::model::next_step::NextStep;
 use crate::model::{ClusterView, MemberState, Outage, Severity};
@@ -90,5 +91,11 @@ fn advise_from_afar(view: &ClusterView, has_wrong_url: bool) -> Option<NextStep>
         Outage::QuorumLost { responding: 1.., .. } => ("if so", "the host of a member that is left"),
         _ => return None,
     };
-    Some(view.installation().new_cluster_step(condition, place))
+    let installation = view.installation();
+    match (installation.manual(Procedure::RecoverQuorum), view.describe_newest_member()) {
+        (Some(manual), Some(newest)) if !installation.row().can_inspect_host => {
+            Some(format!("{condition}, make a new cluster: {newest}. {manual}").into())
+        }
+        _ => Some(installation.new_cluster_step(condition, place)),
+    }
 }

@@ -12,14 +12,15 @@ mod stop_order;
 #[cfg(test)]
 mod tests;
 
-pub(super) use advice::{REMOVE_FORCE_FLAG, alternatives, describe_cause};
-pub use advice::{TWO_CLUSTERS, advise, describe_losses};
+pub(super) use advice::{REMOVE_FORCE_FLAG, describe_cause};
+pub use advice::{TWO_CLUSTERS, advise, alternatives, describe_losses};
 pub use choice::{Repair, RepairChoice, choose_repair, losses};
 pub use request::{ClusterRequest, Objection, ObjectionKind, check_new_cluster};
 pub(super) use sides::{old_members, started_members};
 
 use super::DiagnosisInput;
 use crate::model::endpoint::Address;
+use crate::model::installation::Procedure;
 use crate::model::local_etcd::LocalEtcd;
 use crate::model::next_step::{Means, NextStep};
 use crate::model::repair::RepairEvidence;
@@ -36,9 +37,16 @@ pub fn repair_evidence(view: &ClusterView) -> Option<RepairEvidence> {
 
 /// Returns the step for a host that has no member, so its data directory is unknown.
 pub(super) fn advise_remote_restore(input: &DiagnosisInput<'_>) -> NextStep {
-    let can_inspect_host = input.view.installation().row().can_inspect_host;
+    let installation = input.view.installation();
+    // Without a known file, the hosts may have a better copy.
+    if let Some(manual) = installation.manual(Procedure::Restore)
+        && (input.backup_file.is_some() || !installation.row().can_inspect_host)
+    {
+        let file = input.backup_file.map(|file| format!(", {}", quoted_path(file))).unwrap_or_default();
+        return format!("restore the last good snapshot{file}. {manual}").into();
+    }
     match input.backup_file {
-        file if !can_inspect_host => NextStep::new(
+        file if !installation.row().can_inspect_host => NextStep::new(
             "get the steps to restore the last good snapshot",
             Means::Etcdtop(format!(
                 "snapshot restore --dry-run {}",

@@ -14,7 +14,6 @@ use itertools::Itertools;
 use super::FlapPolicy::{DelayShow, Immediate};
 use super::finding::MemberKey;
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
-use crate::model::installation::MemberOwner;
 use crate::model::local_etcd::LocalEtcd;
 use crate::model::next_step::NextStep;
 use crate::model::settings::{IgnoreReason, MemberSettings, SettingsReport, covers};
@@ -128,7 +127,7 @@ fn configured_members<'a>(input: &DiagnosisInput<'a>) -> impl Iterator<Item = Co
         let of_process = row.known_host().and_then(|host| host.settings.as_deref());
         Some(ConfiguredMember { row, settings: of_process.or(report.map(|r| &r.settings))?, report })
     });
-    configured.filter(move |_| view.installation().row().owner == MemberOwner::User)
+    configured.filter(move |_| !view.installation().kind.is_managed())
 }
 
 /// Returns the words after the name of the member, and the next step, if the settings show why it is not healthy.

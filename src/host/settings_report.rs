@@ -12,7 +12,7 @@ use super::inspect::EtcdSetup;
 use super::process::HostProcess;
 use super::settings::EtcdSettings;
 use super::sockets::{is_own_address, own_addresses};
-use crate::model::installation::{InstallationKind, MemberOwner};
+use crate::model::installation::InstallationKind;
 use crate::model::settings::{MemberSettings, SettingsReport, TlsProblem, table};
 use crate::model::units::time_between;
 use crate::model::upgrade::MemberRecord;
@@ -87,7 +87,7 @@ impl HostFiles {
             let api_server = process.and_then(|_| self.api_server_report(setup, &settings));
             return SettingsReport { settings, api_server, ..SettingsReport::default() };
         }
-        if setup.kind.row().owner != MemberOwner::User {
+        if setup.kind.is_managed() {
             return SettingsReport::default();
         }
         // A process is not found by its data directory after that setting has changed.

@@ -96,9 +96,6 @@ pub struct ClusterView {
     /// Members that have never joined, with an etcd of another cluster at their peer URLs. Only plans ask for this.
     #[serde(skip)]
     pub separate_new_members: Vec<MemberId>,
-    /// The same for a member that a distribution is to add, and that has no id yet.
-    #[serde(skip)]
-    pub separate_peer_urls: Vec<UntrustedText>,
     /// Members whose peer URL has an IP address of this host. Recordings do not store it.
     #[serde(skip)]
     pub members_at_own_address: Vec<MemberId>,

@@ -7,10 +7,10 @@ pub mod container;
 mod distributions;
 pub(crate) mod examples;
 pub mod layout;
+mod manuals;
 mod next_steps;
 mod plain;
 mod pods;
-mod recovery;
 mod row;
 pub mod supervisor;
 #[cfg(test)]
@@ -20,8 +20,9 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::manuals::{Manual, Procedure};
 pub use self::pods::ClusterStateSource;
-pub use self::row::{BackupFormat, Guide, InstallationRow, MemberOwner, Recovery};
+pub use self::row::{Guide, InstallationRow, Repairs};
 use super::local_etcd::LocalContainer;
 use super::text::{printable, quoted_path, shell_quoted};
 use super::{ClusterView, Endpoint, MemberView};
@@ -65,6 +66,11 @@ impl InstallationKind {
     /// Returns whether an etcd of this kind belongs to a control plane of Kubernetes.
     pub const fn is_control_plane(self) -> bool {
         matches!(self, Self::Kubeadm | Self::K3s | Self::Rke2 | Self::K0s | Self::OpenShift | Self::Talos)
+    }
+
+    /// Returns whether a distribution or an operator adds the members, and writes their names and URLs into etcd's flags.
+    pub const fn is_managed(self) -> bool {
+        matches!(self.row().repairs, Repairs::Manual(_))
     }
 
     /// Returns whether this kind keeps its data in `path`. The `--data-dir` of k3s and RKE2 changes only the start of the path.
@@ -125,8 +131,6 @@ pub struct Installation {
     pub kubectl: Option<String>,
     /// `{host}`: the host in the peer URL of the member.
     pub host: Option<String>,
-    /// `{healthy_host}`: the host of another voter that is healthy.
-    pub healthy_host: Option<String>,
     /// `{data_dir}`: the path on the host.
     pub data_dir: Option<std::path::PathBuf>,
 }
@@ -154,9 +158,7 @@ impl Installation {
         while let Some((before, after)) = rest.split_once('{') {
             filled += before;
             if let Some((name, after)) = after.split_once('}').filter(|(name, _)| is_placeholder(name)) {
-                let value = self.value(name, values).unwrap_or_else(|| name.to_uppercase());
-                let needs_brackets = before.ends_with("://") && value.parse::<std::net::Ipv6Addr>().is_ok();
-                filled += &if needs_brackets { format!("[{value}]") } else { value };
+                filled += &self.value(name, values).unwrap_or_else(|| name.to_uppercase());
                 rest = after;
             } else {
                 filled.push('{');
@@ -181,7 +183,6 @@ impl Installation {
             "mounts" => self.mounts.as_deref(),
             "directories" => return Some(printable(self.directories.as_deref()?).into_owned()),
             "host" => self.host.as_deref(),
-            "healthy_host" => self.healthy_host.as_deref(),
             _ => values.iter().find(|(known, _)| *known == name).map(|(_, value)| *value),
         };
         value.map(shell_quoted)
@@ -258,7 +259,6 @@ impl ClusterView {
             local.map(|etcd| &etcd.installation).or_else(|| self.container_of(m).map(|c| &c.installation));
         // A member that has never started has no endpoint.
         let by_peer_url = || self.connection.stateful_set()?.endpoint_of(m.name.raw(), &m.peer_urls);
-        let healthy = self.voters().find(|other| other.id != m.id && other.state.is_healthy());
         Installation {
             pod: m
                 .endpoint
@@ -267,7 +267,6 @@ impl ClusterView {
                 .or_else(by_peer_url)
                 .map(|pod| pod.host().to_owned()),
             host: peer_host(m),
-            healthy_host: healthy.and_then(peer_host),
             ..local.cloned().unwrap_or_else(|| self.installation())
         }
     }

@@ -127,9 +127,6 @@ impl<C: ClusterApi> Engine<'_, C> {
     async fn run_step(&mut self, rolling: &RollingState) -> StepResult {
         self.check_stop()?;
         self.schedule(rolling).await?;
-        if let Some(end) = self.wait_for_join().await? {
-            return Ok((end, Duration::ZERO));
-        }
         self.wait_for_learner().await?;
         let prepared = self.prepare(StepPhase::Pending).await;
         self.check_stop()?;

@@ -176,15 +176,6 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Returns the heading that says when to follow the `instructions`.
-    pub(crate) fn instructions_heading(&self) -> &'static str {
-        if self.joining_urls().is_empty() {
-            "When the member has been added"
-        } else {
-            "When etcdtop waits for the new member"
-        }
-    }
-
     /// Returns the lines of the checks that block the plan.
     pub fn blocking_checks(&self) -> impl Iterator<Item = &str> {
         self.checks.iter().filter(|c| c.result == CheckResult::Block).map(|c| c.line.as_str())

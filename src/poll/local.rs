@@ -117,7 +117,6 @@ struct LocalEvidence {
     closed_peer_urls: Vec<MemberId>,
     peer_probes: Vec<PeerProbe>,
     separate_new_members: Vec<MemberId>,
-    separate_peer_urls: Vec<UntrustedText>,
     members_at_own_address: Vec<MemberId>,
     peer_urls: Vec<Vec<UntrustedText>>,
 }
@@ -154,7 +153,6 @@ impl LocalPoller {
         view.peer_probes.clone_from(&evidence.peer_probes);
         view.closed_peer_urls.clone_from(&evidence.closed_peer_urls);
         view.separate_new_members.clone_from(&evidence.separate_new_members);
-        view.separate_peer_urls.clone_from(&evidence.separate_peer_urls);
         view.members_at_own_address.clone_from(&evidence.members_at_own_address);
     }
 
@@ -179,24 +177,21 @@ impl LocalPoller {
     }
 
     /// A new member with its old data or its old flags never joins, and has no client URL in the member list.
-    async fn find_separate_new_members(&self, view: &ClusterView, joining_urls: &[UntrustedText]) {
+    async fn find_separate_new_members(&self, view: &ClusterView) {
         let credentials = view.local_etcd.as_ref().and_then(|etcd| etcd.peer_credentials.as_ref());
-        let is_separate = async |urls: &[UntrustedText]| {
-            let reply = self.options.survey.ask_peer_urls(urls, credentials).await;
-            reply.is_some_and(|(cluster, members)| Some(cluster) != view.cluster_id || members.len() == 1)
+        let separate_id = async |m: &MemberView| {
+            let (cluster, members) = self.options.survey.ask_peer_urls(&m.peer_urls, credentials).await?;
+            if Some(cluster) != view.cluster_id || members.len() == 1 { m.id } else { None }
         };
-        let separate_id = async |m: &MemberView| if is_separate(&m.peer_urls).await { m.id } else { None };
         let new = members_to_probe(view).filter(|m| m.state == MemberState::Unstarted);
         let separate = join_all(new.map(separate_id)).await;
         self.evidence().separate_new_members = separate.into_iter().flatten().collect();
-        let has_own_cluster = view.connection.pods.is_none() && is_separate(joining_urls).await;
-        self.evidence().separate_peer_urls = if has_own_cluster { joining_urls.into() } else { Vec::new() };
     }
 
-    pub(super) async fn follow_new_members(self, views: Views, joining_urls: Vec<UntrustedText>) {
+    pub(super) async fn follow_new_members(self, views: Views) {
         loop {
             let view = Arc::clone(&views.borrow());
-            self.find_separate_new_members(&view, &joining_urls).await;
+            self.find_separate_new_members(&view).await;
             sleep(PROBLEM_INTERVAL).await;
         }
     }

@@ -2,9 +2,7 @@
 //! programs. On each host, `ctl` is etcdctl for its own member.
 
 mod health;
-mod members;
 mod recognition;
-mod recovery;
 
 use etcdtop::host::binaries::Binaries;
 use itertools::Itertools;
@@ -54,7 +52,7 @@ impl Distribution {
         }
     }
 
-    /// Returns the first name of a member. With k3s and RKE2, a join or a reset gives it a new suffix.
+    /// k3s and RKE2 add a random suffix to the name of the host.
     pub fn member_name(self, host: &Host) -> String {
         match self {
             Self::K3s | Self::Rke2 => format!("{}-5e1f0a7c", host.name),
@@ -64,7 +62,7 @@ impl Distribution {
 }
 
 pub struct DistributionHosts {
-    /// The hosts m1, m2 and m3. With k3s and RKE2, all have `token:` in their settings, and all but m1 have `server:`.
+    /// The hosts m1, m2 and m3.
     pub hosts: [Host; 3],
     _network: Network,
 }
@@ -117,7 +115,6 @@ fn host_with_programs(distribution: Distribution, number: u8) -> HostBuilder {
     let host = HostBuilder::new("m", number)
         .program(&binaries.etcd)
         .program(&binaries.etcdctl)
-        .program(binaries.etcdutl.as_ref().unwrap())
         .program(script("journalctl"))
         .service(distribution.service(), script("service"));
     match distribution {
@@ -126,8 +123,7 @@ fn host_with_programs(distribution: Distribution, number: u8) -> HostBuilder {
             .mount(script("k3s"), "/usr/local/bin/rke2")
             .program(script("rke2-killall.sh"))
             .service("etcd-pod", script("service")),
-        Distribution::K0s => host.program(script("k0s")),
-        Distribution::OpenShift => host,
+        Distribution::K0s | Distribution::OpenShift => host,
     }
 }
 
@@ -143,13 +139,7 @@ fn install_rancher(
     authority.issue_with_loopback(host, &format!("{tls}/server-client"));
     host.write(&format!("{tls}/peer-ca.crt"), &peer_authority.pem);
     peer_authority.issue_with_loopback(host, &format!("{tls}/peer-server-client"));
-    let role = match (distribution, host.name.as_str()) {
-        (Distribution::K3s, "m1") => "cluster-init: true\n",
-        (_, "m1") => "",
-        (Distribution::K3s, _) => "server: https://10.77.0.1:6443\n",
-        _ => "server: https://10.77.0.1:9345\n",
-    };
-    host.write(&format!("/etc/rancher/{kind}/config.yaml"), format!("token: test-token\n{role}"));
+    host.write(&format!("/etc/rancher/{kind}/config.yaml"), "token: test-token\n");
     host.write(&format!("/var/lib/rancher/{kind}/server/token"), "test-token\n");
     host.write(&format!("{}/name", distribution.data_dir()), distribution.member_name(host));
 }
@@ -172,7 +162,7 @@ fn install_openshift(host: &Host, authority: &Authority) {
     host.write("/etc/kubernetes/manifests/etcd-pod.yaml", manifest);
 }
 
-/// Writes the CA, a client certificate, and `ctl`. The variable `ENDPOINT` sends `ctl` to another member.
+/// Writes the CA, a client certificate, and `ctl`.
 fn install_client(host: &Host, authority: &Authority, cacert: &str, stem: &str) {
     host.write(cacert, &authority.pem);
     authority.issue_with_loopback(host, stem);
@@ -180,7 +170,7 @@ fn install_client(host: &Host, authority: &Authority, cacert: &str, stem: &str) 
         "--cacert {cacert} --cert {stem}.crt --key {stem}.key --dial-timeout 10s --command-timeout 60s"
     );
     host.run(&format!(
-        r#"printf '#!/bin/sh\nexec etcdctl --endpoints ${{ENDPOINT:-https://127.0.0.1:2379}} {flags} "$@"\n' >/usr/local/bin/ctl
+        r#"printf '#!/bin/sh\nexec etcdctl --endpoints https://127.0.0.1:2379 {flags} "$@"\n' >/usr/local/bin/ctl
            chmod +x /usr/local/bin/ctl"#
     ));
 }

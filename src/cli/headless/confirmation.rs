@@ -109,7 +109,7 @@ fn format_plan(plan: &Plan) -> String {
         out.push_str(&format!("not done: {line}\n"));
     }
     if !plan.instructions.is_empty() && plan.blocking_checks().next().is_none() {
-        out.push_str(&format!("{}:\n", plan.instructions_heading()));
+        out.push_str("When the member has been added:\n");
         for line in plan.instructions.iter().flat_map(|text| output::wrap_note(text, Some(width - 2))) {
             out.push_str(&format!("  {line}\n"));
         }

@@ -8,6 +8,7 @@ use color_eyre::Result;
 use crate::cli::connect::warn;
 use crate::cli::exit::Exit;
 use crate::cli::runtime::run_async;
+use crate::cli::snapshot::restore::method::{self, RestoreMethod};
 use crate::cli::snapshot::restore::{RestoreRunArgs, check_and_restore, guided};
 use crate::config::{HostFiles, Settings};
 use crate::host::binaries::cache_directory;
@@ -31,8 +32,10 @@ pub struct QuorumArgs {
 
 pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
     warn(settings);
-    if let Some(request) = guided::request(settings, None, args.data_dir.as_deref(), args.name.as_deref()) {
-        return run_async(guided::run(settings, &args.run, request));
+    match RestoreMethod::find(settings, None, args.data_dir.as_deref(), args.name.as_deref()) {
+        Some(RestoreMethod::Manual(recovery)) => return run_async(method::refuse(settings, &recovery)),
+        Some(RestoreMethod::Guided(request)) => return run_async(guided::run(settings, &args.run, *request)),
+        None => {}
     }
     require_linux("recover quorum", "run it on the Linux host of the surviving member")?;
     let host = HostFiles::this();

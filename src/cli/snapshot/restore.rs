@@ -1,6 +1,7 @@
 //! `etcdtop snapshot restore`: the flags, the confirmation and the output of [`crate::ops::operations::restore`].
 
 pub(in crate::cli) mod guided;
+pub(in crate::cli) mod method;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -10,6 +11,7 @@ use color_eyre::Result;
 use color_eyre::eyre::{bail, ensure};
 use serde::Serialize;
 
+use self::method::RestoreMethod;
 use crate::cli::connect::{inputs, output_format};
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
@@ -111,18 +113,21 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
         plugin::find_pods(global, all.insert(load_for_pods(&inputs(global))?))?;
     }
     let (data_dir, name) = (args.data_dir.as_deref(), args.name.as_deref());
-    if let Some(request) = guided::request(all.as_ref().unwrap_or(settings), Some(&args.file), data_dir, name)
-    {
-        if let Some(flag) = args.unguided_flag() {
-            let name = request.installation.row().name;
-            return Err(usage_error!(
-                "{flag} does not work with {name}, which has its own restore: remove the flag. If etcd is installed in another way, use --installation"
-            ));
+    match RestoreMethod::find(all.as_ref().unwrap_or(settings), Some(&args.file), data_dir, name) {
+        Some(RestoreMethod::Manual(recovery)) => return run_async(method::refuse(settings, &recovery)),
+        Some(RestoreMethod::Guided(request)) => {
+            if let Some(flag) = args.unguided_flag() {
+                let name = request.installation.row().name;
+                return Err(usage_error!(
+                    "{flag} does not work with {name}: remove the flag. If etcd is installed in another way, use --installation"
+                ));
+            }
+            if let Some(all) = all.as_mut().filter(|all| all.pods.is_some()) {
+                plugin::add_certificates(global, all)?;
+            }
+            return run_async(guided::run(all.as_ref().unwrap_or(settings), &args.run, *request));
         }
-        if let Some(all) = all.as_mut().filter(|all| all.pods.is_some()) {
-            plugin::add_certificates(global, all)?;
-        }
-        return run_async(guided::run(all.as_ref().unwrap_or(settings), &args.run, request));
+        None => {}
     }
     require_linux("snapshot restore", "copy the snapshot to the Linux host of the member, and run it there")?;
     let pods = StaticPods::new(&args.run.manifest_dir)?;

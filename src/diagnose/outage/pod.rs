@@ -2,7 +2,8 @@
 
 use itertools::Itertools;
 
-use crate::diagnose::{lost_data, member_command};
+use crate::diagnose::lost_data;
+use crate::model::installation::Procedure;
 use crate::model::log::LogError;
 use crate::model::messages::{Cause, MORE_MEMORY};
 use crate::model::next_step::{Means, NextStep};
@@ -104,7 +105,9 @@ fn advise(view: &ClusterView, m: &MemberView, known: Cause) -> NextStep {
         installation
             .new_cluster_step("keep all volumes. If no majority can start", "the host with the newest data")
     } else if m.listed && m.state != MemberState::Unstarted {
-        NextStep::new("the others have a quorum, so replace it", member_command("replace", m))
+        view.replace_step("the others have a quorum, so replace it", m)
+    } else if let Some(manual) = installation.manual(Procedure::Replace) {
+        format!("if you still need it, let it join again. {manual}").into()
     } else if view.has_member_in(MemberState::Unstarted) {
         "follow the steps that etcdtop has printed when it added the member".into()
     } else if let Some(command) = installation.pod.as_deref().and_then(|pod| add_command(view, pod)) {

@@ -5,9 +5,9 @@ use itertools::Itertools;
 use super::choice::{Loss, NewCluster, Repair, RepairChoice, RepairSource, losses, new_cluster};
 use super::peer_checks::{ask_first, diagnose_containers};
 use super::sides::running_peers;
-use super::stop_order::{stop_silent_members, stop_steps};
+use super::stop_order::stop_steps;
 use crate::model::UntrustedText;
-use crate::model::installation::{BackupFormat, InstallationKind, MemberOwner, Recovery};
+use crate::model::installation::{InstallationKind, Procedure};
 use crate::model::next_step::{Means, NextStep};
 use crate::model::repair::{
     CopyKind, DataCopy, DataOrigin, OwnData, OwnMember, OwnRole, Peer, PeerState, RepairEvidence, UnusedData,
@@ -258,30 +258,35 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
     }
 }
 
-/// Returns `None` unless a distribution does this repair in another way. It takes no flags for a join, and restores one member only.
+/// Returns `None` unless a distribution has its own procedure for this repair.
 fn advise_managed_member(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> Option<NextStep> {
     let own = &evidence.own;
-    let join = |place: &str| {
-        let text = format!("on the host of {place}, get the steps to join again{loss}");
-        NextStep::new(text, Means::EtcdtopOnHost(add_command(own)))
-            .after(&own.setup.installation.stop_advice())
-    };
-    Some(match repair {
-        _ if own.setup.installation.row().owner == MemberOwner::User => return None,
-        Repair::Replace(peer) if own.role == OwnRole::Learner => join(&peer.label().to_string()),
+    let installation = &own.setup.installation;
+    let replace = installation.manual(Procedure::Replace)?;
+    let step = match repair {
+        Repair::Replace(peer) => {
+            format!("replace it, so that it gets the data of {}{loss}. {replace}", peer.label()).into()
+        }
+        Repair::Join(peer) => {
+            format!("if you need it, let it join the cluster of {}{loss}. {replace}", peer.label()).into()
+        }
         // The distribution adds the member itself, and etcd refuses that while a voter does not run.
         Repair::StartAsNew(members) => match own.entry_in(members).filter(|entry| !entry.is_learner) {
             Some(entry) => NextStep::new(
-                format!("on the host of a healthy member, remove the unstarted member that blocks the join{loss}. Then join again"),
+                format!(
+                    "on the host of a healthy member, remove the unstarted member that blocks the join{loss}. Then join again"
+                ),
                 Means::EtcdtopOnHost(format!("member remove {}", entry.id)),
-            ).after(&own.setup.installation.stop_advice()),
-            None => join("a healthy member"),
+            ),
+            None => format!("let it join again{loss}. {replace}").into(),
         },
         Repair::RestoreHere(_) | Repair::RestoreOthers(_) => {
-            format!("finish the steps that etcdtop snapshot restore prints{loss}").into()
+            let restore = installation.manual(Procedure::Restore)?;
+            return Some(format!("finish the restore{loss}. {restore}").into());
         }
         _ => return None,
-    })
+    };
+    Some(step.after(&installation.stop_advice()))
 }
 
 fn add_command(own: &OwnMember) -> String {
@@ -367,7 +372,7 @@ pub(super) fn advise_new_cluster(
         Some(known) => format!("keeps revision {kept}, and loses all other writes: {known}"),
         None => format!("loses writes after revision {kept}"),
     };
-    if let Some(step) = advise_guided_recovery(evidence, &new.source, &loss) {
+    if let Some(step) = advise_managed_cluster(evidence, &new.source, &loss) {
         return step.only_if(condition);
     }
     let data_dir =
@@ -415,45 +420,33 @@ pub(super) fn advise_new_cluster(
     step.only_if(condition)
 }
 
-/// Returns `None` if etcdtop writes the new data. Otherwise the command prints a guide, which also says what to stop.
-fn advise_guided_recovery(evidence: &RepairEvidence, source: &RepairSource, loss: &str) -> Option<NextStep> {
-    let own = &evidence.own;
-    let row = own.setup.installation.row();
-    let (text, means) = match source {
-        RepairSource::OwnDb(_) if row.recover_quorum != Recovery::Etcdtop => {
-            (format!("{} from the db of this host", row.new_cluster), Means::Etcdtop("recover quorum".into()))
+/// Returns `None` unless a distribution makes the new cluster. Its manual also says what to stop.
+fn advise_managed_cluster(evidence: &RepairEvidence, source: &RepairSource, loss: &str) -> Option<NextStep> {
+    let (procedure, text) = match source {
+        RepairSource::OwnDb(_) => {
+            (Procedure::RecoverQuorum, format!("make a new cluster from the db of this host ({loss})"))
         }
-        RepairSource::Member(name, _) if row.recover_quorum != Recovery::Etcdtop => (
-            format!("on the host of {name}, {} from its db", row.new_cluster),
-            Means::EtcdtopOnHost("recover quorum".into()),
+        RepairSource::Member(name, _) => (
+            Procedure::RecoverQuorum,
+            format!("on the host of {name}, make a new cluster from its db ({loss})"),
         ),
-        _ if row.restore == Recovery::Etcdtop => return None,
         // A distribution restores no db without a checksum.
         RepairSource::File(copy) if copy.kind == CopyKind::OldData => {
             let path = quoted_path(&copy.path);
-            let stop = stop_silent_members(evidence)
-                .into_iter()
-                .chain([own.setup.installation.stop_advice()])
-                .join("; then on this host, ");
             let text = format!(
-                "{stop}; then move the present data aside, put back the data with {path} ({loss}), and run etcdtop diagnose again"
+                "with etcd stopped everywhere, move the present data aside, put back the data with {path}, \
+                 and make a new cluster from it"
             );
-            return Some(text.into());
+            (Procedure::RecoverQuorum, format!("{text} ({loss})"))
         }
-        RepairSource::File(copy) => match row.backup_format {
-            BackupFormat::Archive { command } | BackupFormat::Directory { command, .. } => {
-                let text =
-                    format!("restore the newest backup of {command} (loses all later writes). Get the steps");
-                return Some(NextStep::new(text, Means::Etcdtop("snapshot restore BACKUP".into())));
-            }
-            BackupFormat::Snapshot | BackupFormat::SnapshotOrZip => (
-                "restore the snapshot".into(),
-                Means::Etcdtop(format!("snapshot restore {}", quoted_path(&copy.path))),
-            ),
-        },
-        _ => return None,
+        RepairSource::File(copy) => (
+            Procedure::Restore,
+            format!("restore a backup: the best copy here is {} ({loss})", quoted_path(&copy.path)),
+        ),
+        RepairSource::Unknown => (Procedure::Restore, "find the last good backup, and restore it".into()),
     };
-    Some(NextStep::new(format!("{text} ({loss}). Get the steps"), means))
+    let manual = evidence.own.setup.installation.manual(procedure)?;
+    Some(format!("{text}. {manual}").into())
 }
 
 /// The new cluster has only this member, so it works whichever hosts are left.

@@ -6,9 +6,10 @@ use super::parse_urls;
 use super::urls::find_lost_listener;
 use crate::diagnose::finding::MemberKey;
 use crate::diagnose::{DiagnosisInput, FindingCollector};
+use crate::model::installation::Procedure;
 use crate::model::local_etcd::LocalEtcd;
 use crate::model::next_step::{Means, NextStep};
-use crate::model::text::{printable, shell_quoted};
+use crate::model::text::printable;
 use crate::model::{ClusterView, Endpoint, MemberView, Severity};
 
 pub(super) const RESTART_AT_ADDRESS: &str =
@@ -49,10 +50,10 @@ pub(super) fn describe_move(
     };
     let back = format!("{back}, and restart {}", etcd.installation.row().name);
     let next = if view.voter_count() == 1 {
-        format!("{back}. Or save a snapshot, and restore it here").into()
+        let text = format!("{back}. Or save a snapshot, and restore it here");
+        etcd.installation.repair_step(Procedure::Restore, text, Means::Advice)
     } else {
-        let replace = format!("member replace {} --peer-urls={}", m.argument(), shell_quoted(new.raw()));
-        NextStep::new(format!("{back}. Or let it join again"), Means::Etcdtop(replace))
+        view.replace_step(format!("{back}. Or let it join again"), m)
     };
     (format!("is at {to} now, but the member list has {from}"), next)
 }

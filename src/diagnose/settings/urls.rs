@@ -6,7 +6,6 @@ use itertools::Itertools;
 
 use super::{ConfiguredMember, configured_members, is_served, parse_urls};
 use crate::diagnose::{DiagnosisInput, FindingCollector};
-use crate::model::installation::MemberOwner;
 use crate::model::member::join_labels;
 use crate::model::settings::MemberSettings;
 use crate::model::text::printable;
@@ -128,9 +127,7 @@ pub(in crate::diagnose) fn local_client_urls(view: &ClusterView, m: &MemberView)
         .iter()
         .filter_map(|m| parse_urls(&m.peer_urls).into_iter().find(|url| !url.is_loopback()));
     // A distribution chooses the URLs. k0s uses loopback on purpose.
-    if view.installation().row().owner != MemberOwner::User
-        || hosts.map(|url| url.host().to_owned()).all_equal()
-    {
+    if view.installation().kind.is_managed() || hosts.map(|url| url.host().to_owned()).all_equal() {
         return Vec::new();
     }
     let is_local = |url: &Endpoint| {

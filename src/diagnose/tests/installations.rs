@@ -9,7 +9,7 @@ use strum::IntoEnumIterator;
 use super::{clean, diagnosed, leaderless};
 use crate::diagnose::{DiagnosisInput, Finding, FindingCollector, RULE_GROUPS, RuleId};
 use crate::model::installation::word_check::{assert_fit, foreign_words};
-use crate::model::installation::{InstallationKind, MemberOwner};
+use crate::model::installation::{InstallationKind, Procedure};
 use crate::model::local_etcd::LocalEtcd;
 use crate::model::log::{LogError, LogReport};
 use crate::model::messages::Cause;
@@ -88,7 +88,7 @@ fn each_member_state_has_the_words_of_its_kind_and_host() {
                     let sends_away =
                         ["that host", "its host", "on 10.0.0.3"].iter().any(|word| text.contains(word));
                     assert!(!(is_local && sends_away), "{kind}, {state:?}: {text}");
-                    let is_managed = is_learner && kind.row().owner != MemberOwner::User;
+                    let is_managed = is_learner && kind.is_managed();
                     assert!(!(is_managed && text.contains("member remove")), "{kind}, {state:?}: {text}");
                 }
                 texts.push((kind, text));
@@ -112,10 +112,19 @@ fn each_known_error_has_the_words_of_its_kind() {
 }
 
 #[test]
-fn lost_quorum_of_k3s_and_rke2_names_the_reset() {
-    for kind in [InstallationKind::K3s, InstallationKind::Rke2] {
-        let text = print(diagnosed(&with_kind(leaderless(1), kind)).last().unwrap());
-        assert!(text.contains("--cluster-reset") && text.ends_with("etcdtop recover quorum"), "{text}");
+fn lost_quorum_names_the_best_copy_and_the_manual_or_the_plan() {
+    for kind in InstallationKind::iter() {
+        let view = with_kind(leaderless(1), kind);
+        let text = print(diagnosed(&view).last().unwrap());
+        match view.installation().manual(Procedure::RecoverQuorum) {
+            Some(manual) => {
+                let best =
+                    if kind.row().can_inspect_host { "diagnose names" } else { "m1 has the newest data" };
+                assert!(text.contains(best), "{kind}: {text}");
+                assert!(text.ends_with(&manual.to_string()), "{kind}: {text}");
+            }
+            None => assert!(text.ends_with("etcdtop recover quorum"), "{kind}: {text}"),
+        }
     }
 }
 

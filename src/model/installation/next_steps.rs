@@ -2,16 +2,33 @@
 
 use std::fmt::Display;
 
-use super::{Installation, InstallationKind, MemberOwner, Recovery};
+use super::{Installation, InstallationKind, Manual, Procedure, Repairs};
 use crate::model::endpoint::is_loopback_url;
 use crate::model::local_etcd::CertificateFile;
 use crate::model::next_step::{Means, NextStep};
+use crate::model::revisions::format_revision;
 use crate::model::{ClusterView, Endpoint, MemberView};
 
 impl Installation {
-    /// Returns `by_distribution` if the distribution adds the members, and writes their names and URLs into etcd's flags.
+    /// Returns `by_distribution` if the kind [is managed](InstallationKind::is_managed).
     pub fn by_owner<T>(&self, by_user: T, by_distribution: T) -> T {
-        if self.row().owner == MemberOwner::User { by_user } else { by_distribution }
+        if self.kind.is_managed() { by_distribution } else { by_user }
+    }
+
+    /// Returns `None` if etcdtop has the steps of this repair.
+    pub const fn manual(&self, procedure: Procedure) -> Option<&'static Manual> {
+        match self.row().repairs {
+            Repairs::Manual(manuals) => Some(manuals.of(procedure)),
+            Repairs::Etcdtop | Repairs::Guided { .. } => None,
+        }
+    }
+
+    /// Returns the step of a repair. The manual of a distribution takes the place of `means`.
+    pub fn repair_step(&self, procedure: Procedure, text: impl Display, means: Means) -> NextStep {
+        match self.manual(procedure) {
+            Some(manual) => format!("{text}. {manual}").into(),
+            None => NextStep::new(text.to_string(), means),
+        }
     }
 
     /// Returns the words of a next step that finds the cause on other hosts. `place` is a text such as `on m2`.
@@ -42,14 +59,22 @@ impl Installation {
 
     /// Returns the step that leads to `recover quorum`. `place` is a text such as `the host of m2`.
     pub fn new_cluster_step(&self, condition: &str, place: &str) -> NextStep {
-        let text = format!("{condition}, {}", self.row().new_cluster);
+        let text = format!("{condition}, make a new cluster");
         let command = "recover quorum".into();
-        match self.row().recover_quorum {
-            Recovery::Etcdtop => NextStep::new(format!("{text} on {place}"), Means::EtcdtopOnHost(command)),
-            _ if self.row().can_inspect_host => {
-                NextStep::new(format!("{text}. Get the steps on {place}"), Means::EtcdtopOnHost(command))
+        match self.row().repairs {
+            Repairs::Etcdtop => NextStep::new(format!("{text} on {place}"), Means::EtcdtopOnHost(command)),
+            Repairs::Guided { .. } => {
+                NextStep::new(format!("{text}. Get the steps"), Means::Etcdtop(command))
             }
-            Recovery::Guided(_) => NextStep::new(format!("{text}. Get the steps"), Means::Etcdtop(command)),
+            Repairs::Manual(manuals) => {
+                let manual = manuals.of(Procedure::RecoverQuorum);
+                if self.row().can_inspect_host {
+                    format!("{text} from the best copy, which etcdtop diagnose names on {place}. {manual}")
+                        .into()
+                } else {
+                    format!("{text} from the newest data. {manual}").into()
+                }
+            }
         }
     }
 
@@ -89,6 +114,23 @@ fn kubeadm_name(file: &CertificateFile) -> Option<&'static str> {
 }
 
 impl ClusterView {
+    /// Returns the step that replaces a member. `text` is such as `replace it`.
+    pub(crate) fn replace_step(&self, text: impl Display, m: &MemberView) -> NextStep {
+        let means = match m.id {
+            Some(_) => Means::Etcdtop(format!("member replace {}", m.argument())),
+            None => Means::Advice,
+        };
+        self.installation().repair_step(Procedure::Replace, text, means)
+    }
+
+    /// Names the best copy of the data that is known without the files of a host.
+    pub(crate) fn describe_newest_member(&self) -> Option<String> {
+        let revisions = self.responding().filter_map(|m| Some((m, m.status.as_ref()?.revision)));
+        let (m, revision) = revisions.max_by_key(|(m, revision)| (*revision, !m.learner))?;
+        let revision = format_revision(revision);
+        Some(format!("of the members that respond, {} has the newest data (revision {revision})", m.label()))
+    }
+
     /// Returns where and how `diagnose --log` gets the log of a member.
     pub(crate) fn log_check_advice(&self, m: &MemberView) -> String {
         let installation = self.installation_of(m);

@@ -1,13 +1,13 @@
 //! The rows of installations on hosts where the user manages the members.
 
-use super::row::{BackupFormat, InstallationRow, MemberOwner, Recovery};
+use super::row::{InstallationRow, Repairs};
 
 /// Names no command, because a command of another kind can do harm.
 pub(super) const UNKNOWN: InstallationRow = InstallationRow {
     name: "an unknown installation",
     data_dir: None,
     can_inspect_host: true,
-    owner: MemberOwner::User,
+    repairs: Repairs::Etcdtop,
     read_log: "read etcd's log",
     print_log: None,
     find_stopper: "read the log of what starts etcd. Common causes: a probe, a timeout, a watchdog, or on Kubernetes containerd's cgroup driver",
@@ -20,11 +20,7 @@ pub(super) const UNKNOWN: InstallationRow = InstallationRow {
     rejoin_variables: Some("Or set these variables, without the flags:"),
     may_start_empty: true,
     remove_member: None,
-    recover_quorum: Recovery::Etcdtop,
-    restore: Recovery::Etcdtop,
-    backup_format: BackupFormat::Snapshot,
     renew_certificates: "renew it",
-    new_cluster: "make a new cluster",
     file_limit: "its limit of open files",
     metrics_url: None,
     embedded_in: None,

@@ -1,6 +1,7 @@
 //! The rows of installations in the pods of a Kubernetes cluster that has its own etcd.
 
-use super::row::{BackupFormat, InstallationRow, MemberOwner, Recovery};
+use super::manuals;
+use super::row::{InstallationRow, Repairs};
 
 /// The place where a `StatefulSet` sets `--initial-cluster-state`. etcd refuses to start with both the flag and the variable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,7 +39,6 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
     name: "a StatefulSet",
     data_dir: None,
     can_inspect_host: false,
-    owner: MemberOwner::User,
     read_log: "read {kubectl} logs {pod} --all-containers",
     print_log: Some("{kubectl} logs {pod} --all-containers"),
     find_stopper: "if a probe fails, correct it or give it more time: {kubectl} describe pod {pod}",
@@ -61,21 +61,21 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
     rejoin_variables: None,
     may_start_empty: true,
     remove_member: None,
-    recover_quorum: Recovery::Guided(&[
-        "Do not delete or restart a pod that still responds, and keep all volumes.",
-        "Save its data with etcdtop snapshot save, which needs no quorum. If no pod responds, use your newest snapshot.",
-        "Then etcdtop snapshot restore FILE prints the steps to a new cluster.",
-    ]),
-    restore: Recovery::Guided(&[
-        "The volumes must outlive the pods: no emptyDir, and no whenScaled: Delete. Note the replicas, and stop all pods:",
-        "  {kubectl} scale statefulset {stateful_set} --replicas=0",
-        "Mount each volume in a pod of your own, copy {file} there, and move the old data aside.",
-        "Run etcdutl snapshot restore there, with the --data-dir, --name, --initial-cluster and --initial-advertise-peer-urls of that member.",
-        "Give the files to the user of etcd, delete your own pods, and set the replicas back.",
-    ]),
-    backup_format: BackupFormat::Snapshot,
+    repairs: Repairs::Guided {
+        recover_quorum: &[
+            "Do not delete or restart a pod that still responds, and keep all volumes.",
+            "Save its data with etcdtop snapshot save, which needs no quorum. If no pod responds, use your newest snapshot.",
+            "Then etcdtop snapshot restore FILE prints the steps to a new cluster.",
+        ],
+        restore: &[
+            "The volumes must outlive the pods: no emptyDir, and no whenScaled: Delete. Note the replicas, and stop all pods:",
+            "  {kubectl} scale statefulset {stateful_set} --replicas=0",
+            "Mount each volume in a pod of your own, copy {file} there, and move the old data aside.",
+            "Run etcdutl snapshot restore there, with the --data-dir, --name, --initial-cluster and --initial-advertise-peer-urls of that member.",
+            "Give the files to the user of etcd, delete your own pods, and set the replicas back.",
+        ],
+    },
     renew_certificates: "renew it in the Secret that the pods mount",
-    new_cluster: "make a new cluster",
     file_limit: "its limit of open files",
     metrics_url: None,
     embedded_in: None,
@@ -85,27 +85,10 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
 
 pub(super) const BITNAMI: InstallationRow = InstallationRow {
     name: "Bitnami's chart",
-    owner: MemberOwner::Distribution,
+    repairs: Repairs::Manual(&manuals::BITNAMI),
     set_flag: "set {variable}={value} in extraEnvVars of the Helm values",
     set_version: "set image.tag to etcd {version} in the Helm values",
-    rejoin: &[
-        "A pod that starts after the removal can delete its old data, and join by itself. Then skip these steps.",
-        "With a chart before version 11, first set updateStrategy.type=OnDelete and initialClusterState=existing with helm upgrade.",
-        "If the pod does not exist, raise replicaCount. Else stop its etcd, move its data aside, and get a new pod, which adds itself:",
-        STOP,
-        MOVE_DATA,
-        DELETE_POD,
-    ],
-    recover_quorum: Recovery::Guided(&[
-        "Do not delete or restart any pod: with disasterRecovery.enabled, a pod that starts without a quorum deletes its data.",
-        "Save the data with etcdtop snapshot save, which needs no quorum. If no pod responds, use your newest snapshot.",
-        "Then etcdtop snapshot restore FILE prints the steps to a new cluster.",
-    ]),
-    restore: Recovery::Guided(&[
-        "Stop the clients. Copy {file} to a volume that all pods can mount.",
-        "Install the chart as a new release, so that the old volumes stay. Set startFromSnapshot.enabled, startFromSnapshot.existingClaim and startFromSnapshot.snapshotFilename.",
-        "Give the clients the address of the new release. This run does not see that release: end it with Ctrl-C.",
-    ]),
+    rejoin: &[],
     remove_member: Some(
         "lower replicaCount with helm upgrade. Otherwise its pod deletes its data, and joins again",
     ),
@@ -116,16 +99,13 @@ pub(super) const BITNAMI: InstallationRow = InstallationRow {
 /// Operators differ, and undo changes to their `StatefulSet`.
 pub(super) const OPERATOR: InstallationRow = InstallationRow {
     name: "an operator",
-    owner: MemberOwner::Operator,
+    repairs: Repairs::Manual(&manuals::OPERATOR),
     may_start_empty: false,
     remove_member: Some("lower the size in the resource of the operator"),
     stop: "stop it through the resource of the operator",
     set_flag: "set {flag} to {value} in the resource of the operator",
     set_version: "set etcd {version} in the resource of the operator",
-    rejoin: &["Let the operator create the member with an empty volume. Its manual has the steps."],
-    restore: Recovery::Guided(&[
-        "Keep the old volumes, and restore {file} as the manual of the operator says.",
-    ]),
+    rejoin: &[],
     renew_certificates: "renew it in the Secret that the resource of the operator names",
     ..STATEFUL_SET
 };

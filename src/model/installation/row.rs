@@ -1,5 +1,7 @@
 //! The columns of the table of installations.
 
+use super::manuals::Manuals;
+
 /// Lines for the user. A line that starts with two spaces is a command, or text to copy.
 pub type Guide = &'static [&'static str];
 
@@ -15,7 +17,7 @@ pub struct InstallationRow {
     pub data_dir: Option<&'static str>,
     /// Whether etcdtop can run on the host of a member and find it there.
     pub can_inspect_host: bool,
-    pub owner: MemberOwner,
+    pub repairs: Repairs,
     pub read_log: &'static str,
     /// A command that writes the log to its standard output.
     pub print_log: Option<&'static str>,
@@ -31,7 +33,7 @@ pub struct InstallationRow {
     pub set_flag: &'static str,
     /// Installs etcd `{version}`.
     pub set_version: &'static str,
-    /// Starts a member without data, after its old entry was removed. With [`MemberOwner::User`], it follows the list of flags.
+    /// Starts a member without data, after its old entry was removed. It follows the list of flags. Empty with [`Repairs::Manual`].
     pub rejoin: Guide,
     /// The sentence before the variables that can replace these flags.
     pub rejoin_variables: Option<&'static str>,
@@ -39,15 +41,8 @@ pub struct InstallationRow {
     pub may_start_empty: bool,
     /// How the distribution removes a member for good.
     pub remove_member: Option<&'static str>,
-    /// Makes a cluster from the data of a surviving member.
-    pub recover_quorum: Recovery,
-    /// Restores the snapshot `{file}`.
-    pub restore: Recovery,
-    pub backup_format: BackupFormat,
     /// `{certificate}` is kubeadm's name for it.
     pub renew_certificates: &'static str,
-    /// The short form of `recover_quorum`, for a finding.
-    pub new_cluster: &'static str,
     /// The setting that limits the open files of etcd.
     pub file_limit: &'static str,
     /// Where `/metrics` are if the client port serves only gRPC. `*` is the host of the member.
@@ -60,38 +55,13 @@ pub struct InstallationRow {
     pub hidden_members: Option<&'static str>,
 }
 
-/// The side that adds and promotes members.
+/// How a member is replaced, a lost quorum is recovered, and a snapshot is restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberOwner {
-    User,
-    /// The distribution cannot add its member if etcdtop has already added it.
-    Distribution,
-    /// It also removes them, and each operator does that in another way.
-    Operator,
-}
-
-/// The way to a new cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Recovery {
-    /// etcdtop writes the new data directory.
+pub enum Repairs {
+    /// etcdtop changes the members, and writes the new data directory.
     Etcdtop,
-    /// etcdtop changes no file. The user follows this guide.
-    Guided(Guide),
-}
-
-/// What a guided restore takes as `{file}`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BackupFormat {
-    /// A snapshot with its checksum, not compressed.
-    Snapshot,
-    SnapshotOrZip,
-    /// The `.tar.gz` that `command` writes.
-    Archive {
-        command: &'static str,
-    },
-    /// The directory that `command` writes. It has `snapshot*.db`, and an archive whose name starts with `resources`.
-    Directory {
-        command: &'static str,
-        resources: &'static str,
-    },
+    /// etcdtop changes the members, and cannot reach the files. The user follows these guides. `{file}` is the snapshot.
+    Guided { recover_quorum: Guide, restore: Guide },
+    /// The installation manages its members. Findings name its manual, and the three plans refuse.
+    Manual(&'static Manuals),
 }

@@ -6,7 +6,7 @@ use strum::IntoEnumIterator;
 use super::InstallationKind::{
     self, Bitnami, Docker, K0s, K3s, Kubeadm, OpenShift, Operator, Podman, Rke2, StatefulSet, Systemd, Talos,
 };
-use super::{MemberOwner, is_placeholder};
+use super::is_placeholder;
 
 /// Words in lower case, and the only kinds that may use them. `Unknown` and `Process` have none.
 const WORDS: &[(&[&str], &[InstallationKind])] = &[
@@ -32,9 +32,18 @@ const WORDS: &[(&[&str], &[InstallationKind])] = &[
     (&["compose"], &[Docker, Podman]),
 ];
 
-/// Advice that works against a distribution that manages the members.
-const BY_USER: &[&str] =
-    &["--initial-cluster", "--initial-advertise", "--listen-", "disable it", "member promote", "promote it"];
+/// Advice that works against a distribution that manages the members, and the plans that refuse there.
+const BY_USER: &[&str] = &[
+    "--initial-cluster",
+    "--initial-advertise",
+    "--listen-",
+    "disable it",
+    "member promote",
+    "promote it",
+    "member replace",
+    "recover quorum",
+    "snapshot restore",
+];
 
 /// Advice that needs etcdtop on the host of a member.
 const ON_HOST: &[&str] = &["diagnose on ", "diagnose there", ": run etcdtop diagnose,", "on the host of"];
@@ -71,7 +80,7 @@ pub fn foreign_words(kind: InstallationKind, text: &str) -> Vec<&'static str> {
 #[track_caller]
 pub fn assert_fit(texts: impl IntoIterator<Item = (InstallationKind, String)>) {
     let check = |(kind, text): (InstallationKind, String)| {
-        let by_user = BY_USER.iter().filter(|_| kind.row().owner != MemberOwner::User);
+        let by_user = BY_USER.iter().filter(|_| kind.is_managed());
         let on_host = ON_HOST.iter().filter(|_| !kind.row().can_inspect_host);
         let mut wrong = by_user.chain(on_host).copied().filter(|word| text.contains(word)).collect_vec();
         wrong.extend(foreign_words(kind, &text));
@@ -95,7 +104,7 @@ fn each_cell_is_filled_with_words_of_its_own_kind() {
             let own: &[&str] = match column {
                 "set_flag" => &["flag", "variable", "value"],
                 "set_version" => &["version"],
-                "restore" => &["file"],
+                "repairs" => &["file"],
                 "renew_certificates" => &["certificate"],
                 _ => &[],
             };
@@ -103,7 +112,8 @@ fn each_cell_is_filled_with_words_of_its_own_kind() {
                 .filter(|p| !fields.contains(&format!(" {p}: ")) && !own.contains(p))
                 .collect_vec();
             wrong.extend(foreign_words(kind, cell));
-            let is_empty = cell.ends_with("[],") || cell.split(' ').any(|word| word == "\"\",");
+            let is_unused = column == "rejoin" && kind.is_managed();
+            let is_empty = cell.ends_with("[],") != is_unused || cell.split(' ').any(|word| word == "\"\",");
             if is_empty || !wrong.is_empty() {
                 errors.push(format!("{kind}, {column}: {wrong:?} in {cell}"));
             }

@@ -3,7 +3,7 @@
 use strum::{EnumIter, EnumString, IntoStaticStr};
 
 use crate::model::Severity;
-use crate::model::installation::Installation;
+use crate::model::installation::{Installation, Procedure};
 
 /// Why etcd has logged a message. [`Cause::row`] describes each one.
 ///
@@ -174,7 +174,11 @@ impl Remedy {
             Self::OnPeer(text) if row.can_inspect_host => {
                 Some(format!("{text}: run etcdtop diagnose on the host of that member"))
             }
-            Self::OnHost(text) | Self::OnPeer(text) => Some(text.replace("{file_limit}", row.file_limit)),
+            Self::OnHost(text) | Self::OnPeer(text) => {
+                let manual = installation.manual(Procedure::Replace).map(|manual| format!(". {manual}"));
+                let text = text.replace("{replace_manual}", &manual.unwrap_or_default());
+                Some(text.replace("{file_limit}", row.file_limit))
+            }
             Self::Flags(by_user, by_distribution) => {
                 Some(installation.by_owner(by_user, by_distribution).into())
             }

@@ -168,7 +168,7 @@ impl Cause {
             ),
             Self::DuplicateName => EXIT.row(
                 "the cluster already has a member with the name of this node",
-                OnHost("if this host has lost its data, see etcdtop member replace --help. If it is a new host, give it another name"),
+                OnHost("if it is a new host, give it another name. If it has lost its data, replace its member{replace_manual}"),
             ),
             Self::AlreadyBootstrapped => EXIT.row(
                 "its data directory is empty or has no WAL, but the cluster knows it; if a disk is not mounted, mount it",

@@ -65,9 +65,7 @@ impl LiveCluster {
         Self {
             dialer,
             cluster: plan.cluster,
-            new_members: plan
-                .has_step(StepKind::Member)
-                .then(|| poll.follow_new_members(plan.joining_urls())),
+            new_members: plan.has_step(StepKind::Member).then(|| poll.follow_new_members()),
             poll,
             save: SaveHandle::default(),
             lock,

@@ -125,9 +125,7 @@ impl Operation {
     /// Returns whether the new member of the plan was added, and is not being promoted yet. The user must start it now.
     pub(crate) fn has_new_learner(&self) -> bool {
         let is_in_place = |(step, state): &(Step, StepState)| match step.action.member_change() {
-            Some(MemberChange::PromoteLearner { .. } | MemberChange::WaitForJoin { .. }) => {
-                *state == StepState::Pending
-            }
+            Some(MemberChange::PromoteLearner { .. }) => *state == StepState::Pending,
             _ => matches!(state, StepState::Ended(StepOutcome::Done, _)),
         };
         matches!(self.plan.request, PlanRequest::Member(_))

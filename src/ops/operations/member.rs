@@ -3,7 +3,6 @@
 pub(in crate::ops) mod call;
 pub(crate) mod checks;
 mod instructions;
-mod join;
 mod learner;
 pub(in crate::ops) mod plan;
 
@@ -73,7 +72,7 @@ impl NewMember {
     }
 }
 
-/// One call of etcd's `Cluster` service, or the wait for those of a distribution.
+/// One call of etcd's `Cluster` service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -95,10 +94,6 @@ pub enum MemberChange {
     RemoveMember {
         member: MemberId,
     },
-    /// No call: the distribution adds the member, names it and promotes it.
-    WaitForJoin {
-        peer_urls: Vec<String>,
-    },
 }
 
 impl MemberChange {
@@ -106,10 +101,7 @@ impl MemberChange {
     pub const fn member(&self) -> Option<MemberId> {
         match self {
             Self::UpdateMember { member, .. } | Self::RemoveMember { member } => Some(*member),
-            Self::AddLearner { .. }
-            | Self::AddVoter { .. }
-            | Self::PromoteLearner { .. }
-            | Self::WaitForJoin { .. } => None,
+            Self::AddLearner { .. } | Self::AddVoter { .. } | Self::PromoteLearner { .. } => None,
         }
     }
 
@@ -121,7 +113,6 @@ impl MemberChange {
             Self::PromoteLearner { .. } => "promote",
             Self::UpdateMember { .. } => "update member",
             Self::RemoveMember { .. } => "remove member",
-            Self::WaitForJoin { .. } => "join",
         }
     }
 }

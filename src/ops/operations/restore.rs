@@ -6,6 +6,7 @@
 mod checks;
 mod execution;
 mod guided;
+mod manual;
 mod old_cluster;
 mod pod_checks;
 mod repair_check;
@@ -18,6 +19,7 @@ mod wal;
 pub use checks::RestoreChecks;
 pub use execution::{RestoreAction, RestoreRun, RestoreRunError};
 pub use guided::{ExpectedCluster, GuidedRecovery, GuidedRequest};
+pub use manual::ManualRecovery;
 pub use report::RestoreReport;
 pub use request::{RestoreId, RestoreRequest};
 pub use survivor::{Survivor, SurvivorError};

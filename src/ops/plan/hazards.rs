@@ -201,7 +201,7 @@ fn advise_repair(view: &ClusterView, m: &MemberView, different_data: &[MemberId]
     match step.and_then(|step| view.member(step.action.member()?)) {
         Some(to) => format!("first move the leader: {}", command("move-leader", to)),
         None if m.learner => format!("remove it, and add it again: {}", command("member remove", m)),
-        None => format!("replace it: {}", command("member replace", m)),
+        None => view.replace_step("replace it", m).print(Reader::Shell, &view.connection),
     }
 }
 
@@ -239,9 +239,7 @@ fn classify(
         StepAction::Delete { .. } => Column::Delete,
         StepAction::CheckPerf { .. } => Column::CheckPerf,
         StepAction::Member { change } => match change {
-            MemberChange::AddLearner { .. }
-            | MemberChange::AddVoter { .. }
-            | MemberChange::WaitForJoin { .. } => {
+            MemberChange::AddLearner { .. } | MemberChange::AddVoter { .. } => {
                 own.extend(leader);
                 Column::Add
             }

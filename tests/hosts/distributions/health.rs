@@ -77,6 +77,42 @@ fn k0s_leader_is_maintained_alone_and_hosts_that_are_off_cost_the_quorum() {
     dashboard.wait("QUORUM LOST");
 }
 
+/// No controller can reach the client port of another one.
+#[test]
+fn controller_of_k0s_is_removed_only_if_it_is_down() {
+    let cluster = DistributionHosts::start(Distribution::K0s);
+    let [m1, _, m3] = &cluster.hosts;
+    m1.try_run("etcdtop member remove m3 --dry-run").expect_code(3);
+    m3.run(&Distribution::K0s.stop_command());
+    wait_until_healthy(&cluster.hosts[..2]);
+    m1.try_run("etcdtop member remove m3 --confirm m3").expect_code(0).expect_text("k0s manages the members");
+    assert_eq!(m1.run("ctl member list").lines().count(), 2);
+}
+
+#[test]
+fn k3s_without_a_quorum_gets_the_best_copy_and_the_manual() {
+    let cluster = DistributionHosts::start(Distribution::K3s);
+    let [m1, m2, m3] = &cluster.hosts;
+    m2.run("ctl put key kept; etcdtop snapshot save /root/good.db");
+    let restore = "etcdtop snapshot restore /root/good.db --dry-run";
+    m2.try_run(restore)
+        .expect_code(3)
+        .expect_text("needs no repair")
+        .expect_text("--cluster-reset-restore-path");
+    m2.try_run(&format!("{restore} --data-dir /srv/copy --name m2-5e1f0a7c"))
+        .expect_text("create the new data");
+    for host in [m1, m3] {
+        host.run("systemctl stop k3s");
+    }
+    wait_for("no leader", || m2.try_run("ctl endpoint status | grep 'no leader'").into_result());
+    for (command, code) in [("diagnose --for 0s --explain", 2), ("recover quorum --yes", 3)] {
+        m2.try_run(&format!("etcdtop {command} -o json"))
+            .expect_code(code)
+            .expect_text("from the db of this host")
+            .expect_text("k3s server --cluster-reset. First read https://docs.k3s.io/");
+    }
+}
+
 #[test]
 fn nospace_behind_a_firewall_ends_one_host_at_a_time() {
     let cluster = DistributionHosts::start(Distribution::K3s);

@@ -1,5 +1,6 @@
 //! etcdtop recognises each distribution on its host, whether etcd runs, is damaged, or has lost its whole directory.
 
+use etcdtop::model::installation::{Installation, InstallationKind, Procedure};
 use serde_json::Value;
 
 use super::{Distribution, DistributionHosts};
@@ -32,13 +33,24 @@ fn damage_and_loss_are_named(distribution: Distribution, log: &str) {
 
     let (stop, data) = (distribution.stop_command(), distribution.data_dir());
     host.run(&format!("{stop}; mv {data} /root/data"));
-    let replace = format!("member replace {}", distribution.member_name(host));
-    expect_finding(host, distribution, &["lacks its data", &replace]);
+    let kind: InstallationKind = distribution.name().parse().unwrap();
+    let manual = |procedure| Installation::from(kind).manual(procedure).unwrap().url;
+    let replace = manual(Procedure::Replace);
+    expect_finding(host, distribution, &["lacks its data", "gets the data of m", replace]);
 
     let service = distribution.service();
     host.run(&format!("mv /root/data {data}; dd if=/dev/zero of={data}/member/snap/db bs=4k count=2 conv=notrunc; systemctl start {service}"));
     wait_for("the second crash", || host.try_run("sed -n 2p /var/log/*.exits | grep .").into_result());
-    expect_finding(host, distribution, &["db is damaged", log, &replace]);
+    expect_finding(host, distribution, &["db is damaged", log, replace]);
+
+    let command = format!("etcdtop member replace {} --dry-run", distribution.member_name(host));
+    cluster.hosts[1].try_run(&command).expect_code(3).expect_text(replace);
+    // The refusal of the wrong repair names the right one.
+    host.try_run("etcdtop recover quorum --yes")
+        .expect_code(3)
+        .expect_text(manual(Procedure::RecoverQuorum))
+        .expect_text("The repair that loses least")
+        .expect_text(replace);
 }
 
 #[test]

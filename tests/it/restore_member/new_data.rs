@@ -3,9 +3,13 @@
 use std::fs;
 
 use etcd_client::{AlarmAction, AlarmType, Client};
+use etcdtop::model::installation::{Installation, InstallationKind, Procedure};
+use serde_json::json;
+use strum::IntoEnumIterator;
 
 use super::single_member::SingleMember;
 use super::{ALONE, POD, RestoreHost, etcdutl};
+use crate::cli::{json, run_with};
 use crate::restore::NAMESPACE;
 use crate::support::cluster::NEWEST;
 use crate::support::operate::fill;
@@ -124,26 +128,73 @@ async fn k3s_is_restored_only_if_its_etcd_is_external() {
     fs::create_dir_all(member.host.path("server/db/etcd")).unwrap();
     let embedded = "--data-dir=@/server/db/etcd --initial-cluster=m1=http://127.0.0.1:2380 --dry-run";
     member.host.expect(embedded, 3, "--installation");
-    member.host.expect(&format!("{embedded} --installation=k3s"), 2, "--initial-cluster does not work");
-    let guided = "--data-dir=@/server/db/etcd --installation=k3s --dry-run";
-    member.host.expect(guided, 0, "--cluster-reset-restore-path");
+    member.host.expect(&format!("{embedded} --installation=k3s"), 3, "--cluster-reset-restore-path");
     let (report, _) = member.restore("--yes");
     member.restart().await;
     assert!(report["revision"].as_i64().unwrap() > 1_000_000_000 && member.has_restored_data(&report));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn openshift_is_referred_to_its_own_restore() {
+async fn each_distribution_is_referred_to_its_manual_unless_the_directory_is_new() {
+    use InstallationKind::{Bitnami, K0s, K3s, OpenShift, Operator, Rke2, StatefulSet, Talos};
+
     let mut member = SingleMember::newest().await;
     member.put("/kubernetes.io/namespaces/default", "a");
     member.save("prod.db");
     member.stop();
-    member.host.expect("--installation=openshift --dry-run", 3, "cluster-backup.sh");
-    member.host.expect(
-        &format!("{} --installation=openshift --dry-run", member.flags),
-        0,
-        "create the new data",
-    );
+    for kind in InstallationKind::iter() {
+        let flags = format!("--installation={kind} --dry-run");
+        let recover = |flag: &str| {
+            let kind = format!("--installation={kind}");
+            member.host.with_command("", |_, env| run_with(&["recover", "quorum", &kind, flag], env))
+        };
+        let manual = |procedure| Installation::from(kind).manual(procedure).unwrap().to_string();
+        let is_managed = [K3s, Rke2, K0s, OpenShift, Talos, Bitnami, Operator].contains(&kind);
+        assert_eq!(kind.is_managed(), is_managed, "{kind}");
+        if is_managed {
+            member.host.expect(&flags, 3, &manual(Procedure::Restore));
+            let report =
+                json(&member.host.expect(&format!("--installation={kind} --yes -o json"), 3, "diagnose"));
+            assert!(report["steps"] == json!([]) && report["guide"] == json!([]), "{report:#}");
+            for refused in [recover("--dry-run"), recover("--yes")] {
+                let text = refused.all();
+                assert!(refused.code == 3 && text.contains(&manual(Procedure::RecoverQuorum)), "{text}");
+            }
+        } else if kind == StatefulSet {
+            member.host.expect(&flags, 0, "--replicas=0");
+            member.host.expect(&format!("{flags} --static-pods"), 2, "--static-pods does not work");
+            let text = recover("--dry-run").all();
+            assert!(text.contains("keep all volumes"), "{text}");
+        }
+        member.host.expect(&format!("{} {flags}", member.flags), 0, "create the new data");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn guided_restore_of_a_stateful_set_accepts_only_the_data_of_the_snapshot() {
+    let mut member = SingleMember::newest().await;
+    member.put("key", "kept");
+    member.save("prod.db");
+    member.put("key", "lost");
+    let endpoints = member.cluster.endpoints_text();
+    let flags = format!("--installation=statefulset --endpoints={endpoints} --confirm=m1");
+
+    let mut guide = member.host.start(&flags);
+    guide.wait("waiting for the new cluster");
+    member.stop();
+    member.restore("--confirm=m1");
+    member.restart().await;
+    guide.wait("The new cluster has a leader, and revision 2");
+    assert!(guide.exit().success());
+
+    // The user forgets the restore, so the member starts an empty cluster.
+    let mut guide = member.host.start(&flags);
+    guide.wait("waiting for the new cluster");
+    member.stop();
+    fs::remove_dir_all(member.cluster.directory().join("m1/member")).unwrap();
+    member.restart().await;
+    guide.wait("must have at least 2");
+    assert!(!guide.exit().success());
 }
 
 #[tokio::test(flavor = "multi_thread")]

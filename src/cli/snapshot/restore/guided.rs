@@ -1,6 +1,5 @@
-//! `snapshot restore` and `recover quorum` on an installation that has its own tools for them.
+//! `snapshot restore` and `recover quorum` for a `StatefulSet`.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,59 +14,15 @@ use crate::cli::exit::Exit;
 use crate::cli::output::write_stderr;
 use crate::config::Settings;
 use crate::etcd::ConnectionOptions;
-use crate::host::data_dir::resolve;
-use crate::host::{EtcdSetup, HostFiles};
-use crate::model::installation::{Installation, InstallationKind, Recovery};
 use crate::model::revisions::format_revision;
 use crate::model::text::{printable, wrap};
 use crate::model::{ClusterView, MemberStatus};
 use crate::ops::operations::restore::{ExpectedCluster, GuidedRecovery, GuidedRequest};
 use crate::ops::plan::CheckResult;
-use crate::poll::survey::SurveyOptions;
-use crate::poll::{ClusterPoller, PollOptions, known_members, remembered_installation};
+use crate::poll::{ClusterPoller, PollOptions, known_members};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(3600);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Returns `None` if etcdtop writes the new data itself. `file` is `None` for `recover quorum`.
-pub(in crate::cli) fn request(
-    settings: &Settings,
-    file: Option<&Path>,
-    data_dir: Option<&Path>,
-    name: Option<&str>,
-) -> Option<GuidedRequest> {
-    let setup = HostFiles::this().stored_setups().next().filter(|_| settings.pods.is_none());
-    let local = setup.as_ref().map(|setup| setup.installation().kind);
-    let kind = settings
-        .chosen_installation()
-        .or(Some(settings.installation_kind()).filter(|kind| *kind != InstallationKind::Unknown))
-        .or(local.filter(|_| settings.is_for_this_host()))
-        .or_else(|| Some(remembered_installation(settings)?.kind))
-        .or(local)?;
-    let row = kind.row();
-    let Recovery::Guided(guide) = (if file.is_some() { row.restore } else { row.recover_quorum }) else {
-        return None;
-    };
-    // Endpoints that the user has chosen can be those of another cluster.
-    let mut setup = setup.filter(|_| local == Some(kind) && settings.is_for_this_host());
-    let mut installation = setup.as_ref().map_or_else(|| kind.into(), EtcdSetup::installation);
-    let own_dir = installation.data_dir.as_deref().map(resolve);
-    if let Some(named) = data_dir.map(resolve).filter(|named| Some(named) != own_dir.as_ref()) {
-        if !kind.is_own_data_dir(&named) {
-            return None;
-        }
-        setup = None;
-        installation = Installation { data_dir: Some(named), ..kind.into() };
-    }
-    Some(GuidedRequest {
-        installation,
-        guide,
-        file: file.map(resolve),
-        name: name.map(Into::into),
-        setup,
-        survey: SurveyOptions::new(settings),
-    })
-}
 
 pub(in crate::cli) async fn run(
     settings: &Settings,
@@ -75,10 +30,10 @@ pub(in crate::cli) async fn run(
     request: GuidedRequest,
 ) -> Result<Exit> {
     // An etcd that happens to run on a laptop is not the cluster.
-    let has_endpoints = request.setup.is_some() || !settings.is_for_this_host();
+    let has_endpoints = !settings.is_for_this_host();
     let access = has_endpoints.then(|| access(settings)).transpose()?;
     let view = first_view(settings, access.as_ref()).await?;
-    let mut recovery = Box::pin(GuidedRecovery::new(request, &view)).await;
+    let mut recovery = GuidedRecovery::new(request, &view);
     check_read_only(settings, args, &mut recovery.checks);
     let mut report = recovery.report();
     let plan = format_plan(&report, args);

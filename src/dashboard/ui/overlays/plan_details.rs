@@ -51,7 +51,7 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
     let instructions =
         plan.instructions.iter().flat_map(|line| wrap_instruction(line, columns.saturating_sub(2)));
     let instructions = instructions.map(|line| (format!("  {line}"), theme.text)).collect();
-    let heading = plan.instructions_heading().to_uppercase();
+    let heading = "WHEN THE MEMBER HAS BEEN ADDED".to_owned();
     let parts = [
         ("EFFECT", effects),
         ("CHECKS", checks),

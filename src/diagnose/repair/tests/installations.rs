@@ -7,8 +7,8 @@ use super::world::{DataState, Link, World};
 use crate::diagnose::repair::choice::{NewCluster, RepairSource};
 use crate::diagnose::repair::{Repair, RepairChoice, advise, alternatives};
 use crate::model::Revision;
-use crate::model::installation::InstallationKind;
 use crate::model::installation::word_check::assert_fit;
+use crate::model::installation::{Installation, InstallationKind, Procedure};
 use crate::model::next_step::{ConnectionFlags, Reader};
 use crate::model::repair::{CopyKind, DataCopy, OwnRole, RepairEvidence, UnusedData};
 
@@ -68,4 +68,34 @@ fn each_repair_has_the_words_of_its_kind() {
         texts.extend(steps.map(|next| (kind, next.print(Reader::Shell, &ConnectionFlags::default()))));
     }
     assert_fit(texts);
+}
+
+#[test]
+fn repair_of_a_distribution_names_the_best_copy_and_the_manual() {
+    let hosts = super::world(&[(DataState::Good, true, Link::Open); 3]);
+    let mut evidence = World { snapshot: Some(5), ..hosts }.observe(0);
+    let file = evidence.copies[0].path.display().to_string();
+    let peer = evidence.peers[0].label().to_string();
+    let kinds = InstallationKind::iter().filter(|kind| kind.is_managed());
+    for (kind, repair) in iproduct!(kinds, all_repairs(&evidence)) {
+        let (procedure, best) = match &repair {
+            Repair::Replace(_) | Repair::Join(_) => (Procedure::Replace, peer.as_str()),
+            Repair::NewCluster(new) => match &new.source {
+                RepairSource::OwnDb(_) => (Procedure::RecoverQuorum, "the db of this host"),
+                RepairSource::Member(..) => (Procedure::RecoverQuorum, "m2"),
+                RepairSource::File(copy) if copy.kind == CopyKind::OldData => {
+                    (Procedure::RecoverQuorum, &*file)
+                }
+                RepairSource::File(_) => (Procedure::Restore, &*file),
+                RepairSource::Unknown => (Procedure::Restore, "last good backup"),
+            },
+            _ => continue,
+        };
+        let installation = Installation::from(kind);
+        let manual = installation.manual(procedure).unwrap().to_string();
+        evidence.own.setup.installation = installation;
+        let next = advise(&evidence, &RepairChoice { repair, losses: Vec::new(), unknown: Vec::new() });
+        let text = next.print(Reader::Shell, &ConnectionFlags::default());
+        assert!(text.contains(best) && text.ends_with(&manual), "{kind}: {text}");
+    }
 }

@@ -77,7 +77,6 @@ impl MemberSim {
                     m.state = MemberState::NoLeader;
                 }
             }
-            MemberChange::WaitForJoin { .. } => panic!("a wait sends nothing"),
             MemberChange::RemoveMember { member } => {
                 assert!(*member != NEW_ID && Some(*member) != self.view.leader);
                 members.retain(|m| m.id != Some(*member));

@@ -50,7 +50,6 @@ pub(in crate::ops) async fn send(
             connection.update_member(permit, *member, peer_urls).await
         }
         MemberChange::RemoveMember { member } => connection.remove_member(permit, *member).await,
-        MemberChange::WaitForJoin { .. } => Ok(()),
     }?;
     Ok(StepStats::default())
 }

@@ -7,6 +7,8 @@ use itertools::Itertools;
 
 use super::{MemberChange, MemberRequest, NewMember};
 use crate::model::endpoint::is_loopback_url;
+use crate::model::installation::Procedure;
+use crate::model::next_step::Reader;
 use crate::model::settings::DEFAULT_PEER_URL;
 use crate::model::units::thousands;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView, Outage, UntrustedText};
@@ -75,9 +77,7 @@ impl fmt::Display for LearnerState {
 pub(in crate::ops) fn is_applied(change: &MemberChange, view: &ClusterView) -> bool {
     match change {
         MemberChange::AddLearner { peer_urls } => member_at(view, peer_urls).is_some_and(|m| m.learner),
-        MemberChange::AddVoter { peer_urls }
-        | MemberChange::PromoteLearner { peer_urls }
-        | MemberChange::WaitForJoin { peer_urls } => {
+        MemberChange::AddVoter { peer_urls } | MemberChange::PromoteLearner { peer_urls } => {
             member_at(view, peer_urls).is_some_and(MemberView::is_voter)
         }
         MemberChange::UpdateMember { member, peer_urls } => listed(view, *member).is_some_and(|m| {
@@ -116,7 +116,9 @@ pub(in crate::ops) fn check_before(
     change: &MemberChange,
 ) -> Condition {
     if let Some(outage @ Outage::QuorumLost { .. }) = view.outage() {
-        let recover = if view.installation().row().can_inspect_host {
+        let recover = if let Some(manual) = view.installation().manual(Procedure::RecoverQuorum) {
+            format!("make a new cluster. {manual}")
+        } else if view.installation().row().can_inspect_host {
             view.connection.etcdtop_on_host("recover quorum").map_or("restore a snapshot".into(), |command| {
                 format!("run on the host of a member that is left: {command}")
             })
@@ -135,7 +137,6 @@ pub(in crate::ops) fn check_before(
 /// Returns whether the step leaves the quorum as safe as it is, whatever the health of the other members.
 fn takes_no_vote(change: &MemberChange, view: &ClusterView) -> bool {
     match change {
-        MemberChange::WaitForJoin { .. } => true,
         MemberChange::RemoveMember { member } => !listed(view, *member).is_some_and(may_be_healthy_voter),
         _ => false,
     }
@@ -164,11 +165,10 @@ fn keeps_quorum(change: &MemberChange, view: &ClusterView) -> Condition {
             "the quorum would be lost until the second voter runs",
             "add it as a learner, without --voter",
         ),
-        MemberChange::WaitForJoin { peer_urls } if member_at(view, peer_urls).is_some() => Met,
         // Two or more healthy voters are still a quorum with one more.
-        MemberChange::AddLearner { peer_urls }
-        | MemberChange::AddVoter { peer_urls }
-        | MemberChange::WaitForJoin { peer_urls } => can_add(view, peer_urls),
+        MemberChange::AddLearner { peer_urls } | MemberChange::AddVoter { peer_urls } => {
+            can_add(view, peer_urls)
+        }
         MemberChange::PromoteLearner { peer_urls } => check_learner(view, peer_urls),
         MemberChange::UpdateMember { member, peer_urls } => can_update(view, *member, peer_urls, quorum),
         MemberChange::RemoveMember { member } => listed(view, *member).map_or(Met, |m| can_remove(view, m)),
@@ -179,13 +179,14 @@ fn keeps_quorum(change: &MemberChange, view: &ClusterView) -> Condition {
 
 /// Refuses a new member at the peer URL of `owner`. If that member is down, the user probably wants to give it new data.
 pub(super) fn url_is_taken(view: &ClusterView, owner: &MemberView) -> Refusal {
-    let command = |verb: &str| member_command(view, verb, owner);
     let next = match owner {
         _ if owner.state.is_healthy() => "choose another".into(),
         _ if owner.learner || !has_started(owner) => {
-            format!("start it, or first remove it: {}", command("remove"))
+            format!("start it, or first remove it: {}", member_command(view, "remove", owner))
         }
-        _ => format!("if it has lost its data, replace it: {}", command("replace")),
+        _ => view
+            .replace_step("if it has lost its data, replace it", owner)
+            .print(Reader::Shell, &view.connection),
     };
     Refusal::new(format!("{} has this peer URL", owner.label()), next)
 }
@@ -251,7 +252,7 @@ pub(super) fn check_learner(view: &ClusterView, peer_urls: &[String]) -> Conditi
         LearnerState::NeverStarted if m.id.is_some_and(|id| view.separate_new_members.contains(&id)) => {
             not_yet(
                 format!(
-                    "{}: never started in this cluster; its etcd runs as a separate cluster. Stop it, move its data aside, and start it with the printed flags",
+                    "{}: never started in this cluster; its etcd runs as a separate cluster. Stop it, move its data aside, and start it as the plan says",
                     m.label()
                 ),
                 "wait until it has caught up",
@@ -349,9 +350,7 @@ pub(in crate::ops) fn resolve(lost: &LostCall<'_>, change: &MemberChange) -> Opt
 pub(super) fn finished_reason(request: &MemberRequest, view: &ClusterView) -> Option<String> {
     let voter = |m: &MemberView| m.is_voter().then(|| format!("{} is already a voter", m.label()));
     let joined = |new: &NewMember| {
-        // A distribution chooses the name.
-        let has_name = |m: &MemberView| view.installation().by_owner(m.name.raw() == new.name, true);
-        member_at(view, &new.peer_urls).filter(|m| has_name(m) && m.state.is_healthy())
+        member_at(view, &new.peer_urls).filter(|m| m.name.raw() == new.name && m.state.is_healthy())
     };
     match request {
         MemberRequest::Add { new, .. } | MemberRequest::AddVoter { new } => voter(joined(new)?),

@@ -4,7 +4,7 @@ use itertools::Itertools;
 
 use super::NewMember;
 use super::checks::{has_started, member_at};
-use crate::model::installation::MemberOwner;
+use crate::model::installation::Procedure;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::{ClusterView, MemberView};
 
@@ -22,10 +22,8 @@ pub(super) fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
     let pod = view.connection.pods.as_ref().and_then(|pods| pods.endpoint_of(&new.name, &learner.peer_urls));
     installation.pod = pod.map(|endpoint| endpoint.host().to_owned());
     let (row, name) = (installation.row(), printable(&new.name));
-    let guide = installation.rejoin_guide();
-    if row.owner != MemberOwner::User {
-        let place = row.can_inspect_host.then(|| installation.fill("On the host {host}:", &[]));
-        return place.into_iter().chain(guide).collect();
+    if let Some(manual) = installation.manual(Procedure::Replace) {
+        return vec![format!("Start {name} without data, as this page says: {}", manual.url)];
     }
     // etcd matches the other members by their URLs. Their names only have to differ.
     let name_of = |m: &MemberView| match m.id {
@@ -62,6 +60,6 @@ pub(super) fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
         lines.push(sentence.into());
         lines.extend(flags.iter().map(|(flag, value)| format!("  ETCD_{}={value}", variable(flag))));
     }
-    lines.extend(guide);
+    lines.extend(installation.rejoin_guide());
     lines
 }

@@ -10,7 +10,7 @@ use crate::ops::engine::state::{Engine, WaitError};
 use crate::ops::plan::conditions::{Condition, Refusal, lag};
 
 /// The wait can take hours, so it polls and reports less often than the others.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 impl<C: ClusterApi> Engine<'_, C> {

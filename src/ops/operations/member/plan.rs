@@ -1,8 +1,6 @@
 //! Plans changes of the member list. Each step is checked against the cluster that the steps before it will leave, so a replacement
 //! removes nothing if the new member cannot be added.
 
-mod managed;
-
 use itertools::Itertools;
 
 use super::checks::{
@@ -10,14 +8,13 @@ use super::checks::{
     url_is_taken,
 };
 use super::instructions::{instructions, is_plain_name};
-use super::join::may_be_joining;
 use super::{MemberChange, MemberRequest, NewMember};
 use crate::diagnose::repair::{
     Repair, TWO_CLUSTERS, advise, choose_repair, describe_losses, repair_evidence,
 };
-use crate::model::installation::{InstallationKind, MemberOwner};
+use crate::model::installation::{InstallationKind, Manual, Procedure};
 use crate::model::known_defects::Release;
-use crate::model::next_step::Reader;
+use crate::model::next_step::{Means, Reader};
 use crate::model::text::{printable, shell_quoted};
 use crate::model::upgrade::release_of;
 use crate::model::{ClusterView, MemberId, MemberState, MemberView};
@@ -47,7 +44,10 @@ impl PlanBuilder<'_> {
         if let Some(reason) = finished_reason(request, view) {
             return Err(PlanError::NothingToDo(reason));
         }
-        if self.block_for_owner(request) {
+        if let MemberRequest::Replace { member, name, .. } = request
+            && let Some(manual) = view.installation().manual(Procedure::Replace)
+        {
+            self.refuse_replacement(*member, name, manual);
             return Ok(());
         }
         let find = |id| listed(view, id).ok_or_else(|| PlanError::from(removed(view, id)));
@@ -72,13 +72,6 @@ impl PlanBuilder<'_> {
             MemberRequest::Remove { member, .. } => {
                 let m = find(*member)?;
                 planner.remove(*member, m);
-                let installation = view.installation_of(m);
-                if let Some(advice) = installation.row().remove_member.filter(|_| m.is_voter()) {
-                    let (owner, advice) = (installation.row().name, installation.fill(advice, &[]));
-                    planner
-                        .builder
-                        .warn(format!("{owner} manages the members: to remove it for good, {advice}"));
-                }
                 let effect = if has_started(m) {
                     "The member leaves the cluster, and its process stops."
                 } else {
@@ -90,11 +83,56 @@ impl PlanBuilder<'_> {
                 ("Replacement", name.clone(), planner.replace(*member, new)?)
             }
         };
+        self.warn_of_owner(request);
         let quorum = format!("Now {}.", describe_quorum(view));
         self.plan.title = format!("{title} of member {}", printable(&name));
         self.plan.subject = Subject::members([printable(&name).into_owned()]);
         self.plan.consequences.splice(..0, [effect, quorum]);
         Ok(())
+    }
+
+    /// Without a quorum, another procedure is needed.
+    fn refuse_replacement(&mut self, member: MemberId, name: &str, manual: &Manual) {
+        let view = self.input.view;
+        self.plan.title = format!("Replacement of member {}", printable(name));
+        self.plan.subject = Subject::members([printable(name).into_owned()]);
+        let reason = format!("etcdtop does not replace a member of {}", view.installation().row().name);
+        self.block(reason, manual.to_string());
+        if view.outage().is_some() {
+            let condition = check_before(self.plan.cluster, view, &MemberChange::RemoveMember { member });
+            self.require(condition, "the cluster has a leader");
+        }
+        // A member that responds could be named as the best copy for its own replacement.
+        if view.responding().all(|m| m.id != Some(member))
+            && let Some(newest) = view.describe_newest_member()
+        {
+            self.add_consequence(format!("The best copy: {newest}."));
+        }
+        if let Some(m) = listed(view, member) {
+            self.stop_check(m);
+        }
+    }
+
+    /// A distribution does not know of the change, and can undo it.
+    fn warn_of_owner(&mut self, request: &MemberRequest) {
+        let view = self.input.view;
+        let Some(manual) = view.installation().manual(Procedure::Replace) else { return };
+        let risk = match request {
+            MemberRequest::Add { .. } | MemberRequest::AddVoter { .. } => {
+                format!(
+                    "it adds them itself, and can fail if a member is already listed. First read {}",
+                    manual.url
+                )
+            }
+            MemberRequest::Remove { member, .. } => {
+                let Some(m) = listed(view, *member).filter(|m| m.is_voter()) else { return };
+                let installation = view.installation_of(m);
+                let Some(advice) = installation.row().remove_member else { return };
+                format!("to remove it for good, {}", installation.fill(advice, &[]))
+            }
+            _ => format!("do this only if its manual says so. First read {}", manual.url),
+        };
+        self.warn(format!("{} manages the members: {risk}", view.installation().row().name));
     }
 
     /// The member that is removed is on this host, so its data is known.
@@ -276,8 +314,12 @@ impl MemberPlanner<'_, '_> {
         self.builder.plan.confirm_name = name_to_type(&name, &member.to_string());
         self.builder.plan.confirm_reason =
             Some(format!("{name} can be cut off until it listens at the new URL"));
+        let settings = self
+            .expected
+            .installation()
+            .by_owner("--listen-peer-urls and --initial-advertise-peer-urls", "address");
         format!(
-            "The other members will connect to the new URL. Afterwards restart {name} with the new --listen-peer-urls and --initial-advertise-peer-urls."
+            "The other members will connect to the new URL. Afterwards restart {name} with the new {settings}."
         )
     }
 
@@ -286,18 +328,14 @@ impl MemberPlanner<'_, '_> {
         let first = match (listed(view, member), member_at(view, &new.peer_urls)) {
             // The learner may be the new member of a replacement that another host has started.
             (Some(m), _) if m.learner => {
-                let promote: String = view.installation().learner_advice("promote it");
-                let reason = format!("{} is a learner: {promote}, or remove it", m.label());
+                let reason = format!("{} is a learner: promote it, or remove it", m.label());
                 return Err(PlanError::Impossible(reason));
             }
             (Some(m), _) => {
                 self.remove(member, m);
-                self.address_check(m, new);
                 "Removes the old member."
             }
-            (None, Some(m @ MemberView { learner: false, id: Some(id), .. }))
-                if view.installation().by_owner(true, !may_be_joining(m)) =>
-            {
+            (None, Some(MemberView { learner: false, id: Some(id), .. })) => {
                 let reason = format!(
                     "member {member} was removed, and voter {id} has the new peer URL: to replace that one, name it by its id"
                 );
@@ -338,9 +376,6 @@ impl MemberPlanner<'_, '_> {
     }
 
     fn add(&mut self, new: &NewMember, role: JoinAs) -> String {
-        if self.expected.installation().row().owner != MemberOwner::User {
-            return self.join(new);
-        }
         self.ensure_added(new, role);
         let effect = match role {
             JoinAs::Voter => {
@@ -350,7 +385,7 @@ impl MemberPlanner<'_, '_> {
                 }
                 "The new member counts for the quorum at once, before you have started it."
             }
-            JoinAs::Learner => "The new member is a learner, without a vote, until you promote it.",
+            JoinAs::Learner => "The new member is a learner, without a vote, until its promotion.",
             JoinAs::LearnerThenVoter => {
                 self.promote(&new.name, &new.peer_urls);
                 "Waits until you have started the new member as a learner, and promotes it when it has caught up."
@@ -365,14 +400,14 @@ impl MemberPlanner<'_, '_> {
         if let Some(other) =
             namesake.filter(|m| is_plain_name(name) && Some(*m) != member_at(&self.expected, peer_urls))
         {
-            let replace = self
-                .expected
-                .connection
-                .etcdtop(&format!("member replace {} --peer-urls={urls}", other.argument()));
             let next = if other.state.is_healthy() || other.learner {
                 "choose another".into()
             } else {
-                format!("if the new member takes its place, run {replace}")
+                let replace =
+                    Means::Etcdtop(format!("member replace {} --peer-urls={urls}", other.argument()));
+                let text = "if the new member takes its place, replace it";
+                let step = self.expected.installation().repair_step(Procedure::Replace, text, replace);
+                step.print(Reader::Shell, &self.expected.connection)
             };
             self.builder.block(format!("another member has the name {name}"), next);
         }
@@ -440,11 +475,10 @@ fn is_peer_url(url: &str) -> bool {
 }
 
 impl PastOperation {
-    /// Returns whether it has promoted the learner with these peer URLs, or has seen a distribution do that.
+    /// Returns whether it has promoted the learner with these peer URLs.
     pub(crate) fn has_promoted(&self, peer_urls: &[String]) -> bool {
         let promotion = MemberChange::PromoteLearner { peer_urls: peer_urls.to_vec() };
-        let join = MemberChange::WaitForJoin { peer_urls: peer_urls.to_vec() };
-        self.has_done(|action| [Some(&promotion), Some(&join)].contains(&action.member_change()))
+        self.has_done(|action| action.member_change() == Some(&promotion))
     }
 
     pub(in crate::ops) fn is_started_replacement(&self) -> bool {

@@ -129,7 +129,7 @@ impl RestoreChecks {
         if restore.platform.manager_of(&restore.data.path).is_some() {
             self.block(
                 "a distribution of Kubernetes manages this data directory",
-                "name it with --installation, to get its own steps",
+                "name it with --installation, to get its manual",
             );
         }
         if restore.metadata.as_ref().is_some_and(|metadata| metadata.verified == Verification::DrillFailed) {

@@ -33,7 +33,7 @@ pub struct RestoreReport {
     /// The text shows these lines only with `--explain`.
     pub details: Vec<String>,
     pub steps: Vec<&'static str>,
-    /// The steps for the user, if the installation has its own tools.
+    /// The steps for the user, if etcd runs in a `StatefulSet`.
     pub guide: Vec<String>,
     pub checks: Vec<PreflightCheck>,
     pub steps_done: usize,

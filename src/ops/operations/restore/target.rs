@@ -13,7 +13,7 @@ use super::wal::WalSetting;
 use crate::host::data_dir::{DataDir, RestoreStage, resolve};
 use crate::host::static_pods::{API_SERVER, ETCD, MANIFEST_DIRECTORY, StaticPods};
 use crate::host::{DataReader, EtcdSettings, HostFiles, PodManifest, SettingsError};
-use crate::model::installation::{Installation, InstallationKind, Recovery};
+use crate::model::installation::{Installation, InstallationKind, Repairs};
 use crate::model::text::{quoted_path, shell_quoted};
 use crate::model::upgrade::MemberRecord;
 use crate::model::{ClusterId, MemberId, Revision};
@@ -28,7 +28,7 @@ use crate::snapshot::{
 #[derive(Debug, Error)]
 pub enum RestoreError {
     #[error(
-        "the data directory is unknown: on the host of a member, use --data-dir; elsewhere, use --installation KIND to get the steps"
+        "the data directory is unknown: on the host of a member, use --data-dir; elsewhere, use --installation KIND to get the steps or the manual"
     )]
     UnknownDataDirectory,
     #[error("choose the container: {}", .0.iter().map(|(name, path)| format!("--data-dir={} for {}", quoted_path(path), shell_quoted(name))).collect::<Vec<_>>().join(", "))]
@@ -263,7 +263,7 @@ impl MemberRestore {
             HostFiles::this().stored_setups().find(|setup| setup.path("data-dir").is_some_and(is_own));
         let setup = setup.or_else(|| HostFiles::this().container_with_data(&self.data.path));
         let found = setup.map(|setup| setup.installation()).unwrap_or_default();
-        let chosen = self.request.installation.filter(|kind| kind.row().restore == Recovery::Etcdtop);
+        let chosen = self.request.installation.filter(|kind| kind.row().repairs == Repairs::Etcdtop);
         Installation { kind: chosen.unwrap_or(found.kind), ..found }
     }
 

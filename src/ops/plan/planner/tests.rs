@@ -4,10 +4,10 @@ use itertools::iproduct;
 use strum::IntoEnumIterator;
 
 use crate::model::installation::word_check::assert_fit;
-use crate::model::installation::{InstallationKind, Recovery};
+use crate::model::installation::{InstallationKind, Procedure, Repairs};
 use crate::model::{ClusterView, MemberState};
 use crate::ops::operations::member::{MemberRequest, NewMember};
-use crate::ops::plan::PlanRequest;
+use crate::ops::plan::{CheckResult, Plan, PlanRequest};
 use crate::testing::{cluster_without_findings, replace_request, with_state};
 
 fn requests(view: &ClusterView) -> Vec<PlanRequest> {
@@ -50,11 +50,56 @@ fn each_plan_has_the_words_of_its_kind() {
             let lines = plan.checks.into_iter().map(|check| check.line);
             texts.extend(lines.chain(plan.consequences).chain(plan.instructions).map(|line| (kind, line)));
         }
-        for recovery in [kind.row().recover_quorum, kind.row().restore] {
-            let Recovery::Guided(guide) = recovery else { continue };
+        let Repairs::Guided { recover_quorum, restore } = kind.row().repairs else { continue };
+        for guide in [recover_quorum, restore] {
             let lines = view.installation_of(&view.members[2]).guide(guide, &[("file", "/last.db")]);
             texts.extend(lines.into_iter().map(|line| (kind, line)));
         }
     }
     assert_fit(texts);
+}
+
+fn plan_for(view: &ClusterView, request: &PlanRequest) -> Plan {
+    super::plan(request, super::PlanInput::new(view, "prod", "key")).unwrap()
+}
+
+#[test]
+fn replacement_is_refused_with_the_manual_if_the_kind_has_one() {
+    for kind in InstallationKind::iter() {
+        let mut view = with_state(cluster_without_findings(3), 2, MemberState::Refused, "why");
+        view.connection.installation = kind;
+        let plan = plan_for(&view, &replace_request(&view.members[2]));
+        let blocked = plan.blocking_checks().next();
+        match view.installation().manual(Procedure::Replace) {
+            Some(manual) => {
+                assert!(blocked.is_some_and(|line| line.ends_with(&manual.to_string())), "{kind}: {plan:?}");
+                assert!(plan.steps.is_empty() && plan.instructions.is_empty(), "{kind}: {plan:?}");
+                assert!(plan.consequences[0].contains("has the newest data"), "{kind}: {plan:?}");
+                view.members[2].state = MemberState::Ok;
+                let plan = plan_for(&view, &replace_request(&view.members[2]));
+                assert!(!plan.consequences.concat().contains("has the newest data"), "{kind}: {plan:?}");
+            }
+            None => assert!(blocked.is_none() && plan.steps.len() == 3, "{kind}: {plan:?}"),
+        }
+    }
+}
+
+#[test]
+fn single_changes_work_on_each_kind_and_warn_of_its_owner() {
+    for kind in InstallationKind::iter() {
+        for request in requests(&cluster_without_findings(3)) {
+            let PlanRequest::Member(change) = &request else { continue };
+            if matches!(change, MemberRequest::Replace { .. }) {
+                continue;
+            }
+            let mut view = cluster_without_findings(3);
+            view.connection.installation = kind;
+            view.members[2].learner = matches!(change, MemberRequest::Promote { .. });
+            let plan = plan_for(&view, &request);
+            assert!(plan.blocking_checks().count() == 0 && !plan.steps.is_empty(), "{kind}: {plan:?}");
+            let mut warnings = plan.checks.iter().filter(|check| check.result == CheckResult::Warn);
+            let names_owner = warnings.any(|check| check.line.contains("manages the members"));
+            assert_eq!(names_owner, kind.is_managed(), "{kind}: {plan:?}");
+        }
+    }
 }

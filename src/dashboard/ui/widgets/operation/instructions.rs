@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16};
 use crate::dashboard::ui::widgets::fields::wrap_all;
-use crate::ops::operations::member::checks::{has_started, member_at};
+use crate::ops::operations::member::checks::has_started;
 
 pub const HEADING: &str = "START THE NEW MEMBER";
 
@@ -14,11 +14,7 @@ pub(super) fn pending(state: &State) -> &[String] {
     let is_started = state.shown.view.members.iter().any(|m| m.listed && m.learner && has_started(m));
     let waiting =
         state.shown.operations.running().filter(|operation| operation.has_new_learner() && !is_started);
-    waiting
-        .filter(|operation| {
-            !member_at(&state.shown.view, operation.plan.joining_urls()).is_some_and(has_started)
-        })
-        .map_or(&[], |operation| &operation.plan.instructions)
+    waiting.map_or(&[], |operation| &operation.plan.instructions)
 }
 
 /// Returns the rows of each instruction, with the flags or variables below it.

@@ -4,11 +4,8 @@
 use std::time::Duration;
 
 use crate::etcd::Connection;
-use crate::model::repair::RepairEvidence;
 use crate::model::revisions::format_revision;
-use crate::model::{
-    ClusterId, ClusterView, MemberId, MemberStatus, RaftIndex, Revision, UntrustedText, WriteSample,
-};
+use crate::model::{ClusterId, ClusterView, MemberId, MemberStatus, RaftIndex, Revision, WriteSample};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -35,7 +32,6 @@ pub struct ExpectedCluster {
     old_voters: Vec<MemberId>,
     old_index: Option<RaftIndex>,
     old_revision: Option<Revision>,
-    old_names: Vec<UntrustedText>,
     had_quorum: bool,
 }
 
@@ -46,20 +42,8 @@ impl ExpectedCluster {
             old_voters: view.voters().filter_map(|m| m.id).collect(),
             old_index: view.responding().filter_map(|m| Some(m.status.as_ref()?.raft_applied_index)).max(),
             old_revision: view.revision,
-            old_names: view.voters().map(|m| m.name.clone()).collect(),
             had_quorum: view.healthy_voter_count() > 0,
             ..Self::default()
-        }
-    }
-
-    pub(super) fn add_evidence(&mut self, evidence: &RepairEvidence) {
-        self.old_id = self.old_id.or(evidence.own.cluster_id);
-        self.old_revision = self.old_revision.or(evidence.own.data.revision());
-        self.old_names
-            .extend(evidence.peers.iter().map(|peer| &peer.record.name).chain([&evidence.own.name]).cloned());
-        if self.old_voters.is_empty() {
-            let voters = evidence.peers.iter().filter(|peer| peer.is_listed && !peer.record.is_learner);
-            self.old_voters = voters.map(|peer| peer.record.id).chain(evidence.own.id).collect();
         }
     }
 
@@ -67,8 +51,6 @@ impl ExpectedCluster {
     fn is_new(&self, view: &ClusterView, status: &MemberStatus) -> bool {
         let kept = view.voters().filter(|m| m.id.is_some_and(|id| self.old_voters.contains(&id))).count();
         let has_new_members = kept <= 1 && self.old_voters.len() > 1;
-        let is_renamed =
-            !self.old_names.is_empty() && view.voters().all(|m| !self.old_names.contains(&m.name));
         // An old cluster that had started empty has a low raft index too. One member of several may only have lagged.
         let was_behind = self.old_revision.is_some()
             && self.old_revision < self.revision
@@ -78,7 +60,7 @@ impl ExpectedCluster {
         let index = self.old_index.or(self.snapshot_index);
         self.old_id.is_some_and(|id| id != status.cluster_id)
             || index.map_or(kept <= 1, |index| status.raft_index < index)
-            || (has_new_members || is_renamed) && !may_have_later_writes
+            || has_new_members && !may_have_later_writes
             || Some(status.revision) < self.old_revision
             || was_behind && self.old_id.is_some() && Some(status.revision) >= self.revision
     }

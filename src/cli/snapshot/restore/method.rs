@@ -1,0 +1,87 @@
+//! Finds the installation, whose row says how `snapshot restore` and `recover quorum` work there.
+
+use std::path::Path;
+
+use color_eyre::Result;
+
+use super::{WIDTH, print_report};
+use crate::cli::exit::Exit;
+use crate::config::Settings;
+use crate::host::data_dir::resolve;
+use crate::host::{EtcdSetup, HostFiles};
+use crate::model::installation::{Installation, InstallationKind, Procedure, Repairs};
+use crate::model::text::{printable, wrap};
+use crate::ops::operations::restore::{GuidedRequest, ManualRecovery};
+use crate::poll::remembered_installation;
+use crate::poll::survey::SurveyOptions;
+
+/// The ways to a new cluster in which etcdtop changes no file.
+pub(in crate::cli) enum RestoreMethod {
+    Guided(Box<GuidedRequest>),
+    Manual(Box<ManualRecovery>),
+}
+
+impl RestoreMethod {
+    /// Returns `None` if etcdtop writes the new data itself. `file` is `None` for `recover quorum`.
+    pub(in crate::cli) fn find(
+        settings: &Settings,
+        file: Option<&Path>,
+        data_dir: Option<&Path>,
+        name: Option<&str>,
+    ) -> Option<Self> {
+        let (installation, setup) = find_installation(settings, data_dir)?;
+        match installation.row().repairs {
+            Repairs::Etcdtop => None,
+            Repairs::Guided { recover_quorum, restore } => Some(Self::Guided(Box::new(GuidedRequest {
+                installation,
+                guide: if file.is_some() { restore } else { recover_quorum },
+                file: file.map(resolve),
+                name: name.map(Into::into),
+            }))),
+            Repairs::Manual(manuals) => Some(Self::Manual(Box::new(ManualRecovery {
+                installation,
+                manual: manuals.of(if file.is_some() {
+                    Procedure::Restore
+                } else {
+                    Procedure::RecoverQuorum
+                }),
+                setup,
+                survey: SurveyOptions::new(settings),
+                connection: settings.connection_flags(&settings.endpoints.value),
+            }))),
+        }
+    }
+}
+
+/// Also returns its member on this host. A `data_dir` that is not that of the installation belongs to none.
+fn find_installation(
+    settings: &Settings,
+    data_dir: Option<&Path>,
+) -> Option<(Installation, Option<EtcdSetup>)> {
+    let setup = HostFiles::this().stored_setups().next().filter(|_| settings.pods.is_none());
+    let local = setup.as_ref().map(|setup| setup.installation().kind);
+    let kind = settings
+        .chosen_installation()
+        .or(Some(settings.installation_kind()).filter(|kind| *kind != InstallationKind::Unknown))
+        .or(local.filter(|_| settings.is_for_this_host()))
+        .or_else(|| Some(remembered_installation(settings)?.kind))
+        .or(local)?;
+    // Endpoints that the user has chosen can be those of another cluster.
+    let setup = if local == Some(kind) && settings.is_for_this_host() { setup } else { None };
+    let installation = setup.as_ref().map(EtcdSetup::installation).unwrap_or(kind.into());
+    let own_dir = installation.data_dir.as_deref().map(resolve);
+    match data_dir.map(resolve) {
+        Some(named) if Some(&named) != own_dir.as_ref() => kind
+            .is_own_data_dir(&named)
+            .then(|| (Installation { data_dir: Some(named), ..kind.into() }, None)),
+        _ => Some((installation, setup)),
+    }
+}
+
+pub(in crate::cli) async fn refuse(settings: &Settings, recovery: &ManualRecovery) -> Result<Exit> {
+    let report = Box::pin(recovery.report()).await;
+    let notes = report.notes.iter().flat_map(|note| wrap(&printable(note), WIDTH));
+    let text: String = notes.map(|line| line + "\n").collect();
+    let reason = report.checks.first().map(|check| check.line.clone());
+    print_report(settings, &report, &text, Exit::Refused, reason)
+}

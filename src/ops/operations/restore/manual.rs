@@ -1,0 +1,83 @@
+//! Refuses a restore or a recovery that a distribution does with its own tools, and says which repair loses least.
+
+use std::path::Path;
+
+use super::checks::RestoreChecks;
+use super::report::RestoreReport;
+use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair};
+use crate::host::data_dir::{DataDir, resolve};
+use crate::host::{DataReader, EtcdSetup, HostFiles, MemberFiles};
+use crate::model::installation::{Installation, Manual};
+use crate::model::next_step::{ConnectionFlags, NextStep, Reader};
+use crate::model::repair::RepairEvidence;
+use crate::poll::survey::SurveyOptions;
+
+pub struct ManualRecovery {
+    pub installation: Installation,
+    pub manual: &'static Manual,
+    /// `None` if this host has no member.
+    pub setup: Option<EtcdSetup>,
+    pub survey: SurveyOptions,
+    pub connection: ConnectionFlags,
+}
+
+impl ManualRecovery {
+    /// Returns a plan without steps, whose only check blocks.
+    pub async fn report(&self) -> RestoreReport {
+        let row = self.installation.row();
+        let mut checks = RestoreChecks::default();
+        checks.block(format!("etcdtop does not replace the data of {}", row.name), self.manual.to_string());
+        let evidence = self.collect_evidence().await;
+        let notes = match &evidence {
+            Some(evidence) => self.describe_repairs(evidence),
+            None => vec![format!(
+                "To find the best copy of the data, run {}",
+                self.connection.etcdtop("diagnose")
+            )],
+        };
+        let member = evidence.map(|evidence| evidence.own.name.raw().to_owned()).unwrap_or_default();
+        let data_dir = self.installation.data_dir.as_deref().or(row.data_dir.map(Path::new));
+        RestoreReport::of_plan(member, data_dir.unwrap_or(Path::new("")), notes, &checks)
+    }
+
+    fn describe_repairs(&self, evidence: &RepairEvidence) -> Vec<String> {
+        let choice = choose_repair(evidence);
+        if choice.repair == Repair::Nothing {
+            return vec![
+                "The member of this host needs no repair. Save a snapshot before you replace its data."
+                    .into(),
+            ];
+        }
+        let print = |next: NextStep| next.print(Reader::Shell, &self.connection);
+        let mut notes = vec![format!("The repair that loses least: {}", print(advise(evidence, &choice)))];
+        for other in alternatives(evidence, &choice) {
+            notes.push(format!("Or, {}: {}", other.condition, print(other.next)));
+        }
+        notes
+    }
+
+    async fn collect_evidence(&self) -> Option<RepairEvidence> {
+        let setup = self.setup.as_ref()?;
+        let data = DataDir { path: resolve(&setup.path("data-dir")?) };
+        let wal = setup.path("wal-dir").unwrap_or_else(|| data.wal());
+        let mut reader = DataReader::default();
+        let is_running = data.is_database_open().unwrap_or(false);
+        // The files of a running member can change during the read.
+        let report = (!is_running).then(|| reader.read(&data.database(), &wal));
+        let files = MemberFiles {
+            data: &data,
+            wal: &wal,
+            setup: Some(setup),
+            report: report.as_ref(),
+            is_copy_needed: true,
+        };
+        let mut evidence = HostFiles::this().repair_evidence(files, &self.survey.memory(true), &mut reader);
+        evidence.own.setup.installation = self.installation.clone();
+        let credentials = setup.peer_credentials();
+        if is_running {
+            self.survey.ask_own_member(&mut evidence, credentials.as_ref()).await;
+        }
+        self.survey.ask_peers(&mut evidence, credentials.as_ref()).await;
+        Some(evidence)
+    }
+}
