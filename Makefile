@@ -124,12 +124,14 @@ soak: rust ## poll healthy clusters of all versions for 45 minutes; a finding ab
 	@$(BUILD_TOOLS)
 	@$(TOOLS) soak
 
-incident: rust ## record assets/incident.etcdtop again; `etcdtop replay` shows it if no file is given
+# A recording contains the user, the name of the host and the id of its boot. So the lab runs with neutral ones.
+incident: rust ## record assets/incident.etcdtop again, which `etcdtop replay` shows if no file is given; needs root
 	@tools/scripts/fetch-tools demo
 	@$(BUILD_TOOLS)
-	@rm -f $(TARGET)/incident.etcdtop; $(TOOLS) incident $(TARGET)/incident.etcdtop
-	@rm -f assets/incident.etcdtop; $(TARGET)/release/etcdtop replay $(TARGET)/incident.etcdtop --anonymise assets/incident.etcdtop
-	@chmod 644 assets/incident.etcdtop
+	@rm -f $(TARGET)/incident.etcdtop
+	@unshare --uts --mount sh -ec 'hostname lab; mount --bind /dev/null /proc/sys/kernel/random/boot_id; \
+	unset SUDO_USER SSH_CONNECTION; USER=operator TMPDIR=/tmp $(TOOLS) incident $(TARGET)/incident.etcdtop'
+	@install -m 644 $(TARGET)/incident.etcdtop assets/incident.etcdtop
 
 screenshots: rust ## create the files in screenshots/ again, from real runs
 	@tools/scripts/fetch-tools demo

@@ -48,7 +48,6 @@ mod writers;
 
 pub use finding::{Chart, Finding, FindingKey, MemberKey, SizeThreshold};
 pub use flap_filter::FlapFilter;
-pub use log::LogDetail;
 pub use reclaimable::ReclaimablePeaks;
 pub use revisions::kept_revisions;
 
@@ -108,7 +107,7 @@ pub struct DiagnosisInput<'a> {
     pub max_scrape_age: Duration,
     /// Callers that keep no history pass these peaks instead.
     pub reclaimable_peaks: Option<&'a ReclaimablePeaks>,
-    pub log_detail: LogDetail,
+    pub judges_logs: bool,
     /// A recording lacks the totals of earlier runs, which can show that old trouble has ended.
     pub is_replay: bool,
 }
@@ -130,7 +129,7 @@ impl<'a> DiagnosisInput<'a> {
             defragmented_by_us: None,
             max_scrape_age: MIN_SCRAPE_AGE,
             reclaimable_peaks: None,
-            log_detail: LogDetail::Quotes,
+            judges_logs: true,
             is_replay: false,
         }
     }

@@ -1,15 +1,11 @@
 //! Recordings: files with all cluster views and operation events of a session, without the values of keys and without passwords. A
 //! replay shows them on the same screens. `docs/reference/recording-format.md` describes the format.
 
-pub(crate) mod anonymiser;
 pub mod delta;
 pub mod encoder;
 pub(crate) mod entry;
 pub mod frame;
-mod key_names;
 mod memory;
-mod names;
-mod paths;
 pub mod playback;
 pub(crate) mod reader;
 pub(crate) mod recent;
@@ -18,7 +14,6 @@ pub(crate) mod recorder;
 #[cfg(test)]
 mod tests;
 
-pub use anonymiser::Anonymiser;
 pub use encoder::RecordError;
 pub use entry::{RecordingEntry, RecordingMeta, UserAction};
 pub use playback::Playback;

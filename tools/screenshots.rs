@@ -40,35 +40,40 @@ fn pause(seconds: u64) {
     std::thread::sleep(Duration::from_secs(seconds));
 }
 
-/// Records the incident that is included in the program: NOSPACE, a wrong action, and the recovery.
+/// Overwrites a few keys through the first member of a lab, until etcd refuses a put.
+fn fill_quota(lab: u32) -> Result<()> {
+    let member = *members_of(lab).first().ok_or_eyre("the process of the member was not found")?;
+    let args = std::fs::read_to_string(format!("/proc/{member}/cmdline"))?;
+    let endpoint = args.split('\0').find_map(|arg| arg.strip_prefix("--listen-client-urls="));
+    let endpoint = endpoint.ok_or_eyre("the member has no client URL")?;
+    tokio::runtime::Runtime::new()?.block_on(async {
+        let mut client = etcd_client::Client::connect([endpoint], None).await?;
+        let mut keys = (0..20).map(|i| format!("/jobs/{i}/status")).cycle();
+        while let Some(key) = keys.next()
+            && client.put(key, vec![b'x'; 3_000], None).await.is_ok()
+        {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        Ok(())
+    })
+}
+
+/// Records the incident that is included in the program: a client fills the quota, and the user recovers from NOSPACE.
 pub fn incident(file: &str) -> Result<()> {
     // The program in the pseudo terminal has another working directory.
     let file = std::path::absolute(file)?;
     let file = file.to_str().ok_or_eyre("the file name is not valid UTF-8")?;
-    let mut s = Session::start(120, 40, &["lab", "nospace-returns", "--record", file])?;
-    s.wait("3 hints left", 60)?;
-    pause(8);
-    s.keys("3")?;
+    let mut s = Session::start(120, 40, &["lab", "--quota", "16MiB", "--record", file])?;
+    s.wait("HEALTHY", 60)?;
     pause(5);
-    s.keys("1")?;
-    pause(2);
-    // The wrong action, twice.
-    for _ in 0..2 {
-        s.keys("A")?;
-        s.wait("disarm the alarm with etcdctl", 5)?;
-        pause(1);
-        s.keys("\r")?;
-        s.wait("the alarm was disarmed while", 20)?;
-        pause(8);
-    }
+    fill_quota(s.run.pid())?;
+    s.wait("RECOVERY PLAN", 20)?;
+    pause(15);
     s.keys("R")?;
     s.wait("f1 details", 10)?;
-    pause(3);
     s.confirm("lab")?;
-    s.wait("SOLVED", 90)?;
-    pause(15);
-    s.keys("7")?;
-    pause(2);
+    s.wait("esc close", 90)?;
+    pause(20);
     s.quit()
 }
 

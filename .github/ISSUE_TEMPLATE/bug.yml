@@ -27,18 +27,15 @@ body:
     validations:
       required: true
   - type: textarea
-    id: bundle
+    id: diagnosis
     attributes:
-      label: Bundle
+      label: Diagnosis
       description: |
         Run this with your usual connection flags. It changes nothing in the cluster. Exit code 1 or 2 means that it found a problem.
 
-        `etcdtop diagnose --bundle bug.json --anonymise`
+        `etcdtop diagnose --explain`
 
-        The bundle is one JSON file. It contains the versions, the status and metrics of each member, the findings, and the settings
-        of etcdtop. For a member on this host, it also contains disk, memory and some flags. It contains no values from etcd,
-        no passwords and no private keys.
+        The output contains the names and addresses of your members, paths, names of keys, and lines from the log of etcd.
 
-        `--anonymise` replaces names, hosts, ids and paths. Without it they stay, and a finding can quote an error from the log of etcd.
-
-        **Read the file first.** Then drag it into this field. Never attach a snapshot: it contains all your data.
+        **Read it first, and remove what is private.** Then paste it here. Never attach a snapshot: it contains all your data.
+      render: text

@@ -1,6 +1,5 @@
 //! `etcdtop diagnose`: prints the findings, worst first. The exit codes are those of monitoring plugins.
 
-mod bundle;
 mod files;
 mod hash_check;
 mod hosts;
@@ -30,13 +29,12 @@ use super::runtime::run_async;
 use crate::config::{Settings, parse_duration};
 use crate::dashboard::keymap;
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{self, DiagnosisInput, Finding, LogDetail};
+use crate::diagnose::{self, DiagnosisInput, Finding};
 use crate::etcd::ConnectionOptions;
 use crate::keys::{KeyReader, estimate_sizes};
 use crate::model::hashes::HashCheck;
 use crate::model::installation::InstallationKind;
 use crate::model::member::join_labels;
-use crate::model::next_step::ConnectionFlags;
 use crate::model::units::age;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, Severity, Verdict, VerdictKind};
 use crate::ops::SnapshotLister;
@@ -47,7 +45,7 @@ use hosts::HostJson;
 pub(super) use known_snapshot::latest_snapshot;
 
 /// Flags that need a cluster.
-const CLUSTER_FLAGS: [&str; 5] = ["duration", "watch", "hashkv", "bundle", "accept_change"];
+const CLUSTER_FLAGS: [&str; 4] = ["duration", "watch", "hashkv", "accept_change"];
 
 // The comments of fields are the help texts of flags.
 #[allow(clippy::doc_markdown)]
@@ -58,7 +56,7 @@ pub struct DiagnoseArgs {
     #[arg(long = "for", value_name = "DURATION", default_value = "6s", value_parser = parse_observation_time)]
     pub duration: Duration,
     /// Keep running, and print a line when a finding appears, changes or disappears
-    #[arg(long, conflicts_with_all = ["bundle", "duration"])]
+    #[arg(long, conflicts_with = "duration")]
     pub watch: bool,
     /// Run a hash check too (writes through a member wait while it computes the hash)
     #[arg(long, conflicts_with = "watch")]
@@ -66,12 +64,6 @@ pub struct DiagnoseArgs {
     /// Print the evidence and the meaning of each finding, and disk, flags and log of members on this host
     #[arg(long)]
     pub explain: bool,
-    /// Write status, values, findings and settings (without secrets) into this file, for a ticket
-    #[arg(long, value_name = "FILE")]
-    pub bundle: Option<PathBuf>,
-    /// Replace names, hosts, ids and paths in the bundle
-    #[arg(long, requires = "bundle")]
-    pub anonymise: bool,
     /// Accept that the cluster has a lower revision or another id than at earlier runs
     #[arg(long, conflicts_with = "watch")]
     pub accept_change: bool,
@@ -154,24 +146,13 @@ pub(super) fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
             "etcdtop: diagnose connects to one cluster and does not use --prometheus; for its fleet, add --all-contexts"
         );
     }
-    if let Some(file) = &args.bundle {
-        bundle::check(file)?;
-    }
     let access = access(&settings)?;
     if args.watch {
         return run_async(watch::watch(&settings, access, &keys));
     }
-    let mut diagnosis = run_async(observe(&settings, access, args, &keys, Evidence::ClusterAndHost))?;
+    let diagnosis = run_async(observe(&settings, access, args, &keys, Evidence::ClusterAndHost))?;
     let text = diagnosis.format_table(args.explain);
     print_result(output_format(&settings), &text, &diagnosis.json())?;
-    if let Some(file) = &args.bundle {
-        if args.anonymise {
-            // The flags contain paths and names too.
-            Arc::make_mut(&mut diagnosis.view).connection = ConnectionFlags::unknown();
-        }
-        bundle::write(file, &diagnosis, &settings, args.anonymise)?;
-        stderr_line!("etcdtop: written to {}", file.display());
-    }
     Ok(diagnosis.exit())
 }
 
@@ -223,17 +204,6 @@ pub(super) async fn observe<'k>(
     }
     if reads_host {
         view = poll.handle().read_host_and_logs(view).await;
-    }
-    if args.anonymise {
-        // The anonymiser does not know the names in quotes from the log, and those of former members.
-        Arc::make_mut(&mut view).change =
-            view.change.as_deref().map(|change| Arc::new(change.without_members()));
-        for host in Arc::make_mut(&mut view).members.iter_mut().filter_map(|m| m.host.as_mut()) {
-            if let Ok(host) = Arc::make_mut(host) {
-                host.settings = None;
-            }
-        }
-    } else if reads_host {
         view = poll.handle().inspect_host(view).await;
         if poll.handle().has_stalled_inspection() {
             stderr_line!(
@@ -254,12 +224,8 @@ pub(super) async fn observe<'k>(
             "etcdtop: warning: later snapshots will not know the result of the hash check, so run it again: {e}"
         );
     }
-    let mut snapshot = latest_snapshot(settings, &view, &SnapshotLister::new(poll.handle())).await;
-    // The anonymiser does not recognise every path in a text.
-    snapshot.file.take_if(|_| args.anonymise);
-    // A bundle must not have the names of keys.
+    let snapshot = latest_snapshot(settings, &view, &SnapshotLister::new(poll.handle())).await;
     let sizes = if reads_host
-        && args.bundle.is_none()
         && view.has_no_space()
         && let Ok(member) = (KeyReader { poll: poll.handle(), dialer }).connect().await
     {
@@ -267,13 +233,8 @@ pub(super) async fn observe<'k>(
     } else {
         None
     };
-    let log_detail = if args.bundle.is_some() { LogDetail::Counts } else { LogDetail::Quotes };
-    let input = DiagnosisInput {
-        hashes: compared,
-        log_detail,
-        size_estimate: sizes.as_ref(),
-        ..snapshot.input(&view, &history)
-    };
+    let input =
+        DiagnosisInput { hashes: compared, size_estimate: sizes.as_ref(), ..snapshot.input(&view, &history) };
     let findings = diagnose::findings(&input);
     let verdict = final_verdict(&view, &findings);
     Ok(Diagnosis { keys, view, history, verdict, findings, hashes })
@@ -446,9 +407,8 @@ fn describe_unseen(view: &ClusterView) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::cli::args::Cli;
-    use crate::model::next_step::{Action, NextStep};
+    use crate::model::next_step::{Action, ConnectionFlags, NextStep};
 
     #[test]
     fn commands_of_findings_exist() {

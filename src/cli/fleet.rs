@@ -99,9 +99,6 @@ pub(super) fn run(cli: &Cli) -> Result<Exit> {
         Command::Diagnose(args) if args.watch => {
             Err(usage_error!("--all-contexts and --watch: use etcdtop --all-contexts to watch all of them"))
         }
-        Command::Diagnose(args) if args.bundle.is_some() => Err(usage_error!(
-            "--all-contexts and --bundle: a bundle contains one cluster; use --context NAME"
-        )),
         Command::Diagnose(args) => reports::diagnose(load_fleet(global)?, args),
         Command::Snapshot { command: SnapshotCommand::Save(args) } => save::run(global, args),
         _ => Err(usage_error!(

@@ -26,9 +26,8 @@ use crate::model::verdict::assess_cluster;
 use crate::os::files::directory_of;
 use crate::os::signals::Signals;
 use crate::poll::{ClusterPoller, PollOptions};
-use crate::recording::anonymiser::host_of;
 use crate::recording::recorder::RecorderError;
-use crate::recording::{Anonymiser, Recorder, RecordingEntry, RecordingMeta};
+use crate::recording::{Recorder, RecordingEntry, RecordingMeta};
 
 /// Interval between status lines on standard error.
 const STATUS_INTERVAL: Duration = Duration::from_secs(60);
@@ -41,9 +40,6 @@ pub struct RecordArgs {
     /// Duration [default: until Ctrl-C]
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration)]
     pub time: Option<Duration>,
-    /// Replace names, hosts, addresses, ids, paths, keys and checksums
-    #[arg(long)]
-    pub anonymise: bool,
     /// Also record the writes by resource and writer. This keeps a watch open on a follower
     #[arg(long)]
     pub writers: bool,
@@ -52,33 +48,9 @@ pub struct RecordArgs {
     pub key_names: bool,
 }
 
-/// Names in the settings, each with its anonymous replacement.
-pub(super) fn names(settings: &Settings) -> Vec<(String, String)> {
-    let mut names = Vec::new();
-    let mut add = |name: String, replacement: &str| names.push((name, replacement.to_owned()));
-    add(settings.selector(), "cluster-name");
-    add(settings.context.as_ref().map(|c| c.value.clone()).unwrap_or_default(), "context");
-    add(settings.user.as_ref().map(|u| u.value.clone()).unwrap_or_default(), "user");
-    let hosts =
-        [&settings.server_name, &settings.metrics_url, &settings.discovery_srv, &settings.discovery_srv_name];
-    for setting in hosts.into_iter().flatten() {
-        add(host_of(&setting.value), "named-host");
-        add(setting.value.clone(), "named-host");
-    }
-    if let Some(pods) = &settings.pods {
-        add(pods.context.kubectl("").trim_end().to_owned(), "kubectl");
-        add(pods.name.clone(), "cluster-name");
-        add(host_of(&pods.context.server), "named-host");
-    }
-    for (i, endpoint) in (1..).zip(&settings.endpoints.value) {
-        add(endpoint.host().to_owned(), &format!("endpoint-{i}"));
-    }
-    names
-}
-
 /// Creates the recording. An error must be reported before the dashboard starts.
-pub(super) fn create(file: &Path, anonymiser: Option<Anonymiser>) -> Result<Recorder> {
-    Recorder::create(file, anonymiser).map_err(|e| match e {
+pub(super) fn create(file: &Path) -> Result<Recorder> {
+    Recorder::create(file).map_err(|e| match e {
         RecorderError::Io { .. } if !directory_of(file).is_dir() => {
             usage_error!("{e}: create the directory first")
         }
@@ -88,8 +60,7 @@ pub(super) fn create(file: &Path, anonymiser: Option<Anonymiser>) -> Result<Reco
 
 pub(super) fn run(global: &GlobalArgs, args: &RecordArgs) -> Result<Exit> {
     let (settings, access) = settings_and_access(global)?;
-    let anonymiser = args.anonymise.then(|| Anonymiser::for_recording(names(&settings)));
-    let mut recorder = create(&args.file, anonymiser)?;
+    let mut recorder = create(&args.file)?;
     let mut writes = WriteTally::default();
     run_async(async {
         let mut signals = Signals::listen()?;

@@ -47,5 +47,5 @@ pub(super) async fn show(dashboard: impl Future<Output = Result<ExitReason>>) ->
 
 /// Records the dashboard into the file, if there is one.
 pub(super) fn recorder(file: Option<PathBuf>) -> Result<SessionRecorder> {
-    Ok(SessionRecorder::new(file.map(|file| record::create(&file, None)).transpose()?))
+    Ok(SessionRecorder::new(file.map(|file| record::create(&file)).transpose()?))
 }

@@ -51,15 +51,6 @@ pub(super) const RULES: &[Rule] = &[
 
 const MAX_GROUPS: usize = 5;
 
-/// What findings take from the warnings in logs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogDetail {
-    Quotes,
-    /// No keys, clients, paths or other texts of a log.
-    Counts,
-    Nothing,
-}
-
 /// A log, and the member that has written it.
 struct JudgedLog<'a> {
     input: &'a DiagnosisInput<'a>,
@@ -74,9 +65,12 @@ struct JudgedLog<'a> {
 impl<'a> JudgedLog<'a> {
     /// The inspection of a member that is not healthy needs no process, and is repeated more often.
     fn from_member(input: &'a DiagnosisInput<'a>, m: &'a MemberView) -> Option<Self> {
+        if !input.judges_logs {
+            return None;
+        }
         let inspected = input.view.inspected_log(m).map(|report| (report, input.view.at));
         let followed = m.known_log().map(|log| (&log.report, log.read_at));
-        let (report, read_at) = inspected.or(followed).filter(|_| input.log_detail != LogDetail::Nothing)?;
+        let (report, read_at) = inspected.or(followed)?;
         let local = input.view.local_etcd.as_ref().filter(|_| inspected.is_some() && m.name.is_empty());
         let name = local.map_or_else(|| m.label(), |etcd| etcd.name.to_string());
         Some(Self { input, member: Some(m), name, report, read_at })
@@ -97,12 +91,8 @@ impl<'a> JudgedLog<'a> {
         self.member.is_some_and(|m| m.state.is_healthy())
     }
 
-    fn can_quote(&self) -> bool {
-        self.input.log_detail == LogDetail::Quotes
-    }
-
     fn installation(&self) -> Installation {
-        let view = &self.input.view;
+        let view = self.input.view;
         self.member.map_or_else(|| view.installation(), |m| view.installation_of(m))
     }
 
@@ -139,7 +129,7 @@ impl<'a> JudgedLog<'a> {
     ) -> &'f mut Finding {
         let f = found.add(severity, self.member.and_then(|m| m.id), line, next);
         f.members = vec![self.member.map_or_else(|| MemberKey::Label(self.name.clone()), MemberKey::of)];
-        f.evidence.extend(self.can_quote().then(|| format!("log: {}", self.report.source)));
+        f.evidence.push(format!("log: {}", self.report.source));
         f
     }
 
@@ -154,30 +144,23 @@ impl<'a> JudgedLog<'a> {
     /// Returns one line for each of the first groups.
     fn describe(&self, groups: &[RecentGroup<'_>]) -> Vec<String> {
         let describe = |recent: &RecentGroup<'_>| {
-            let text = if self.can_quote() {
-                recent.group.example(&self.input.view)
-            } else {
-                recent.cause.row().text.into()
-            };
-            format!("{}: {text}", recent.tally())
+            format!("{}: {}", recent.tally(), recent.group.example(self.input.view))
         };
         groups.iter().take(MAX_GROUPS).map(describe).collect()
     }
 
     /// Returns the peers, or else the client or the key range of the worst example.
     fn subject(&self, groups: &[RecentGroup<'_>]) -> Option<String> {
-        let view = &self.input.view;
+        let view = self.input.view;
         let peers =
             groups.iter().filter(|recent| recent.is_about_peer()).filter_map(|recent| recent.group.peer);
         let peers = peers.sorted().dedup().collect_vec();
         match peers[..] {
             [] => {}
-            [peer] if self.can_quote() || view.member(peer).is_some() => return Some(view.name_of(peer)),
-            [_] => return None,
+            [peer] => return Some(view.name_of(peer)),
             _ => return Some(format!("{} peers", peers.len())),
         }
-        let worst =
-            groups.iter().min_by_key(|recent| Reverse(recent.tally().worst)).filter(|_| self.can_quote())?;
+        let worst = groups.iter().min_by_key(|recent| Reverse(recent.tally().worst))?;
         let key = worst.group.key.as_ref().filter(|_| worst.cause == Cause::SlowRequests);
         let range = key
             .map(|key| key.to_string().split_inclusive('/').take(3).flat_map(str::chars).take(24).collect());
@@ -195,12 +178,11 @@ impl DiagnosisInput<'_> {
 /// Returns the recent warnings of a member, the commonest first. They have no text that a client has chosen.
 pub(super) fn commonest_warnings(input: &DiagnosisInput<'_>, m: &MemberView) -> Vec<String> {
     let Some(log) = JudgedLog::from_member(input, m) else { return Vec::new() };
-    let groups =
-        log.recent_groups().into_iter().filter(|recent| log.can_quote() || recent.group.cause.is_some());
+    let groups = log.recent_groups().into_iter();
     groups.take(MAX_GROUPS).map(|recent| format!("{} ({})", recent.group.message, recent.tally())).collect()
 }
 
-/// Returns the key range of the slowest recent request of a member, if findings may quote its log.
+/// Returns the key range of the slowest recent request of a member.
 pub(super) fn slowest_range(input: &DiagnosisInput<'_>, m: &MemberView) -> Option<String> {
     let log = JudgedLog::from_member(input, m)?;
     let mut groups = log.recent_groups();
@@ -265,10 +247,9 @@ fn unknown_warnings(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         groups.retain(|recent| recent.cause == Cause::Internal);
         let Some(commonest) = groups.first() else { continue };
         let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
-        let line = format!("{} logs warnings without a known cause ({tally})", log.name);
         let message: String = commonest.group.message.to_string().chars().take(70).collect();
-        let example = if log.can_quote() { format!(", such as: {message}") } else { String::new() };
+        let line = format!("{} logs warnings without a known cause ({tally}), such as: {message}", log.name);
         let next = "if something fails, search etcd's issues for them; diagnose --explain lists them";
-        log.add(found, Severity::Note, line + &example, next.into()).evidence.extend(log.describe(&groups));
+        log.add(found, Severity::Note, line, next.into()).evidence.extend(log.describe(&groups));
     }
 }

@@ -45,15 +45,6 @@ impl ClusterChange {
         (was_member && self.before.members.len() > 1 && self.is_emptied()).then_some(name)
     }
 
-    /// Returns a copy with empty member lists, for which [`Self::separate_member`] is `None`.
-    #[must_use]
-    pub fn without_members(&self) -> Self {
-        let mut change = self.clone();
-        change.before.members.clear();
-        change.after.members.clear();
-        change
-    }
-
     /// Returns a text such as `the cluster has lost data: the revision fell from 900 to 1`.
     pub fn describe(&self) -> String {
         let Self { before, after, .. } = self;

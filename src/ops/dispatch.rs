@@ -67,7 +67,7 @@ pub fn dialog_title(plan: &Plan) -> String {
     let cluster = &plan.cluster_name;
     match &plan.request {
         PlanRequest::Defragment(DefragOptions { members, .. }) if members.len() == 1 => {
-            format!("Defragment {}", plan.subject.only_member().unwrap_or("one member"))
+            format!("Defragment {}", plan.member_name.as_deref().unwrap_or("one member"))
         }
         PlanRequest::Defragment(options) if options.members.is_empty() => {
             format!("Defragment all members of {cluster}")
@@ -82,7 +82,7 @@ pub fn dialog_title(plan: &Plan) -> String {
         PlanRequest::HashCheck => format!("Compare the data of all members of {cluster}"),
         PlanRequest::Disarm => format!("Disarm the alarms of {cluster}"),
         PlanRequest::MoveLeader { .. } => {
-            format!("Move the leader to {}", plan.subject.only_member().unwrap_or("another member"))
+            format!("Move the leader to {}", plan.member_name.as_deref().unwrap_or("another member"))
         }
     }
 }

@@ -26,45 +26,15 @@ pub use super::table::{PlanRequest, StepAction};
 
 use crate::model::{Bytes, ClusterId, ClusterView, MemberId};
 
-/// What the title of a plan or a step is about. The anonymiser learns from it the names of members that no cluster view has any more.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "kind", rename_all = "snake_case")]
-pub enum Subject {
-    /// The title names no member.
-    Cluster,
-    /// The names are spelled as in the title.
-    Members { names: Vec<String> },
-    /// The file has no readable subject, so the title may name any member.
-    #[default]
-    Unknown,
-}
-
-impl Subject {
-    pub(super) fn members(names: impl IntoIterator<Item = String>) -> Self {
-        Self::Members { names: names.into_iter().collect() }
-    }
-
-    /// Returns the name of the member, if the title names exactly one.
-    pub(crate) fn only_member(&self) -> Option<&str> {
-        match self {
-            Self::Members { names } if names.len() == 1 => Some(&names[0]),
-            _ => None,
-        }
-    }
-
-    pub(super) fn is_unknown(&self) -> bool {
-        *self == Self::Unknown
-    }
-}
-
 /// One action of a plan, with its texts and its expected effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
     pub action: StepAction,
     /// Text such as `defragment m1`.
     pub title: String,
-    #[serde(default, skip_serializing_if = "Subject::is_unknown")]
-    pub subject: Subject,
+    /// The member that the step defragments.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member_name: Option<String>,
     /// Duration that is expected from the last defragmentation of the member.
     pub estimate: Option<Duration>,
     /// The db size when the plan was made.
@@ -79,8 +49,17 @@ pub struct Step {
 }
 
 impl Step {
-    pub(super) fn new(action: StepAction, subject: Subject, title: String, etcdctl: String) -> Self {
-        Self { action, title, subject, estimate: None, before: None, after: None, etcdctl, note: None }
+    pub(super) fn new(action: StepAction, title: String, etcdctl: String) -> Self {
+        Self {
+            action,
+            title,
+            member_name: None,
+            estimate: None,
+            before: None,
+            after: None,
+            etcdctl,
+            note: None,
+        }
     }
 }
 
@@ -148,8 +127,9 @@ pub struct Plan {
     pub endpoints: String,
     /// Text such as `Rolling defragmentation of prod-eu1`.
     pub title: String,
-    #[serde(default, skip_serializing_if = "Subject::is_unknown")]
-    pub subject: Subject,
+    /// The member that the plan defragments alone, or makes the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member_name: Option<String>,
     /// What it does to the cluster, one sentence each.
     pub consequences: Vec<String>,
     pub steps: Vec<Step>,

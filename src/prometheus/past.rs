@@ -121,7 +121,7 @@ impl<'a> PastReader<'a> {
 
     /// Fails like [`Self::views`].
     pub fn recording(&self) -> Result<PastRecording, PrometheusError> {
-        let mut encoder = Encoder::new(None);
+        let mut encoder = Encoder::default();
         let mut records = Ok(Vec::new());
         let mut record = |at, entry: RecordingEntry| {
             if let Ok(bytes) = &mut records {
@@ -147,7 +147,7 @@ impl<'a> PastReader<'a> {
             lost,
             ..RecordingMeta::default()
         };
-        let meta = Encoder::new(None).encode(self.start(), &RecordingEntry::Meta(Box::new(meta)));
+        let meta = Encoder::default().encode(self.start(), &RecordingEntry::Meta(Box::new(meta)));
         let mut bytes = frame::first_line();
         bytes.extend(meta.map_err(replay_error)?.unwrap_or_default());
         bytes.extend(records.map_err(replay_error)?);

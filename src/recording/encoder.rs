@@ -10,7 +10,6 @@ use flate2::write::DeflateEncoder;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::anonymiser::Anonymiser;
 use super::delta::{diff, pack};
 use super::entry::RecordingEntry;
 use super::frame::{self, kind};
@@ -44,7 +43,6 @@ pub struct Encoder {
     previous_view: Option<Value>,
     previous_metrics: Vec<Option<Arc<MetricsSample>>>,
     full_view_at: Option<Timestamp>,
-    anonymiser: Option<Anonymiser>,
     /// Last value of each of the [`STATE_KINDS`].
     states: BTreeMap<u8, Value>,
 }
@@ -52,33 +50,30 @@ pub struct Encoder {
 /// Kinds that describe a state and not an event. A record is only written when the state has changed.
 const STATE_KINDS: [u8; 4] = [kind::PROGRESS, kind::JOURNAL, kind::LISTED, kind::COACH];
 
-impl Encoder {
-    /// With an anonymiser, the records contain no names, addresses and ids.
-    pub fn new(anonymiser: Option<Anonymiser>) -> Self {
+impl Default for Encoder {
+    fn default() -> Self {
         let deflate = DeflateEncoder::new(Vec::new(), Compression::default());
         Self {
             deflate,
             previous_view: None,
             previous_metrics: Vec::new(),
             full_view_at: None,
-            anonymiser,
             states: BTreeMap::new(),
         }
     }
+}
 
-    /// Returns `None` if the entry is skipped: its state has not changed, it is too large, or it cannot be anonymised.
+impl Encoder {
+    /// Returns `None` if the entry is skipped: its state has not changed, or it is too large.
     pub fn encode(&mut self, at: Timestamp, entry: &RecordingEntry) -> Result<Option<Vec<u8>>, RecordError> {
         let mut unchanged = Vec::new();
-        let json = match (&mut self.anonymiser, entry) {
-            (Some(anonymiser), _) => anonymiser.entry(entry),
-            (None, RecordingEntry::View(view)) => {
-                let mut view = ClusterView::clone(view);
-                unchanged = self.take_unchanged_metrics(&mut view);
-                RecordingEntry::View(Arc::new(view)).to_json().map(Some)
-            }
-            (None, _) => entry.to_json().map(Some),
+        let (kind, value) = if let RecordingEntry::View(view) = entry {
+            let mut view = ClusterView::clone(view);
+            unchanged = self.take_unchanged_metrics(&mut view);
+            RecordingEntry::View(Arc::new(view)).to_json()?
+        } else {
+            entry.to_json()?
         };
-        let Some((kind, value)) = json? else { return Ok(None) };
         if STATE_KINDS.contains(&kind) && self.states.insert(kind, value.clone()).as_ref() == Some(&value) {
             return Ok(None);
         }
@@ -166,7 +161,7 @@ mod tests {
 
     #[test]
     fn shared_metrics_give_the_same_records_as_copies() {
-        let (mut of_shared, mut of_copies, mut view) = (Encoder::new(None), Encoder::new(None), healthy(3));
+        let (mut of_shared, mut of_copies, mut view) = (Encoder::default(), Encoder::default(), healthy(3));
         for i in 0..20 {
             view.at += Duration::from_secs(10);
             view.members[i % 2].metrics_mut().keys = Some(i as u64);

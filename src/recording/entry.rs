@@ -41,8 +41,7 @@ pub struct RecordingMeta {
     pub notices: Vec<String>,
     pub snapshots: PathBuf,
     pub proof_key: String,
-    pub anonymised: bool,
-    /// An anonymised copy lists here the missing data of the original recording.
+    /// A recording from Prometheus lists here the limits of its data.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<String>,
     /// The views are made of the metrics of the Prometheus at this URL.

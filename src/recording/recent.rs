@@ -33,16 +33,10 @@ impl RecordingPart {
 }
 
 /// The newest entries, compressed, within [`SPAN`] and [`MAX_BYTES`].
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct RecentRecording {
     encoder: Encoder,
     parts: VecDeque<RecordingPart>,
-}
-
-impl Default for RecentRecording {
-    fn default() -> Self {
-        Self { encoder: Encoder::new(None), parts: VecDeque::new() }
-    }
 }
 
 impl RecentRecording {
@@ -62,7 +56,7 @@ impl RecentRecording {
             if let Some(last) = self.parts.back_mut() {
                 last.records.shrink_to_fit();
             }
-            let mut encoder = Encoder::new(None);
+            let mut encoder = Encoder::default();
             let mut bytes = Vec::new();
             for (at, entry) in start() {
                 bytes.extend(encoder.encode(at, &entry)?.unwrap_or_default());
@@ -70,7 +64,7 @@ impl RecentRecording {
             bytes.shrink_to_fit();
             self.parts.push_back(RecordingPart { started_at: at, start: bytes, records: Vec::new() });
             // The first view of a new encoder is a full one.
-            self.encoder = Encoder::new(None);
+            self.encoder = Encoder::default();
         }
         // Before the first view there is nothing to show.
         let Some(part) = self.parts.back_mut() else { return Ok(()) };

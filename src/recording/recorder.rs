@@ -13,7 +13,6 @@ use jiff::{SignedDuration, Timestamp};
 use thiserror::Error;
 use tokio::sync::mpsc;
 
-use super::anonymiser::Anonymiser;
 use super::encoder::{Encoder, RecordError};
 use super::entry::RecordingEntry;
 use super::frame;
@@ -69,21 +68,20 @@ pub struct Recorder {
 
 impl Recorder {
     /// Creates a file that only this user can read. This is the only call that waits for the disk.
-    pub fn create(path: &Path, anonymiser: Option<Anonymiser>) -> Result<Self, RecorderError> {
-        Self::with_sync(path, anonymiser, File::sync_data)
+    pub fn create(path: &Path) -> Result<Self, RecorderError> {
+        Self::with_sync(path, File::sync_data)
     }
 
     /// Tests call this function to replace `sync`.
     fn with_sync(
         path: &Path,
-        anonymiser: Option<Anonymiser>,
         sync: impl FnMut(&File) -> io::Result<()> + Send + 'static,
     ) -> Result<Self, RecorderError> {
         let file = files::create_new(path).map_err(|reason| match reason.kind() {
             ErrorKind::AlreadyExists => RecorderError::Exists(path.to_owned()),
             _ => RecorderError::Io { path: path.to_owned(), reason },
         })?;
-        Self::start(file, path.to_owned(), anonymiser, sync).map_err(|reason| {
+        Self::start(file, path.to_owned(), sync).map_err(|reason| {
             // Otherwise the next attempt would fail because the file exists.
             let _ = std::fs::remove_file(path);
             RecorderError::Io { path: path.to_owned(), reason }
@@ -93,7 +91,6 @@ impl Recorder {
     fn start(
         mut file: File,
         path: PathBuf,
-        anonymiser: Option<Anonymiser>,
         sync: impl FnMut(&File) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
         let line = frame::first_line();
@@ -104,7 +101,7 @@ impl Recorder {
         let size = Arc::new(Mutex::new(RecordedSize { views: 0, bytes: line.len() as u64 }));
         let writer = RecordWriter { file, path: path.clone(), size: Arc::clone(&size) };
         let thread = std::thread::Builder::new().name("recorder".into()).spawn(move || {
-            if let Err(reason) = writer.run(&entries, Encoder::new(anonymiser), sync) {
+            if let Err(reason) = writer.run(&entries, sync) {
                 // The recorder may be gone already, or know that the disk is too slow.
                 let _ = thread_failure.try_send(reason);
             }
@@ -134,7 +131,7 @@ impl Recorder {
         }
     }
 
-    /// Waits while too many entries are waiting for the disk. A copy of a recording uses this.
+    /// Waits while too many entries are waiting for the disk.
     pub(crate) fn record_blocking(&mut self, at: Timestamp, entry: RecordingEntry) {
         let at = at.checked_sub(self.clock_ahead).unwrap_or(at);
         if let Some(queue) = &self.queue {
@@ -157,11 +154,6 @@ impl Recorder {
     /// Marks the recording as complete, and waits until it is on the disk.
     pub fn finish(mut self, at: Timestamp) -> Result<RecordedSize, RecordError> {
         self.record_blocking(at, RecordingEntry::End);
-        self.finish_incomplete()
-    }
-
-    /// Works like [`Self::finish`], but without the mark. A copy of an incomplete recording uses this.
-    pub(crate) fn finish_incomplete(mut self) -> Result<RecordedSize, RecordError> {
         self.queue = None;
         if let Some(thread) = self.thread.take() {
             thread.join().map_err(|_| RecordError::Panic { thread: "recording" })?;
@@ -197,7 +189,6 @@ impl RecordWriter {
     fn run(
         self,
         entries: &Receiver<(Timestamp, RecordingEntry)>,
-        encoder: Encoder,
         mut sync: impl FnMut(&File) -> io::Result<()> + Send,
     ) -> Result<(), RecordError> {
         // One message is enough for all writes during a sync.
@@ -215,7 +206,7 @@ impl RecordWriter {
         let result = std::thread::scope(|scope| {
             let builder = std::thread::Builder::new().name("recorder-sync".into());
             let thread = builder.spawn_scoped(scope, sync_writes)?;
-            let result = self.write(entries, encoder, &send_written);
+            let result = self.write(entries, &send_written);
             drop((send_written, running));
             let synced = thread.join().map_err(|_| RecordError::Panic { thread: "sync" })?;
             result.and(synced.map_err(RecordError::Io))
@@ -229,9 +220,9 @@ impl RecordWriter {
     fn write(
         &self,
         entries: &Receiver<(Timestamp, RecordingEntry)>,
-        mut encoder: Encoder,
         written: &SyncSender<()>,
     ) -> Result<(), RecordError> {
+        let mut encoder = Encoder::default();
         while let Ok((at, entry)) = entries.recv() {
             let Some(record) = encoder.encode(at, &entry)? else { continue };
             // A killed process leaves no part of a record, because each record is one write.
@@ -306,7 +297,7 @@ mod tests {
             let _ = released.recv();
             Ok(())
         };
-        let mut recorder = Recorder::with_sync(&path, None, sync).unwrap();
+        let mut recorder = Recorder::with_sync(&path, sync).unwrap();
         recorder.record(test_time(), view(0));
         started.recv_timeout(Duration::from_secs(60)).unwrap();
         for second in 1..200 {
@@ -328,7 +319,7 @@ mod tests {
             let _ = syncs.send(file.metadata().unwrap().len());
             Ok(())
         };
-        let mut recorder = Recorder::with_sync(&path, None, sync).unwrap();
+        let mut recorder = Recorder::with_sync(&path, sync).unwrap();
         let mut last = 0;
         for second in 0..3 {
             recorder.record(test_time(), view(second));
@@ -346,8 +337,7 @@ mod tests {
     fn failed_sync_ends_the_recording() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("fails");
-        let mut recorder =
-            Recorder::with_sync(&path, None, |_: &File| Err(io::Error::other("I/O error"))).unwrap();
+        let mut recorder = Recorder::with_sync(&path, |_: &File| Err(io::Error::other("I/O error"))).unwrap();
         let mut second = 0;
         let started_at = Instant::now();
         while !recorder.thread.as_ref().unwrap().is_finished() {
@@ -362,12 +352,12 @@ mod tests {
     fn recording_without_views_is_removed() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("x");
-        let create = || Recorder::create(&path, None).unwrap();
+        let create = || Recorder::create(&path).unwrap();
         let meta = || RecordingEntry::Meta(Box::default());
         drop(create());
         assert!(!path.exists());
         let mut recorder = create();
-        assert!(matches!(Recorder::create(&path, None), Err(RecorderError::Exists(_))));
+        assert!(matches!(Recorder::create(&path), Err(RecorderError::Exists(_))));
         recorder.record(test_time(), meta());
         assert_eq!(recorder.finish(test_time()).unwrap().views, 0);
         assert!(!path.exists());

@@ -1,8 +1,5 @@
 //! Reads recordings that are complete, incomplete, damaged, hostile, or of other versions.
 
-mod anonymiser;
-mod fields;
-
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -17,16 +14,16 @@ use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
 use crate::testing::{sample_recording, test_time};
 
-pub(super) fn read(recording: &Recording) -> Vec<(Timestamp, RecordingEntry)> {
+fn read(recording: &Recording) -> Vec<(Timestamp, RecordingEntry)> {
     let mut cursor = Cursor::default();
     std::iter::from_fn(|| cursor.next(recording)).map(|(record, entry)| (record.at, entry)).collect()
 }
 
 fn encode(entries: &[(Timestamp, RecordingEntry)]) -> Arc<[u8]> {
-    Encoder::new(None).file(entries).unwrap()
+    Encoder::default().file(entries).unwrap()
 }
 
-pub(super) fn open(bytes: impl Into<Arc<[u8]>>) -> Result<Recording, RecordingError> {
+fn open(bytes: impl Into<Arc<[u8]>>) -> Result<Recording, RecordingError> {
     Recording::from_bytes("test", bytes.into())
 }
 
@@ -165,7 +162,7 @@ fn later_major_version_is_an_error() {
 #[test]
 fn unknown_records_and_fields_are_skipped() {
     let entries = sample_recording();
-    let mut encoder = Encoder::new(None);
+    let mut encoder = Encoder::default();
     let mut bytes = frame::first_line();
     for (i, (at, entry)) in entries.iter().enumerate() {
         if i % 20 == 10 {
@@ -265,7 +262,7 @@ fn gap_between_views_is_found() {
 fn deltas_without_a_full_view_are_skipped() {
     let entries = sample_recording();
     let mut bytes = frame::first_line();
-    let mut encoder = Encoder::new(None);
+    let mut encoder = Encoder::default();
     for (at, entry) in &entries[..1] {
         bytes.extend(encoder.encode(*at, entry).unwrap().unwrap());
     }
@@ -273,7 +270,7 @@ fn deltas_without_a_full_view_are_skipped() {
     let many = 200_000;
     bytes.extend(empty.repeat(many));
     for (at, entry) in &entries[2..4] {
-        bytes.extend(Encoder::new(None).encode(*at, entry).unwrap().unwrap());
+        bytes.extend(Encoder::default().encode(*at, entry).unwrap().unwrap());
     }
     let recording = open(bytes).unwrap();
     let read_entries = read(&recording);
@@ -359,16 +356,16 @@ fn objects(n: usize) -> Vec<u8> {
     format!("{{\"x\":[{}{{}}]}}", "{\"\":0},".repeat(n)).into_bytes()
 }
 
-/// Without the limit, `replay --summary` needed 3.1 GB for a file of 24 KB.
+/// Without the limit, a replay needed 3.1 GB for a file of 24 KB.
 #[test]
 fn record_above_the_memory_limit_is_skipped() {
     let entries = sample_recording();
     for n in [100_000, 3_000_000] {
         let mut bytes = encode(&entries[..1]).to_vec();
-        let huge = Encoder::new(None).compress(&objects(n)).unwrap();
+        let huge = Encoder::default().compress(&objects(n)).unwrap();
         assert!(huge.len() < 40_000, "{}", huge.len());
         bytes.extend(frame::record(kind::FULL_VIEW, entries[0].0, &huge).unwrap());
-        bytes.extend(Encoder::new(None).encode(entries[2].0, &entries[2].1).unwrap().unwrap());
+        bytes.extend(Encoder::default().encode(entries[2].0, &entries[2].1).unwrap().unwrap());
         assert_eq!(read(&open(bytes).unwrap()), [&entries[..1], &entries[2..3]].concat(), "{n}");
     }
 }
@@ -377,7 +374,7 @@ fn record_above_the_memory_limit_is_skipped() {
 #[test]
 fn view_above_the_memory_limit_is_skipped() {
     let entries = sample_recording();
-    let mut encoder = Encoder::new(None);
+    let mut encoder = Encoder::default();
     let mut bytes = frame::first_line();
     for (at, entry) in &entries[..3] {
         bytes.extend(encoder.encode(*at, entry).unwrap().unwrap());
@@ -391,11 +388,11 @@ fn view_above_the_memory_limit_is_skipped() {
     assert!((1..10).contains(&more), "{more}");
 }
 
-/// Without the limit, `replay --summary` needed 4.4 GB for forty texts of 30 MB each, in a file of 1.2 MB.
+/// Without the limit, a replay needed 4.4 GB for forty texts of 30 MB each, in a file of 1.2 MB.
 #[test]
 fn text_much_longer_than_its_payload_is_skipped() {
     let entries = sample_recording();
-    let mut encoder = Encoder::new(None);
+    let mut encoder = Encoder::default();
     let mut bytes = frame::first_line();
     for (at, entry) in &entries[..3] {
         bytes.extend(encoder.encode(*at, entry).unwrap().unwrap());
@@ -430,7 +427,7 @@ fn search_for_a_full_view_ends_in_a_hostile_file() {
         &frame::record(kind::FULL_VIEW, test_time(), &vec![0; 500_000]).unwrap()[..frame::HEADER_SIZE];
     bytes.push(0);
     bytes.extend(header.repeat(80_000));
-    bytes.extend(Encoder::new(None).encode(entries[3].0, &entries[3].1).unwrap().unwrap());
+    bytes.extend(Encoder::default().encode(entries[3].0, &entries[3].1).unwrap().unwrap());
     assert_eq!(read(&open(bytes).unwrap()), entries[..3]);
 }
 

@@ -100,7 +100,7 @@ fn other_errors_do_not_exit_2() {
     let no_etcd = [("ETCDTOP_CACHE", "/nonexistent"), ("PATH", "/nonexistent")];
     let lab = run_with(&["lab", "--no-dashboard"], &no_etcd);
     assert!(lab.code == 1 && lab.err.contains("no etcd on this machine"), "{}", lab.all());
-    assert_eq!(run(&["replay", "/nonexistent", "--summary"]).code, 1);
+    assert_eq!(run(&["replay", "/nonexistent"]).code, 1);
     assert_eq!(run(&["snapshot", "prune", "/nonexistent", "--keep-last", "1"]).code, 1);
     assert_eq!(run(&["health", "--record", "x"]).code, 3, "wrong usage is exit code 3: unknown");
     // Standard output goes to a full disk.

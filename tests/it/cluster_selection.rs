@@ -14,6 +14,7 @@ use crate::support::capacity::reserve_blocking;
 use crate::support::certs::TestCerts;
 use crate::support::clean_environment;
 use crate::support::cluster::{TestCluster, program};
+use crate::support::pty::Pty;
 
 /// Writes a config file, and a password file next to it.
 fn config(text: &str) -> (TempDir, String) {
@@ -151,18 +152,14 @@ fn unknown_variable_is_refused_and_the_nearest_is_named() {
 fn commands_without_a_cluster_do_not_need_its_settings() {
     let dir = tempfile::tempdir().unwrap();
     let directory = dir.path().display().to_string();
-    for args in [
-        &["snapshot", "list", &directory][..],
-        &["replay", "--summary"],
-        &["lab", "--list"],
-        &["config", "path"],
-        &["man"],
-    ] {
+    for args in [&["snapshot", "list", &directory][..], &["lab", "--list"], &["config", "path"], &["man"]] {
         for (name, value) in [("ETCDTOP_PASSWORD", "s3cret"), ("ETCDCTL_CACERT", "/no/such")] {
             let output = run_with(args, &[(name, value)]);
             assert_eq!(output.code, 0, "{args:?}, {name}: {}", output.all());
         }
     }
+    let of_a_cluster = [("ETCDTOP_PASSWORD", "s3cret"), ("ETCDCTL_CACERT", "/no/such")];
+    Pty::with_env(80, 24, &["replay"], &of_a_cluster).wait("REPLAY");
     let shown = run_with(&["config", "show"], &[("ETCDTOP_PASSWORD", "s3cret")]);
     assert!(shown.code == 0 && !shown.all().contains("s3cret"), "{}", shown.all());
 }

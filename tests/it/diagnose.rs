@@ -1,14 +1,13 @@
-//! `etcdtop diagnose`: its text and JSON output, exit codes and `--bundle`. Also the screens for latency and hash check in the
+//! `etcdtop diagnose`: its text and JSON output, and its exit codes. Also the screens for latency and hash check in the
 //! dashboard.
 
 use std::io::{BufRead, BufReader};
-use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, Command, Stdio};
 
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::Value;
 
-use crate::cli::{json, run, run_blocking, run_with};
+use crate::cli::{json, run, run_blocking};
 use crate::support::clean_environment;
 use crate::support::cluster::{TestCluster, program};
 use crate::support::pty::Pty;
@@ -121,61 +120,6 @@ async fn watch_prints_new_and_resolved_findings() {
     assert_eq!(found["finding"]["severity"], "critical");
     cluster.resume(2).unwrap();
     wait_for_change("over", "member_not_serving", Some("m3"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn bundle_has_the_evidence_and_can_be_anonymised() {
-    let cluster = TestCluster::new().await;
-    cluster.etcdctl(&["user", "add", "root:s3cr3t-word"]);
-    cluster.etcdctl(&["user", "grant-role", "root", "root"]);
-    cluster.etcdctl(&["auth", "enable"]);
-    let directory = tempfile::tempdir().unwrap();
-    let config = directory.path().join("config.toml");
-    let endpoints = cluster.endpoints_text();
-    let text = format!(
-        "version = 1\n[contexts.bigcorp-prod]\nendpoints = {:?}\nsnapshot_dir = \"/srv/bigcorp\"\nuser = \"root\"\n",
-        endpoints.split(',').collect::<Vec<_>>()
-    );
-    std::fs::write(&config, text).unwrap();
-    let config = config.display().to_string();
-    let file = |name: &str| directory.path().join(name).display().to_string();
-    let bundle = |name: &str, more_args: &'static [&'static str]| {
-        let (config, file) = (config.clone(), file(name));
-        tokio::task::spawn_blocking(move || {
-            let mut args =
-                vec!["diagnose", "--config", &config, "--context", "bigcorp-prod", "--bundle", &file];
-            args.extend(more_args);
-            run_with(&args, &[("ETCDTOP_PASSWORD", "s3cr3t-word")])
-        })
-    };
-    let output = bundle("original.json", &[]).await.unwrap();
-    assert_eq!(output.code, 0, "{}", output.all());
-    let original = std::fs::read_to_string(file("original.json")).unwrap();
-    let evidence: Value = serde_json::from_str(&original).unwrap();
-    assert!(!original.contains("s3cr3t-word"), "{original}");
-    assert!(original.contains("bigcorp-prod") && original.contains("127.0.0.1"));
-    assert_eq!(evidence["diagnosis"]["verdict"], "healthy");
-    assert_eq!(evidence["metrics"].as_array().unwrap().len(), 3);
-    assert!(evidence["metrics"][0]["sample"]["quota"].is_u64(), "{evidence}");
-    let buckets = evidence["metrics"][0]["sample"]["wal_fsync"]["buckets"].as_array().unwrap();
-    assert_eq!(buckets.last().unwrap()[0], "+Inf", "{buckets:?}");
-
-    let output = bundle("anonymised.json", &["--anonymise"]).await.unwrap();
-    assert!(!output.out.contains("=ENDPOINTS"), "{}", output.all());
-    assert_eq!(output.code, 0, "{}", output.all());
-    let anonymised = std::fs::read_to_string(file("anonymised.json")).unwrap();
-    let id = evidence["status"]["members"][0]["id"].as_str().unwrap();
-    let cluster_id = evidence["status"]["cluster_id"].as_str().unwrap();
-    for secret in ["s3cr3t-word", "bigcorp", "127.0.0.1", "/srv", "\"m1\"", "m2:", id, cluster_id] {
-        assert!(!anonymised.contains(secret), "{secret} is in the bundle: {anonymised}");
-    }
-    let evidence: Value = serde_json::from_str(&anonymised).unwrap();
-    assert_eq!(evidence["status"]["members"][0]["name"], "member-1", "{anonymised}");
-    // Existing files are not overwritten. The error comes before the cluster is polled.
-    let again = bundle("original.json", &[]).await.unwrap();
-    assert!(again.code == 3 && again.err.contains("exists already"), "{}", again.all());
-    assert_eq!(std::fs::read_to_string(file("original.json")).unwrap(), original);
-    assert_eq!(std::fs::metadata(file("original.json")).unwrap().permissions().mode() & 0o777, 0o600);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -163,7 +163,6 @@ fn conflicting_flags_are_both_named() {
         (&["status", "--all-contexts", "--endpoints", "x:1"], 2, &["--all-contexts", "--endpoints"]),
         (&["health", "--all-contexts", "--discovery-srv", "x"], 3, &["--all-contexts", "--discovery-srv"]),
         (&["diagnose", "--all-contexts", "--watch"], 3, &["--all-contexts", "--watch"]),
-        (&["diagnose", "--all-contexts", "--bundle", "b"], 3, &["--all-contexts", "--bundle"]),
         (&["snapshot", "save", "--all-contexts", "x.db"], 2, &["--all-contexts", "x.db", "directory"]),
         (&["snapshot", "save", "--all-contexts", "--member", "m1"], 2, &["--all-contexts", "--member"]),
         (

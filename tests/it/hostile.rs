@@ -83,13 +83,13 @@ async fn hostile_cluster_controls_neither_terminal_nor_shell() {
     let fake = hostile_cluster().await;
     let job = JobHost::new(&fake.address);
     let file = |name: &str| job.directory().join(name).to_str().unwrap().to_owned();
-    let (log, bundle, recording, snapshot) = (file("log"), file("bundle"), file("recording"), file("x.db"));
+    let (log, recording, snapshot) = (file("log"), file("recording"), file("x.db"));
     let limits = ["--dial-timeout", "1s", "--command-timeout", "1s"];
     let (mut hostile_endpoints, mut outputs) = (0, String::new());
     for args in [
         &["status", "--log-file", &log][..],
         &["health"],
-        &["diagnose", "--for", "0s", "--explain", "--bundle", &bundle],
+        &["diagnose", "--for", "0s", "--explain"],
         &["alarms"],
         &["compact", "--keep", "1", "--dry-run"],
         &["defrag", "--dry-run"],
@@ -97,15 +97,13 @@ async fn hostile_cluster_controls_neither_terminal_nor_shell() {
         &["recover", "nospace", "--dry-run"],
         &["snapshot", "save", &snapshot],
         &["record", &recording, "--for", "2s"],
-        &["replay", &recording, "--summary"],
     ] {
         for format in ["table", "json", "jsonl"] {
             if format != "table" && ["record", "diagnose"].contains(&args[0]) {
                 continue;
             }
-            let all_args = [args, &["-o", format], if args[0] == "replay" { &[] } else { &limits }].concat();
-            let output = if args[0] == "replay" { run(&all_args) } else { job.run(&all_args).await };
-            let output = check_output(output, &all_args.join(" "));
+            let all_args = [args, &["-o", format], &limits].concat();
+            let output = check_output(job.run(&all_args).await, &all_args.join(" "));
             outputs += &output.all();
             let shows_names = format == "table" && args[0] != "record";
             assert!(
@@ -121,11 +119,12 @@ async fn hostile_cluster_controls_neither_terminal_nor_shell() {
         }
     }
     assert!(hostile_endpoints > 0, "no plan has the hostile endpoint: {outputs}");
-    for (name, text) in [(&log, "started"), (&bundle, "\"members\"")] {
-        let written = std::fs::read_to_string(name).unwrap();
-        assert!(written.contains(text), "{name}: {written}");
-        assert_harmless(&written, name);
-    }
+    let replay = Pty::etcdtop(200, 50, &["replay", &recording]);
+    replay.wait("x1b]52");
+    assert!(!String::from_utf8_lossy(&replay.bytes()).contains("\x1b]52"));
+    let written = std::fs::read_to_string(&log).unwrap();
+    assert!(written.contains("started"), "{written}");
+    assert_harmless(&written, &log);
     assert_eq!(
         std::fs::metadata(&log).unwrap().permissions().mode() & 0o777,
         0o600,
@@ -211,7 +210,7 @@ fn hostile_snapshot_controls_neither_terminal_nor_shell() {
         (&["snapshot", "list", directory_path], 0),
         (&["snapshot", "prune", directory_path, "--keep-last", "1", "--dry-run"], 0),
         (&restore, 3),
-        (&["replay", &file, "--summary"], 1),
+        (&["replay", &file], 1),
     ] {
         for format in ["table", "json"] {
             let output = check_output(run(&[args, &["-o", format]].concat()), args[1]);
@@ -256,13 +255,7 @@ fn snapshot_cannot_make_a_drill_run_another_program() {
 fn hostile_names_in_files_control_no_terminal() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: String| directory.path().join(name).to_str().unwrap().to_owned();
-    let (recording, copy, config, metrics) = (
-        path(format!("r{HOSTILE_TEXT}")),
-        path(format!("copy{HOSTILE_TEXT}")),
-        path("config.toml".into()),
-        path("m.prom".into()),
-    );
-    std::fs::copy("tests/data/recordings/lab.etcdtop", &recording).unwrap();
+    let (config, metrics) = (path("config.toml".into()), path("m.prom".into()));
     let name = serde_json::to_string(&format!("prod{HOSTILE_TEXT}")).unwrap();
     std::fs::write(&config, format!("[contexts.{name}]\nendpoints = [\"127.0.0.1:1\"]\n")).unwrap();
     let context = format!("prod{HOSTILE_TEXT}");
@@ -274,8 +267,6 @@ fn hostile_names_in_files_control_no_terminal() {
         )
     };
     for output in [
-        check_output(run(&["replay", &recording, "--summary"]), "summary"),
-        check_output(run(&["replay", &recording, "--anonymise", &copy]), "anonymise"),
         run_in_context(&["config", "show"]),
         check_output(
             run(&["config", "show", "--config", &config, "--context", HOSTILE_TEXT]),

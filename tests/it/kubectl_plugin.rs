@@ -359,25 +359,6 @@ async fn plan_warns_about_the_member_of_the_api_server_and_prints_commands_for_k
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn anonymised_files_have_no_names_of_kubernetes() {
-    let laptop = Laptop::for_cluster(TestCluster::shared().await);
-    laptop.try_run("plugin -n acme-shop -l app=acme diagnose --for 0s --bundle bundle.json --anonymise");
-    let bundle = laptop.read("bundle.json");
-    assert!(
-        bundle.contains(" snapshot save")
-            && !["acme", "kubernetes-admin", "10.77."].iter().any(|name| bundle.contains(name)),
-        "{bundle}"
-    );
-    laptop.expect(
-        "plugin record all.etcdtop --for 3s && plugin replay all.etcdtop --anonymise hidden.etcdtop",
-        0,
-        &[],
-    );
-    let summary = laptop.expect("plugin replay hidden.etcdtop --summary -o json", 0, &["cluster-name"]);
-    assert!(!["kubernetes-admin", "etcd-m", "10.77."].iter().any(|name| summary.contains(name)), "{summary}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn name_that_every_kubeadm_cluster_has_confirms_no_plan() {
     let line = format!("plugin compact --keep 0 --confirm {CONTEXT}");
     let single = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;

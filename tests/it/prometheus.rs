@@ -4,9 +4,13 @@ pub mod fleet;
 mod past;
 mod servers;
 
-use serde_json::Value;
+use etcdtop::config::{HostFiles, Inputs, load_without_cluster};
+use etcdtop::model::Endpoint;
+use etcdtop::poll::merge::Merger;
+use etcdtop::prometheus::{PastReader, PrometheusClient, PrometheusError, find_cluster, find_only_cluster};
+use etcdtop::recording::Recording;
+use jiff::Timestamp;
 
-use crate::replay::etcdtop;
 use crate::support::capacity::reserve_blocking;
 use crate::support::cluster::program;
 use crate::support::lab::StableEtcd;
@@ -22,11 +26,47 @@ pub async fn start_with(kind: ServerKind, series: &GeneratedSeries, config: &str
     MetricsServer::start(kind, series, config, &[], &program()).await
 }
 
-/// Returns the summary as JSON, or the error message.
-pub fn replay_summary(url: &str, args: &[&str]) -> Result<Value, String> {
-    let output =
-        etcdtop(&["replay", "--prometheus", url, "--summary", "-o", "json"]).args(args).output().unwrap();
-    serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8_lossy(&output.stderr).into_owned())
+/// How a replay finds its cluster in Prometheus.
+#[derive(Clone, Copy)]
+pub enum ClusterChoice<'a> {
+    Only,
+    Selector(&'a str),
+    Endpoint(&'a str),
+}
+
+/// Reads the recording that `replay --from --to` shows. The runtime of the test must have several threads.
+pub fn read_past(
+    url: &str,
+    choice: ClusterChoice<'_>,
+    from: Timestamp,
+    to: Timestamp,
+) -> Result<Recording, PrometheusError> {
+    let flags = [("prometheus", url.to_owned())].into();
+    let mut inputs = Inputs { flags, context: None, config: None, env: &|_| None, host: HostFiles::this() };
+    if let ClusterChoice::Selector(selector) = choice {
+        inputs.flags.insert("prometheus_selector", selector.into());
+    }
+    let settings = load_without_cluster(&inputs).unwrap().prometheus.unwrap();
+    let span = to.duration_since(from).unsigned_abs();
+    let read = async {
+        let client = PrometheusClient::new(&settings)?;
+        let cluster = if let ClusterChoice::Endpoint(endpoint) = choice {
+            let view = Merger::new(&[Endpoint::parse(endpoint).unwrap()]).view(to);
+            find_cluster(&client, &view, to, span).await?
+        } else {
+            find_only_cluster(&client, to, span).await?
+        };
+        let mut reader = PastReader::new(&client, &cluster, to);
+        reader.read(span).await?;
+        reader.skip_empty_start()?;
+        Ok(reader.recording()?.recording)
+    };
+    tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(read))
+}
+
+/// Starts a replay of the last hour.
+pub fn replay_last_hour(url: &str, args: &[&str]) -> Pty {
+    Pty::etcdtop(200, 50, &[&["replay", "--prometheus", url, "--from", "-1h"], args].concat())
 }
 
 #[test]

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use etcdtop::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
 use etcdtop::dashboard::state::message::ReplayEvent;
 use etcdtop::dashboard::state::replay::Replay;
+use etcdtop::dashboard::state::replay_seeker::ReplaySeeker;
+use etcdtop::dashboard::state::update::replay::new_state;
 use etcdtop::dashboard::state::{Key, Keymap, Message, State, update};
 use etcdtop::dashboard::ui;
 use etcdtop::lab::{Load, LoadKind};
@@ -46,6 +48,14 @@ pub fn views(recording: &Recording) -> Vec<Arc<ClusterView>> {
     let mut cursor = Cursor::default();
     let entries = std::iter::from_fn(|| cursor.next(recording));
     entries.filter_map(|(_, e)| if let RecordingEntry::View(view) = e { Some(view) } else { None }).collect()
+}
+
+/// Returns the time and the text of each event that a replay shows.
+pub fn events(recording: &Recording) -> Vec<(Timestamp, String)> {
+    let start = recording.start_time();
+    let state = new_state(recording.meta(), start, Vec::new(), DisplayStyle::default(), Keymap::default());
+    let mut seeker = ReplaySeeker::new(recording, state);
+    std::iter::from_fn(|| seeker.step(recording)).flatten().map(|mark| (start + mark.at, mark.line)).collect()
 }
 
 /// Waits until a recording has at least `count` views with three healthy members.
@@ -108,42 +118,11 @@ fn killed_record_command_loses_no_view() {
         let recording = Recording::open(&file).unwrap();
         assert!(recording.is_complete() && recording.notices().is_empty(), "{:?}", recording.notices());
     }
-    let summary = etcdtop(&["replay", name, "--summary"]).output().unwrap();
-    let text = String::from_utf8(summary.stdout).unwrap();
-    assert!(
-        text.contains("found 3 members") && text.contains("HEALTHY") && text.contains("killed"),
-        "{text}"
-    );
-    let json = etcdtop(&["replay", name, "--summary", "-o", "json"]).output().unwrap();
-    let json: serde_json::Value = serde_json::from_slice(&json.stdout).unwrap();
-    assert_eq!(json["members"].as_array().unwrap().len(), 3, "{json}");
-}
-
-#[test]
-fn anonymised_recording_has_no_names() {
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let cluster = runtime.block_on(TestCluster::shared());
-    let directory = tempfile::tempdir().unwrap();
-    let (file, again) = (directory.path().join("hidden"), directory.path().join("again"));
-    let name = file.to_str().unwrap();
-    let child =
-        etcdtop(&["record", name, "--anonymise", "--for", "8s", "--endpoints", &cluster.endpoints_text()]);
-    let (code, stderr) = wait_for_exit({ child }.spawn().unwrap());
-    assert_eq!(code, Some(0), "{stderr}");
-    let (code, stderr) =
-        wait_for_exit(etcdtop(&["replay", name, "--anonymise", again.to_str().unwrap()]).spawn().unwrap());
-    assert_eq!(code, Some(0), "{stderr}");
-    for file in [&file, &again] {
-        let recording = Recording::open(file).unwrap();
-        let mut cursor = Cursor::default();
-        let entries = std::iter::from_fn(|| cursor.next(&recording));
-        let text: String = entries.map(|(_, e)| e.to_json().unwrap().1.to_string()).collect();
-        let ids = views(&recording).last().unwrap().members.iter().filter_map(|m| m.id).count();
-        assert_eq!(ids, 3);
-        for name in ["127.0.0.1", "\"m1\"", "localhost", directory.path().to_str().unwrap()] {
-            assert!(!text.contains(name), "{name}: {text}");
-        }
+    let events = events(&recording);
+    for words in ["found 3 members", "HEALTHY"] {
+        assert!(events.iter().any(|(_, line)| line.contains(words)), "{words}: {events:#?}");
     }
+    Pty::etcdtop(120, 40, &["replay", name]).wait("etcdtop was killed");
 }
 
 pub const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/recordings/lab.etcdtop");
@@ -225,39 +204,6 @@ fn key_w_starts_and_stops_a_recording() {
     let refused = etcdtop(&["status", "--record", "x"]).output().unwrap();
     let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(!refused.status.success() && stderr.contains("etcdtop record x"), "{stderr}");
-}
-
-#[test]
-#[ignore = "make test-rest: slow"]
-fn anonymised_copy_reports_missing_data_of_the_original() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
-    let original = std::fs::read(STORED).unwrap();
-    let (cut, damaged) = (path("cut"), path("damaged"));
-    std::fs::write(&cut, &original[..original.len() - 20_000]).unwrap();
-    let mut bytes = original.clone();
-    bytes[original.len() / 5] ^= 0x40;
-    std::fs::write(&damaged, &bytes).unwrap();
-    for (file, ends, lost) in [
-        (STORED, true, None),
-        (cut.as_str(), false, Some("it is incomplete")),
-        (&damaged, true, Some("are damaged")),
-    ] {
-        let to = path("copy");
-        let (code, stderr) = wait_for_exit(etcdtop(&["replay", file, "--anonymise", &to]).spawn().unwrap());
-        assert_eq!(code, Some(0), "{stderr}");
-        let (source, copy) = (Recording::open(file.as_ref()).unwrap(), Recording::open(to.as_ref()).unwrap());
-        assert_eq!((copy.is_complete(), source.is_complete()), (ends, ends), "{file}");
-        assert_eq!(views(&copy).len(), views(&source).len());
-        let mut cursor = Cursor::default();
-        let entries = std::iter::from_fn(|| cursor.next(&copy));
-        assert_eq!(entries.filter(|(_, e)| *e == RecordingEntry::End).count(), usize::from(ends), "{file}");
-        let summary = etcdtop(&["replay", &to, "--summary"]).output().unwrap();
-        let text = String::from_utf8(summary.stdout).unwrap();
-        assert_eq!(text.contains("## Missing data"), lost.is_some(), "{text}");
-        assert!(lost.is_none_or(|lost| text.contains(lost) && stderr.contains(lost)), "{text} {stderr}");
-        std::fs::remove_file(to).unwrap();
-    }
 }
 
 /// After a typo in an endpoint, the user can use the same file name again.
@@ -414,7 +360,7 @@ async fn replay_draws_the_same_screens_as_the_live_dashboard() {
     fill(&cluster, 3, 8, 256);
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     let mut live = watch.poll().views();
-    let recorder = Recorder::create(&file, None).unwrap();
+    let recorder = Recorder::create(&file).unwrap();
     let draw_interval = if repeat_minutes().is_some() { 20 } else { 1 };
     let mut dashboard = RecordedDashboard {
         state: empty_state(Timestamp::now()),

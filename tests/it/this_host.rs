@@ -142,20 +142,16 @@ async fn full_disk_with_other_versions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_member_gets_its_own_process_and_bundles_have_no_log() {
+async fn each_member_gets_its_own_process_and_log() {
     let (cluster, _other) = (TestCluster::shared().await, TestCluster::shared_single().await);
     let job = JobHost::new(cluster.endpoints_text());
-    let file = job.directory().join("bundle.json").display().to_string();
-    let args =
-        ["diagnose", "--for=0s", "--explain", "--anonymise", "--bundle", &file, "-o", "json", LONG_TIMEOUT];
+    let args = ["diagnose", "--for=0s", "--explain", "-o", "json", LONG_TIMEOUT];
     let printed = json(&job.run(&args).await);
-    let bundle: serde_json::Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     for (i, member) in cluster.members().iter().enumerate() {
-        let (host, bundled) = (&printed["hosts"][i], &bundle["diagnosis"]["hosts"][i]);
+        let host = &printed["hosts"][i];
         assert_eq!(host["pid"], member.pid().unwrap(), "{printed}");
         assert!(host["data_dir"].is_string() && host["log_warnings"].is_array(), "{host}");
-        assert!(bundled["disk_free"].is_u64(), "{bundled}");
-        assert!(bundled["data_dir"].is_null() && bundled["log_warnings"].is_null(), "{bundled}");
+        assert!(host["disk_free"].is_u64(), "{host}");
     }
 
     let mut dashboard = Pty::etcdtop(120, 70, &["--endpoints", &cluster.endpoints_text()]);

@@ -13,7 +13,7 @@ pub(super) struct HostJson<'a> {
     member_id: Option<MemberId>,
     member: String,
     pid: Option<u32>,
-    pub(super) data_dir: Option<&'a UntrustedText>,
+    data_dir: Option<&'a UntrustedText>,
     disk_free: Option<Bytes>,
     disk_size: Option<Bytes>,
     file_system: Option<&'a UntrustedText>,
@@ -31,7 +31,7 @@ pub(super) struct HostJson<'a> {
     auto_compaction_mode: Option<&'a UntrustedText>,
     auto_compaction_retention: Option<&'a UntrustedText>,
     api_server_compaction_interval: Option<&'a UntrustedText>,
-    pub(super) log_warnings: Option<Vec<String>>,
+    log_warnings: Option<Vec<String>>,
     unknown: Vec<String>,
 }
 

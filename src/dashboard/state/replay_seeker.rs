@@ -6,7 +6,6 @@ use super::dashboard_state::State;
 use super::message::{Message, ReplayEvent, ReplayMarker};
 use super::update::update;
 use crate::model::{Event, Severity};
-use crate::recording::reader::RecordInfo;
 use crate::recording::{Cursor, Recording, RecordingEntry};
 
 /// Number of stored states, each with several hundred kilobytes. A seek applies the entries again from the
@@ -59,24 +58,9 @@ impl ReplaySeeker {
         self.cursor.at()
     }
 
-    /// Returns the state after the last step.
-    pub const fn state(&self) -> &State {
-        &self.state
-    }
-
     /// Applies the next entry and returns its events. The result is `None` at the end.
     pub fn step(&mut self, recording: &Recording) -> Option<Vec<ReplayMarker>> {
-        self.step_with(recording, |_, _| ())
-    }
-
-    /// Works like [`Self::step`], and calls `inspect` with the entry first.
-    pub(crate) fn step_with(
-        &mut self,
-        recording: &Recording,
-        inspect: impl FnOnce(&RecordInfo, &RecordingEntry),
-    ) -> Option<Vec<ReplayMarker>> {
         let (record, entry) = self.cursor.next(recording)?;
-        inspect(&record, &entry);
         let mut marks = Vec::new();
         let mut mark = |severity, line| marks.push(ReplayMarker { at: record.from_start, severity, line });
         if let RecordingEntry::Started(operation) = &entry {
@@ -151,7 +135,7 @@ mod tests {
     use crate::snapshot::DirectoryError;
     use crate::testing::{listing, sample_recording, test_time};
 
-    /// Without the limit, `replay --summary` needed 1.2 GB for the listing of 45,000 snapshots in a file of 124 KB.
+    /// Without the limit, a replay needed 1.2 GB for the listing of 45,000 snapshots in a file of 124 KB.
     #[test]
     fn fewer_large_states_are_stored() {
         let stored_states = |snapshots: usize| {
@@ -168,7 +152,7 @@ mod tests {
             let action = RecordingEntry::UserAction(UserAction::Stop);
             entries.extend(std::iter::repeat_n((at, action), 64 * MIN_CHECKPOINT_DISTANCE));
             let recording =
-                Recording::from_bytes("test", Encoder::new(None).file(&entries).unwrap()).unwrap();
+                Recording::from_bytes("test", Encoder::default().file(&entries).unwrap()).unwrap();
             let style =
                 DisplayStyle { theme: ThemeName::Mono, symbols: SymbolSet::Ascii, ..DisplayStyle::default() };
             let (view, info) = (Arc::new(ClusterView::empty(at)), SessionInfo::default());

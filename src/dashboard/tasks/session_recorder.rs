@@ -49,7 +49,7 @@ fn create_in_state_directory(name: &Path) -> Result<Recorder> {
     let directory = state.join("recordings");
     files::create_private_directory(&directory, PathRule::Own)
         .map_err(|e| eyre!("{}: {e}", directory.display()))?;
-    Ok(Recorder::create(&directory.join(name), None)?)
+    Ok(Recorder::create(&directory.join(name))?)
 }
 
 /// Writes the recording of the user, that of a lab, and the last hour in memory.
@@ -76,7 +76,7 @@ impl SessionRecorder {
     /// Writes a second recording in the directory of a lab.
     #[must_use]
     pub(crate) fn with_lab(mut self, directory: &Path) -> Self {
-        let lab = Recorder::create(&directory.join(LAB_RECORDING), None);
+        let lab = Recorder::create(&directory.join(LAB_RECORDING));
         self.lab = lab.inspect_err(|e| tracing::warn!("this lab cannot be followed: {e}")).ok();
         self
     }

@@ -121,7 +121,7 @@ impl<'a> JudgedLog<'a> {
 
     /// Returns whether the state now contradicts the lines.
     fn has_ended(&self, cause: Cause, group: &WarningGroup) -> bool {
-        let view = &self.input.view;
+        let view = self.input.view;
         // Users cut lines out of a log.
         let max_silence = if self.member.is_some() { MAX_REPEAT_INTERVAL } else { 4 * MAX_REPEAT_INTERVAL };
         let is_silent = group.total.last_at.is_some_and(|at| time_between(at, self.read_at) > max_silence);

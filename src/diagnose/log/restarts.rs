@@ -143,7 +143,7 @@ impl JudgedLog<'_> {
 
     /// A restore stops etcd, and the kubelet may count that as a restart.
     fn restored_at(&self) -> Option<Timestamp> {
-        let view = &self.input.view;
+        let view = self.input.view;
         let etcd = view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd) == self.member)?;
         Some(etcd.restore.as_ref()?.at)
     }
@@ -235,17 +235,15 @@ fn restart_loops(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
                 .take(3)
                 .map(|run| format!("started at {:.0}, ran for {}", run.started_at, age(run.duration()))),
         );
-        if log.can_quote() {
-            let of_supervisor = log
-                .report
-                .warnings
-                .iter()
-                .find(|group| matches!(group.cause, Some(Cause::Killed | Cause::StartTimesOut)));
-            f.evidence.extend(of_supervisor.map(|group| format!("{}: {}", group.total, group.quote)));
-            let failure = log.report.last_failure.as_ref().filter(|_| runs[0].end == Some(RunEnd::Failed));
-            f.evidence.extend(failure.map(|error| format!("last error: {}", error.quote)));
-            f.evidence
-                .extend(log.pod().iter().flat_map(|pod| &pod.events).map(|event| format!("event: {event}")));
-        }
+        let of_supervisor = log
+            .report
+            .warnings
+            .iter()
+            .find(|group| matches!(group.cause, Some(Cause::Killed | Cause::StartTimesOut)));
+        f.evidence.extend(of_supervisor.map(|group| format!("{}: {}", group.total, group.quote)));
+        let failure = log.report.last_failure.as_ref().filter(|_| runs[0].end == Some(RunEnd::Failed));
+        f.evidence.extend(failure.map(|error| format!("last error: {}", error.quote)));
+        f.evidence
+            .extend(log.pod().iter().flat_map(|pod| &pod.events).map(|event| format!("event: {event}")));
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::history::{history_of, severities};
-use crate::diagnose::{DiagnosisInput, Finding, LogDetail, RuleId, findings};
+use crate::diagnose::{DiagnosisInput, Finding, RuleId, findings};
 use crate::model::Severity::{self, Critical, Note, Warning};
 use crate::model::local_etcd::{LocalEtcd, LocalRestore, OomKills};
 use crate::model::log::LogEvent::{self, Failed, Ready, Started, Stopped};
@@ -45,16 +45,15 @@ fn log(warnings: &[WarningGroup], events: &[(u64, LogEvent)]) -> MemberLog {
 }
 
 /// Gives the log to m3.
-fn judge_in(mut view: ClusterView, log: MemberLog, log_detail: LogDetail) -> Vec<Finding> {
+fn judge_in(mut view: ClusterView, log: MemberLog) -> Vec<Finding> {
     view.members[2].log = Some(Arc::new(Ok(log)));
-    let mut found =
-        findings(&DiagnosisInput { log_detail, ..DiagnosisInput::new(&view, &ClusterHistory::default()) });
+    let mut found = findings(&DiagnosisInput::new(&view, &ClusterHistory::default()));
     found.retain(|f| f.key.member == view.members[2].id);
     found
 }
 
 fn judge(log: MemberLog) -> Vec<Finding> {
-    judge_in(healthy(3), log, LogDetail::Quotes)
+    judge_in(healthy(3), log)
 }
 
 fn severity(group: WarningGroup, events: &[(u64, LogEvent)]) -> Option<Severity> {
@@ -167,16 +166,14 @@ fn warning_about_a_peer_does_not_hide_failed_calls_or_pending_proposals() {
 }
 
 #[test]
-fn keys_and_unknown_messages_are_shown_but_not_in_a_bundle() {
+fn keys_and_unknown_messages_are_shown() {
     let slow =
         WarningGroup { key: Some("/acme/pods/a".into()), ..group(Cause::SlowRequests, GOES_ON, 2_000) };
     let unknown = WarningGroup { cause: None, message: "acme".into(), quote: "acme".into(), ..slow.clone() };
     let log = log(&[slow, unknown], &[]);
-    let found = judge(log.clone());
+    let found = judge(log);
     assert!(found[0].line.contains("(/acme/pods/; ") && found[1].line.contains("acme"), "{found:#?}");
     assert_eq!((found[1].key.rule, found[1].severity), (RuleId::LogUnknown, Note));
-    let found = judge_in(healthy(3), log, LogDetail::Counts);
-    assert!(found.len() == 2 && !format!("{found:?}").contains("acme"), "{found:#?}");
 }
 
 #[test]
@@ -205,9 +202,7 @@ fn restart_loop_is_one_finding_during_and_between_the_stops() {
         log
     };
     let between = judge(counted(&[190, 130, 70, 10]));
-    let down = |starts| {
-        judge_in(with_state(healthy(3), 2, MemberState::Refused, "why"), counted(starts), LogDetail::Quotes)
-    };
+    let down = |starts| judge_in(with_state(healthy(3), 2, MemberState::Refused, "why"), counted(starts));
     let during = down(&[170, 110, 50]);
     assert_eq!(between[0].line, "m3 is stopped by a signal again and again (3 times, last after 40 s)");
     assert_eq!((during.len(), &during[0].key, &during[0].line), (1, &between[0].key, &between[0].line));
@@ -248,7 +243,7 @@ fn stop_for_a_restore_is_no_loop_even_if_the_kubelet_counts_it() {
         let (name, peer_urls) = (view.members[member].name.clone(), view.members[member].peer_urls.clone());
         view.local_etcd =
             Some(LocalEtcd { name, peer_urls, restore, has_process: true, ..LocalEtcd::default() }.into());
-        let found = judge_in(view, log, LogDetail::Quotes);
+        let found = judge_in(view, log);
         assert_eq!(found.iter().any(|f| f.key.rule == RuleId::RestartLoop), is_loop, "{member}, {at}");
     }
 }
@@ -269,7 +264,7 @@ fn failed_starts_are_left_to_the_rule_that_knows_their_error() {
     let starts = [7, 5, 3].into_iter().flat_map(|at| [(at, Started), (at, Failed)]);
     let events: Vec<_> = starts.chain([(1, Started)]).collect();
     let view = with_state(healthy(3), 2, MemberState::Refused, "why");
-    assert_eq!(judge_in(view, log(&[], &events), LogDetail::Quotes)[0].key.rule, RuleId::MemberNotServing);
+    assert_eq!(judge_in(view, log(&[], &events))[0].key.rule, RuleId::MemberNotServing);
 }
 
 #[test]
@@ -289,7 +284,7 @@ fn one_rejected_client_gets_its_advice_and_the_flags_that_work() {
             crate::model::messages::classify("rejected connection on client endpoint", error).unwrap();
         let mut lines = group(cause, &[5], 0);
         lines.periods[0].count = 1;
-        let f = judge_in(view.clone(), log(&[lines], &[]), LogDetail::Quotes).remove(0);
+        let f = judge_in(view.clone(), log(&[lines], &[])).remove(0);
         assert!(f.severity == Note && f.next.to_string().contains(advice), "{f:?}");
         let command = has_command.then_some("etcdctl --cacert=/ca endpoint status");
         assert_eq!(f.next.command(&view.connection).as_deref(), command);

@@ -10,7 +10,7 @@ use super::outcome::{StepOutcome, StepStats};
 use super::state::Engine;
 use crate::model::{Bytes, MemberId};
 use crate::ops::journal::operation::{StepState, StepTime};
-use crate::ops::plan::{Step, StepAction, Subject};
+use crate::ops::plan::{Step, StepAction};
 use crate::ops::table::StepKind;
 
 /// The third line of the lock, in JSON. It has no text, because any client can write the lock.
@@ -69,8 +69,7 @@ impl AnnouncedStep {
             AnnouncedState::Done => StepState::Ended(StepOutcome::Done, stats),
             AnnouncedState::Missed => StepState::Ended(StepOutcome::Skipped(String::new()), stats),
         };
-        let step =
-            Step::new(StepAction::Defragment { member }, Subject::Unknown, String::new(), String::new());
+        let step = Step::new(StepAction::Defragment { member }, String::new(), String::new());
         (Step { before, after, estimate: duration_ms.map(Duration::from_millis), ..step }, step_state)
     }
 

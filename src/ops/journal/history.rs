@@ -17,7 +17,7 @@ use crate::model::text::printable;
 use crate::model::{Bytes, ClusterId, MemberId, RecordMark};
 use crate::ops::engine::outcome::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::engine::run_options::RunOptions;
-use crate::ops::plan::{PlanId, PlanRequest, StepAction, Subject};
+use crate::ops::plan::{PlanId, PlanRequest, StepAction};
 use crate::ops::table::StepKind;
 use crate::os::files;
 
@@ -32,8 +32,6 @@ pub struct PastOperation {
     /// When it was confirmed.
     pub at: Option<Timestamp>,
     pub title: String,
-    #[serde(deserialize_with = "if_readable")]
-    pub subject: Subject,
     pub cluster_name: String,
     /// See [`Plan::endpoints`](crate::ops::Plan::endpoints).
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -65,8 +63,6 @@ pub struct PastOperation {
 #[serde(default)]
 pub struct PastStep {
     pub title: String,
-    #[serde(deserialize_with = "if_readable")]
-    pub subject: Subject,
     #[serde(deserialize_with = "if_readable")]
     pub action: Option<StepAction>,
     pub is_started: bool,

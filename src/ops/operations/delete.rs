@@ -166,7 +166,7 @@ impl DeleteTarget {
     }
 }
 
-/// Writes `key "a"` or `prefix "a/"`, in ASCII and without a quote between the two. The anonymiser finds keys in texts by this form.
+/// Writes `key "a"` or `prefix "a/"`, in ASCII and without a quote between the two.
 impl fmt::Display for DeleteTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut key = self.key.split(|byte| *byte == b'"').map(<[u8]>::escape_ascii).join("\\x22");

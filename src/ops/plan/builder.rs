@@ -9,9 +9,7 @@ use jiff::tz::TimeZone;
 use thiserror::Error;
 
 use super::conditions::{Condition, Refusal};
-use super::{
-    CheckResult, OnStepFailure, Plan, PlanId, PlanRequest, PreflightCheck, Step, StepAction, Subject,
-};
+use super::{CheckResult, OnStepFailure, Plan, PlanId, PlanRequest, PreflightCheck, Step, StepAction};
 use crate::diagnose::Finding;
 use crate::etcd::EtcdError;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView};
@@ -133,7 +131,7 @@ impl<'a> PlanBuilder<'a> {
             cluster_name: input.cluster_name.clone(),
             endpoints: input.endpoints.clone(),
             title: String::new(),
-            subject: Subject::Cluster,
+            member_name: None,
             consequences: Vec::new(),
             steps: Vec::new(),
             instructions: Vec::new(),
@@ -209,14 +207,8 @@ impl<'a> PlanBuilder<'a> {
         self.plan.consequences.push(consequence.into());
     }
 
-    pub(in crate::ops) fn step(
-        &mut self,
-        action: StepAction,
-        subject: Subject,
-        title: String,
-        etcdctl: String,
-    ) {
-        self.plan.steps.push(Step::new(action, subject, title, etcdctl));
+    pub(in crate::ops) fn step(&mut self, action: StepAction, title: String, etcdctl: String) {
+        self.plan.steps.push(Step::new(action, title, etcdctl));
     }
 
     pub(in crate::ops) fn compacts(&self) -> bool {

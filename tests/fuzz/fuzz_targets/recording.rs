@@ -1,23 +1,16 @@
-//! A recording: its summary, its anonymised copy, and its replay on every screen.
+//! A recording, and its replay on every screen.
 #![no_main]
 
 use std::fs;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use etcdtop::cli::Exit;
 use etcdtop::recording::{Cursor, Recording, RecordingEntry};
 use etcdtop_fuzz::dashboard::{Dashboard, INCLUDED_RECORDING};
-use etcdtop_fuzz::{FuzzCommand, directory, plain_recording, write_seeds};
+use etcdtop_fuzz::{directory, plain_recording, write_seeds};
 use libfuzzer_sys::fuzz_target;
 
 static FILE: LazyLock<PathBuf> = LazyLock::new(|| directory().join("recording.etcdtop"));
-static COPY: LazyLock<PathBuf> = LazyLock::new(|| directory().join("copy.etcdtop"));
-static SUMMARY: LazyLock<FuzzCommand> =
-    LazyLock::new(|| FuzzCommand::new(&["replay", FILE.to_str().unwrap(), "--summary"]));
-static ANONYMISE: LazyLock<FuzzCommand> = LazyLock::new(|| {
-    FuzzCommand::new(&["replay", FILE.to_str().unwrap(), "--anonymise", COPY.to_str().unwrap()])
-});
 
 fn seeds() -> [Vec<u8>; 3] {
     let lab = include_bytes!("../../data/recordings/lab.etcdtop");
@@ -27,11 +20,6 @@ fn seeds() -> [Vec<u8>; 3] {
 fuzz_target!(init: write_seeds("recording", seeds()), |data: &[u8]| {
     fs::write(&*FILE, plain_recording::to_file(data)).unwrap();
     let Ok(recording) = Recording::open(&FILE) else { return };
-    SUMMARY.run();
-    let _ = fs::remove_file(&*COPY);
-    if ANONYMISE.run() == Exit::Done && COPY.exists() {
-        Recording::open(&COPY).expect("an anonymised copy can be opened");
-    }
     let mut dashboard = Dashboard::new(&recording);
     let mut cursor = Cursor::default();
     while let Some((record, entry)) = cursor.next(&recording) {

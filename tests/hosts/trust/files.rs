@@ -25,7 +25,6 @@ fn no_command_writes_through_a_link_or_into_a_directory_that_a_user_has_planted(
         "etcdtop snapshot copy /root/a.db $D/",
         "etcdtop snapshot save /root/ --metrics-file $D/file",
         "etcdtop status --log-file $D/file",
-        "etcdtop diagnose --for 0s --bundle $D/bundle.json",
         "etcdtop record $D/a.etcdtop --for 1s",
         "etcdtop snapshot restore /root/a.db --data-dir $D --confirm m1",
         "TMPDIR=$D etcdtop snapshot drill /root/a.db",

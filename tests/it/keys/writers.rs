@@ -128,8 +128,7 @@ async fn hot_controller_is_named_and_recorded_without_its_keys() {
     let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let host = JobHost::new(cluster.endpoints_text());
     let _load = hot_loop(client(&cluster).await);
-    let [plain, named, hidden] =
-        ["a", "b", "c"].map(|name| host.directory().join(name).display().to_string());
+    let [plain, named] = ["a", "b"].map(|name| host.directory().join(name).display().to_string());
     let recordings = [
         (&plain, host.start(&["record", &plain, "--writers"])),
         (&named, host.start(&["record", &named, "--writers", "--key-names"])),
@@ -152,19 +151,7 @@ async fn hot_controller_is_named_and_recorded_without_its_keys() {
     assert!(
         !recorded_keys(&plain).contains("payments") && recorded_keys(&named).contains("payments/invoice-1")
     );
-    let offline = JobHost::new("");
-    let summary = offline.expect_exit(0, &["replay", &plain, "--summary"]).await.out;
-    assert!(
-        summary.lines().any(|l| l.starts_with("| widgets.acme.io") && l.ends_with("acme-operator |")),
-        "{summary}"
-    );
-    offline.expect_exit(0, &["replay", &named, "--anonymise", &hidden]).await;
-    let text = recorded_keys(&hidden);
-    assert!(
-        text.contains("writer-")
-            && !["acme", "widgets", "payments", "invoice"].iter().any(|w| text.contains(w)),
-        "{text}"
-    );
+    assert!(recorded_keys(&plain).contains("/registry/acme.io/widgets/"));
 }
 
 /// The entries about keys, as JSON.

@@ -39,10 +39,6 @@ async fn pod_that_lost_its_data_is_replaced_while_the_others_have_a_quorum() {
     wait_for("the repair", || laptop.try_run(DIAGNOSE).1.contains(&replace).then_some(()));
     laptop.expect(DIAGNOSE, 2, &["Its log says: member 1 has already been bootstrapped", "restarts: 7"]);
     laptop.open(&["-n", "db", "-l", "app=etcd"]).wait_words("etcd does not start");
-
-    laptop.try_run(&format!("{DIAGNOSE} --bundle bundle.json --anonymise"));
-    let bundle = laptop.read("bundle.json");
-    assert!(bundle.contains("member_not_serving") && !bundle.contains("acme"), "{bundle}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -46,9 +46,7 @@ fn help_of_the_plugin_names_kubectl() {
 fn plugin_output_matches_etcdtop() {
     let directory = installed();
     let plugin = directory.path().join("kubectl-etcdtop");
-    for args in
-        [&["--version"][..], &["completions", "bash"], &["man"], &["replay", "--summary", "-o", "json"]]
-    {
+    for args in [&["--version"][..], &["completions", "bash"], &["man"], &["lab", "--list"]] {
         assert_eq!(
             run_successfully(command(&plugin).args(args)),
             run_successfully(command(program()).args(args)),

@@ -1,13 +1,15 @@
 //! The fleet from generated series in real servers.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use etcdtop::model::text::is_dangerous;
+use etcdtop::recording::Recording;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{SERVERS, replay_summary, start_with};
-use crate::replay::etcdtop;
+use super::{ClusterChoice, SERVERS, read_past, replay_last_hour, start_with};
+use crate::replay::{etcdtop, events};
 use crate::support::cluster::TestCluster;
 use crate::support::pty::Pty;
 use crate::support::series::{GeneratedSeries, MemberMetrics, ServerKind};
@@ -75,11 +77,17 @@ pub fn diagnose(args: &[&str]) -> (i32, BTreeMap<String, Value>) {
     )
 }
 
-/// Returns whether a replay ends with this verdict of `diagnose`.
-fn has_last_verdict(summary: &Value, verdict: &str) -> bool {
-    let mut lines = summary["events"].as_array().unwrap().iter().filter_map(|e| e["line"].as_str());
+fn last_hour(url: &str, selector: &str) -> Recording {
+    let now = Timestamp::now();
+    read_past(url, ClusterChoice::Selector(selector), now - Duration::from_secs(3_600), now).unwrap()
+}
+
+/// Checks that a replay ends with this verdict of `diagnose`.
+fn assert_last_verdict(past: &Recording, verdict: &str, case: &str) {
+    let events = events(past);
+    let (_, last) = events.iter().rfind(|(_, line)| line.starts_with(char::is_uppercase)).unwrap();
     let headline = verdict.replace("connecting", "no data").replace("read_", "read-").replace('_', " ");
-    lines.rfind(|line| line.starts_with(char::is_uppercase)).unwrap().starts_with(&headline.to_uppercase())
+    assert!(last.starts_with(&headline.to_uppercase()), "{case}: {events:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,13 +117,10 @@ async fn fleet_and_replay_give_each_cluster_its_verdict() {
             assert!(diagnosis["reason"].as_str().unwrap().contains(reason), "{kind:?}: {entry:#}");
             // The selector of the row leads to the same cluster.
             let selector = entry["prometheus"]["selector"].as_str().unwrap();
-            let summary =
-                replay_summary(server.url(), &["--from", "-1h", "--prometheus-selector", selector]).unwrap();
-            assert!(has_last_verdict(&summary, verdict), "{kind:?}: {name}: {summary:#}");
-            assert!(
-                name != "fine" || summary["notices"].to_string().contains("duplicate series"),
-                "{summary:#}"
-            );
+            let past = last_hour(server.url(), selector);
+            assert_last_verdict(&past, verdict, &format!("{kind:?}: {name}"));
+            let notices = past.notices().join("\n");
+            assert!(name != "fine" || notices.contains("duplicate series"), "{notices}");
         }
 
         let mut screen = Pty::etcdtop(120, 40, &["--prometheus", server.url(), "--all-contexts"]);
@@ -159,8 +164,8 @@ async fn other_labels_are_reported_and_the_advice_helps() {
         exit == 1 && finding["next"].as_str().unwrap().contains("--prometheus-cluster-labels"),
         "{found:#?}"
     );
-    let error = replay_summary(server.url(), &["--from", "-1h"]).unwrap_err();
-    assert!(error.contains("several leaders") && error.contains("--prometheus-cluster-labels"), "{error}");
+    let error = replay_last_hour(server.url(), &[]).wait("--prometheus-cluster-labels");
+    assert!(error.contains("several leaders"), "{error}");
     let (exit, found) = diagnose(&["--prometheus", server.url(), "--prometheus-cluster-labels", "shoot"]);
     assert_eq!((exit, found.keys().map(String::as_str).collect::<Vec<_>>()), (0, vec!["fine", "other"]));
     let (exit, found) = diagnose(&["--prometheus", server.url(), "--prometheus-selector", "job=node"]);
@@ -206,9 +211,7 @@ async fn other_targets_are_no_members_and_clusters_with_the_same_ids_are_not_hea
             "{kind:?}"
         );
         for job in ["job=etcd-ids", "job=etcd-instances"] {
-            let error =
-                replay_summary(server.url(), &["--from", "-1h", "--prometheus-selector", job]).unwrap_err();
-            assert!(error.contains("it is several clusters"), "{kind:?}: {error}");
+            replay_last_hour(server.url(), &["--prometheus-selector", job]).wait("it is several clusters");
         }
     }
 }
@@ -275,8 +278,8 @@ async fn fleet_and_replay_ignore_old_samples_of_a_federation() {
             let (exit, found) = diagnose(&["--prometheus", server.url(), &selector]);
             assert_eq!(found[name]["diagnosis"]["verdict"], verdict, "{kind:?}: {name}: {found:#?}");
             assert_eq!(exit == 0, verdict == "healthy", "{kind:?}: {name}");
-            let summary = replay_summary(server.url(), &["--from", "-1h", &selector]).unwrap();
-            assert!(has_last_verdict(&summary, verdict), "{kind:?}: {name}: {summary:#}");
+            let past = last_hour(server.url(), &format!(r#"job="{name}""#));
+            assert_last_verdict(&past, verdict, &format!("{kind:?}: {name}"));
         }
     }
 }

@@ -1,10 +1,13 @@
 //! A week of generated series, read as a replay and as the past of a live dashboard.
 
+use std::time::Duration;
+
+use etcdtop::recording::Recording;
 use itertools::Itertools;
 use jiff::Timestamp;
-use serde_json::Value;
 
-use super::{SERVERS, replay_summary, start_with};
+use super::{ClusterChoice, SERVERS, read_past, replay_last_hour, start_with};
+use crate::replay::events;
 use crate::support::cluster::TestCluster;
 use crate::support::pty::Pty;
 use crate::support::series::{GeneratedSeries, MemberMetrics, ServerKind};
@@ -15,8 +18,12 @@ const INCIDENT: i64 = 72 * HOUR + 600;
 /// Prometheus has no samples between these two times.
 const GAP: [i64; 2] = [50 * HOUR, 40 * HOUR];
 
+fn timestamp(seconds: i64) -> Timestamp {
+    Timestamp::from_second(seconds).unwrap()
+}
+
 fn time(seconds: i64) -> String {
-    Timestamp::from_second(seconds).unwrap().to_string()
+    timestamp(seconds).to_string()
 }
 
 /// Returns six days before `end` and two hours after it, with one scrape a minute. The members are scraped 7 s apart.
@@ -42,10 +49,8 @@ fn six_days(ids: &[u64], end: i64) -> GeneratedSeries {
     series
 }
 
-fn events(summary: &Value) -> Vec<String> {
-    let line =
-        |event: &Value| format!("{} {}", event["at"].as_str().unwrap(), event["line"].as_str().unwrap());
-    summary["events"].as_array().unwrap().iter().map(line).collect()
+fn event_lines(recording: &Recording) -> Vec<String> {
+    events(recording).into_iter().map(|(at, line)| format!("{at} {line}")).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,7 +65,8 @@ async fn short_incident_and_gap_of_days_ago_have_their_times() {
     let series = six_days(&ids, end);
     for kind in SERVERS {
         let server = start_with(kind, &series, "").await;
-        let summary = replay_summary(server.url(), &["--from", "-7d", "--to", &time(end)]).unwrap();
+        let from = Timestamp::now() - Duration::from_secs(7 * 24 * 3_600);
+        let past = read_past(server.url(), ClusterChoice::Only, from, timestamp(end)).unwrap();
         let (down, up) = (time(end - INCIDENT - 7), time(end - INCIDENT + 180 - 7));
         let expected = [
             format!("{} HEALTHY", time(end - 144 * HOUR)),
@@ -74,9 +80,12 @@ async fn short_incident_and_gap_of_days_ago_have_their_times() {
             ),
             format!("{} HEALTHY", time(end - GAP[1])),
         ];
-        assert_eq!(events(&summary), expected, "{kind:?}");
-        assert_eq!(summary["gaps"].as_array().unwrap().len(), 1, "{kind:?}: {summary:#}");
-        assert_eq!(summary["gaps"][0]["seconds"], 35_850.0, "{kind:?}");
+        assert_eq!(event_lines(&past), expected, "{kind:?}");
+        assert_eq!(
+            past.gaps().map(|(_, length)| length).collect_vec(),
+            [Duration::from_secs(35_850)],
+            "{kind:?}"
+        );
 
         let args = ["--endpoints", &cluster.endpoints_text(), "--prometheus", server.url()];
         let mut dashboard = Pty::with_env(120, 40, &args, &[("TZ", "UTC")]);
@@ -131,20 +140,20 @@ async fn pod_that_disappears_for_minutes_is_found_in_a_range_of_any_length() {
     }
     for kind in SERVERS {
         let server = start_with(kind, &series, "").await;
-        for from in ["-20h", "-6d", "-60d", "-300d"] {
-            let summary =
-                replay_summary(server.url(), &["--from", from, "--to", &time(end), "--endpoints", "m0:2379"])
-                    .unwrap();
-            let mut verdicts = events(&summary);
+        for hours in [20, 6 * 24, 60 * 24, 300 * 24] {
+            let from = Timestamp::now() - Duration::from_secs(hours * 3_600);
+            let past =
+                read_past(server.url(), ClusterChoice::Endpoint("m0:2379"), from, timestamp(end)).unwrap();
+            let mut verdicts = event_lines(&past);
             verdicts.retain(|line| !line.contains(" m2 "));
             let expected =
                 [(end - 10 * HOUR + 3, "HEALTHY"), (gone.start + 33, "DEGRADED"), (gone.end + 3, "HEALTHY")];
             assert_eq!(
                 verdicts,
                 expected.map(|(at, verdict)| format!("{} {verdict}", time(at))),
-                "{kind:?} {from}"
+                "{kind:?} {hours} h"
             );
-            assert_eq!(summary["notices"], serde_json::json!([]), "{kind:?} {from}");
+            assert_eq!(past.notices(), [""; 0], "{kind:?} {hours} h");
         }
     }
 }
@@ -187,25 +196,20 @@ async fn past_of_another_cluster_is_not_shown() {
         assert!(screen.contains("LAST 1 MIN") || screen.contains("LAST 2 MIN"), "{screen}");
     }
     // The advice of a replay selects a cluster.
-    let error = replay_summary(server.url(), &["--from", "-1h"]).unwrap_err();
+    let replay = |args: &[&str]| replay_last_hour(server.url(), args);
+    let error = replay(&[]).wait_until("the advice", |screen| screen.matches('\'').count() >= 2);
     assert!(error.contains("4 clusters in that time (other, same-address, same-id, ...)"), "{error}");
     let selector = error.split('\'').nth(1).unwrap();
-    assert_eq!(
-        replay_summary(server.url(), &["--from", "-1h", "--prometheus-selector", selector]).unwrap()["name"],
-        "other"
-    );
-    let error = replay_summary(server.url(), &["--from", "-1h", "--endpoints", "10.0.0.9:2379"]).unwrap_err();
-    assert!(error.contains("no etcd in Prometheus has the address of a member"), "{error}");
-    assert_eq!(
-        replay_summary(server.url(), &["--from", "-1h", "--endpoints", "c:2379"]).unwrap()["name"],
-        "other"
-    );
+    let shows_other = |screen: &str| screen.split_whitespace().take(2).eq(["etcdtop", "other"]);
+    replay(&["--prometheus-selector", selector]).wait_until("the cluster of the selector", shows_other);
+    replay(&["--endpoints", "10.0.0.9:2379"]).wait("no etcd in Prometheus has the address of a member");
+    replay(&["--endpoints", "c:2379"]).wait_until("the cluster of the endpoint", shows_other);
     // The selector of the current context does not win over typed endpoints.
     let config = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&config, "current_context = 'a'\n[contexts.a]\nprometheus_selector = 'cluster=other'\n")
         .unwrap();
-    let args = ["--from", "-1h", "--config", config.path().to_str().unwrap()];
-    assert_eq!(replay_summary(server.url(), &args).unwrap()["name"], "other");
-    let error = replay_summary(server.url(), &[&args[..], &["--endpoints", "a:2379"]].concat()).unwrap_err();
-    assert!(error.contains("no etcd in Prometheus has the address of a member"), "{error}");
+    let config = config.path().to_str().unwrap();
+    replay(&["--config", config]).wait_until("the cluster of the context", shows_other);
+    replay(&["--config", config, "--endpoints", "a:2379"])
+        .wait("no etcd in Prometheus has the address of a member");
 }

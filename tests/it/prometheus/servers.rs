@@ -171,11 +171,8 @@ fn credentials_of_the_config_file_go_only_to_its_prometheus() {
     let context = format!("[contexts.a]\nendpoints = [\"a:2379\"]\nprometheus = \"{}\"\n", other.url);
     std::fs::write(&config, top + &context).unwrap();
     for args in [&["--context", "a"][..], &["--prometheus", &other.url], &[]] {
-        let mut command =
-            etcdtop(&["replay", "--from", "-1h", "--summary", "--config", config.path().to_str().unwrap()]);
-        assert!(
-            String::from_utf8_lossy(&command.args(args).output().unwrap().stderr).contains("has no samples")
-        );
+        let replay = ["replay", "--from", "-1h", "--config", config.path().to_str().unwrap()];
+        Pty::etcdtop(200, 50, &[&replay, args].concat()).wait("has no samples");
     }
     assert!(
         own.requests().contains("s3cret")

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use etcdtop::model::Bytes;
+use etcdtop::recording::Recording;
 use etcdtop::sandbox::SandboxOptions;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::prometheus::fleet::diagnose;
-use crate::prometheus::{SERVERS, replay_summary, start_with};
-use crate::replay::etcdtop;
+use crate::prometheus::{ClusterChoice, SERVERS, read_past, start_with};
+use crate::replay::events;
 use crate::support::cluster::{NEWEST, TestCluster};
 use crate::support::pty::Pty;
 use crate::support::series::{GeneratedSeries, MetricsServer, request};
@@ -26,10 +27,10 @@ fn scrapes_between(server: &MetricsServer, from: Timestamp, to: Timestamp) -> us
 }
 
 /// Returns the time of the first event after `since` that announces this verdict.
-fn verdict_time(summary: &Value, verdict: &str, since: Timestamp) -> Option<Timestamp> {
-    let events =
-        summary["events"].as_array()?.iter().filter(|e| e["line"].as_str().unwrap().starts_with(verdict));
-    events.map(|e| e["at"].as_str().unwrap().parse().unwrap()).find(|at| *at >= since)
+fn verdict_time(recording: &Recording, verdict: &str, since: Timestamp) -> Option<Timestamp> {
+    let (at, _) =
+        events(recording).into_iter().find(|(at, line)| *at >= since && line.starts_with(verdict))?;
+    Some(at)
 }
 
 #[allow(clippy::too_many_lines)] // one incident from its start to its end
@@ -55,19 +56,15 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
     let file = directory.path().join("recording").display().to_string();
     let _recorder = Pty::etcdtop(80, 24, &["--endpoints", &endpoints, "record", &file]);
     let from = start.to_string();
+    let past = |server: &MetricsServer| read_past(server.url(), ClusterChoice::Only, start, Timestamp::now());
     let expect = |verdict: &str, caused_at: Timestamp| {
         let recorded = wait_for(&format!("{verdict} in the recording"), || {
-            let output = etcdtop(&["replay", &file, "--summary", "-o", "json"]).output().unwrap();
-            verdict_time(&serde_json::from_slice(&output.stdout).ok()?, verdict, caused_at)
+            verdict_time(&Recording::open(file.as_ref()).ok()?, verdict, caused_at)
         });
         let scraped = |server: &MetricsServer| {
             wait_for(&format!("{verdict} in {}", server.url()), || {
                 // A scrape has the time of its start.
-                verdict_time(
-                    &replay_summary(server.url(), &["--from", &from]).ok()?,
-                    verdict,
-                    caused_at - Duration::from_secs(1),
-                )
+                verdict_time(&past(server).ok()?, verdict, caused_at - Duration::from_secs(1))
             })
         };
         (recorded, servers.iter().map(scraped).collect::<Vec<_>>())
@@ -97,8 +94,8 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
     wait_for_fleet("degraded");
     for server in &servers {
         wait_for("more scrapes", || (scrapes_between(server, hung_at, Timestamp::now()) > 3).then_some(()));
-        let summary = replay_summary(server.url(), &["--from", &from]).unwrap();
-        assert!(!summary.to_string().contains("not visible"), "{summary:#}");
+        let events = events(&past(server).unwrap());
+        assert!(!events.iter().any(|(_, line)| line.contains("not visible")), "{events:#?}");
     }
     let now = Timestamp::now();
     cluster.kill(leader);

@@ -14,7 +14,6 @@ use crate::dashboard::state::replay::Replay;
 use crate::dashboard::state::{ActionId, Effect, Keymap, Message, Observation};
 use crate::diagnose::{Finding, RuleId};
 use crate::model::keys::{KeyGroup, KeyReport};
-use crate::model::next_step::{Means, NextStep};
 use crate::model::units::time_between;
 use crate::model::{ClusterView, Event, Severity};
 use crate::ops::journal::history::OperationHistory;
@@ -61,7 +60,7 @@ pub(crate) fn apply_settings(state: &mut State, meta: &RecordingMeta, notices: V
             continue;
         }
         let meaning = "etcdtop replays the valid part of the recording. Lost data is shown as a gap.";
-        let next = NextStep::new("for a summary", Means::Offline("replay FILE --summary".into()));
+        let next = "if you have another copy of the file, replay that one";
         let notice = Finding::new(RuleId::Recording, None, Severity::Note, line, next, meaning);
         state.session.notices.push(notice);
     }

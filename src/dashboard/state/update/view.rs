@@ -121,11 +121,7 @@ fn find_problems(state: &State, view: &ClusterView) -> Vec<Finding> {
         writes: state.shown.keys.writes.as_deref(),
         defragmented_by_us: maintenance::defragmented_member(&state.shown, view),
         // The lines about a fault would outlast its repair, and the user restarts members on purpose.
-        log_detail: if state.session.lab {
-            diagnose::LogDetail::Nothing
-        } else {
-            diagnose::LogDetail::Quotes
-        },
+        judges_logs: !state.session.lab,
         is_replay: state.replay.is_some(),
         ..DiagnosisInput::new(view, &state.shown.history)
     };

@@ -94,7 +94,7 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
     let defragmented = plan.steps.iter().filter(|s| s.action.defragmented_member().is_some()).collect_vec();
     let waits = match defragmented[..] {
         [only] => {
-            format!("{} does not respond meanwhile.", only.subject.only_member().unwrap_or("The member"))
+            format!("{} does not respond meanwhile.", only.member_name.as_deref().unwrap_or("The member"))
         }
         _ => "Each member stops responding during its step.".to_owned(),
     };

@@ -29,7 +29,7 @@ fn blank() -> State {
 }
 
 fn sample_file() -> Recording {
-    Recording::from_bytes("story", Encoder::new(None).file(&sample_recording()).unwrap()).unwrap()
+    Recording::from_bytes("story", Encoder::default().file(&sample_recording()).unwrap()).unwrap()
 }
 
 /// The live dashboard at that time.
@@ -336,7 +336,7 @@ fn clock_change_does_not_lengthen_a_recording_and_is_an_event() {
     for (hours, words) in [(2, "set 2 h ahead"), (-2, "set 2 h back")] {
         let by = SignedDuration::from_hours(hours);
         let file = directory.path().join(hours.to_string());
-        let mut recorder = Recorder::create(&file, None).unwrap();
+        let mut recorder = Recorder::create(&file).unwrap();
         let mut at = test_time();
         for second in 0..25 {
             at = test_time().checked_add(SignedDuration::from_secs(second)).unwrap();

@@ -8,7 +8,7 @@ use crate::model::units::thousands;
 use crate::model::{ClusterView, MemberState, MemberView, Revision};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
-use crate::ops::plan::{PlanRequest, StepAction, Subject};
+use crate::ops::plan::{PlanRequest, StepAction};
 
 /// The user must type a name before a compaction for this reason.
 pub(in crate::ops) const COMPACTION_IS_FINAL: &str = "removed revisions cannot be restored";
@@ -73,7 +73,6 @@ impl PlanBuilder<'_> {
     pub(in crate::ops) fn compact_step(&mut self, revision: Revision) {
         self.step(
             StepAction::Compact { revision },
-            Subject::Cluster,
             format!("compact to revision {}", format_revision(revision)),
             self.input.view.connection.etcdctl(&format!("compact {} --physical", revision.0)),
         );

@@ -18,9 +18,7 @@ use crate::ops::plan::builder::{PlanBuilder, PlanError, name_to_type};
 use crate::ops::plan::conditions::{
     Condition, MAX_LAG, REPAIR_MEMBER, all, diagnose, has_leader, lag, no_corrupt,
 };
-use crate::ops::plan::{
-    CheckResult, OnStepFailure, PlanRequest, Step, StepAction, Subject, etcdctl_for_member,
-};
+use crate::ops::plan::{CheckResult, OnStepFailure, PlanRequest, Step, StepAction, etcdctl_for_member};
 
 impl<'a> PlanBuilder<'a> {
     /// Returns the voters to defragment, in order: the smallest file first, the leader last.
@@ -75,7 +73,7 @@ impl<'a> PlanBuilder<'a> {
                 if !targets.is_empty() {
                     self.plan.confirm_name = name_to_type(&name, &id.to_string());
                 }
-                self.plan.subject = Subject::members([name.clone()]);
+                self.plan.member_name = Some(name.clone());
                 format!("Defragmentation of {name}")
             }
             _ => format!("Rolling defragmentation of {}", self.input.cluster_name),
@@ -303,14 +301,14 @@ impl<'a> PlanBuilder<'a> {
         for m in targets {
             let Some(id) = m.id else { continue };
             let in_use = m.in_use();
-            let subject = Subject::members([m.label()]);
             let title = format!("defragment {}", m.label());
             let etcdctl = etcdctl_for_member(&self.input.view, id, "defrag");
             self.plan.steps.push(Step {
                 estimate: self.estimate(id, in_use),
                 before: m.db_size(),
                 after: in_use,
-                ..Step::new(StepAction::Defragment { member: id }, subject, title, etcdctl)
+                member_name: Some(m.label()),
+                ..Step::new(StepAction::Defragment { member: id }, title, etcdctl)
             });
         }
     }

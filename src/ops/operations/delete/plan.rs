@@ -11,7 +11,7 @@ use crate::ops::operations::snapshot::VerifyLevel;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::Condition::{self, Met};
 use crate::ops::plan::conditions::{all, has_leader, no_corrupt, not_yet};
-use crate::ops::plan::{Plan, PlanRequest, StepAction, Subject};
+use crate::ops::plan::{Plan, PlanRequest, StepAction};
 use crate::ops::table::StepKind;
 
 impl PlanBuilder<'_> {
@@ -55,12 +55,7 @@ impl PlanBuilder<'_> {
         }
         let action = StepAction::Delete { target: target.clone(), size };
         self.require(check_before(self.plan.cluster, &self.input.view), "one leader, and no CORRUPT alarm");
-        self.step(
-            action,
-            Subject::Cluster,
-            format!("delete {target}"),
-            target.etcdctl(&self.input.view.connection),
-        );
+        self.step(action, format!("delete {target}"), target.etcdctl(&self.input.view.connection));
         Ok(())
     }
 

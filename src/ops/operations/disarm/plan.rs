@@ -10,7 +10,7 @@ use crate::ops::engine::outcome::StepStats;
 use crate::ops::operations::defrag::plan::advise_on_hidden;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::Condition;
-use crate::ops::plan::{PlanRequest, Step, StepAction, Subject};
+use crate::ops::plan::{PlanRequest, Step, StepAction};
 
 impl PlanBuilder<'_> {
     pub(in crate::ops) fn disarm(&mut self) -> Result<(), PlanError> {
@@ -62,15 +62,8 @@ impl PlanBuilder<'_> {
         let view = &self.input.view;
         let below = self.plan.options.disarm_below.unwrap_or_default();
         let names = member.map_or(view.alarm_members(alarm), |id| view.name_of(id));
-        let ids = view.alarm_member_ids(alarm).filter(|id| member.is_none_or(|member| member == *id));
-        let subject = Subject::members(ids.map(|id| view.name_of(id)));
         let action = StepAction::Disarm { member, alarm, below };
-        self.step(
-            action,
-            subject,
-            format!("disarm {alarm} of {names}"),
-            view.connection.etcdctl("alarm disarm"),
-        );
+        self.step(action, format!("disarm {alarm} of {names}"), view.connection.etcdctl("alarm disarm"));
     }
 
     /// Disarms NOSPACE, except for hidden voters: the plan leaves their files full.

@@ -5,9 +5,9 @@ use crate::model::member::join_labels;
 use crate::model::{ClusterId, ClusterView, MemberState};
 use crate::ops::engine::live_cluster::CallContext;
 use crate::ops::engine::outcome::StepStats;
+use crate::ops::plan::StepAction;
 use crate::ops::plan::builder::PlanBuilder;
 use crate::ops::plan::conditions::{Condition, WAIT, not_yet, same_cluster};
-use crate::ops::plan::{StepAction, Subject};
 use crate::poll::hash_check::run_hash_check;
 
 impl PlanBuilder<'_> {
@@ -22,8 +22,7 @@ impl PlanBuilder<'_> {
         ));
         self.add_consequence("Each member reads all its keys, and clients of that member wait with their writes until it has finished.");
         let etcdctl = self.input.view.connection.etcdctl("endpoint hashkv --cluster");
-        let subject = Subject::members(responding.iter().map(|m| m.label()));
-        self.step(StepAction::HashCheck, subject, format!("compare {order}"), etcdctl);
+        self.step(StepAction::HashCheck, format!("compare {order}"), etcdctl);
         self.require(check_before(self.plan.cluster, &self.input.view), "two voters or more respond");
         self.plan.skipped = down.iter().map(|m| format!("{}: {}", m.label(), m.state.label())).collect();
     }

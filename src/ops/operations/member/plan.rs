@@ -23,7 +23,7 @@ use crate::ops::journal::history::{PastOperation, PastStep};
 use crate::ops::operations::move_leader::plan::is_far;
 use crate::ops::plan::builder::{PlanBuilder, PlanError, name_to_type};
 use crate::ops::plan::conditions::{Condition, check_member, removed};
-use crate::ops::plan::{PlanRequest, Step, StepAction, Subject};
+use crate::ops::plan::{PlanRequest, Step, StepAction};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum JoinAs {
@@ -86,16 +86,14 @@ impl PlanBuilder<'_> {
         self.warn_of_owner(request);
         let quorum = format!("Now {}.", describe_quorum(view));
         self.plan.title = format!("{title} of member {}", printable(&name));
-        self.plan.subject = Subject::members([printable(&name).into_owned()]);
         self.plan.consequences.splice(..0, [effect, quorum]);
         Ok(())
     }
 
     /// Without a quorum, another procedure is needed.
     fn refuse_replacement(&mut self, member: MemberId, name: &str, manual: &Manual) {
-        let view = self.input.view;
+        let view = &self.input.view;
         self.plan.title = format!("Replacement of member {}", printable(name));
-        self.plan.subject = Subject::members([printable(name).into_owned()]);
         let reason = format!("etcdtop does not replace a member of {}", view.installation().row().name);
         self.block(reason, manual.to_string());
         if view.outage().is_some() {
@@ -115,7 +113,7 @@ impl PlanBuilder<'_> {
 
     /// A distribution does not know of the change, and can undo it.
     fn warn_of_owner(&mut self, request: &MemberRequest) {
-        let view = self.input.view;
+        let view = &self.input.view;
         let Some(manual) = view.installation().manual(Procedure::Replace) else { return };
         let risk = match request {
             MemberRequest::Add { .. } | MemberRequest::AddVoter { .. } => {
@@ -250,8 +248,7 @@ impl MemberPlanner<'_, '_> {
             self.builder.require(condition, format!("{title} keeps the quorum"));
         }
         let etcdctl = self.builder.input.view.connection.etcdctl(&format!("member {arguments}"));
-        let subject = Subject::members([printable(name).into_owned()]);
-        self.builder.step(StepAction::Member { change }, subject, title, etcdctl);
+        self.builder.step(StepAction::Member { change }, title, etcdctl);
         apply(&mut self.expected.members);
         if let Some(step) = self.builder.plan.steps.last_mut() {
             step.note = Some(format!("then {}", describe_quorum(&self.expected)));

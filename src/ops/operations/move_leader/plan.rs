@@ -12,14 +12,14 @@ use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::{
     Condition, MAX_LAG, all, diagnose, has_leader, is_healthy, lag, not_yet, voter,
 };
-use crate::ops::plan::{PlanRequest, Step, StepAction, Subject, etcdctl_for_member};
+use crate::ops::plan::{PlanRequest, Step, StepAction, etcdctl_for_member};
 
 impl PlanBuilder<'_> {
     pub(in crate::ops) fn move_leader(&mut self, to: MemberId) {
         let view = &self.input.view;
         let name = view.name_of(to);
         self.plan.title = format!("Moving the leader to {name}");
-        self.plan.subject = Subject::members([name.clone()]);
+        self.plan.member_name = Some(name.clone());
         self.add_consequence("Writes wait during the election, usually 10 to 300 ms.");
         let Some(from) = view.leader else {
             self.block("no leader, so it cannot be moved", diagnose(view));
@@ -51,8 +51,7 @@ impl Step {
     pub(in crate::ops) fn move_leader(view: &ClusterView, from: MemberId, to: MemberId) -> Self {
         let title = format!("move leader {} to {}", view.name_of(from), view.name_of(to));
         let etcdctl = etcdctl_for_member(view, from, &format!("move-leader {to}"));
-        let subject = Subject::members([from, to].map(|id| view.name_of(id)));
-        Self::new(StepAction::MoveLeader { from, to }, subject, title, etcdctl)
+        Self::new(StepAction::MoveLeader { from, to }, title, etcdctl)
     }
 }
 

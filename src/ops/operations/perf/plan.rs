@@ -10,7 +10,7 @@ use crate::model::units::{percent, span, thousands};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::delete::format_keys;
 use crate::ops::plan::builder::PlanBuilder;
-use crate::ops::plan::{Step, StepAction, Subject};
+use crate::ops::plan::{Step, StepAction};
 
 impl PlanBuilder<'_> {
     pub(in crate::ops) fn check_perf(&mut self, options: &PerfOptions, usage: ClusterUsage) {
@@ -55,8 +55,7 @@ impl PlanBuilder<'_> {
         let prefix = shell_quoted(&String::from_utf8_lossy(&prefix.key));
         let etcdctl =
             self.input.view.connection.etcdctl(&format!("check perf --load={load} --prefix={prefix}"));
-        let step =
-            Step::new(action, Subject::Cluster, format!("write {rate} keys/s for {duration}"), etcdctl);
+        let step = Step::new(action, format!("write {rate} keys/s for {duration}"), etcdctl);
         self.plan.steps.push(Step { estimate: Some(options.duration()), ..step });
     }
 

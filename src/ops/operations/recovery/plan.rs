@@ -15,7 +15,7 @@ use crate::ops::operations::defrag::plan::advise_on_hidden;
 use crate::ops::operations::disarm::checks::{may_be_in_use_stale, recovery_command};
 use crate::ops::operations::snapshot::VerifyLevel;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
-use crate::ops::plan::{OnStepFailure, PlanRequest, StepAction, Subject};
+use crate::ops::plan::{OnStepFailure, PlanRequest, StepAction};
 use crate::ops::table::StepKind;
 
 /// If more than this share of the quota is in use after a recovery, the file is soon full again.
@@ -73,9 +73,9 @@ impl<'a> PlanBuilder<'a> {
             .join(" && ");
         if !self.input.view.voters().any(MemberView::is_hidden) {
             let action = StepAction::TestWrite { key };
-            self.step(action, Subject::Cluster, "test that writes work".into(), etcdctl);
+            self.step(action, "test that writes work".into(), etcdctl);
         } else if self.plan.missing.is_empty() {
-            let advice = advise_on_hidden(self.input.view);
+            let advice = advise_on_hidden(&self.input.view);
             self.plan.skipped.push(format!("the test write: other members may still be full, and {advice}"));
         }
         let reason = if self.compacts() {

@@ -11,7 +11,7 @@ use crate::ops::journal::history::PastOperation;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::Condition::{self, Failed, Met};
 use crate::ops::plan::conditions::{MAX_LAG, REPAIR_MEMBER, lag, not_yet, removed};
-use crate::ops::plan::{PlanRequest, Step, StepAction, Subject, etcdctl_for_member};
+use crate::ops::plan::{PlanRequest, Step, StepAction, etcdctl_for_member};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::SnapshotFirst;
 use crate::snapshot::cluster_in_name;
@@ -153,7 +153,7 @@ impl<'a> PlanBuilder<'a> {
         let etcdctl = etcdctl_for_member(&self.input.view, id, &format!("snapshot save {path}"));
         let action = StepAction::Snapshot { member: id, file, numbered: name.is_none(), verify };
         let title = format!("save a snapshot of {}", source.label());
-        let step = Step::new(action, Subject::members([source.label()]), title, etcdctl);
+        let step = Step::new(action, title, etcdctl);
         self.plan.steps.push(Step { before: source.db_size(), ..step });
         self.space_check(source, directory);
     }

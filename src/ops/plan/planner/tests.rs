@@ -60,7 +60,7 @@ fn each_plan_has_the_words_of_its_kind() {
 }
 
 fn plan_for(view: &ClusterView, request: &PlanRequest) -> Plan {
-    super::plan(request, super::PlanInput::new(view, "prod", "key")).unwrap()
+    super::plan(request, &super::PlanInput::new(view, "prod", "key")).unwrap()
 }
 
 #[test]

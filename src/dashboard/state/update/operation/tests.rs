@@ -83,7 +83,6 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
         action: Some(StepAction::Defragment { member: s.shown.view.members[i].id.unwrap() }),
         is_started: true,
         end,
-        ..PastStep::default()
     };
     let past = PastOperation {
         title: "Rolling defragmentation of prod".into(),

@@ -142,9 +142,7 @@ pub fn without_cluster(title: &str, cluster: &str) -> String {
 
 /// Returns a text such as `after m2`. A defragmentation is named by its member alone.
 pub fn stop_point(operation: &Operation) -> String {
-    operation.safe_point_with(|step| {
-        step.action.defragmented_member().and(step.subject.only_member()).unwrap_or(&step.title)
-    })
+    operation.safe_point_with(|step| step.member_name.as_deref().unwrap_or(&step.title))
 }
 
 /// A rolling defragmentation counts its members, and any other operation its steps.
