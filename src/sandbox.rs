@@ -9,6 +9,6 @@ pub use certs::{CertValidity, SandboxTls};
 pub(crate) use cluster::parse_endpoint;
 pub use cluster::{Sandbox, SandboxMember, SandboxOptions, free_ports};
 pub use error::SandboxError;
-pub use scratch::{CLEANUP_ARGUMENT, SandboxOwner, cleanup_main, running, temp_dir};
+pub use scratch::{CLEANUP_ARGUMENT, cleanup_main, temp_dir};
 
 pub use crate::host::child::{MEMBER_ARGUMENT, member_main};

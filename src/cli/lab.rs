@@ -1,7 +1,6 @@
 //! `etcdtop lab`: starts a real cluster on this machine and shows it on the dashboard.
 
 mod course;
-mod follow;
 mod prometheus;
 mod scenario;
 
@@ -47,13 +46,13 @@ const DEFRAG_DELAY: Duration = Duration::from_secs(3);
 #[allow(clippy::struct_excessive_bools)] // flags of a command line
 pub struct LabArgs {
     /// A scenario, `course` or `mystery` [default: a healthy cluster]
-    #[arg(conflicts_with_all = ["members", "quota", "load", "fragmented", "no_dashboard", "follow"])]
+    #[arg(conflicts_with_all = ["members", "quota", "load", "fragmented", "no_dashboard"])]
     scenario: Option<String>,
     /// List all scenarios
     #[arg(long, exclusive = true)]
     list: bool,
     /// Seed for the random choices of a scenario [default: random]
-    #[arg(long, value_name = "NUMBER", conflicts_with = "follow")]
+    #[arg(long, value_name = "NUMBER")]
     seed: Option<u64>,
     /// Number of members, 1 to 9
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
@@ -70,15 +69,12 @@ pub struct LabArgs {
     /// Start with old revisions and free pages, and lead through compaction, defragmentation and snapshot
     #[arg(long, conflicts_with = "quota")]
     fragmented: bool,
-    /// Follow a lab that runs in another terminal
-    #[arg(long, conflicts_with_all = ["members", "etcd_version", "quota", "load", "fragmented", "no_dashboard"])]
-    follow: bool,
     /// Print the endpoints and wait for Ctrl-C instead of opening the dashboard
     #[arg(long, conflicts_with = "record")]
     no_dashboard: bool,
     /// Start a Prometheus that scrapes the lab
     // It hides the global flag with a URL. clap copies the value to that flag, where an empty text means no Prometheus.
-    #[arg(long, num_args = 0, default_missing_value = "", conflicts_with = "follow")]
+    #[arg(long, num_args = 0, default_missing_value = "")]
     prometheus: Option<String>,
 }
 
@@ -102,9 +98,6 @@ pub(super) fn run(global: &GlobalArgs, args: &LabArgs) -> Result<Exit> {
         return Ok(Exit::Done);
     }
     require_linux("the lab", "run it in a Linux virtual machine or container, or try etcdtop replay")?;
-    if args.follow {
-        return follow::run(global);
-    }
     prometheus::check(args)?;
     let settings = settings_without_cluster(global)?;
     let launcher = programs::etcdtop().wrap_err("cannot find the etcdtop program itself")?;
@@ -172,15 +165,14 @@ async fn run_cluster(
         let options = poll_options(cluster.access(), cluster.endpoints(), interval, metrics_interval)?;
         let version = &cluster.binaries().version;
         let origin = format!("{} members of etcd {version} on this machine", args.members);
-        let directory = cluster.directory();
-        let mut options = ClusterOptions::of_lab(settings, options, origin, directory);
+        let mut options = ClusterOptions::of_lab(settings, options, origin, cluster.directory());
         if args.fragmented {
             // The demo also works at the real speed.
             let is_slowed = db_directories(&cluster)
                 .all(|db| watch_new_files(&db, |file| slow_down_defrag(file, DEFRAG_DELAY)).is_ok());
             options.session.demo = Some(DemoGuide::new(is_slowed.then_some(DEFRAG_DELAY)));
         }
-        options.recorder = recorder.with_lab(directory);
+        options.recorder = recorder;
         options.session.notices.extend(prometheus.as_ref().map(PrometheusOfLab::notice));
         let display = DisplayOptions::from_settings(settings)?;
         screen::show(show_cluster(display, options, &mut signals, screen::print_last_line)).await

@@ -3,7 +3,6 @@
 mod prometheus;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
 use color_eyre::Result;
@@ -21,20 +20,15 @@ use crate::recording::Recording;
 /// A real incident, included in the program.
 const INCLUDED: &[u8] = include_bytes!("../../assets/incident.etcdtop");
 const INCLUDED_NAME: &str = "the recording that comes with etcdtop";
-/// `--follow` checks this often whether the recording has started.
-const OPEN_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Args, Debug)]
 pub struct ReplayArgs {
     /// The recording [default: a real incident that comes with etcdtop]
     #[arg(value_name = "FILE")]
     pub file: Option<PathBuf>,
-    /// Start at the end, and continue while more is recorded
-    #[arg(long, requires = "file")]
-    pub follow: bool,
     /// Replay from --prometheus, from this time on: 14:02, "2026-12-24 14:02", 2026-12-24T13:02:00Z, or -2h
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = prometheus::parse_time)]
-    #[arg(conflicts_with_all = ["file", "follow"])]
+    #[arg(conflicts_with = "file")]
     pub from: Option<Timestamp>,
     /// End of the replay from Prometheus [default: now]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = prometheus::parse_time, requires = "from")]
@@ -48,9 +42,11 @@ pub(super) fn run(global: &GlobalArgs, args: &ReplayArgs) -> Result<Exit> {
         (settings, ReplayOptions::from_prometheus(past))
     } else {
         let (settings, recording) = open(global, args)?;
-        (settings, ReplayOptions { follow: args.follow, ..ReplayOptions::new(recording) })
+        (settings, ReplayOptions::new(recording))
     };
-    show(&settings, options)
+    let display = DisplayOptions::from_settings(&settings)?;
+    require_terminal()?;
+    run_async(screen::show(show_recording(display, options, screen::print_last_line)))
 }
 
 fn require_terminal() -> Result<()> {
@@ -68,34 +64,8 @@ fn open(global: &GlobalArgs, args: &ReplayArgs) -> Result<(Settings, Recording)>
     }
     let settings = settings_without_cluster(global)?;
     let recording = match &args.file {
-        Some(file) if args.follow => {
-            let notice = format!("waiting for the first poll in {}", file.display());
-            wait_for_recording(&notice, || Ok(Recording::open_if_started(file)?))?
-        }
         Some(file) => Recording::open(file)?,
         None => Recording::from_bytes(INCLUDED_NAME, INCLUDED.into())?,
     };
     Ok((settings, recording))
-}
-
-/// Calls `open` until it returns a value or fails. Prints `notice` if the user has to wait.
-pub(super) fn wait_for_recording<T>(notice: &str, mut open: impl FnMut() -> Result<Option<T>>) -> Result<T> {
-    if let Some(opened) = open()? {
-        return Ok(opened);
-    }
-    screen::require_terminal()?;
-    stderr_line!("etcdtop: {notice}; press Ctrl-C to stop");
-    loop {
-        std::thread::sleep(OPEN_INTERVAL);
-        if let Some(opened) = open()? {
-            return Ok(opened);
-        }
-    }
-}
-
-/// Shows a recording on the dashboard.
-pub(super) fn show(settings: &Settings, options: ReplayOptions) -> Result<Exit> {
-    let display = DisplayOptions::from_settings(settings)?;
-    require_terminal()?;
-    run_async(screen::show(show_recording(display, options, screen::print_last_line)))
 }

@@ -9,7 +9,6 @@ pub(super) mod endpoint_lookup;
 pub(super) mod fleet_poller;
 pub(crate) mod host_clock;
 pub(super) mod key_tasks;
-pub(crate) mod lab_follower;
 pub(super) mod lease_reader;
 pub(super) mod lock_reader;
 pub(super) mod look_back;

@@ -1,5 +1,4 @@
-//! What the coach of a lab shows at one time. The dashboard draws it, a recording stores it, and a second terminal
-//! that follows the lab reads it from there.
+//! What the coach of a lab shows at one time. The dashboard draws it, and a recording stores it.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -29,7 +29,6 @@ use crate::os::files;
 const MIN_GAP: Duration = Duration::from_secs(15);
 /// At most this many bytes are checked for the next full view after damages. A hostile file can have a long record's header at each byte.
 const MAX_CHECKED: usize = 512 << 20;
-pub(super) const INCOMPLETE: &str = "it is incomplete: etcdtop was killed, or is still recording";
 
 #[derive(Debug, Error)]
 pub enum RecordingError {
@@ -89,10 +88,9 @@ impl RecordingBytes {
     }
 }
 
-/// Clones share the file, but each reads new records on its own.
+/// Clones share the file.
 #[derive(Clone, Debug)]
 pub struct Recording {
-    path: PathBuf,
     source: Arc<RecordingBytes>,
     records: Vec<RecordInfo>,
     /// The last record ends at this offset.
@@ -113,14 +111,6 @@ impl Recording {
         Self::read(path.to_owned(), RecordingBytes::File(file))
     }
 
-    /// Works like [`Self::open`] for a file that another etcdtop is writing. Returns `None` before its first poll.
-    pub(crate) fn open_if_started(path: &Path) -> Result<Option<Self>, RecordingError> {
-        match Self::open(path) {
-            Err(RecordingError::Empty(_)) => Ok(None),
-            opened => opened.map(Some),
-        }
-    }
-
     /// Opens a recording in memory.
     pub fn from_bytes(name: &str, bytes: Arc<[u8]>) -> Result<Self, RecordingError> {
         Self::read(name.into(), RecordingBytes::Bytes(bytes))
@@ -138,7 +128,6 @@ impl Recording {
             return Err(RecordingError::Newer { path, version });
         }
         let mut recording = Self {
-            path,
             source: Arc::new(source),
             records: Vec::new(),
             end: end as u64,
@@ -148,9 +137,9 @@ impl Recording {
             meta: RecordingMeta::default(),
             known_gaps: None,
         };
-        recording.read_new().map_err(|reason| RecordingError::Io { path: recording.path.clone(), reason })?;
+        recording.read_records().map_err(|reason| RecordingError::Io { path: path.clone(), reason })?;
         let first_view = recording.records.iter().position(|r| r.kind == kind::FULL_VIEW);
-        let Some(first_view) = first_view else { return Err(RecordingError::Empty(recording.path)) };
+        let Some(first_view) = first_view else { return Err(RecordingError::Empty(path)) };
         let mut cursor = Cursor::default();
         while let Some((_, entry)) = cursor.next_before(&recording, first_view) {
             if let RecordingEntry::Meta(meta) = entry {
@@ -160,9 +149,7 @@ impl Recording {
         Ok(recording)
     }
 
-    /// Reads the records that were written since the last call. Returns whether there are any.
-    pub(crate) fn read_new(&mut self) -> io::Result<bool> {
-        let before = self.records.len();
+    fn read_records(&mut self) -> io::Result<()> {
         let mut buffer = Vec::new();
         let mut checked = 0;
         loop {
@@ -172,7 +159,7 @@ impl Recording {
                 self.damaged += offset - self.end;
                 self.end = offset;
             } else {
-                return Ok(self.records.len() > before);
+                return Ok(());
             }
         }
     }
@@ -188,7 +175,7 @@ impl Recording {
         self.end += header.total_size() as u64;
     }
 
-    /// Reads the record at an offset into the buffer. Returns `None` if there is no valid record, or not yet.
+    /// Reads the record at an offset into the buffer. Returns `None` if there is no valid record.
     fn record_at(&self, offset: u64, buffer: &mut Vec<u8>) -> io::Result<Option<RecordHeader>> {
         buffer.resize(HEADER_SIZE, 0);
         let n = self.source.read(buffer, offset)?;
@@ -236,11 +223,6 @@ impl Recording {
         &self.meta
     }
 
-    /// Returns the file, or the name of a recording in memory.
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-
     /// Returns the valid records, in the order of the file.
     pub(crate) fn records(&self) -> &[RecordInfo] {
         &self.records
@@ -281,15 +263,6 @@ impl Recording {
 
     /// Returns messages for the user about missing parts.
     pub fn notices(&self) -> Vec<String> {
-        let mut notices = self.lost_data();
-        if !self.is_complete && self.trailing_bytes() == 0 {
-            notices.push(INCOMPLETE.into());
-        }
-        notices
-    }
-
-    /// Returns the notices without that of a missing end record, which is normal while etcdtop is still recording.
-    pub(crate) fn lost_data(&self) -> Vec<String> {
         let mut notices = self.meta.lost.clone();
         if self.version.1 > VERSION.1 {
             let (major, minor) = self.version;
@@ -302,6 +275,8 @@ impl Recording {
         }
         if let bytes @ 1.. = self.trailing_bytes() {
             notices.push(format!("it is incomplete: its last {bytes} bytes are only a part of a record"));
+        } else if !self.is_complete {
+            notices.push("it is incomplete: etcdtop was killed, or is still recording".into());
         }
         notices
     }

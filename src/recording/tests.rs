@@ -7,7 +7,6 @@ use proptest::prelude::*;
 
 use super::encoder::Encoder;
 use super::frame::{self, MAX_FIRST_LINE, kind};
-use super::reader::INCOMPLETE;
 use super::{Cursor, Recording, RecordingEntry, RecordingError};
 use crate::model::text::is_dangerous;
 use crate::ops::OperationEvent;
@@ -201,29 +200,6 @@ fn stored_file_is_read() {
     assert!(
         last.members.iter().all(|m| m.metrics.as_ref().unwrap().wal_fsync.as_ref().unwrap().is_complete())
     );
-}
-
-#[test]
-fn new_records_of_a_growing_file_are_read() {
-    let entries = sample_recording();
-    let whole = encode(&entries);
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("grows");
-    let mut written = whole.len() / 2;
-    std::fs::write(&path, &whole[..written]).unwrap();
-    let mut recording = Recording::open(&path).unwrap();
-    assert!(!recording.is_complete());
-    let mut cursor = Cursor::default();
-    let mut read_entries = Vec::new();
-    while !recording.is_complete() {
-        read_entries.extend(std::iter::from_fn(|| cursor.next(&recording)).map(|(r, e)| (r.at, e)));
-        written = (written + 97).min(whole.len());
-        std::fs::write(&path, &whole[..written]).unwrap();
-        recording.read_new().unwrap();
-    }
-    read_entries.extend(std::iter::from_fn(|| cursor.next(&recording)).map(|(r, e)| (r.at, e)));
-    assert_eq!(read_entries, entries);
-    assert!(!recording.notices().contains(&INCOMPLETE.to_owned()));
 }
 
 #[test]

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use itertools::Itertools;
 use procfs_core::FromRead;
 use procfs_core::process::Stat;
 use tempfile::TempDir;
@@ -111,29 +110,14 @@ fn remove_stale(below: &Path) {
     }
 }
 
-/// Returns the owner's process id and the directory of each running sandbox of this user.
-pub fn running() -> Vec<(u32, PathBuf)> {
-    running_below(&temp_dir())
-}
-
-fn running_below(below: &Path) -> Vec<(u32, PathBuf)> {
-    let running = list_directories(below).into_iter().filter(|(process, _)| process.is_running());
-    running.map(|(process, directory)| (process.pid, directory)).sorted().collect()
-}
-
 /// The process that created a sandbox. The start time is part of its identity, because the kernel reuses process ids.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SandboxOwner {
+#[derive(Debug, PartialEq, Eq)]
+struct SandboxOwner {
     pid: u32,
     started: String,
 }
 
 impl SandboxOwner {
-    /// Returns `None` if the process does not run any more.
-    pub fn read(directory: &Path) -> Option<Self> {
-        Self::read_mark(directory).filter(Self::is_running)
-    }
-
     /// The mark contains a process id and its start time. Links, pipes, long files and files of other users are
     /// ignored, because any user can write to the temporary directory.
     fn read_mark(directory: &Path) -> Option<Self> {
@@ -148,14 +132,8 @@ impl SandboxOwner {
     }
 
     /// Returns false also if another process has the id now.
-    pub fn is_running(&self) -> bool {
+    fn is_running(&self) -> bool {
         start_time(self.pid).is_some_and(|now| now == self.started)
-    }
-
-    /// After a restart, a lab has another directory.
-    pub fn directories(&self) -> Vec<PathBuf> {
-        let all = list_directories(&temp_dir()).into_iter();
-        all.filter(|(process, _)| process == self).map(|(_, directory)| directory).collect()
     }
 }
 
@@ -228,7 +206,6 @@ mod tests {
         let reused = directory("reused", Some(format!("{pid} 1")));
         let dead = directory("dead", Some(format!("{} 5", u32::MAX)));
         let unmarked = directory("unmarked", None);
-        assert_eq!(running_below(below.path()), [(pid, living.clone())]);
         remove_stale(below.path());
         assert!(living.exists() && unmarked.exists());
         assert!(!reused.exists() && !dead.exists());
@@ -245,8 +222,7 @@ mod tests {
         let text = format!("{pid} {}", start_time(pid).unwrap());
         fs::write(&own, &text).unwrap();
         fs::write(&mark, &text).unwrap();
-        assert_eq!(running_below(below.path()), [(pid, directory.clone())]);
-        assert!(SandboxOwner::read(&directory).unwrap().is_running());
+        assert!(SandboxOwner::read_mark(&directory).unwrap().is_running());
         fs::write(&mark, "1".repeat(65)).unwrap();
         assert_eq!(SandboxOwner::read_mark(&directory), None, "too long");
         fs::remove_file(&mark).unwrap();
@@ -256,7 +232,7 @@ mod tests {
         // Opening a pipe for reading would block.
         rustix::fs::mknodat(rustix::fs::CWD, &mark, rustix::fs::FileType::Fifo, 0o600.into(), 0).unwrap();
         assert_eq!(SandboxOwner::read_mark(&directory), None, "a pipe");
-        assert_eq!(running_below(below.path()), []);
+        assert_eq!(list_directories(below.path()), []);
     }
 
     #[test]

@@ -221,12 +221,8 @@ fn signal_during_a_restart_ends_the_lab() {
 
 #[test]
 fn conflicting_lab_flags_are_an_error() {
-    for args in [
-        &["nospace", "--follow"][..],
-        &["nospace", "--members", "5"],
-        &["nospace", "--quota", "1GiB"],
-        &["--list", "nospace"],
-    ] {
+    for args in [&["nospace", "--members", "5"][..], &["nospace", "--quota", "1GiB"], &["--list", "nospace"]]
+    {
         let output = lab(args).output().unwrap();
         assert_eq!(output.status.code(), Some(2), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
     }

@@ -22,7 +22,6 @@ mod etcdctl_scripts;
 mod fake;
 mod faults;
 mod fleet;
-mod follow;
 mod get;
 mod headless;
 mod host_settings;

@@ -410,7 +410,6 @@ async fn replay_draws_the_same_screens_as_the_live_dashboard() {
         gaps: Vec::new(),
         read: Duration::ZERO,
         seeking: None,
-        follows: false,
     }));
     let mut cursor = Cursor::default();
     let (mut replayed_screens, mut entries) = (Vec::new(), 0_usize);

@@ -136,11 +136,10 @@ async fn show(
         settings.metrics_interval.value.map_or(MAX_METRICS_INTERVAL, |i| i.min(MAX_METRICS_INTERVAL));
     let options = poll_options(&session.access, session.endpoints.clone(), interval, Some(metrics_interval))?;
     let origin = format!("etcd {} on this machine", session.version);
-    let directory = session.directory.as_path();
-    let mut options = ClusterOptions::of_lab(settings, options, origin, directory);
+    let mut options = ClusterOptions::of_lab(settings, options, origin, &session.directory);
     options.scenario = Some(session);
     options.session.notices.extend(prometheus.as_ref().map(PrometheusOfLab::notice));
-    options.recorder = recorder.with_lab(directory);
+    options.recorder = recorder;
     let display = DisplayOptions::from_settings(settings)?;
     screen::show(show_cluster(display, options, signals, screen::print_last_line)).await
 }

@@ -107,8 +107,6 @@ pub struct SessionInfo {
     pub read_only: Option<String>,
     pub lab: bool,
     pub demo: Option<DemoGuide>,
-    /// The coach belongs to another etcdtop or to a recording, so no request is possible.
-    pub follower: bool,
     pub fleet_access: FleetAccess,
     pub snapshot_path: PathBuf,
     /// Operations write this key to prove that writes work.
@@ -325,7 +323,7 @@ impl State {
         self.live.is_some()
     }
 
-    pub(super) const fn is_showing_recording(&self) -> bool {
+    pub(crate) const fn is_showing_recording(&self) -> bool {
         self.replay.is_some() && self.live.is_none()
     }
 

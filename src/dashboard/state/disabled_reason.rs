@@ -112,9 +112,13 @@ fn reason_in_replay(action: &Action, state: &State) -> Option<&'static str> {
         ActionId::Open if state.screen == Screen::Snapshots => {
             Some("a recording does not contain the snapshot files")
         }
-        ActionId::Record | ActionId::ReadSizes | ActionId::PollNow | ActionId::Verify | ActionId::Prune => {
-            Some("not available in a replay")
-        }
+        ActionId::Record
+        | ActionId::ReadSizes
+        | ActionId::PollNow
+        | ActionId::Verify
+        | ActionId::Prune
+        | ActionId::Hint
+        | ActionId::LabMenu => Some("not available in a replay"),
         _ => (action.group == Group::Change).then_some("not available in a replay"),
     }
 }
@@ -159,10 +163,6 @@ fn lab_reason(state: &State, id: ActionId) -> Option<&'static str> {
     let Some(coach) = &state.shown.coach else { return Some("no lab scenario runs") };
     match &coach.state {
         _ if id == ActionId::Coach => None,
-        // The coach belongs to a recording or to another etcdtop.
-        _ if state.session.follower => {
-            Some("this dashboard only follows the lab; use the keys in the etcdtop that runs it")
-        }
         ScenarioState::Preparing(_) => Some("the scenario is being prepared"),
         _ if id != ActionId::Hint => None,
         ScenarioState::Solved | ScenarioState::Lost(_) => Some("the scenario is over"),

@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::key::Key;
 use super::keys::KeysEvent;
 use super::screen::Screen;
-use super::{Observation, State, ToastKind};
+use super::{Observation, ToastKind};
 use crate::diagnose::FindingKey;
 use crate::model::fleet::ContextRow;
 use crate::model::leases::LeaseList;
@@ -189,12 +189,6 @@ pub enum ReplayEvent {
     Time(Duration, Timestamp),
     /// The recording was read ahead to this position, and has these further events.
     Read(Duration, Vec<ReplayMarker>),
-    /// A recording that is still being written has this new length and these gaps.
-    Grown(Duration, Vec<(Duration, Duration)>),
-    /// The recording will not grow any more.
-    Complete,
-    /// The lab was restarted, and its new recording starts with this state.
-    Restarted(Box<State>),
     /// A seek has found this observation, at this position and time.
     Found(Box<Observation>, Duration, Timestamp),
     /// Prometheus has answered the request for an earlier time.

@@ -19,8 +19,6 @@ pub struct Replay {
     /// The recording was read ahead to this position.
     pub read: Duration,
     pub seeking: Option<Duration>,
-    /// The file is still being written, and the replay continues with it.
-    pub follows: bool,
 }
 
 impl Replay {
@@ -51,10 +49,6 @@ impl Replay {
     /// Returns the position, or the target of a running seek.
     pub(super) fn target(&self) -> Duration {
         self.seeking.unwrap_or(self.player.at)
-    }
-
-    pub(crate) fn is_playing_at_end(&self) -> bool {
-        self.at_end() && self.player.playing && self.seeking.is_none()
     }
 
     pub(crate) fn at_end(&self) -> bool {

@@ -82,8 +82,7 @@ impl ReplaySeeker {
     fn add_checkpoint(&mut self) {
         self.checkpoints.push((self.cursor.at(), self.state.clone()));
         self.memory += self.cursor.memory() + self.state.shown.view.members.len() * MEMBER_HISTORY;
-        // A recording that is still being written gets more states. Then every second one is removed.
-        if self.checkpoints.len() > CHECKPOINTS * 2 || self.memory > self.max_memory {
+        if self.memory > self.max_memory {
             self.memory /= 2;
             self.checkpoints = self.checkpoints.drain(..).step_by(2).collect();
             self.interval *= 2;

@@ -14,12 +14,6 @@ use crate::recording::Recording;
 /// The thread reports this often how far it has read.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-enum ReplayCommand {
-    Seek(Duration),
-    /// The file has become longer.
-    Grown,
-}
-
 pub(crate) enum ReplayProgress {
     /// The recording was read up to this position, and has these events since the last report.
     Read(Duration, Vec<ReplayMarker>),
@@ -34,35 +28,31 @@ pub(crate) enum ReplayProgress {
 
 /// The thread ends when this is dropped.
 pub(crate) struct ReplayThread {
-    commands: Sender<ReplayCommand>,
+    seeks: Sender<Duration>,
     progress: UnboundedReceiver<ReplayProgress>,
 }
 
 impl ReplayThread {
     /// `max_memory` is for stored states, and `state` is the state at the start of the recording.
     pub(crate) fn start(recording: Recording, max_memory: usize, state: State) -> std::io::Result<Self> {
-        let (commands, command_receiver) = channel();
+        let (seeks, seek_receiver) = channel();
         let (progress_sender, progress) = unbounded_channel();
         let worker = ReplayWorker {
             seeker: ReplaySeeker::new(&recording, state).with_max_memory(max_memory),
             recording,
-            commands: command_receiver,
+            seeks: seek_receiver,
             progress: progress_sender,
             seek: None,
             marks: Vec::new(),
         };
         // The worker ends when the other ends of the channels are dropped.
         std::thread::Builder::new().name("reader".into()).spawn(|| worker.run())?;
-        Ok(Self { commands, progress })
+        Ok(Self { seeks, progress })
     }
 
     /// Seeks a time. A later call replaces one that has not finished.
     pub(crate) fn seek(&self, to: Duration) {
-        let _ = self.commands.send(ReplayCommand::Seek(to));
-    }
-
-    pub(crate) fn grown(&self) {
-        let _ = self.commands.send(ReplayCommand::Grown);
+        let _ = self.seeks.send(to);
     }
 
     /// Returns `None` when the thread has ended.
@@ -74,7 +64,7 @@ impl ReplayThread {
 struct ReplayWorker {
     recording: Recording,
     seeker: ReplaySeeker,
-    commands: Receiver<ReplayCommand>,
+    seeks: Receiver<Duration>,
     progress: UnboundedSender<ReplayProgress>,
     seek: Option<Duration>,
     marks: Vec<ReplayMarker>,
@@ -85,8 +75,8 @@ impl ReplayWorker {
         let mut reported_at = Instant::now();
         loop {
             loop {
-                match self.commands.try_recv() {
-                    Ok(command) => self.apply_command(&command),
+                match self.seeks.try_recv() {
+                    Ok(to) => self.seek = Some(to),
                     Err(TryRecvError::Empty) => break,
                     Err(TryRecvError::Disconnected) => return None,
                 }
@@ -102,19 +92,7 @@ impl ReplayWorker {
                 self.report_progress()?;
                 self.advance()?;
                 // Everything is read.
-                let command = self.commands.recv().ok()?;
-                self.apply_command(&command);
-            }
-        }
-    }
-
-    fn apply_command(&mut self, command: &ReplayCommand) {
-        match command {
-            ReplayCommand::Seek(to) => self.seek = Some(*to),
-            ReplayCommand::Grown => {
-                if let Err(e) = self.recording.read_new() {
-                    tracing::warn!("the rest of the recording cannot be read: {e}");
-                }
+                self.seek = Some(self.seeks.recv().ok()?);
             }
         }
     }
@@ -130,11 +108,11 @@ impl ReplayWorker {
     /// Seeks the requested time, if the recording was read up to there.
     fn advance(&mut self) -> Option<()> {
         while let Some(to) = self.seek {
-            let mut later = Vec::new();
-            let commands = &self.commands;
+            let mut later = None;
+            let seeks = &self.seeks;
             let found = self.seeker.state_at(&self.recording, to, || {
-                later.extend(commands.try_recv());
-                later.is_empty()
+                later = seeks.try_recv().ok();
+                later.is_none()
             });
             match found {
                 Some((state, next)) => {
@@ -147,11 +125,8 @@ impl ReplayWorker {
                     self.progress.send(ReplayProgress::Found { found, at, clock, next }).ok()?;
                 }
                 // The recording was not read up to that time yet.
-                None if later.is_empty() => return Some(()),
-                None => {}
-            }
-            for command in later {
-                self.apply_command(&command);
+                None if later.is_none() => return Some(()),
+                None => self.seek = later,
             }
         }
         Some(())

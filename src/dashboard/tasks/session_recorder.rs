@@ -7,7 +7,6 @@ use jiff::{SignedDuration, Timestamp};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::join;
-use super::lab_follower::LAB_RECORDING;
 use crate::config::state_directory;
 use crate::dashboard::state::keys::KeysEvent;
 use crate::dashboard::state::message::RecordingEvent;
@@ -52,12 +51,10 @@ fn create_in_state_directory(name: &Path) -> Result<Recorder> {
     Ok(Recorder::create(&directory.join(name))?)
 }
 
-/// Writes the recording of the user, that of a lab, and the last hour in memory.
+/// Writes the recording of the user, and the last hour in memory.
 #[derive(Default)]
 pub struct SessionRecorder {
     recorder: Option<Recorder>,
-    /// Recording of a lab, for `lab --follow`. The user did not ask for it, so its errors are only logged.
-    lab: Option<Recorder>,
     recent: RecentRecording,
     /// The clock of the host was set ahead by this much since the start.
     clock_ahead: SignedDuration,
@@ -73,20 +70,12 @@ impl SessionRecorder {
         Self { recorder, ..Self::default() }
     }
 
-    /// Writes a second recording in the directory of a lab.
-    #[must_use]
-    pub(crate) fn with_lab(mut self, directory: &Path) -> Self {
-        let lab = Recorder::create(&directory.join(LAB_RECORDING));
-        self.lab = lab.inspect_err(|e| tracing::warn!("this lab cannot be followed: {e}")).ok();
-        self
-    }
-
     fn write(&mut self, state: &State, entry: &RecordingEntry, now: Timestamp) {
         if is_known_listing(state, entry) {
             return;
         }
         let at = entry.at().unwrap_or(now);
-        for recorder in [&mut self.recorder, &mut self.lab].into_iter().flatten() {
+        if let Some(recorder) = &mut self.recorder {
             recorder.record(at, entry.clone());
         }
         let start = || start_entries(state).map(|(at, e)| (state.newest().recorded_time(at), e)).collect();
@@ -117,7 +106,9 @@ impl SessionRecorder {
             match message {
                 Message::Tick(at) => now = *at,
                 Message::ClockSet(by) => {
-                    self.recorder.iter_mut().chain(&mut self.lab).for_each(|r| r.adjust_clock(*by));
+                    if let Some(recorder) = &mut self.recorder {
+                        recorder.adjust_clock(*by);
+                    }
                     self.clock_ahead = self.clock_ahead.saturating_add(*by);
                 }
                 Message::Recorded(entry) => self.write(state, entry, now),
@@ -160,9 +151,9 @@ impl SessionRecorder {
         }
     }
 
-    /// Writes what the dashboard already shows into recordings that were started before it.
+    /// Writes what the dashboard already shows into a recording that was started before it.
     pub(crate) fn start(&mut self, state: &State) {
-        for recorder in [&mut self.recorder, &mut self.lab].into_iter().flatten() {
+        if let Some(recorder) = &mut self.recorder {
             write_start(recorder, state);
         }
     }
@@ -200,12 +191,8 @@ impl SessionRecorder {
         Message::Recording(event)
     }
 
-    /// Writes what is still queued and ends the recordings. Returns the result for the user.
+    /// Writes what is still queued and ends the recording. Returns the result for the user.
     pub(crate) fn end(self, at: Timestamp) -> Option<String> {
-        if let Some(lab) = self.lab {
-            // `lab --follow` shows that it has ended.
-            let _ = lab.finish(at);
-        }
         let recorder = self.recorder?;
         let path = recorder.path().to_owned();
         Some(match recorder.finish(at) {

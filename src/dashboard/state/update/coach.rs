@@ -20,7 +20,7 @@ pub fn elapsed(coach: &CoachView, now: Timestamp) -> Option<Duration> {
 /// Returns the next time at which the seconds on screen change. The result is `None` unless a scenario runs here.
 pub(super) fn next_second(state: &State) -> Option<Timestamp> {
     let coach = state.shown.coach.as_ref()?;
-    if coach.state != ScenarioState::Running || coach.finished_at.is_some() || state.session.follower {
+    if coach.state != ScenarioState::Running || coach.finished_at.is_some() {
         return None;
     }
     let seconds = elapsed(coach, state.shown.data_time)?.as_secs() + 1;

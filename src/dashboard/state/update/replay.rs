@@ -39,7 +39,6 @@ pub fn new_state(
         origin: meta.origin.clone(),
         read_only: meta.read_only.clone(),
         lab: meta.lab,
-        follower: true,
         ..SessionInfo::default()
     };
     let mut state = State::new(Arc::new(ClusterView::empty(from)), session, style, keymap, meta.interval());
@@ -92,7 +91,7 @@ pub(super) fn on_event(state: &mut State, event: ReplayEvent) {
         (ReplayEvent::Time(at, clock), replay) => {
             if let Some(replay) = replay {
                 (replay.player.at, replay.clock) = (at, clock);
-                if replay.player.playing && at >= replay.length && !replay.follows {
+                if replay.player.playing && at >= replay.length {
                     replay.player.playing = false;
                     state.show_message("the end of the recording");
                 }
@@ -106,14 +105,6 @@ pub(super) fn on_event(state: &mut State, event: ReplayEvent) {
                 replay.marks.extend(marks);
             }
         }
-        (ReplayEvent::Grown(length, gaps), Some(replay)) => (replay.length, replay.gaps) = (length, gaps),
-        (ReplayEvent::Complete, Some(replay)) => {
-            replay.follows = false;
-            if replay.is_playing_at_end() {
-                replay.player.playing = false;
-            }
-        }
-        (ReplayEvent::Restarted(start), _) => change_recording(state, *start),
         (ReplayEvent::Found(found, at, clock), _) => finish_seek(state, *found, at, clock),
         (ReplayEvent::PastRead, _) => state.toasts.remove_progress(),
         (ReplayEvent::Failed(reason), _) => {
@@ -122,17 +113,6 @@ pub(super) fn on_event(state: &mut State, event: ReplayEvent) {
         }
         (_, None) => {}
     }
-}
-
-/// Screen, filter and theme stay as the user has them.
-fn change_recording(state: &mut State, start: State) {
-    state.session = start.session;
-    state.replay = start.replay;
-    state.shown = start.shown;
-    // The selections belong to the other cluster.
-    state.lists.selected.clear();
-    state.mark = None;
-    state.show_message("the lab was restarted: this is the new recording");
 }
 
 /// Shows the state at another position of the recording.
@@ -317,7 +297,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
         ActionId::PlayPause => {
             replay.player.playing = !replay.player.playing;
             // At the end there is nothing to play.
-            if !(replay.player.playing && replay.at_end() && !replay.follows) {
+            if !(replay.player.playing && replay.at_end()) {
                 return;
             }
             Duration::ZERO

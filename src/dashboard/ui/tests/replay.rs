@@ -77,7 +77,6 @@ fn opened(recording: &Recording) -> State {
         gaps: Vec::new(),
         read: Duration::ZERO,
         seeking: None,
-        follows: false,
     }));
     s
 }
@@ -309,6 +308,8 @@ fn cluster_actions_are_disabled_in_a_replay() {
             "record",
             "delete",
             "sizes",
+            "hint",
+            "lab_menu",
         ];
         let is_refused = reason.contains("replay") && !reason.contains("--all-contexts");
         assert_eq!(asks.contains(&action.name), is_refused, "{}: {reason}", action.name);

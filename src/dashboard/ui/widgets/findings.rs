@@ -90,7 +90,11 @@ pub fn next_step(state: &State, finding: &Finding) -> String {
 
 /// Returns the flags for a command on screen. A recording does not say how to reach its cluster.
 pub fn connection(state: &State) -> ConnectionFlags {
-    if state.session.follower { ConnectionFlags::unknown() } else { state.newest().view.connection.clone() }
+    if state.is_showing_recording() {
+        ConnectionFlags::unknown()
+    } else {
+        state.newest().view.connection.clone()
+    }
 }
 
 /// Returns the next step for the pane. If it needs more than one row, dots replace the connection flags of its command.

@@ -81,7 +81,6 @@ fn describe_position(replay: &Replay, columns: u16) -> String {
     match replay.next_event() {
         Some(mark) if width(&mark.line) <= columns.saturating_sub(6) => format!("next: {}", mark.line),
         Some(mark) => format!("next event {}", format_position(mark.at)),
-        None if replay.follows && replay.at_end() => "newest data".into(),
         None => String::new(),
     }
 }

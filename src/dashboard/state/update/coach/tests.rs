@@ -48,16 +48,11 @@ fn disabled_keys_show_the_reason() {
     assert_eq!(refused(&mut s, "i"), "this step has no further hint");
     let mut s = state(Some(solved_coach_view()));
     assert_eq!(refused(&mut s, "i"), "the scenario is over");
-    // A dashboard that follows another one can read everything and change nothing.
+    // A replay shows all texts of the coach, and changes nothing.
     let mut s = state(Some(sample_coach_view()));
-    s.session.follower = true;
+    s.replay = Some(Box::default());
     for key in ["i", "A"] {
-        assert_eq!(
-            refused(&mut s, key),
-            "this dashboard only follows the lab; use the keys in the etcdtop that runs \
-            it",
-            "{key}"
-        );
+        assert_eq!(refused(&mut s, key), "not available in a replay", "{key}");
     }
     press(&mut s, "C");
     assert!(matches!(s.overlay, Some(Overlay::Coach { .. })));
@@ -170,7 +165,7 @@ fn time_counts_only_while_the_user_can_act() {
     let second = test_time().checked_add(Duration::from_secs(1)).ok();
     assert_eq!(deadline(sample_coach_view()), second);
     let mut listens = state(Some(sample_coach_view()));
-    (listens.toasts.current, listens.session.follower) = (None, true);
+    (listens.toasts.current, listens.replay) = (None, Some(Box::default()));
     assert_eq!(next_deadline(&listens), None, "a recording's clock is not this one");
     assert_eq!(deadline(solved_coach_view()), None);
     assert_eq!(deadline(CoachView { started_at: None, ..sample_coach_view() }), None);
