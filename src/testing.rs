@@ -261,9 +261,6 @@ pub(crate) fn sample_coach_view() -> CoachView {
         running_action: None,
         mistakes: Vec::new(),
         state: ScenarioState::Running,
-        score: 100,
-        started_at: Some(second(0)),
-        finished_at: None,
         debrief: Vec::new(),
         sources: Vec::new(),
         watcher: None,
@@ -272,16 +269,14 @@ pub(crate) fn sample_coach_view() -> CoachView {
     }
 }
 
-/// The same scenario, solved after four minutes.
+/// The same scenario, solved.
 pub(crate) fn solved_coach_view() -> CoachView {
     CoachView {
         step: 3,
         state: ScenarioState::Solved,
         missing: None,
-        score: 85,
         hints: vec!["A stopped process still accepts TCP: the kernel does that for it.".into()],
         mistakes: vec!["m3 was restarted, which was well: the cluster stood without quorum for 2 s".into()],
-        finished_at: test_time().checked_add(Duration::from_secs(240)).ok(),
         debrief: vec![
             "The process of m2 was stopped. Its kernel went on accepting connections, so nothing but a deadline \
                 tells it from a slow one. The other two missed its heartbeats and elected m1 in term 8.".into(),

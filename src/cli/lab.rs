@@ -236,7 +236,7 @@ fn find_scenario(name: &str) -> Result<&'static Scenario> {
 }
 
 fn format_list() -> String {
-    let mystery = [MYSTERY, "Mystery", "a secret scenario: find the problem and fix it, against the clock"];
+    let mystery = [MYSTERY, "Mystery", "a secret scenario: find the problem and fix it"];
     let course = [COURSE, "The course", "all scenarios in this order, in three parts of about an hour"];
     let rows =
         [course].into_iter().chain(TABLE.iter().map(|s| [s.name, s.title, s.teaches])).chain([mystery]);

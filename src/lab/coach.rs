@@ -16,17 +16,8 @@ use crate::model::diagram::Diagram;
 use crate::model::event::diff_views;
 use crate::model::hashes::HashCheck;
 use crate::model::text::printable;
-use crate::model::units::span;
 use crate::model::verdict::assess_cluster;
 use crate::model::{ClusterView, Outage};
-
-/// A hint costs this many of the 100 points.
-const HINT_COST: usize = 10;
-const MISTAKE_COST: usize = 15;
-/// A slow solution costs at most this many points.
-const MAX_TIME_COST: usize = 30;
-/// Beyond the expected time, this many seconds cost one point.
-const SECONDS_PER_POINT: u64 = 10;
 
 /// After this time without a symptom the scenario has failed. A busy host needs minutes.
 const SYMPTOM_TIMEOUT: Duration = Duration::from_secs(180);
@@ -51,8 +42,8 @@ pub struct Coach {
     state: ScenarioState,
     injected_at: Option<Timestamp>,
     step: usize,
-    /// Number of shown hints for each step.
-    hints: Vec<usize>,
+    /// Number of shown hints of the current step.
+    shown_hints: usize,
     mistakes: Vec<String>,
     changes: Vec<CoachEvent>,
     running_action: Option<String>,
@@ -67,7 +58,6 @@ pub struct Coach {
     step_defrags: usize,
     reported_defrags: usize,
     now: Option<Arc<ClusterView>>,
-    finished_at: Option<Timestamp>,
 }
 
 impl Coach {
@@ -80,7 +70,7 @@ impl Coach {
             state: ScenarioState::Preparing("the lab sets up the cluster".into()),
             injected_at: None,
             step: 0,
-            hints: vec![0; scenario.steps.len()],
+            shown_hints: 0,
             mistakes: Vec::new(),
             changes: Vec::new(),
             running_action: None,
@@ -94,7 +84,6 @@ impl Coach {
             step_defrags: 0,
             reported_defrags: 0,
             now: None,
-            finished_at: None,
         }
     }
 
@@ -130,7 +119,7 @@ impl Coach {
     pub fn show_hint(&mut self) {
         if self.is_running() {
             let count = self.scenario.steps[self.step].hints.len();
-            self.hints[self.step] = (self.hints[self.step] + 1).min(count);
+            self.shown_hints = (self.shown_hints + 1).min(count);
         }
     }
 
@@ -234,7 +223,6 @@ impl Coach {
         }
         if let Some(reason) = lost {
             self.state = ScenarioState::Lost(self.slots.fill_in_names(&reason));
-            self.finished_at = Some(view.at);
             return;
         }
         if let Err(missing) = goal {
@@ -248,11 +236,11 @@ impl Coach {
         }
         self.missing = None;
         self.step += 1;
+        self.shown_hints = 0;
         self.step_start = Some(Arc::clone(view));
         self.step_defrags = self.history.defrags.len();
         if self.step == self.scenario.steps.len() {
             self.state = ScenarioState::Solved;
-            self.finished_at = Some(view.at);
         }
     }
 
@@ -323,31 +311,11 @@ impl Coach {
         }
     }
 
-    /// Returns the time since the user could start.
-    fn elapsed(&self) -> Option<Duration> {
-        let until = self.finished_at.or(self.now.as_ref().map(|v| v.at))?;
-        Duration::try_from(until.duration_since(self.start.as_ref()?.at)).ok()
-    }
-
-    pub fn score(&self) -> u32 {
-        if matches!(self.state, ScenarioState::Lost(_)) {
-            return 0;
-        }
-        let extra_time = self.elapsed().unwrap_or_default().saturating_sub(self.scenario.expected_time);
-        let time_cost = usize::try_from(extra_time.as_secs() / SECONDS_PER_POINT).unwrap_or(MAX_TIME_COST);
-        let cost = self.hints.iter().sum::<usize>() * HINT_COST
-            + self.mistakes.len() * MISTAKE_COST
-            + time_cost.min(MAX_TIME_COST);
-        u32::try_from(100_usize.saturating_sub(cost)).unwrap_or_default()
-    }
-
     pub fn current_view(&self) -> CoachView {
         let scenario = &self.scenario;
         let is_over = matches!(self.state, ScenarioState::Solved | ScenarioState::Lost(_));
         let last = scenario.steps.len() - 1;
         let step = &scenario.steps[self.step.min(last)];
-        // After the last step, no hint is shown.
-        let shown = self.hints.get(self.step).copied().unwrap_or_default();
         let text = |text: &str| self.slots.fill_in_names(text);
         let (debrief, sources) = if is_over { self.debrief() } else { Default::default() };
         let mut view = CoachView {
@@ -359,16 +327,13 @@ impl Coach {
             task: text(step.task),
             where_to_look: text(step.where_to_look),
             missing: self.missing.clone(),
-            hints: step.hints.iter().take(shown).map(|hint| text(hint)).collect(),
-            hints_left: if self.is_running() { step.hints.len() - shown } else { 0 },
+            hints: step.hints.iter().take(self.shown_hints).map(|hint| text(hint)).collect(),
+            hints_left: if self.is_running() { step.hints.len() - self.shown_hints } else { 0 },
             changed: self.changes.clone(),
             choices: self.actions().into_iter().map(|action| action.choice(&self.slots)).collect(),
             running_action: self.running_action.clone(),
             mistakes: self.mistakes.clone(),
             state: self.state.clone(),
-            score: self.score(),
-            started_at: self.start.as_ref().map(|v| v.at),
-            finished_at: self.finished_at,
             debrief,
             sources,
             watcher: self.observation.consumer.clone(),
@@ -401,10 +366,6 @@ impl Coach {
                 let place = CodeSource::parse(source).map_or_else(|| (*source).to_owned(), |code| code.url());
                 sources.push(format!("[{number}] {place}"));
             }
-        }
-        if let Some(elapsed) = self.elapsed().filter(|_| self.state == ScenarioState::Solved) {
-            let expected = span(self.scenario.expected_time);
-            lines.push(format!("It took {}; an expert needs about {expected}.", span(elapsed)));
         }
         (lines, sources)
     }

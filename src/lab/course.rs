@@ -2,7 +2,7 @@
 
 mod lessons;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -49,9 +49,9 @@ pub fn lessons() -> impl Iterator<Item = (usize, &'static Lesson)> {
     (1..).zip(PARTS.iter().flat_map(|part| part.lessons))
 }
 
-/// Best score of each solved scenario, by its name.
+/// Names of the solved scenarios.
 #[derive(Debug, Default)]
-pub struct CourseProgress(BTreeMap<String, u32>);
+pub struct CourseProgress(BTreeSet<String>);
 
 impl CourseProgress {
     /// Without the file, nothing is solved.
@@ -66,25 +66,23 @@ impl CourseProgress {
     }
 
     /// Reads the file again, because another terminal may have changed it, and replaces it in one step.
-    pub fn add(file: &Path, scenario: &str, score: u32) -> io::Result<()> {
-        let mut scores = Self::read(file)?.0;
-        let best = scores.entry(scenario.to_owned()).or_default();
-        *best = score.max(*best);
+    pub fn add(file: &Path, scenario: &str) -> io::Result<()> {
+        let mut solved = Self::read(file)?.0;
+        solved.insert(scenario.to_owned());
         files::create_private_directory(files::directory_of(file), PathRule::Own)?;
         files::write_with(file, |new| {
-            new.write_all(&serde_json::to_vec(&scores)?)?;
+            new.write_all(&serde_json::to_vec(&solved)?)?;
             new.sync_all()
         })
     }
 
-    /// Returns `None` if the lesson was never solved.
-    pub fn score(&self, lesson: &Lesson) -> Option<u32> {
-        self.0.get(lesson.scenario).copied()
+    pub fn is_solved(&self, lesson: &Lesson) -> bool {
+        self.0.contains(lesson.scenario)
     }
 
     /// Returns the number of the first unsolved lesson after lesson `after`, or else before it.
     pub fn next_lesson(&self, after: usize) -> Option<usize> {
-        let unsolved = lessons().filter(|(_, lesson)| self.score(lesson).is_none());
+        let unsolved = lessons().filter(|(_, lesson)| !self.is_solved(lesson));
         unsolved.map(|(number, _)| number).min_by_key(|number| (*number <= after, *number))
     }
 }
@@ -104,22 +102,22 @@ mod tests {
     }
 
     #[test]
-    fn progress_keeps_the_best_score_and_skipped_lessons_come_last() {
+    fn progress_keeps_solved_lessons_and_skipped_lessons_come_last() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("new/course.json");
-        for (scenario, score) in [("write", 90), ("write", 70), ("restore", 0)] {
-            CourseProgress::add(&file, scenario, score).unwrap();
+        for scenario in ["write", "write", "restore"] {
+            CourseProgress::add(&file, scenario).unwrap();
         }
         let progress = CourseProgress::read(&file).unwrap();
-        assert_eq!(progress.score(&PARTS[0].lessons[1]), Some(90));
+        assert!(progress.is_solved(&PARTS[0].lessons[1]));
         assert_eq!([0, 1, 27].map(|after| progress.next_lesson(after)), [Some(1), Some(3), Some(1)]);
     }
 
     #[test]
     fn damaged_progress_is_not_overwritten() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        fs::write(&file, "{\"tour\": 9").unwrap();
-        assert!(CourseProgress::add(file.path(), "write", 100).is_err());
-        assert_eq!(fs::read_to_string(&file).unwrap(), "{\"tour\": 9");
+        fs::write(&file, "[\"tour").unwrap();
+        assert!(CourseProgress::add(file.path(), "write").is_err());
+        assert_eq!(fs::read_to_string(&file).unwrap(), "[\"tour");
     }
 }

@@ -1,7 +1,5 @@
 //! What a scenario consists of: a cluster, faults, and steps with goals.
 
-use std::time::Duration;
-
 use super::actions::{InjectedFault, LabAction, MemberSlot, SlotAssignment};
 use super::observations::{GoalContext, GoalResult};
 use crate::model::Bytes;
@@ -84,7 +82,7 @@ pub struct Scenario {
     pub check_symptom: fn(&GoalContext<'_>) -> GoalResult,
     pub steps: &'static [ScenarioStep],
     pub offers: &'static [OfferedAction],
-    /// Each mistake of the user costs points once.
+    /// The coach names each mistake of the user once.
     pub mistakes: &'static [ScenarioMistake],
     /// Returns why the scenario cannot be solved any more.
     pub lost: fn(&GoalContext<'_>) -> Option<String>,
@@ -92,8 +90,6 @@ pub struct Scenario {
     pub observed: fn(&GoalContext<'_>) -> Option<String>,
     /// Paragraphs that say what etcd did internally. Each has its sources, in the format of [`super::sources`].
     pub debrief: &'static [(&'static str, &'static [&'static str])],
-    /// An expert needs this long.
-    pub expected_time: Duration,
 }
 
 /// A scenario that is kept secret has this name.
@@ -116,7 +112,6 @@ impl Scenario {
         lost: |_| None,
         observed: |_| None,
         debrief: &[],
-        expected_time: Duration::ZERO,
     };
 
     /// Returns the actions that the user can choose, sorted by member name, so that the order gives nothing away.

@@ -151,7 +151,6 @@ mod tests {
                 "{}",
                 s.name
             );
-            assert!(!s.expected_time.is_zero(), "{}", s.name);
             assert!(!s.steps.is_empty() && !s.debrief.is_empty(), "{}", s.name);
             assert!(s.debrief.iter().all(|(_, sources)| !sources.is_empty()), "{}", s.name);
             assert!(s.steps.iter().all(|step| step.hints.len() >= 2), "{}", s.name);

@@ -134,7 +134,7 @@ impl LabSession {
         self.send(SessionMessage::AddHashCheck(check));
     }
 
-    /// Shows the next hint of the current step, which costs points.
+    /// Shows the next hint of the current step.
     pub(crate) fn show_hint(&self) {
         self.send(SessionMessage::ShowHint);
     }

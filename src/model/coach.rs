@@ -70,11 +70,6 @@ pub struct CoachView {
     pub running_action: Option<String>,
     pub mistakes: Vec<String>,
     pub state: ScenarioState,
-    /// The score is at most 100. Hints, mistakes and extra time reduce it.
-    pub score: u32,
-    /// Time from which the user could work on the scenario.
-    pub started_at: Option<Timestamp>,
-    pub finished_at: Option<Timestamp>,
     /// Paragraphs that say what etcd did internally, shown after the end.
     pub debrief: Vec<String>,
     /// Each line has the number of a paragraph of the debrief and a link, such as `[1] https://...`.

@@ -166,10 +166,7 @@ fn scenario_can_be_solved_in_the_dashboard() {
     p.keys("q");
     assert!(p.exit().success());
     let screen = p.screen();
-    assert!(screen.contains("leader-crash: solved in"), "{screen}");
-    // The hint costs 10 points. On a slow machine, the time costs up to 30 more.
-    let points = screen.split_once(" points of 100").and_then(|(before, _)| before.rsplit(' ').next());
-    assert!(points.is_some_and(|points| (60..=90).contains(&points.parse().unwrap())), "{screen}");
+    assert!(screen.contains("leader-crash: solved"), "{screen}");
     assert!(members.iter().all(|m| !is_alive(*m)) && directories.iter().all(|f| !f.exists()));
     assert!(lab_processes(&directories).is_empty(), "{:?}", lab_processes(&directories));
 }

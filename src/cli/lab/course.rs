@@ -26,7 +26,7 @@ const PART_COLUMNS: usize = COLUMNS / PARTS.len();
 const KEYS: &str = "\
 The coach at the bottom or on the right shows your task. A means shift+a.
   A  actions on the cluster    1 to 9  screens    n  select the next member
-  C  all texts of the coach    i       a hint. Hints and time cost points.
+  C  all texts of the coach    i       a hint
 In a plan, up and down select an option, and space changes it. To start the
 plan, type the name if it asks for one, and press enter.
 When the coach says SOLVED, press C to read what etcd did. Then esc, and q.";
@@ -136,13 +136,13 @@ async fn ask(prompt: &str, signals: &mut Signals) -> Result<ControlFlow<Exit, St
     Ok(Break(exit))
 }
 
-/// Each part is a column. A solved lesson has its score.
+/// Each part is a column.
 fn format_contents(progress: &CourseProgress, next: Option<usize>) -> String {
     let mut all = lessons();
     let row = |(number, lesson): (usize, &Lesson)| {
         let mark = if Some(number) == next { '>' } else { ' ' };
-        let score = progress.score(lesson).map_or_else(String::new, |score| score.to_string());
-        format!("{mark}{number:>2} {:<16}{score:>3}", lesson.scenario)
+        let solved = if progress.is_solved(lesson) { "done" } else { "" };
+        format!("{mark}{number:>2} {:<16}{solved}", lesson.scenario)
     };
     let mut columns = Vec::new();
     for (number, part) in (1..).zip(&PARTS) {
@@ -155,10 +155,10 @@ fn format_contents(progress: &CourseProgress, next: Option<usize>) -> String {
         columns.iter().map(cell).join("").trim_end().to_owned()
     };
     let rows = (0..columns.iter().map(Vec::len).max().unwrap_or_default()).map(line).join("\n");
-    let solved = lessons().filter(|(_, lesson)| progress.score(lesson).is_some()).count();
+    let solved = lessons().filter(|(_, lesson)| progress.is_solved(lesson)).count();
     format!(
         "\nA course on etcd, with real clusters on this machine\n\n{rows}\n\n\
-            You have solved {solved} of {} lessons. Your scores are kept for the next time.\n",
+            You have solved {solved} of {} lessons. Your progress is kept for the next time.\n",
         lessons().count()
     )
 }

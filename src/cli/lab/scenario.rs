@@ -21,7 +21,6 @@ use crate::dashboard::{ClusterOptions, DisplayOptions, show_cluster};
 use crate::lab::course::CourseProgress;
 use crate::lab::session::{LabSession, SessionOptions};
 use crate::model::coach::{CoachView, ScenarioState};
-use crate::model::units::span;
 use crate::os::signals::Signals;
 
 const MAX_INTERVAL: Duration = Duration::from_secs(1);
@@ -48,8 +47,8 @@ impl<'a> ScenarioRunner<'a> {
         Self { global, settings, args, launcher }
     }
 
-    /// Runs a scenario until the user quits, and also returns whether it was solved. A restart assigns new members. The score
-    /// is added to the file `progress` as soon as the scenario is solved.
+    /// Runs a scenario until the user quits, and also returns whether it was solved. A restart assigns new members. The scenario
+    /// is added to the file `progress` as soon as it is solved.
     pub(super) async fn play(
         &self,
         name: &str,
@@ -71,7 +70,8 @@ impl<'a> ScenarioRunner<'a> {
                 started = Box::pin(self.start(&options)) => started?,
                 number = wait_for_end(signals) => return Ok((Exit::Signal(number), is_solved)),
             };
-            let saved = progress.map(|file| tokio::spawn(save_score(session.coach.clone(), file.to_owned())));
+            let saved =
+                progress.map(|file| tokio::spawn(save_progress(session.coach.clone(), file.to_owned())));
             let exit = Box::pin(show(&self.settings, &session, recorder, prometheus, signals)).await;
             let coach = session.coach.borrow().clone();
             let is_restart_requested = session.is_restart_requested();
@@ -106,11 +106,12 @@ impl<'a> ScenarioRunner<'a> {
 }
 
 /// Does nothing if the scenario ends unsolved.
-async fn save_score(mut coach: watch::Receiver<CoachView>, file: PathBuf) -> io::Result<()> {
-    let solved = coach.wait_for(|coach| coach.state == ScenarioState::Solved).await;
-    solved
-        .map(|coach| (coach.scenario.clone(), coach.score))
-        .map_or(Ok(()), |(name, score)| CourseProgress::add(&file, &name, score))
+async fn save_progress(mut coach: watch::Receiver<CoachView>, file: PathBuf) -> io::Result<()> {
+    let name = match coach.wait_for(|coach| coach.state == ScenarioState::Solved).await {
+        Ok(solved) => solved.scenario.clone(),
+        Err(_) => return Ok(()),
+    };
+    CourseProgress::add(&file, &name)
 }
 
 /// The file for each restart: `lab.etcdtop`, `lab-2.etcdtop`.
@@ -146,12 +147,9 @@ async fn show(
 
 /// The result, printed after the dashboard was closed.
 fn format_coach(coach: &CoachView) -> String {
-    let took = coach.started_at.zip(coach.finished_at).map_or_else(String::new, |(start, end)| {
-        format!(" in {}", span(end.duration_since(start).unsigned_abs()))
-    });
     match &coach.state {
-        ScenarioState::Solved => format!("{}: solved{took}, {} points of 100", coach.scenario, coach.score),
-        ScenarioState::Lost(reason) => format!("{}: lost{took}: {reason}", coach.scenario),
+        ScenarioState::Solved => format!("{}: solved", coach.scenario),
+        ScenarioState::Lost(reason) => format!("{}: lost: {reason}", coach.scenario),
         ScenarioState::Preparing(_) | ScenarioState::Running => format!("{}: not solved", coach.scenario),
     }
 }

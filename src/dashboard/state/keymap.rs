@@ -136,7 +136,7 @@ static OTHER_ACTIONS: &[Action] = &[
     action!(Faster, "faster", ["+", "="], Display, "poll more often; in a replay: faster"),
     action!(Slower, "slower", ["-"], Display, "poll less often; in a replay: slower"),
     action!(Copy, "copy", ["y"], Display, "copy the row (OSC 52: works over SSH)", "copy"),
-    action!(Hint, "hint", ["i"], Lab, "show a hint; it costs points"),
+    action!(Hint, "hint", ["i"], Lab, "show a hint"),
     action!(LabMenu, "lab_menu", ["A"], Lab, "actions on the lab: hosts, etcdctl"),
     action!(Coach, "coach", ["C"], Lab, "all texts of the coach"),
     action!(Record, "record", ["w"], Display, "start or stop a recording"),

@@ -175,7 +175,7 @@ pub(crate) fn next_deadline(state: &State) -> Option<Timestamp> {
     // A running operation shows seconds.
     let next_second = shown.data_time.checked_add(Duration::from_secs(1)).ok();
     let operation = shown.operations.running().and(next_second);
-    [toast, ages, operation, coach::next_second(state)].into_iter().flatten().min()
+    [toast, ages, operation].into_iter().flatten().min()
 }
 
 fn on_key(state: &mut State, key: Key) {

@@ -52,7 +52,7 @@ fn scenario_is_solved_after_the_goal_holds_for_a_while() {
     }
     coach.observe(&healthy_view(5), LabObservation::default());
     let view = coach.current_view();
-    assert_eq!((view.state, view.score, view.missing), (ScenarioState::Solved, 100, None));
+    assert_eq!((view.state, view.missing), (ScenarioState::Solved, None));
     assert!(view.debrief.len() > 2);
     // Later views change nothing.
     coach.observe(&crashed(6), LabObservation::default());
@@ -72,18 +72,15 @@ fn interrupted_goal_restarts_its_timer() {
 }
 
 #[test]
-fn hints_mistakes_and_time_reduce_the_score() {
+fn hints_come_one_at_a_time_and_a_mistake_is_named_once() {
     let mut coach = running_coach(false);
     coach.show_hint();
-    assert_eq!((coach.current_view().hints.len(), coach.score()), (1, 90));
+    assert_eq!(coach.current_view().hints.len(), 1);
     for _ in 0..9 {
         coach.show_hint();
     }
     // There are no more hints.
-    assert_eq!(
-        (coach.current_view().hints.len(), coach.current_view().hints_left, coach.score()),
-        (3, 0, 70)
-    );
+    assert_eq!((coach.current_view().hints.len(), coach.current_view().hints_left), (3, 0));
     let action = LabAction::Restart(crate::lab::actions::MemberSlot::B);
     coach.start_action(action, at(2));
     assert!(coach.current_view().running_action.is_some());
@@ -92,14 +89,7 @@ fn hints_mistakes_and_time_reduce_the_score() {
         coach.observe(&crashed(second), LabObservation::default());
     }
     let view = coach.current_view();
-    assert_eq!(
-        (view.mistakes.len(), view.score, view.running_action),
-        (1, 55, None),
-        "a mistake counts once"
-    );
-    // With an expected time of 30 s, ten more seconds cost a point.
-    coach.observe(&crashed(1 + 30 + 25), LabObservation::default());
-    assert_eq!(coach.score(), 53);
+    assert_eq!((view.mistakes.len(), view.running_action), (1, None));
 }
 
 #[test]
@@ -114,7 +104,6 @@ fn unreachable_goal_ends_the_scenario() {
         "{:?}",
         view.state
     );
-    assert_eq!(view.score, 0);
 }
 
 #[test]

@@ -107,6 +107,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             ],
         ),
     ],
-    expected_time: Duration::from_secs(120),
     ..Scenario::DEFAULT
 };

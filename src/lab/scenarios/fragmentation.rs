@@ -77,6 +77,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             &["etcd/server/etcdserver/api/v3rpc/maintenance.go:119 Defragment"],
         ),
     ],
-    expected_time: Duration::from_secs(60),
     ..Scenario::DEFAULT
 };

@@ -114,6 +114,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             &["etcdtop/docs/runbooks/restore-one-object.md"],
         ),
     ],
-    expected_time: Duration::from_secs(150),
     ..Scenario::DEFAULT
 };

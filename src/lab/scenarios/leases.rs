@@ -116,6 +116,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             ],
         ),
     ],
-    expected_time: Duration::from_secs(180),
     ..Scenario::DEFAULT
 };

@@ -83,6 +83,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             &["etcdtop/docs/runbooks/replace-a-member.md"],
         ),
     ],
-    expected_time: Duration::from_secs(150),
     ..Scenario::DEFAULT
 };

@@ -79,6 +79,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             &["etcdtop/docs/runbooks/member-down.md"],
         ),
     ],
-    expected_time: Duration::from_secs(150),
     ..Scenario::DEFAULT
 };

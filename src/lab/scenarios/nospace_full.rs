@@ -63,6 +63,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             ],
         ),
     ],
-    expected_time: Duration::from_secs(90),
     ..Scenario::DEFAULT
 };

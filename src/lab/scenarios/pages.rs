@@ -90,6 +90,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             ],
         ),
     ],
-    expected_time: Duration::from_secs(150),
     ..Scenario::DEFAULT
 };

@@ -71,6 +71,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             ],
         ),
     ],
-    expected_time: Duration::from_secs(45),
     ..Scenario::DEFAULT
 };

@@ -70,6 +70,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             &["etcd/etcdutl/snapshot/v3_snapshot.go:257 Restore"],
         ),
     ],
-    expected_time: Duration::from_secs(60),
     ..Scenario::DEFAULT
 };

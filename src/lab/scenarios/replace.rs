@@ -106,6 +106,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             &["raft/rawnode.go:191 MustSync", "raft/raft.go:1214 canVote", "raft/log.go:322 commitTo"],
         ),
     ],
-    expected_time: Duration::from_secs(90),
     ..Scenario::DEFAULT
 };

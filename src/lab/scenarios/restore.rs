@@ -116,6 +116,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             &["etcdtop/docs/runbooks/restore.md"],
         ),
     ],
-    expected_time: Duration::from_secs(90),
     ..Scenario::DEFAULT
 };

@@ -59,6 +59,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             ],
         ),
     ],
-    expected_time: Duration::from_secs(60),
     ..Scenario::DEFAULT
 };

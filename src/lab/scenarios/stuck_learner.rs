@@ -72,6 +72,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             &["raft/tracker/tracker.go:179 Committed", "etcd/server/etcdserver/server.go:1615 IsLearner"],
         ),
     ],
-    expected_time: Duration::from_secs(120),
     ..Scenario::DEFAULT
 };

@@ -147,6 +147,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             ],
         ),
     ],
-    expected_time: Duration::from_secs(180),
     ..Scenario::DEFAULT
 };

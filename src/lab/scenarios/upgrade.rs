@@ -98,6 +98,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             &["raft/quorum/majority.go:120 CommittedIndex", "etcdtop/docs/runbooks/rolling-restart.md"],
         ),
     ],
-    expected_time: Duration::from_secs(150),
     ..Scenario::DEFAULT
 };

@@ -120,6 +120,5 @@ pub(super) static SCENARIO: Scenario = Scenario {
             &["raft/raft.go:618 maybeSendAppend", "etcd/server/etcdserver/server.go:1945 applyEntryNormal"],
         ),
     ],
-    expected_time: Duration::from_secs(180),
     ..Scenario::DEFAULT
 };

@@ -7,7 +7,6 @@ use etcdtop::lab::course::{PARTS, format_paragraphs, lessons};
 use etcdtop::lab::scenario::Scenario;
 use etcdtop::lab::scenarios::TABLE;
 use etcdtop::lab::sources::CodeSource;
-use etcdtop::model::units::span;
 
 use crate::lab::answer_table::{AnswerStep, answers_of};
 
@@ -18,7 +17,7 @@ pub fn scenarios() -> String {
         let kind = if s.is_incident { " *(incident)*" } else { "" };
         let Scenario { name, title, symptom, teaches, .. } = s;
         let mut text = format!("\n## {name}: {title}{kind}\n\n{symptom}\n\n");
-        text += &format!("Teaches {teaches}. An expert needs {}.\n\n", span(s.expected_time));
+        text += &format!("Teaches {teaches}.\n\n");
         text += "<details><summary>For the instructor: steps, the answer, what etcd did</summary>\n\n";
         for (number, step) in (1..).zip(s.steps) {
             text += &format!("{number}. {} Look at: {}.\n", step.task, step.where_to_look);

@@ -1,31 +1,11 @@
 //! The coach of the lab: its events in the timeline, and the menu of actions.
 
-use std::time::Duration;
-
-use jiff::Timestamp;
-
 use crate::dashboard::state::message::LabRequest;
 use crate::dashboard::state::overlay::{LabMenu, Overlay};
 use crate::dashboard::state::{ActionId, Effect, Key, KeyCode, Screen, State};
 use crate::model::Severity;
 use crate::model::coach::{CoachView, ScenarioState};
 use crate::model::event::EventKind;
-use crate::model::units::{age, time_between};
-
-/// Returns the time since the user could start.
-pub fn elapsed(coach: &CoachView, now: Timestamp) -> Option<Duration> {
-    Some(time_between(coach.started_at?, coach.finished_at.unwrap_or(now)))
-}
-
-/// Returns the next time at which the seconds on screen change. The result is `None` unless a scenario runs here.
-pub(super) fn next_second(state: &State) -> Option<Timestamp> {
-    let coach = state.shown.coach.as_ref()?;
-    if coach.state != ScenarioState::Running || coach.finished_at.is_some() {
-        return None;
-    }
-    let seconds = elapsed(coach, state.shown.data_time)?.as_secs() + 1;
-    coach.started_at?.checked_add(Duration::from_secs(seconds)).ok()
-}
 
 /// One update of the coach contains at most this many changes.
 const MAX_CHANGES: usize = 12;
@@ -60,12 +40,8 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
         state.announce(Severity::Warning, kind, format!("lab: mistake: {mistake}"));
     }
     if before.is_none_or(|b| b.state != now.state) {
-        let took =
-            elapsed(&now, state.shown.data_time).map_or_else(String::new, |t| format!(" in {}", age(t)));
         match &now.state {
-            ScenarioState::Solved => {
-                state.announce(Severity::Note, kind, format!("lab: solved{took}, {} points", now.score));
-            }
+            ScenarioState::Solved => state.announce(Severity::Note, kind, "lab: solved".into()),
             ScenarioState::Lost(reason) => {
                 state.announce(Severity::Warning, kind, format!("lab: lost: {reason}"));
             }

@@ -18,7 +18,7 @@ fn lines(state: &State, coach: &CoachView, theme: &Theme, glyphs: &Glyphs, colum
     if let Some((text, style)) = describe_state(coach, theme, glyphs) {
         lines.extend(wrap_styled(&text, columns, style));
     }
-    lines.extend(wrap_styled(&describe_progress(state, coach), columns, theme.muted));
+    lines.extend(wrap_styled(&describe_progress(coach), columns, theme.muted));
     let mut paragraph = |heading: &str, texts: &[String], style| {
         if texts.iter().any(|t| !t.is_empty()) {
             lines.extend([(String::new(), theme.text), (heading.to_owned(), theme.accent)]);

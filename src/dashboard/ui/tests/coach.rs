@@ -25,7 +25,6 @@ fn hinted() -> CoachView {
             "A asks for what one would do on the host.".into(),
         ],
         hints_left: 0,
-        score: 80,
         ..sample_coach_view()
     }
 }
@@ -49,14 +48,7 @@ fn cases() -> Vec<(&'static str, CoachView)> {
             "lost",
             CoachView { state: ScenarioState::Lost("m2's data was removed".into()), ..solved_coach_view() },
         ),
-        (
-            "prepares",
-            CoachView {
-                state: ScenarioState::Preparing("stops m2".into()),
-                started_at: None,
-                ..sample_coach_view()
-            },
-        ),
+        ("prepares", CoachView { state: ScenarioState::Preparing("stops m2".into()), ..sample_coach_view() }),
         (
             "mystery",
             CoachView { scenario: "mystery".into(), title: "The hung member".into(), ..sample_coach_view() },
@@ -159,7 +151,10 @@ fn task_and_missing_condition_are_always_visible() {
             }
             assert!(shown.contains("not solved yet: "), "{name} {width}x{height}:\n{shown}");
             assert!(shown.contains("A 2 actions") && shown.contains("C all"), "{name} {width}:\n{shown}");
-            assert!(shown.contains("1:10"), "{name} {width}x{height}:\n{shown}");
+            assert!(
+                shown.contains(&format!("step {} of 3", coach.step)),
+                "{name} {width}x{height}:\n{shown}"
+            );
         }
     }
 }

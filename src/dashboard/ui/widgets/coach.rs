@@ -3,13 +3,11 @@
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
-use crate::dashboard::state::update::coach::elapsed;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{
     StyledText, ThemedBuffer, below, columns_of, row, to_u16, width, wrap, wrap_styled, wrap_to,
 };
 use crate::dashboard::ui::theme::{Glyphs, Theme};
-use crate::dashboard::ui::widgets::replay::format_position;
 use crate::dashboard::ui::widgets::rows::{count, possible_key};
 use crate::model::coach::{CoachEvent, CoachView, ScenarioState};
 
@@ -55,12 +53,9 @@ pub fn title(coach: &CoachView) -> String {
     if coach.scenario == "mystery" { "Coach: a mystery".into() } else { format!("Coach: {}", coach.title) }
 }
 
-/// Returns a text such as `step 2 of 4, 2:10, 85 points`.
-pub fn describe_progress(state: &State, coach: &CoachView) -> String {
-    let time = elapsed(coach, state.shown.data_time)
-        .map_or_else(String::new, |t| format!(", {}", format_position(t)));
-    let points = if coach.score == 1 { "point" } else { "points" };
-    format!("step {} of {}{time}, {} {points}", coach.step, coach.step_count, coach.score)
+/// Returns a text such as `step 2 of 4`.
+pub fn describe_progress(coach: &CoachView) -> String {
+    format!("step {} of {}", coach.step, coach.step_count)
 }
 
 /// Returns a line for every state but "running".
@@ -82,7 +77,7 @@ pub fn change(state: &State, change: &CoachEvent) -> String {
     format!("{} {}", state.format_time(change.at, "%H:%M:%S"), change.line)
 }
 
-/// Texts up to this rank are never cut: the task, what is left to do, and the hint that has just cost points.
+/// Texts up to this rank are never cut: the task, what is left to do, and the newest hint.
 const ESSENTIAL: u8 = 2;
 
 struct CoachText {
@@ -158,7 +153,7 @@ fn column(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &Coac
     let theme = canvas.theme;
     let inner = canvas.section(area, &title(coach));
     let columns = inner.width;
-    canvas.text(inner, 0, &describe_progress(state, coach), theme.muted);
+    canvas.text(inner, 0, &describe_progress(coach), theme.muted);
     keys(state, canvas, row(inner, inner.height.saturating_sub(1)), coach);
     let inner = Rect { height: inner.height.saturating_sub(2), ..below(inner, 1) };
 
@@ -216,7 +211,7 @@ fn essential_rows(coach: &CoachView, canvas: &ThemedBuffer<'_>, columns: u16) ->
 
 /// Draws heading, the most important texts, and keys.
 fn strip(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &CoachView) {
-    let heading = format!("{}: {}", title(coach), describe_progress(state, coach));
+    let heading = format!("{}: {}", title(coach), describe_progress(coach));
     let inner = canvas.section(area, &heading);
     let last = row(inner, inner.height.saturating_sub(1));
     keys(state, canvas, Rect { x: last.x + 1, width: last.width.saturating_sub(2), ..last }, coach);

@@ -1,10 +1,10 @@
 //! Requests to the lab, reasons for refusals, and timeline events.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::*;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
-use crate::dashboard::state::update::next_deadline;
 use crate::dashboard::state::{Keymap, Message, Screen, update};
 use crate::model::coach::CoachEvent;
 use crate::recording::RecordingEntry;
@@ -114,7 +114,7 @@ fn each_scenario_step_is_in_the_timeline_once() {
         state(Some(CoachView { state: ScenarioState::Preparing("stops m2".into()), ..sample_coach_view() }));
     let mut feed = |says: CoachView| update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(says))));
     feed(sample_coach_view());
-    feed(CoachView { score: 95, ..sample_coach_view() });
+    feed(CoachView { hints_left: 1, ..sample_coach_view() });
     let second = CoachView { step: 2, task: "Bring it back.".into(), ..sample_coach_view() };
     feed(second.clone());
     let mut acted = second.clone();
@@ -132,7 +132,7 @@ fn each_scenario_step_is_in_the_timeline_once() {
             "lab: step 1 of 3 is done",
             "lab: you: start m2 again",
             "lab: mistake: m3 was restarted, which was well: the cluster stood without quorum for 2 s",
-            "lab: solved in 4 min, 85 points"
+            "lab: solved"
         ]
     );
     assert!(s.overlay.is_none() && s.screen == Screen::Overview, "it opens nothing by itself");
@@ -153,24 +153,6 @@ fn last_message(s: &mut State) -> (String, bool) {
         Some((toast.text, toast.is_error))
     };
     std::iter::from_fn(next).last().unwrap()
-}
-
-#[test]
-fn time_counts_only_while_the_user_can_act() {
-    let deadline = |coach: CoachView| {
-        let mut s = state(Some(coach));
-        s.toasts.current = None;
-        next_deadline(&s)
-    };
-    let second = test_time().checked_add(Duration::from_secs(1)).ok();
-    assert_eq!(deadline(sample_coach_view()), second);
-    let mut listens = state(Some(sample_coach_view()));
-    (listens.toasts.current, listens.replay) = (None, Some(Box::default()));
-    assert_eq!(next_deadline(&listens), None, "a recording's clock is not this one");
-    assert_eq!(deadline(solved_coach_view()), None);
-    assert_eq!(deadline(CoachView { started_at: None, ..sample_coach_view() }), None);
-    let prepares = ScenarioState::Preparing("starts m1".into());
-    assert_eq!(deadline(CoachView { state: prepares, ..sample_coach_view() }), None);
 }
 
 #[test]
