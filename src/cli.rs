@@ -28,6 +28,7 @@ mod get;
 mod global_args;
 mod headless;
 mod health;
+mod help;
 mod key_output;
 mod keys;
 mod lab;
@@ -44,7 +45,6 @@ mod replay;
 mod runtime;
 mod screen;
 mod shell;
-mod short_help;
 mod snapshot;
 mod status;
 mod upgrade_check;
@@ -98,7 +98,7 @@ fn run_command(cli: &Cli) -> Result<Exit> {
         ));
     }
     cli.check_plugin_flags()?;
-    if !matches!(cli.command, Some(Command::Completions { .. } | Command::Man { .. })) {
+    if !matches!(cli.command, Some(Command::Flags | Command::Completions { .. } | Command::Man { .. })) {
         let variables = std::env::vars_os().filter(|(_, value)| !value.is_empty());
         for warning in check_variables(variables.filter_map(|(name, _)| name.into_string().ok()))? {
             stderr_line!("etcdtop: warning: {warning}");
@@ -133,6 +133,7 @@ fn run_command(cli: &Cli) -> Result<Exit> {
         Command::Replay(args) => replay::run(global, args),
         Command::Lab(args) => lab::run(global, args),
         Command::Config { command } => config_cmd::run(global, command),
+        Command::Flags => shell::print_flags(),
         Command::Completions { shell } => shell::print_completions(*shell),
         Command::Man { dir } => shell::man(dir.as_deref()),
     }

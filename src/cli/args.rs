@@ -18,6 +18,7 @@ use super::endpoint::EndpointArgs;
 use super::exit::PluginStatus;
 use super::get::GetArgs;
 use super::global_args::{GlobalArgs, is_cluster_flag};
+use super::help::{with_short_help, without_rare_flags};
 use super::keys::KeysArgs;
 use super::keys::writers::WritersArgs;
 use super::lab::LabArgs;
@@ -27,7 +28,6 @@ use super::plugin::given_flags;
 use super::record::RecordArgs;
 use super::recover::RecoverCommand;
 use super::replay::ReplayArgs;
-use super::short_help::with_short_help;
 use super::snapshot::SnapshotCommand;
 use super::upgrade_check::UpgradeCheckArgs;
 use crate::model::text::shell_quoted;
@@ -39,9 +39,7 @@ use crate::model::text::shell_quoted;
     version,
     about = "The terminal cockpit for etcd: shows what is wrong with a cluster, and fixes it one safe step at a time",
     after_help = "Without a command: the live dashboard.\n\
-        Most global flags can also be set as ETCDTOP_NAME or in the config file, and flags of etcdctl as \
-        ETCDCTL_NAME.\n\
-        `etcdtop config show` shows each value and where it comes from.",
+        `etcdtop config show` shows each setting and where it comes from.",
     max_term_width = 110,
     // As in etcdctl, the last value of a repeated flag counts, so that scripts can append flags.
     args_override_self = true
@@ -58,7 +56,7 @@ pub struct Cli {
 const FLEET_COMMANDS: &[&str] = &["status", "health", "diagnose", "snapshot"];
 
 impl Cli {
-    /// The command line. The help of each command lists only the flags that it uses.
+    /// The command line. A command hides the global flags that it refuses.
     pub fn grammar() -> clap::Command {
         let grammar = Self::command();
         let flags: Vec<_> = grammar.get_arguments().cloned().collect();
@@ -79,7 +77,9 @@ impl Cli {
     /// Parses the arguments of the program. Exits with 0 after `--help` and `--version`, and with 2 on wrong usage.
     /// `health`, `diagnose` and `upgrade-check` exit with 3 instead, because monitoring systems read 2 as critical.
     pub fn read() -> Self {
-        let mut matches = grammar_of_this_run().try_get_matches().unwrap_or_else(|e| exit_with(&e));
+        // The help texts need all commands to be built, so etcdtop prepares them only if it prints a help or an error.
+        let matches = Self::grammar().try_get_matches().or_else(|_| grammar_of_this_run().try_get_matches());
+        let mut matches = matches.unwrap_or_else(|e| exit_with(&e));
         let mut cli = Self::from_arg_matches_mut(&mut matches)
             .unwrap_or_else(|e| exit_with(&e.format(&mut grammar_of_this_run())));
         cli.global.plugin.is_active = is_started_by_kubectl() && cli.other_cluster_source().is_none();
@@ -131,6 +131,7 @@ impl Cli {
 /// Returns the command line with the program name and the help that this run needs.
 fn grammar_of_this_run() -> clap::Command {
     let grammar = with_program_name(Cli::grammar(), std::env::args_os().next().as_deref());
+    let grammar = without_rare_flags(grammar);
     if std::env::args_os().any(|a| a == "-h") { with_short_help(grammar, &GROUPS) } else { grammar }
 }
 
@@ -197,7 +198,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 5] = [
     ("Maintain", &["compact", "defrag", "snapshot", "alarms", "recover", "delete", "check"]),
     ("Members", &["member", "move-leader"]),
     ("Learn", &["lab", "record", "replay"]),
-    ("Set up", &["config", "completions", "man"]),
+    ("Set up", &["config", "flags", "completions", "man"]),
 ];
 
 #[derive(Debug, Subcommand)]
@@ -265,6 +266,8 @@ pub enum Command {
         #[command(subcommand)]
         command: ConfigCommand,
     },
+    /// List all global flags
+    Flags,
     /// Print completions for a shell
     Completions { shell: Shell },
     /// Print the manual page, or write one for each command with --dir
@@ -328,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn lab_help_lists_only_flags_that_lab_uses() {
+    fn lab_hides_the_flags_that_it_refuses() {
         let mut grammar = Cli::grammar();
         grammar.build();
         let lab = grammar.find_subcommand_mut("lab").unwrap();

@@ -22,23 +22,23 @@ use crate::ops::plan::{DefragOptions, PlanRequest};
 #[derive(Args, Debug)]
 #[allow(clippy::struct_excessive_bools)] // independent flags
 pub struct DefragArgs {
-    /// Only this member, by name, id or endpoint; can be repeated [default: all voters, the leader last]
+    /// Only this member, by name, id or endpoint; can be repeated
     #[arg(long, value_name = "MEMBER", value_delimiter = ',', value_hint = ValueHint::Other)]
     member: Vec<String>,
     /// Skip this member
     #[arg(long, value_name = "MEMBER", value_delimiter = ',', value_hint = ValueHint::Other)]
     exclude: Vec<String>,
-    /// All members of the cluster; with --cluster=false only those of --endpoints
+    /// All members; with false, only those of --endpoints
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = ArgAction::Set, value_name = "BOOL", hide_possible_values = true, conflicts_with = "member")]
     cluster: bool,
     /// Only members that match this condition on dbSize, dbSizeInUse, dbSizeFree, dbQuota, dbQuotaUsage, dbFragmented
     #[arg(long, value_name = "EXPR", value_hint = ValueHint::Other, value_parser = DefragRule::parse)]
     #[arg(alias = "defrag-rule")]
     rule: Option<DefragRule>,
-    /// For the rule: the quota of members that do not report it (before 3.6, without /metrics)
+    /// For the rule: the quota of members that do not report it
     #[arg(long, value_name = "BYTES", value_hint = ValueHint::Other, value_parser = parse_size)]
     quota: Option<Bytes>,
-    /// Compact first, and wait until every member has removed the old revisions
+    /// Compact first, and wait until every member has done so
     #[arg(long)]
     compaction: bool,
     /// Number of revisions that the compaction keeps

@@ -16,7 +16,7 @@ use crate::model::installation::InstallationKind;
 #[derive(Args, Debug, Default, Serialize)]
 #[command(next_help_heading = "Global flags")]
 pub struct GlobalArgs {
-    /// Client endpoints, comma-separated; one is enough, because the member list contains the others
+    /// Client endpoints, comma-separated; one is enough
     #[arg(long, global = true, value_name = "LIST", value_hint = ValueHint::Other)]
     pub endpoints: Vec<String>,
     /// Use this context of the config file

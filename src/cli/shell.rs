@@ -1,4 +1,4 @@
-//! Shell completions and manual pages, generated from the command line.
+//! Shell completions, manual pages and the list of global flags, generated from the command line.
 
 use std::path::Path;
 
@@ -11,6 +11,7 @@ use color_eyre::eyre::eyre;
 
 use super::args::Cli;
 use super::exit::Exit;
+use super::help::format_global_flags;
 use super::output::{self, print};
 use crate::dashboard::state::keymap::ACTIONS;
 use crate::os::{PathRule, files};
@@ -61,6 +62,11 @@ const FILES: &[(&str, &str)] = &[
             /var/lib]",
     ),
 ];
+
+pub(super) fn print_flags() -> Result<Exit> {
+    print(&format_global_flags(Cli::grammar()))?;
+    Ok(Exit::Done)
+}
 
 pub(super) fn print_completions(shell: Shell) -> Result<Exit> {
     let mut out = Vec::new();

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
+use etcdtop::cli::Cli;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -193,8 +194,51 @@ fn completions_and_man_page_are_printed() {
     for part in [".TH etcdtop", "COMMANDS", "KEYS", "EXIT STATUS", "ENVIRONMENT", "FILES"] {
         assert!(man.contains(part), "{part}:\n{man}");
     }
-    assert!(run(&["--help"]).out.contains("--insecure-skip-tls-verify"));
     assert!(run(&["--version"]).out.starts_with("etcdtop "));
+}
+
+/// Returns the words that select this command, and each command below it.
+fn command_lines(command: &clap::Command) -> Vec<Vec<&str>> {
+    let mut lines = vec![Vec::new()];
+    for below in command.get_subcommands() {
+        lines.extend(command_lines(below).into_iter().map(|words| [vec![below.get_name()], words].concat()));
+    }
+    lines
+}
+
+#[test]
+fn each_help_has_at_most_60_lines_and_says_where_the_other_flags_are() {
+    let grammar = Cli::grammar();
+    let lines = command_lines(&grammar);
+    assert!(lines.contains(&vec![]) && lines.contains(&vec!["snapshot", "status"]));
+    // Without a terminal, clap takes the width from `COLUMNS`. It ignores an empty value.
+    for (words, columns) in itertools::iproduct!(lines, ["80", ""]) {
+        let help = run_with(&[&words[..], &["--help"]].concat(), &[("COLUMNS", columns)]);
+        assert_eq!(help.code, 0, "{}", help.all());
+        let (help, count) = (&help.out, help.out.lines().count());
+        assert!(count <= 60, "{words:?} has {count} lines with COLUMNS={columns}:\n{help}");
+        assert!(help.contains("`etcdtop flags`") && !help.contains("--prometheus-"), "{help}");
+    }
+}
+
+#[test]
+fn each_global_flag_is_listed_completed_and_in_the_man_page() {
+    let grammar = Cli::grammar();
+    let flags = grammar.get_arguments().filter(|flag| !flag.is_hide_set());
+    let flags: Vec<_> = flags.map(|flag| flag.get_long().unwrap()).collect();
+    assert!(flags.contains(&"prometheus-tenant"));
+    for (args, dashes) in [
+        (&["flags"][..], "--"),
+        (&["man"], "--"),
+        (&["completions", "bash"], "--"),
+        (&["completions", "zsh"], "--"),
+        (&["completions", "fish"], "-l "),
+    ] {
+        let text = run(args).out.replace("\\-", "-");
+        for flag in &flags {
+            assert!(text.contains(&format!("{dashes}{flag}")), "{args:?} has no --{flag}");
+        }
+    }
 }
 
 #[test]

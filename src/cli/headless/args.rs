@@ -72,7 +72,7 @@ pub struct RollingArgs {
     /// Move the leader before its defragmentation: true or false [default: only if it would stall for over 3 s]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide_possible_values = true)]
     pub(in crate::cli) move_leader: Option<bool>,
-    /// Disarm NOSPACE only if every db is below this share of its quota
+    /// Disarm NOSPACE only below this share of the quota
     #[arg(long, value_name = "SHARE", default_value = "0.9", value_hint = ValueHint::Other, value_parser = parse_share)]
     disarm_threshold: Permille,
     /// Stop if a member did not respond for longer than this

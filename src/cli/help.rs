@@ -1,4 +1,4 @@
-//! The text of `etcdtop -h`. It fits on one screen, and `--help` has the rest.
+//! The help texts. `etcdtop -h` fits on one screen, `--help` has the common global flags, and `etcdtop flags` has all of them.
 
 use clap::Command;
 
@@ -14,16 +14,66 @@ const CONNECTION: [(&str, &str); 5] = [
     ("--read-only", "refuse every change"),
 ];
 
-/// The help of a command lists only these global flags.
-const MAIN_FLAGS: [&str; 3] = ["endpoints", "context", "output"];
+/// Returns whether the help of a command lists a global flag. The dashboard has the command "".
+fn is_listed(flag: &str, command: &str) -> bool {
+    match flag {
+        "endpoints" | "context" | "output" => true,
+        "read_only" => command.is_empty(),
+        "all_contexts" => matches!(command, "" | "status" | "health" | "diagnose" | "snapshot save"),
+        "namespace" => command == "snapshot get",
+        "prometheus" => command == "replay",
+        "record" => command == "lab",
+        _ => false,
+    }
+}
 
-/// Changes the help of the program and of its commands. The arguments that they accept stay the same.
+/// Removes the rare global flags from each help. Completions and manual pages need a grammar that still has them.
+pub(super) fn without_rare_flags(mut grammar: Command) -> Command {
+    // This copies the global flags into each command.
+    grammar.build();
+    let footer =
+        format!("`{} flags` lists all global flags, such as --cacert and --user.", program_name(&grammar));
+    hide_rare_flags(grammar, "", &footer)
+}
+
+fn hide_rare_flags(command: Command, path: &str, footer: &str) -> Command {
+    let after_help = match command.get_after_help() {
+        Some(own) => format!("{own}\n{footer}"),
+        None => footer.to_owned(),
+    };
+    command
+        .after_help(after_help)
+        .mut_args(|flag| {
+            let is_rare = flag.is_global_set() && !is_listed(flag.get_id().as_str(), path);
+            if is_rare { flag.hide(true) } else { flag }
+        })
+        .mut_subcommands(|below| {
+            let path = format!("{path} {}", below.get_name());
+            hide_rare_flags(below, path.trim_start(), footer)
+        })
+}
+
+/// Returns the text of `etcdtop flags`.
+pub(super) fn format_global_flags(grammar: Command) -> String {
+    grammar
+        .mut_subcommands(|command| command.hide(true))
+        .disable_help_subcommand(true)
+        .help_template("{all-args}{after-help}")
+        .after_help(
+            "Most global flags can also be set as ETCDTOP_NAME or in the config file, and flags of etcdctl as ETCDCTL_NAME.",
+        )
+        .render_help()
+        .to_string()
+}
+
+/// Replaces the help of the program, but not that of its commands.
 pub(super) fn with_short_help(grammar: Command, groups: CommandGroups<'_>) -> Command {
-    let help = short_help(grammar.get_bin_name().unwrap_or("etcdtop"), groups);
-    grammar.override_help(help).mut_args(|flag| {
-        let is_main = MAIN_FLAGS.contains(&flag.get_id().as_str());
-        flag.hide(!is_main).help_heading("Global flags (--help shows all)")
-    })
+    let help = short_help(program_name(&grammar), groups);
+    grammar.override_help(help)
+}
+
+fn program_name(grammar: &Command) -> &str {
+    grammar.get_bin_name().unwrap_or("etcdtop")
 }
 
 /// `program` is `etcdtop` or `kubectl etcdtop`.
@@ -39,7 +89,7 @@ fn short_help(program: &str, groups: CommandGroups<'_>) -> String {
     }
     out.push_str(&format!(
         "\nExamples:\n  {program} --endpoints 10.0.0.1:2379\n  {program} defrag --dry-run\n\n\
-         More: {program} --help, {program} COMMAND --help\n"
+         More: {program} [COMMAND] --help, {program} flags\n"
     ));
     out
 }
@@ -62,7 +112,7 @@ mod tests {
     #[test]
     fn help_of_a_command_has_its_own_flags_and_few_others() {
         let help = |line: &str| {
-            with_short_help(Cli::grammar(), &GROUPS)
+            with_short_help(without_rare_flags(Cli::grammar()), &GROUPS)
                 .try_get_matches_from(line.split(' '))
                 .unwrap_err()
                 .to_string()
@@ -71,6 +121,8 @@ mod tests {
         let compact = help("etcdtop compact -h");
         assert!(compact.contains("--revision") && compact.contains("--endpoints"), "{compact}");
         assert!(!compact.contains("--keepalive-time"), "{compact}");
+        assert!(help("etcdtop snapshot get --help").contains("--namespace <NAME>"));
+        assert!(help("etcdtop replay --help").contains("--prometheus <URL>"));
     }
 
     #[test]
