@@ -74,6 +74,13 @@ fn pod_that_lost_its_data_is_repaired_as_printed() {
 
 #[test]
 #[ignore = "needs Kubernetes: make test-kubernetes"]
+fn stateful_set_without_a_quorum_is_restored_as_printed() {
+    let control_plane = ControlPlane::start(3);
+    stateful_set::check_lost_quorum(&control_plane.nodes, &control_plane.start_laptop());
+}
+
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
 fn real_clients_are_named_only_on_evidence() {
     writers::check_writers(&ControlPlane::start(3).nodes);
 }
@@ -191,6 +198,28 @@ fn members_of_three_nodes_are_repaired_as_printed() {
     }
 }
 
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn quorum_of_three_nodes_is_recovered_and_the_others_join_as_printed() {
+    let control_plane = ControlPlane::start(3);
+    let (cp1, others) = control_plane.nodes.split_first().unwrap();
+    cp1.run("kubectl create namespace shop; etcdtop status");
+    for node in others {
+        node.run("mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/");
+        wait_for("etcd to stop", || node.try_run("! pgrep -x etcd").into_result());
+    }
+    let result = cp1.run("etcdtop recover quorum --confirm cp1");
+    cp1.run("systemctl restart kubelet");
+    wait_until_ready(cp1);
+    for node in others {
+        let command = result.lines().find(|line| line.contains(&format!("member add {} ", node.name)));
+        join_as_printed(cp1, node, command.unwrap_or_else(|| panic!("{result}")));
+    }
+    for node in &control_plane.nodes {
+        node.run(&kubectl(node, &format!("-n shop create configmap {}", node.name)));
+    }
+}
+
 /// The kubelet decides when a pod starts again.
 fn wait_for_diagnosis(node: &Host, line: &str) -> Diagnosis {
     wait_for(line, || {
@@ -206,7 +235,12 @@ fn stop_as_printed(node: &Host, found: &Diagnosis) {
 
 fn replace_as_printed(node: &Host, found: &Diagnosis) {
     stop_as_printed(node, found);
-    join(node, &found.command, |plan| {
+    join_as_printed(node, node, &found.command);
+}
+
+/// `runner` runs the command. The manifest of `node` must be moved aside.
+fn join_as_printed(runner: &Host, node: &Host, command: &str) {
+    join(runner, command, |plan| {
         for flag in plan.lines().map(str::trim).filter(|line| line.starts_with("--")) {
             let (name, flag) = (flag.split('=').next().unwrap(), flag.replace('\'', ""));
             node.run(&format!(

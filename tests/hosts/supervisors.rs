@@ -125,16 +125,72 @@ fn member_under_podman_is_repaired() {
     expect_key_in_e3(host);
 }
 
+/// Recovers the quorum from the only member that runs, and then restores an older snapshot.
+fn check_new_clusters(host: &Host, name: &str, flags: &str, [stop, start]: [&str; 2], etcdctl: &str) {
+    let make_cluster = |command: &str| {
+        host.run(stop);
+        let result = host.run(&format!("etcdtop {command} {flags} --confirm {name}"));
+        assert!(result.contains(start), "{result}");
+        host.run(start);
+        wait_until(host, &format!("{etcdctl} get key | grep kept"));
+        let proof = result.lines().find(|line| line.contains("etcdtop ") && line.ends_with(" diagnose"));
+        host.try_run(proof.unwrap_or_else(|| panic!("{result}"))).expect_text("runs with the restored data");
+    };
+    make_cluster("recover quorum");
+    host.run(&format!("etcdtop snapshot save saved.db; {etcdctl} put key later"));
+    make_cluster("snapshot restore saved.db");
+}
+
 #[test]
-#[ignore = "needs systemd in /usr and cgroup v1: make test-kubernetes"]
-fn member_under_real_systemd_is_repaired_from_its_journal() {
+#[ignore = "needs downloads and cgroup v1: make test-kubernetes"]
+fn container_gets_a_new_cluster_from_its_data_and_from_a_snapshot() {
+    let cluster = engine_hosts();
+    let host = &cluster.hosts[0];
+    host.run(&format!("setsid {ISOLATE} dockerd </dev/null >/var/log/docker.log 2>&1 &"));
+    wait_until(host, "docker import image.tar etcd");
+    host.run("mkdir a; cd a; cp /opt/supervisors/compose.yaml .; echo PORT=2100 >.env; docker compose up -d");
+    let etcdctl = "etcdctl --endpoints 127.0.0.1:21003";
+    wait_until(host, &format!("etcdctl {ENDPOINTS} endpoint health; {etcdctl} put key kept"));
+    // A new cluster writes its version into the db some seconds after its start.
+    wait_until(host, "grep -a storageVersion /var/lib/docker/volumes/a_e3/_data/member/snap/db");
+    host.run("docker stop a-e1-1 a-e2-1; docker rm a-e1-1 a-e2-1; docker volume rm a_e1 a_e2");
+    let flags = "--data-dir /var/lib/docker/volumes/a_e3/_data";
+    check_new_clusters(host, "e3", flags, ["docker stop a-e3-1", "docker start a-e3-1"], etcdctl);
+}
+
+/// Only m3 has real systemd.
+fn systemd_hosts() -> EtcdHosts {
     let mut cluster = EtcdHosts::start_on(with_cgroups, "", 3);
     cluster.hosts[2].run("systemctl stop etcd; rm /var/log/etcd.log");
     cluster.hosts[2].boot(&format!("{ISOLATE} /opt/supervisors/systemd.sh"), "systemd");
-    let [m1, _, m3] = &cluster.hosts;
+    let m3 = &cluster.hosts[2];
     wait_until(m3, "systemctl is-active systemd-journald");
     m3.run("grep -x systemd /proc/1/comm; systemctl start etcd");
-    wait_until(m1, &etcdctl(m1, "put key kept"));
+    wait_until(m3, &etcdctl(m3, "put key kept"));
+    cluster
+}
+
+#[test]
+#[ignore = "needs systemd in /usr and cgroup v1: make test-kubernetes"]
+fn member_under_real_systemd_gets_a_new_cluster_from_its_data_and_from_a_snapshot() {
+    let cluster = systemd_hosts();
+    let [m1, m2, m3] = &cluster.hosts;
+    m1.run("systemctl stop etcd");
+    m2.run("systemctl stop etcd");
+    check_new_clusters(
+        m3,
+        "m3",
+        "--data-dir /var/lib/etcd",
+        ["systemctl stop etcd", "systemctl start etcd"],
+        &etcdctl(m3, ""),
+    );
+}
+
+#[test]
+#[ignore = "needs systemd in /usr and cgroup v1: make test-kubernetes"]
+fn member_under_real_systemd_is_repaired_from_its_journal() {
+    let cluster = systemd_hosts();
+    let m3 = &cluster.hosts[2];
     m3.run("systemctl stop etcd; journalctl --sync");
     wait_until_healthy(&cluster.hosts[..2]);
     diagnose(m3).expect("m3 was stopped", "systemctl start etcd");
@@ -142,11 +198,13 @@ fn member_under_real_systemd_is_repaired_from_its_journal() {
     m3.run("rm -r /var/lib/etcd/member; systemctl start --no-block etcd");
     wait_until(m3, &format!("journalctl -u etcd | grep '{LOST_DATA}'"));
     let found = diagnose(m3).expect(LOST_DATA, "systemctl stop etcd");
+    m3.try_run("journalctl -u etcd -n 5000 -o short-iso | etcdtop diagnose --log -").expect_text(LOST_DATA);
     m3.run("systemctl stop etcd");
     join(m3, &found.command, |plan| {
         let variables = printed(plan, "ETCD_").join("\n");
         m3.run(&format!("cat >>/etc/default/etcd <<'END'\n{variables}\nEND"));
-        m3.run("mv /var/lib/etcd/member /root/; systemctl daemon-reload; systemctl start etcd");
+        m3.run("mv /var/lib/etcd/member /root/");
+        m3.run(printed(plan, "systemctl daemon-reload")[0]);
     });
     wait_until(m3, &etcdctl(m3, "get key | grep kept"));
 }

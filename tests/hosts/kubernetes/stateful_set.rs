@@ -35,3 +35,69 @@ pub(super) fn check_lost_data(nodes: &[Host], laptop: &Host) {
     }
     assert_eq!(laptop.run(others), before);
 }
+
+pub(super) fn check_lost_quorum(nodes: &[Host], laptop: &Host) {
+    let etcdctl = "/opt/etcdctl --endpoints 127.0.0.1:4379";
+    let etcdtop = "kubectl etcdtop -n db";
+    start_stateful_set(nodes);
+    nodes[0].run(&format!("{etcdctl} put key kept"));
+    for node in nodes {
+        node.run(&format!("{etcdctl} get key"));
+    }
+    laptop.run("kubectl -n db scale statefulset store --replicas=1");
+    laptop.run("kubectl -n db wait --for=delete pod/store-1 pod/store-2 --timeout=5m");
+    laptop.try_run(&format!("{etcdtop} recover quorum --dry-run")).expect_text("etcdtop snapshot save");
+    laptop.run(&format!("{etcdtop} snapshot save /root/store.db"));
+
+    let restore = format!("{etcdtop} snapshot restore /root/store.db");
+    let refusal = laptop.try_run(&format!("{restore} --confirm '?'")).expect_code(3).err;
+    let name = refusal.rsplit('"').nth(1).unwrap_or_else(|| panic!("{refusal}"));
+    laptop.run(&format!("({restore} --confirm {name}; echo $? >done) </dev/null >restore.log 2>&1 &"));
+    wait_for("the steps", || {
+        laptop.try_run("grep 'waiting for the new' restore.log || ! cat restore.log").into_result()
+    });
+    laptop.run(&laptop.run("grep 'scale statefulset' restore.log"));
+    laptop.run("kubectl -n db wait --for=delete pod/store-0 --timeout=5m");
+    for node in nodes {
+        laptop.copy_to(node, "/root/store.db");
+        // The volume is a directory of the node.
+        node.run("cd /var/lib/store; mv /root/store.db .; mv member member.old");
+        laptop.run(&restore_in_pod(node));
+        node.run("cd /var/lib/store; mv new/member .");
+    }
+    laptop.run("kubectl -n db scale statefulset store --replicas=3");
+    let code = wait_for("the end", || laptop.try_run("grep . done").into_result());
+    assert_eq!(code, "0", "{}", laptop.run("cat restore.log"));
+    for node in nodes {
+        wait_for("the key", || node.try_run(&format!("{etcdctl} get key | grep kept")).into_result());
+    }
+}
+
+/// Returns the commands that run etcdutl in a pod with the volume of this node.
+fn restore_in_pod(node: &Host) -> String {
+    let Host { name, address, .. } = node;
+    format!(
+        r"kubectl -n db create -f - <<END
+apiVersion: v1
+kind: Pod
+metadata: {{name: restore-{name}}}
+spec:
+  nodeName: {name}
+  hostNetwork: true
+  restartPolicy: Never
+  volumes: [{{name: data, hostPath: {{path: /var/lib/store}}}}]
+  containers:
+    - name: etcdutl
+      image: $(kubectl -n db get statefulset store -o jsonpath='{{..image}}')
+      volumeMounts: [{{name: data, mountPath: /data}}]
+      command: [etcdutl, snapshot, restore, /data/store.db]
+      args:
+        - --data-dir=/data/new
+        - --name=on-{name}
+        - --initial-advertise-peer-urls=http://{address}:4380
+        - --initial-cluster=on-cp1=http://10.77.0.1:4380,on-cp2=http://10.77.0.2:4380,on-cp3=http://10.77.0.3:4380
+END
+kubectl -n db wait --for=jsonpath='{{.status.phase}}'=Succeeded pod/restore-{name} --timeout=5m
+kubectl -n db delete pod restore-{name}"
+    )
+}
