@@ -89,12 +89,17 @@ impl Cli {
     /// Returns the flag or command that selects the cluster without the kubeconfig, also in `kubectl etcdtop`.
     fn other_cluster_source(&self) -> Option<&'static str> {
         let global = &self.global;
+        let names_pods = global.namespace.is_some() || global.plugin.selector.is_some();
         Some(match &self.command {
             _ if !global.endpoints.is_empty() => "--endpoints",
             _ if global.discovery_srv.is_some() => "--discovery-srv",
             _ if global.all_contexts => "--all-contexts",
             Some(Command::Recover { command: RecoverCommand::Quorum(_) }) => "recover quorum",
-            Some(Command::Snapshot { command: SnapshotCommand::Restore(_) }) => "snapshot restore",
+            Some(Command::Snapshot { command: SnapshotCommand::Restore(args) })
+                if !names_pods || args.has_local_target() =>
+            {
+                "snapshot restore"
+            }
             Some(Command::Lab(_)) => "lab",
             _ => return None,
         })

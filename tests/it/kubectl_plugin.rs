@@ -175,6 +175,7 @@ fn second_source_for_the_cluster_is_refused() {
         ("plugin --context prod --endpoints a:1 status", "and --endpoints selects another one"),
         ("plugin --context prod recover quorum", "works on the host where it runs"),
         ("plugin --context prod snapshot restore x.db", "works on the host where it runs"),
+        ("plugin -n db snapshot restore x.db --static-pods", "works on the host where it runs"),
         (&format!("{} -n db status", program().display()), "run kubectl etcdtop instead"),
     ] {
         laptop.expect(line, 2, &[reason]);

@@ -9,12 +9,15 @@ use crate::cli::connect::warn;
 use crate::cli::exit::Exit;
 use crate::cli::runtime::run_async;
 use crate::cli::snapshot::restore::method::{self, RestoreMethod};
-use crate::cli::snapshot::restore::{RestoreRunArgs, check_and_restore, guided};
+use crate::cli::snapshot::restore::{RestoreRunArgs, check_and_restore};
 use crate::config::{HostFiles, Settings};
 use crate::host::binaries::cache_directory;
 use crate::host::data_dir::DataDir;
 use crate::host::static_pods::{ETCD, StaticPods};
+use crate::model::installation::Procedure;
+use crate::model::next_step::Reader;
 use crate::ops::operations::restore::{MemberRestore, RestoreError, RestoreRequest, Survivor};
+use crate::ops::plan::planner::PlanError;
 use crate::os::require_linux;
 use crate::poll::survey::SurveyOptions;
 
@@ -32,9 +35,15 @@ pub struct QuorumArgs {
 
 pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
     warn(settings);
-    match RestoreMethod::find(settings, None, args.data_dir.as_deref(), args.name.as_deref()) {
+    match RestoreMethod::find(settings, Procedure::RecoverQuorum, args.data_dir.as_deref()) {
         Some(RestoreMethod::Manual(recovery)) => return run_async(method::refuse(settings, &recovery)),
-        Some(RestoreMethod::Guided(request)) => return run_async(guided::run(settings, &args.run, *request)),
+        Some(RestoreMethod::Guided(installation, _)) => {
+            let step = installation.new_cluster_step("If the quorum is lost for good", "");
+            let next = step.print(Reader::Shell, &settings.connection_flags(&settings.endpoints.value));
+            return Err(
+                PlanError::Impossible(format!("etcdtop cannot reach the volumes of pods. {next}")).into()
+            );
+        }
         None => {}
     }
     require_linux("recover quorum", "run it on the Linux host of the surviving member")?;

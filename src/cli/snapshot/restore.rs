@@ -21,11 +21,13 @@ use crate::cli::plugin;
 use crate::cli::runtime::run_async;
 use crate::config::{Settings, load, load_for_pods};
 use crate::host::binaries::cache_directory;
+use crate::host::data_dir::resolve;
 use crate::host::static_pods::{MANIFEST_DIRECTORY, StaticPods};
+use crate::model::installation::Procedure;
 use crate::model::text::{printable, shell_quoted, wrap};
 use crate::ops::operations::restore::{
-    MemberRestore, RestoreAction, RestoreChecks, RestoreId, RestoreReport, RestoreRequest, RestoreRun,
-    RestoreRunError,
+    GuidedRequest, MemberRestore, RestoreAction, RestoreChecks, RestoreId, RestoreReport, RestoreRequest,
+    RestoreRun, RestoreRunError,
 };
 use crate::ops::plan::CheckResult;
 use crate::os::require_linux;
@@ -61,6 +63,10 @@ pub struct MemberRestoreArgs {
 }
 
 impl MemberRestoreArgs {
+    pub(in crate::cli) fn has_local_target(&self) -> bool {
+        self.data_dir.is_some() || self.static_pods
+    }
+
     /// Returns a given flag that only works if etcdtop writes the new data itself.
     fn unguided_flag(&self) -> Option<&'static str> {
         let flags = [
@@ -109,13 +115,15 @@ struct RestoreJson<'a> {
 pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit> {
     // The restore needs no cluster, so it must also work if these settings are wrong.
     let mut all = load(&inputs(global)).ok();
-    if global.plugin.is_active && args.data_dir.is_none() && !args.static_pods {
+    if global.plugin.is_active {
         plugin::find_pods(global, all.insert(load_for_pods(&inputs(global))?))?;
     }
-    let (data_dir, name) = (args.data_dir.as_deref(), args.name.as_deref());
-    match RestoreMethod::find(all.as_ref().unwrap_or(settings), Some(&args.file), data_dir, name) {
+    match RestoreMethod::find(all.as_ref().unwrap_or(settings), Procedure::Restore, args.data_dir.as_deref())
+    {
         Some(RestoreMethod::Manual(recovery)) => return run_async(method::refuse(settings, &recovery)),
-        Some(RestoreMethod::Guided(request)) => {
+        Some(RestoreMethod::Guided(installation, guide)) => {
+            let (file, name) = (resolve(&args.file), args.name.clone());
+            let request = GuidedRequest { installation: *installation, guide, file, name };
             if let Some(flag) = args.unguided_flag() {
                 let name = request.installation.row().name;
                 return Err(usage_error!(
@@ -125,7 +133,7 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
             if let Some(all) = all.as_mut().filter(|all| all.pods.is_some()) {
                 plugin::add_certificates(global, all)?;
             }
-            return run_async(guided::run(all.as_ref().unwrap_or(settings), &args.run, *request));
+            return run_async(guided::run(all.as_ref().unwrap_or(settings), &args.run, request));
         }
         None => {}
     }

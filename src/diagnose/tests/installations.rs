@@ -123,6 +123,9 @@ fn lost_quorum_names_the_best_copy_and_the_manual_or_the_plan() {
                 assert!(text.contains(best), "{kind}: {text}");
                 assert!(text.ends_with(&manual.to_string()), "{kind}: {text}");
             }
+            None if kind == InstallationKind::StatefulSet => {
+                assert!(text.ends_with("etcdtop snapshot save"), "{kind}: {text}");
+            }
             None => assert!(text.ends_with("etcdtop recover quorum"), "{kind}: {text}"),
         }
     }

@@ -60,11 +60,16 @@ impl Installation {
     /// Returns the step that leads to `recover quorum`. `place` is a text such as `the host of m2`.
     pub fn new_cluster_step(&self, condition: &str, place: &str) -> NextStep {
         let text = format!("{condition}, make a new cluster");
-        let command = "recover quorum".into();
         match self.row().repairs {
-            Repairs::Etcdtop => NextStep::new(format!("{text} on {place}"), Means::EtcdtopOnHost(command)),
+            Repairs::Etcdtop => {
+                NextStep::new(format!("{text} on {place}"), Means::EtcdtopOnHost("recover quorum".into()))
+            }
             Repairs::Guided { .. } => {
-                NextStep::new(format!("{text}. Get the steps"), Means::Etcdtop(command))
+                let text = format!(
+                    "{text}: snapshot restore FILE prints the steps. Delete no pod and no volume. \
+                     If a pod responds, first save its data"
+                );
+                NextStep::new(text, Means::Etcdtop("snapshot save".into()))
             }
             Repairs::Manual(manuals) => {
                 let manual = manuals.of(Procedure::RecoverQuorum);

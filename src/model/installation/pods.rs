@@ -62,11 +62,6 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
     may_start_empty: true,
     remove_member: None,
     repairs: Repairs::Guided {
-        recover_quorum: &[
-            "Do not delete or restart a pod that still responds, and keep all volumes.",
-            "Save its data with etcdtop snapshot save, which needs no quorum. If no pod responds, use your newest snapshot.",
-            "Then etcdtop snapshot restore FILE prints the steps to a new cluster.",
-        ],
         restore: &[
             "The volumes must outlive the pods: no emptyDir, and no whenScaled: Delete. Note the replicas, and stop all pods:",
             "  {kubectl} scale statefulset {stateful_set} --replicas=0",

@@ -60,8 +60,9 @@ pub struct InstallationRow {
 pub enum Repairs {
     /// etcdtop changes the members, and writes the new data directory.
     Etcdtop,
-    /// etcdtop changes the members, and cannot reach the files. The user follows these guides. `{file}` is the snapshot.
-    Guided { recover_quorum: Guide, restore: Guide },
+    /// etcdtop changes the members, and cannot reach the files. The user follows this guide for a restore,
+    /// which also ends a lost quorum. `{file}` is the snapshot.
+    Guided { restore: Guide },
     /// The installation manages its members. Findings name its manual, and the three plans refuse.
     Manual(&'static Manuals),
 }

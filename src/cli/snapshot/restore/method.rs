@@ -9,42 +9,32 @@ use crate::cli::exit::Exit;
 use crate::config::Settings;
 use crate::host::data_dir::resolve;
 use crate::host::{EtcdSetup, HostFiles};
-use crate::model::installation::{Installation, InstallationKind, Procedure, Repairs};
+use crate::model::installation::{Guide, Installation, InstallationKind, Procedure, Repairs};
 use crate::model::text::{printable, wrap};
-use crate::ops::operations::restore::{GuidedRequest, ManualRecovery};
+use crate::ops::operations::restore::ManualRecovery;
 use crate::poll::remembered_installation;
 use crate::poll::survey::SurveyOptions;
 
 /// The ways to a new cluster in which etcdtop changes no file.
 pub(in crate::cli) enum RestoreMethod {
-    Guided(Box<GuidedRequest>),
+    Guided(Box<Installation>, Guide),
     Manual(Box<ManualRecovery>),
 }
 
 impl RestoreMethod {
-    /// Returns `None` if etcdtop writes the new data itself. `file` is `None` for `recover quorum`.
+    /// Returns `None` if etcdtop writes the new data itself.
     pub(in crate::cli) fn find(
         settings: &Settings,
-        file: Option<&Path>,
+        procedure: Procedure,
         data_dir: Option<&Path>,
-        name: Option<&str>,
     ) -> Option<Self> {
         let (installation, setup) = find_installation(settings, data_dir)?;
         match installation.row().repairs {
             Repairs::Etcdtop => None,
-            Repairs::Guided { recover_quorum, restore } => Some(Self::Guided(Box::new(GuidedRequest {
-                installation,
-                guide: if file.is_some() { restore } else { recover_quorum },
-                file: file.map(resolve),
-                name: name.map(Into::into),
-            }))),
+            Repairs::Guided { restore } => Some(Self::Guided(Box::new(installation), restore)),
             Repairs::Manual(manuals) => Some(Self::Manual(Box::new(ManualRecovery {
                 installation,
-                manual: manuals.of(if file.is_some() {
-                    Procedure::Restore
-                } else {
-                    Procedure::RecoverQuorum
-                }),
+                manual: manuals.of(procedure),
                 setup,
                 survey: SurveyOptions::new(settings),
                 connection: settings.connection_flags(&settings.endpoints.value),

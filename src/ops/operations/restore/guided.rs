@@ -1,4 +1,4 @@
-//! A restore or a recovery of a `StatefulSet`, whose volumes etcdtop cannot reach. It checks the request, fills in the guide, and
+//! A restore of a `StatefulSet`, whose volumes etcdtop cannot reach. It checks the request, fills in the guide, and
 //! checks the result.
 
 mod backup;
@@ -13,7 +13,7 @@ use super::report::RestoreReport;
 use crate::model::installation::{Guide, Installation};
 use crate::model::revisions::format_revision;
 use crate::model::text::quoted_path;
-use crate::model::{ClusterView, MemberView, Outage, Revision};
+use crate::model::{ClusterView, MemberView, Revision};
 
 pub use result::ExpectedCluster;
 
@@ -21,8 +21,7 @@ pub use result::ExpectedCluster;
 pub struct GuidedRequest {
     pub installation: Installation,
     pub guide: Guide,
-    /// `None` for `recover quorum`.
-    pub file: Option<PathBuf>,
+    pub file: PathBuf,
     /// The first member of the new cluster.
     pub name: Option<String>,
 }
@@ -39,23 +38,11 @@ impl GuidedRecovery {
     pub fn new(request: GuidedRequest, view: &ClusterView) -> Self {
         let mut recovery =
             Self { checks: RestoreChecks::default(), expected: ExpectedCluster::new(view), request };
-        if let Some(file) = recovery.request.file.clone() {
-            let urls = view.members.iter().flat_map(|m| &m.peer_urls);
-            recovery.check_backup(&file, &urls.cloned().collect_vec());
-        }
+        let urls = view.members.iter().flat_map(|m| &m.peer_urls).cloned().collect_vec();
+        recovery.check_backup(&recovery.request.file.clone(), &urls);
         recovery.check_members(view);
-        let has_quorum = view.healthy_voter_count() > 0;
-        let checks = &mut recovery.checks;
-        if recovery.request.file.is_none() {
-            if has_quorum {
-                checks.block(
-                    "the cluster has a quorum",
-                    format!("run {}", view.connection.etcdtop("diagnose")),
-                );
-            }
-            checks.warn("writes that this member does not have are lost for good");
-        } else if has_quorum {
-            checks.warn("the cluster works: save a snapshot of it first");
+        if view.healthy_voter_count() > 0 {
+            recovery.checks.warn("the cluster works: save a snapshot of it first");
         }
         recovery
     }
@@ -84,16 +71,6 @@ impl GuidedRecovery {
             self.checks.block("no member has that name", "correct --name, or remove it");
         }
         let place = format!("{} has revision {}", newest.name, format_revision(highest));
-        if self.request.file.is_none() {
-            self.expected.revision = chosen.and_then(revision);
-            if self.expected.revision < Some(highest) {
-                self.checks.block(format!("{place}, which is the newest data"), "remove --name");
-            }
-            if matches!(view.outage(), Some(Outage::NoLeader { voters: 1.., .. })) {
-                let next = format!("run {}", view.connection.etcdtop("diagnose"));
-                self.checks.block("enough members may run, so the quorum can return without a loss", next);
-            }
-        }
         self.checks.losses = (self.expected.revision < Some(highest)).then_some(place);
         let silent = view.voters().filter(|m| !m.state.is_responding()).map(|m| &m.name).join(", ");
         if !silent.is_empty() {
@@ -104,7 +81,7 @@ impl GuidedRecovery {
     /// Describes the plan, without its guide.
     pub fn report(&self) -> RestoreReport {
         let GuidedRequest { installation, file, name, .. } = &self.request;
-        let source = file.as_deref().map_or_else(|| "the surviving member".into(), quoted_path);
+        let source = quoted_path(file);
         let describe = |revision: Revision| format!("revision {}", format_revision(revision));
         let kept = self.expected.revision.map_or_else(|| "the data".into(), describe);
         let notes = vec![
@@ -122,7 +99,7 @@ impl GuidedRecovery {
 
     /// Returns the steps for the user. They must not be shown if a check blocks.
     pub fn guide(&self) -> Vec<String> {
-        let file = self.request.file.as_deref().map(Path::to_string_lossy).unwrap_or_default();
+        let file = self.request.file.to_string_lossy();
         self.request.installation.guide(self.request.guide, &[("file", &file)])
     }
 }

@@ -50,11 +50,9 @@ fn each_plan_has_the_words_of_its_kind() {
             let lines = plan.checks.into_iter().map(|check| check.line);
             texts.extend(lines.chain(plan.consequences).chain(plan.instructions).map(|line| (kind, line)));
         }
-        let Repairs::Guided { recover_quorum, restore } = kind.row().repairs else { continue };
-        for guide in [recover_quorum, restore] {
-            let lines = view.installation_of(&view.members[2]).guide(guide, &[("file", "/last.db")]);
-            texts.extend(lines.into_iter().map(|line| (kind, line)));
-        }
+        let Repairs::Guided { restore } = kind.row().repairs else { continue };
+        let lines = view.installation_of(&view.members[2]).guide(restore, &[("file", "/last.db")]);
+        texts.extend(lines.into_iter().map(|line| (kind, line)));
     }
     assert_fit(texts);
 }

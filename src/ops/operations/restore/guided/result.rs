@@ -12,8 +12,6 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Why the cluster that runs is not the one of the plan.
 #[derive(Debug, thiserror::Error)]
 pub enum WrongResult {
-    #[error("the old cluster has a quorum again. Do not follow the steps")]
-    OldClusterIsBack,
     #[error("the new cluster has revision {}, and must have at least {}. Let no member join it", format_revision(*.found), format_revision(*.expected))]
     LowRevision { found: Revision, expected: Revision },
     #[error("the new cluster has other writes than the chosen data. Let no member join it")]
@@ -74,9 +72,8 @@ impl ExpectedCluster {
         // After a linearizable read, the member has all writes of its cluster.
         let Ok(status) = connection.status_after_read(READ_TIMEOUT).await else { return Ok(None) };
         if !self.is_new(view, &status) {
-            // The steps of a restore may not have begun.
-            let may_continue = self.had_quorum || self.snapshot_index.is_some();
-            return if may_continue { Ok(None) } else { Err(WrongResult::OldClusterIsBack) };
+            // The steps may not have begun.
+            return Ok(None);
         }
         if let Some(expected) = self.revision.filter(|expected| status.revision < *expected) {
             return Err(WrongResult::LowRevision { found: status.revision, expected });
