@@ -208,6 +208,7 @@ fn quorum_of_three_nodes_is_recovered_and_the_others_join_as_printed() {
         node.run("mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/");
         wait_for("etcd to stop", || node.try_run("! pgrep -x etcd").into_result());
     }
+    wait_for_diagnosis(cp1, "quorum lost");
     let result = cp1.run("etcdtop recover quorum --confirm cp1");
     cp1.run("systemctl restart kubelet");
     wait_until_ready(cp1);

@@ -46,8 +46,13 @@ pub(super) fn check_lost_quorum(nodes: &[Host], laptop: &Host) {
     }
     laptop.run("kubectl -n db scale statefulset store --replicas=1");
     laptop.run("kubectl -n db wait --for=delete pod/store-1 pod/store-2 --timeout=5m");
-    laptop.try_run(&format!("{etcdtop} recover quorum --dry-run")).expect_text("etcdtop snapshot save");
-    laptop.run(&format!("{etcdtop} snapshot save /root/store.db"));
+    let report = wait_for("the advice", || {
+        let run = laptop.try_run(&format!("{etcdtop} diagnose --for 0s -o json"));
+        if run.out.contains("make a new cluster") { Ok(run.json()) } else { Err(run.to_string()) }
+    });
+    let mut findings = report["findings"].as_array().unwrap().iter();
+    let advice = findings.find(|finding| finding["next"].to_string().contains("make a new cluster"));
+    laptop.run(&format!("{} /root/store.db", advice.unwrap()["command"].as_str().unwrap()));
 
     let restore = format!("{etcdtop} snapshot restore /root/store.db");
     let refusal = laptop.try_run(&format!("{restore} --confirm '?'")).expect_code(3).err;
