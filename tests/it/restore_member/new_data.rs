@@ -159,6 +159,7 @@ async fn each_distribution_is_referred_to_its_manual_unless_the_directory_is_new
             for refused in [recover("--dry-run"), recover("--yes")] {
                 let text = refused.all();
                 assert!(refused.code == 3 && text.contains(&manual(Procedure::RecoverQuorum)), "{text}");
+                assert!(text.contains("has not checked the cluster"), "{text}");
             }
         } else if kind == StatefulSet {
             member.host.expect(&flags, 0, "--replicas=0");

@@ -30,10 +30,13 @@ impl ManualRecovery {
         let evidence = self.collect_evidence().await;
         let notes = match &evidence {
             Some(evidence) => self.describe_repairs(evidence),
-            None => vec![format!(
-                "To find the best copy of the data, run {}",
-                self.connection.etcdtop("diagnose")
-            )],
+            None => vec![
+                "etcdtop has not checked the cluster: it may work, and need no such repair.".into(),
+                format!(
+                    "To check that, and to find the best copy, run {}",
+                    self.connection.etcdtop("diagnose")
+                ),
+            ],
         };
         let member = evidence.map(|evidence| evidence.own.name.raw().to_owned()).unwrap_or_default();
         let data_dir = self.installation.data_dir.as_deref().or(row.data_dir.map(Path::new));
