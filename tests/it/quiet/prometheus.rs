@@ -128,6 +128,7 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
         dashboard.wait("the screen shows an earlier time");
     }
     // The cluster is gone, so only the addresses can identify it.
+    let killed_at = Timestamp::now() - Duration::from_secs(1);
     (0..3).for_each(|member| cluster.kill(member));
     for server in &servers {
         let mut dashboard = Pty::etcdtop(120, 40, &["--endpoints", &endpoints, "--prometheus", server.url()]);
@@ -135,10 +136,12 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
         assert!(screen.contains("UNREACHABLE") && screen.contains("writes/s"), "{screen}");
         dashboard.keys("7");
         dashboard.wait(&down);
+        // A replay ends at the time of its start, and the members are scraped at different times.
+        wait_for("a failed scrape of each member", || {
+            verdict_time(&past(server).ok()?, "UNREACHABLE", killed_at)
+        });
         let mut replay = Pty::etcdtop(120, 40, &["replay", "--prometheus", server.url(), "--from", &from]);
         replay.wait(" REPLAY ");
-        replay.repeat_until(" :100%\r", "the end", |screen| {
-            screen.contains("READ-ONLY") || screen.contains("UNREACHABLE")
-        });
+        replay.repeat_until(" :100%\r", "the end", |screen| screen.contains("UNREACHABLE"));
     }
 }
