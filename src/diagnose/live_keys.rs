@@ -60,7 +60,7 @@ fn from_sizes(input: &DiagnosisInput<'_>, sizes: &KeySizes) -> Option<LiveKeys> 
     let first = input.view.quota_advice("delete keys that you do not need, or raise the quota");
     Some(LiveKeys {
         cause: format!("live keys fill the db{}", largest.unwrap_or_default()),
-        next: NextStep::with_action("compact, defragment and disarm", Action::Recover).after(&first),
+        next: NextStep::with_action("compact, defragment and disarm", Action::Recover).after(first),
     })
 }
 

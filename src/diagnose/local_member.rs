@@ -181,7 +181,7 @@ fn advise_on_lost_data(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> NextStep
     let stop = etcd.installation.stop_advice();
     let is_cluster_intact = input.view.outage().is_none() && input.view.alarming_change().is_none();
     if let Some(m) = input.view.row_of(etcd).filter(|m| m.listed && is_cluster_intact) {
-        return input.view.replace_step("replace it", m).after(&stop);
+        return input.view.replace_step("replace it", m).after(stop);
     }
     if let Some(advice) = etcd.installation.volume_advice() {
         if let Some(next) = ask_other_hosts(input.view, etcd) {
@@ -195,7 +195,7 @@ fn advise_on_lost_data(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> NextStep
     let path = etcd.data_dir.as_deref().map(quoted_path);
     let command = format!("recover quorum --dry-run --data-dir={}", path.as_deref().unwrap_or("DIR"));
     NextStep::new("keep its data, and compare it with the other copies beside it", Means::Offline(command))
-        .after(&format!(
+        .after(format!(
             "if the other members have a quorum, replace it there (etcdtop member replace --help). If not, {stop}"
         ))
 }

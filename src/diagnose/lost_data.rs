@@ -151,7 +151,7 @@ fn changed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             let stop = installation.stop_advice();
             installation
                 .repair_step(Procedure::Replace, "replace it", replace)
-                .after(&format!("on {name}, {stop}"))
+                .after(format!("on {name}, {stop}"))
         }
         _ if !down.is_empty() && !input.view.installation().row().can_inspect_host => {
             format!("keep etcd stopped on {down}, and copy that data: it may have the lost writes").into()
@@ -235,10 +235,10 @@ fn separate(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         };
         let separate = format!("{name} is a separate cluster: its clients use other data");
         let (line, next) = match (is_empty_cluster(view, m), view.outage()) {
-            (true, None) => (separate, view.replace_step(format!("replace it{loss}"), m).after(&stop)),
+            (true, None) => (separate, view.replace_step(format!("replace it{loss}"), m).after(stop)),
             (true, Some(_)) => {
                 let next = format!("repair the other voters, and replace it when they have a quorum{loss}");
-                (separate, NextStep::from(next).after(&stop))
+                (separate, NextStep::from(next).after(stop))
             }
             (false, None) => (
                 format!("two clusters accept writes: {name} at revision {revision}, and {ours}"),
@@ -318,7 +318,7 @@ fn not_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
     let restored = join_labels(view.members.iter().filter(|m| m.separate.is_some()));
     let restored_host = view.members.iter().find(|m| m.separate.is_some()).and_then(host_of);
-    let restored_host = Means::OnHost(restored_host.map(|host| host.to_string()));
+    let restored_host = restored_host.unwrap_or_else(|| "a restored host".into());
     let is_old = |m: &&MemberView| {
         if is_left_behind(view) { m.state.is_responding() } else { waits_for_restore(view, m) }
     };
@@ -329,10 +329,8 @@ fn not_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
                 installation.repair_step(Procedure::Restore, "finish the steps of the restore", Means::Advice)
             }
             Some(etcd) if !is_left_behind(view) => advise_restore_of(etcd, &m.name),
-            _ => NextStep::new(
-                "run etcdtop diagnose, which prints the command for the restore",
-                restored_host.clone(),
-            ),
+            _ => NextStep::from("run etcdtop diagnose, which prints the command for the restore")
+                .on(&restored_host),
         };
         let f = found.add(Severity::Critical, m.id, format!("{} is not restored yet", m.label()), next);
         f.evidence

@@ -79,7 +79,7 @@ fn pile_up(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         (Severity::Note, ", and the time of the last compaction is unknown".to_owned())
     };
     let line = format!("{} revisions are kept{words}", thousands(kept));
-    let next = NextStep::with_action("compact", compaction(input)).after(&advise_on_compactions(input));
+    let next = NextStep::with_action("compact", compaction(input)).after(advise_on_compactions(input));
     let f = found.add(severity, None, line, next);
 
     f.evidence.push(format!("compacted up to {}", compact_revision.0));

@@ -184,9 +184,7 @@ fn no_space(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         None if input.view.is_below_quota_again() => {
             NextStep::with_action("disarm the alarm: the db is below the quota again", Action::Disarm)
         }
-        Some(first) if first.action().is_none() => {
-            NextStep::from("disarm the alarm").after(&first.to_string())
-        }
+        Some(first) if first.action().is_none() => NextStep::from("disarm the alarm").after(first),
         _ if free_pages.is_some() => {
             NextStep::with_action("compact if needed, defragment, then disarm the alarm", Action::Recover)
         }

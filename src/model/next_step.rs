@@ -6,6 +6,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use itertools::Itertools;
+
 use super::installation::InstallationKind;
 use super::pods::PodCluster;
 use super::text::shell_quoted;
@@ -240,8 +242,8 @@ pub enum Means {
     /// See [`ConnectionFlags::etcdtop_on_host`].
     EtcdtopOnHost(String),
     Etcdctl(String),
-    /// The text is an instruction for the host of a member. Has the name of the host, if it is known.
-    OnHost(Option<String>),
+    /// A whole command line of another program, or the address of a manual.
+    Shell(String),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -253,49 +255,26 @@ pub enum Reader<'a> {
     },
 }
 
-/// What the user should do about a finding or a refusal. Safe to print; [`Display`](fmt::Display) leaves out the key and the command.
+/// One step of a [`NextStep`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NextStep {
-    first: Option<String>,
-    text: String,
-    means: Means,
+pub struct Instruction {
+    /// Text such as `m2, m3` or `its host`. `None` for the host on which etcdtop runs.
+    pub host: Option<String>,
+    /// One sentence of at most 20 words, in lower case, without a full stop and without a command.
+    pub text: String,
+    pub means: Means,
 }
 
-impl NextStep {
-    /// `text` must start with what `means` does, because a key is printed before it. See [`Self::after`].
-    pub fn new(text: impl Into<String>, means: Means) -> Self {
-        Self { first: None, text: text.into(), means }
-    }
-
-    /// Returns a step that etcdtop can do. `text` must start with what the action does.
-    pub(crate) fn with_action(text: impl Into<String>, action: Action) -> Self {
-        Self::new(text, Means::Action(action))
-    }
-
-    /// Adds what the user must do before this step.
-    #[must_use]
-    pub fn after(self, first: &str) -> Self {
-        Self { first: Some(first.to_owned()), ..self }
-    }
-
-    /// Puts a condition before the whole step, unless it is empty.
-    #[must_use]
-    pub(crate) fn only_if(mut self, condition: &str) -> Self {
-        if !condition.is_empty() {
-            self.first.as_mut().unwrap_or(&mut self.text).insert_str(0, &format!("{condition}: "));
-        }
-        self
-    }
-
+impl Instruction {
     /// Returns `None` if no key of the dashboard does this step.
     pub const fn action(&self) -> Option<&Action> {
         if let Means::Action(action) = &self.means { Some(action) } else { None }
     }
 
-    /// The command line that does this step, if there is one.
+    /// Returns the command line that does this step, if there is one.
     pub fn command(&self, flags: &ConnectionFlags) -> Option<String> {
         match &self.means {
-            Means::Advice | Means::OnHost(_) => None,
+            Means::Advice => None,
             Means::Action(action) => action.command(flags),
             Means::Etcdtop(arguments) => Some(flags.etcdtop(arguments)),
             Means::Offline(arguments) => Some(flags.offline(arguments)),
@@ -304,34 +283,138 @@ impl NextStep {
             }
             Means::EtcdtopOnHost(arguments) => flags.etcdtop_on_host(arguments),
             Means::Etcdctl(arguments) => Some(flags.etcdctl(arguments)),
+            Means::Shell(command) => Some(command.clone()),
         }
     }
 
-    /// The whole step in one line. A command is at the end, so that the user can copy it.
+    /// Returns the text with its host: `on m2, stop etcd`.
+    pub fn sentence(&self) -> String {
+        match &self.host {
+            Some(host) => format!("on {host}, {}", self.text),
+            None => self.text.clone(),
+        }
+    }
+
+    /// Returns the step in one line. A command is at the end, so that the user can copy it.
     pub fn print(&self, reader: Reader<'_>, flags: &ConnectionFlags) -> String {
+        let sentence = self.sentence();
         match (self.action(), reader, self.command(flags)) {
-            (Some(_), Reader::Dashboard { key }, _) => self.sentence(key),
-            (Some(_), Reader::Shell, Some(command)) => format!("{self}. Run: {command}"),
-            (None, _, Some(command)) => format!("{self}: {command}"),
-            (.., None) => self.to_string(),
-        }
-    }
-
-    fn sentence(&self, key: Option<&str>) -> String {
-        let first = self.first.as_ref().map_or_else(String::new, |first| format!("{first}; then "));
-        match (&self.means, key) {
-            (Means::OnHost(host), _) => {
-                format!("{first}on {}: {}", host.as_deref().unwrap_or("its host"), self.text)
-            }
-            (_, Some(key)) => format!("{first}press {key}: {}", self.text),
-            (_, None) => format!("{first}{}", self.text),
+            (Some(_), Reader::Dashboard { key: Some(key) }, _) => format!("press {key}: {sentence}"),
+            (Some(_), Reader::Dashboard { key: None }, _) | (.., None) => sentence,
+            (Some(_), Reader::Shell, Some(command)) => format!("{sentence}. Run: {command}"),
+            (None, _, Some(command)) => format!("{sentence}: {command}"),
         }
     }
 }
 
+/// The steps that the user should take after a finding or a refusal, in order. Safe to print.
+///
+/// [`Display`](fmt::Display) joins them in one line, without the commands that need connection flags.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NextStep(Vec<Instruction>);
+
+impl NextStep {
+    /// Returns one step. See [`Instruction::text`].
+    pub fn new(text: impl Into<String>, means: Means) -> Self {
+        Self(vec![Instruction { host: None, text: text.into(), means }])
+    }
+
+    /// Returns a step that etcdtop can do. `text` must start with what the action does, because a key is printed before it.
+    pub(crate) fn with_action(text: impl Into<String>, action: Action) -> Self {
+        Self::new(text, Means::Action(action))
+    }
+
+    /// Returns a step with a command line of another program, which is already quoted.
+    pub fn shell(text: impl Into<String>, command: impl Into<String>) -> Self {
+        Self::new(text, Means::Shell(command.into()))
+    }
+
+    pub fn steps(&self) -> &[Instruction] {
+        &self.0
+    }
+
+    /// Adds steps at the end.
+    #[must_use]
+    pub fn then(mut self, later: impl Into<Self>) -> Self {
+        self.0.extend(later.into().0);
+        self
+    }
+
+    /// Adds steps at the start.
+    #[must_use]
+    pub fn after(self, first: impl Into<Self>) -> Self {
+        first.into().then(self)
+    }
+
+    /// Sets the host of the steps that have none.
+    #[must_use]
+    pub fn on(mut self, host: impl fmt::Display) -> Self {
+        for step in &mut self.0 {
+            step.host.get_or_insert_with(|| host.to_string());
+        }
+        self
+    }
+
+    /// Puts a condition such as `if it exits` before the first step, unless the condition is empty.
+    #[must_use]
+    pub(crate) fn only_if(mut self, condition: &str) -> Self {
+        if let Some(first) = self.0.first_mut()
+            && !condition.is_empty()
+        {
+            first.text = format!("{condition}, {}", first.text);
+        }
+        self
+    }
+
+    /// Returns the first action that has a key on the dashboard.
+    pub fn action(&self) -> Option<&Action> {
+        self.0.iter().find_map(Instruction::action)
+    }
+
+    /// Returns the last command of etcdtop or etcdctl. The steps before it prepare for it.
+    pub fn command(&self, flags: &ConnectionFlags) -> Option<String> {
+        let own = self.0.iter().filter(|step| !matches!(step.means, Means::Shell(_)));
+        own.rev().find_map(|step| step.command(flags))
+    }
+
+    /// Returns all steps in one line.
+    pub fn print(&self, reader: Reader<'_>, flags: &ConnectionFlags) -> String {
+        self.0.iter().map(|step| step.print(reader, flags)).join("; ")
+    }
+
+    /// Returns the numbered steps for a shell. Each command has a line of its own.
+    pub fn lines(&self, flags: &ConnectionFlags) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (number, step) in (1..).zip(&self.0) {
+            let sentence = start_sentence(step.sentence());
+            match step.command(flags) {
+                Some(command) => {
+                    lines.extend([format!("  {number}. {sentence}:"), format!("       {command}")])
+                }
+                None => lines.push(format!("  {number}. {sentence}.")),
+            }
+        }
+        lines
+    }
+}
+
+/// Capitalises the first word, unless it is a name such as `etcd` or `m1`.
+fn start_sentence(mut text: String) -> String {
+    let word = text.split([' ', ',', ':']).next().unwrap_or_default();
+    let is_name = word.starts_with("etcd") || !word.bytes().all(|b| b.is_ascii_lowercase());
+    if !is_name && let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    text
+}
+
 impl fmt::Display for NextStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.sentence(None))
+        let steps = self.0.iter().map(|step| match &step.means {
+            Means::Shell(command) => format!("{} ({command})", step.sentence()),
+            _ => step.sentence(),
+        });
+        write!(f, "{}", steps.format("; "))
     }
 }
 
@@ -395,8 +478,8 @@ mod tests {
     fn condition_stands_before_the_whole_step() {
         let step = || NextStep::from("restore");
         assert_eq!(step().only_if("").to_string(), "restore");
-        assert_eq!(step().only_if("if lost").to_string(), "if lost: restore");
-        assert_eq!(step().after("stop").only_if("if lost").to_string(), "if lost: stop; then restore");
+        assert_eq!(step().only_if("if lost").to_string(), "if lost, restore");
+        assert_eq!(step().after("stop").only_if("if lost").to_string(), "if lost, stop; restore");
     }
 
     #[test]
@@ -404,9 +487,9 @@ mod tests {
         let flags = ConnectionFlags::of_endpoints("a:1");
         let step = NextStep::with_action("defragment", Action::Defragment).after("wait");
         for (reader, printed) in [
-            (Reader::Dashboard { key: Some("F5") }, "wait; then press F5: defragment"),
-            (Reader::Dashboard { key: None }, "wait; then defragment"),
-            (Reader::Shell, "wait; then defragment. Run: etcdtop --endpoints=a:1 defrag"),
+            (Reader::Dashboard { key: Some("F5") }, "wait; press F5: defragment"),
+            (Reader::Dashboard { key: None }, "wait; defragment"),
+            (Reader::Shell, "wait; defragment. Run: etcdtop --endpoints=a:1 defrag"),
         ] {
             assert_eq!(step.print(reader, &flags), printed);
         }

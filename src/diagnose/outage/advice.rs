@@ -21,7 +21,8 @@ pub(super) fn advise_on_member(
     let installation = input.view.installation_of(m);
     let (read_log, find_cause) = (installation.log_advice(), input.view.cause_advice(m));
     let is_elsewhere = input.view.can_host_tell_more(m);
-    let place = if is_elsewhere { Means::OnHost(host) } else { Means::Advice };
+    let host = host.unwrap_or_else(|| "its host".into());
+    let on_its_host = |next: NextStep| if is_elsewhere { next.on(&host) } else { next };
     Some(match m.state {
         // The finding about the outage has the reason already.
         MemberState::NoLeader if has_outage => return None,
@@ -39,10 +40,10 @@ pub(super) fn advise_on_member(
         }
 
         MemberState::Hung | MemberState::Starting if has_outage => {
-            let next = NextStep::new(read_log, place);
+            let next = on_its_host(read_log.into());
             (
                 Severity::Critical,
-                if m.may_wait_for_peers() { next.after(&advise_on_waiting(input.view)) } else { next },
+                if m.may_wait_for_peers() { next.after(advise_on_waiting(input.view)) } else { next },
             )
         }
         MemberState::Starting => (Severity::Note, "wait: it loads its data".into()),
@@ -54,7 +55,7 @@ pub(super) fn advise_on_member(
         }
         MemberState::Hung => {
             let first = if is_elsewhere { "run etcdtop diagnose, read dmesg" } else { &read_log };
-            let general = NextStep::new(format!("{first}; {IF_HUNG}"), place);
+            let general = on_its_host(first.into()).then(IF_HUNG);
             (Severity::Critical, slowness::advise_on_cpu_limit(m).unwrap_or(general))
         }
         MemberState::Refused => critical(&advise_on_refusal(input.view, m)),

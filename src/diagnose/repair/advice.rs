@@ -193,9 +193,9 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
             own.setup.installation.by_owner("; check --listen-peer-urls there", "")
         )
         .into(),
-        Repair::PutBack(unused) if loss.is_empty() => advise_put_back(own, unused, "").after(&stop),
+        Repair::PutBack(unused) if loss.is_empty() => advise_put_back(own, unused, "").after(stop),
         Repair::PutBack(unused) => advise_put_back(own, unused, &loss)
-            .after(&format!("unless you have restored it on purpose: {stop}")),
+            .after(format!("unless you have restored it on purpose: {stop}")),
         Repair::Start => format!("this member can join with its data: {start}").into(),
         Repair::RebuildDb if own.is_db_absent => {
             format!("etcd builds the db from its WAL, which has all writes: {start}").into()
@@ -222,18 +222,18 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
         .into(),
         Repair::Replace(peer) if own.role == OwnRole::Learner => {
             let command = format!("member remove {}", argument(own, peer));
-            on_host_of(peer, &format!("remove it, and add it again{loss}"), command).after(&stop)
+            on_host_of(peer, &format!("remove it, and add it again{loss}"), command).after(stop)
         }
         Repair::Replace(peer) => {
             on_host_of(peer, &format!("replace it{loss}"), format!("member replace {}", argument(own, peer)))
-                .after(&stop)
+                .after(stop)
         }
         Repair::Join(peer) => {
             let text =
                 format!("on the host of {}, add it as a new member if you need it{loss}", peer.label());
-            NextStep::new(text, Means::EtcdtopOnHost(add_command(own))).after(&disable)
+            NextStep::new(text, Means::EtcdtopOnHost(add_command(own))).after(disable)
         }
-        Repair::StartAsNew(members) => advise_first_start(own, members, &loss).after(&stop),
+        Repair::StartAsNew(members) => advise_first_start(own, members, &loss).after(stop),
         Repair::KeepStopped(name) => {
             format!("{stop}. On {name}, run etcdtop diagnose, or stop etcd if its data is wrong").into()
         }
@@ -286,7 +286,7 @@ fn advise_managed_member(evidence: &RepairEvidence, repair: &Repair, loss: &str)
         }
         _ => return None,
     };
-    Some(step.after(&installation.stop_advice()))
+    Some(step.after(installation.stop_advice()))
 }
 
 fn add_command(own: &OwnMember) -> String {
@@ -416,7 +416,7 @@ pub(super) fn advise_new_cluster(
 
     let stops = Some(stop_steps(evidence, new).join("; then ")).filter(|steps| !steps.is_empty());
     let stops = stops.into_iter().chain(copy_command).join("; ");
-    let step = if stops.is_empty() { step } else { step.after(&stops) };
+    let step = if stops.is_empty() { step } else { step.after(stops) };
     step.only_if(condition)
 }
 
