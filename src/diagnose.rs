@@ -58,7 +58,7 @@ use crate::model::fleet::ClusterSummary;
 use crate::model::hashes::HashCheck;
 use crate::model::keys::{KeySizes, SizeEstimate, WriteReport};
 use crate::model::metrics::LatencySummary;
-use crate::model::next_step::{Means, NextStep, Reader};
+use crate::model::next_step::{Means, NextStep};
 use crate::model::totals::ProcessTotals;
 use crate::model::units::{age, latency, thousands};
 use crate::model::verdict::assess_cluster;
@@ -388,8 +388,8 @@ pub fn verdict(view: &ClusterView, findings: &[Finding]) -> Verdict {
 /// The row of a cluster in the fleet. Keys do not work there, so the next step has none.
 pub fn summary(view: &ClusterView, findings: &[Finding]) -> ClusterSummary {
     let advice =
-        |f: &Finding| (f.line.clone(), f.next.print(Reader::Dashboard { key: None }, &view.connection));
-    ClusterSummary::new(view, worst_problem(findings).map(advice))
+        worst_problem(findings).and_then(|f| Some((f.line.clone(), f.next.steps().first()?.sentence())));
+    ClusterSummary::new(view, advice)
 }
 
 /// Whether a finding belongs to the Keys screen.

@@ -35,6 +35,7 @@ use crate::keys::{KeyReader, estimate_sizes};
 use crate::model::hashes::HashCheck;
 use crate::model::installation::InstallationKind;
 use crate::model::member::join_labels;
+use crate::model::next_step::NextStep;
 use crate::model::units::age;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, Severity, Verdict, VerdictKind};
 use crate::ops::SnapshotLister;
@@ -102,6 +103,14 @@ pub(super) struct FindingJson<'a> {
     /// The key for the next step on the dashboard.
     key: Option<String>,
     /// The command for the next step, with the connection flags of this run.
+    command: Option<String>,
+    steps: Vec<InstructionJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct InstructionJson<'a> {
+    host: Option<&'a str>,
+    text: &'a str,
     command: Option<String>,
 }
 
@@ -348,28 +357,35 @@ fn format_findings(view: &ClusterView, findings: &[Finding], keys: &Keymap, expl
     let mut printed_clues = BTreeSet::new();
     for f in findings {
         out.push_str(&format!("\n{:<8}  {}\n", f.severity.as_str(), f.line));
-        out.push_str(&format!("          next: {}\n", f.next));
-        if let Some(command) = f.next.command(&view.connection) {
-            // As a comment of the shell, the key can be pasted with the command.
-            let key = keys
-                .of_step(&f.next)
-                .map_or_else(String::new, |key| format!("  # key {key} in the dashboard"));
-            out.push_str(&format!("          with: {command}{key}\n"));
+        if !f.copies.is_empty() {
+            out += &format!("\n{}\n\n", f.copies.join("\n"));
         }
+        out += &format_steps(view, &f.next, keys);
         // Problems without a known cause often have the same clues.
         for (index, clue) in
             f.clues.iter().enumerate().filter(|(index, clue)| *index == 0 || printed_clues.insert(*clue))
         {
-            out.push_str(&format!("          {:7}{clue}\n", if index == 0 { "cause:" } else { "" }));
+            out.push_str(&format!("  {:7}{clue}\n", if index == 0 { "cause:" } else { "" }));
         }
         if explain {
             for line in f.evidence.iter().map(String::as_str).chain([f.meaning]) {
-                out.push_str(&format!("          {line}\n"));
+                out.push_str(&format!("  {line}\n"));
             }
-            out.push_str(&format!("          name: {}\n", f.key.rule.as_str()));
+            out.push_str(&format!("  name: {}\n", f.key.rule.as_str()));
         }
     }
     out
+}
+
+fn format_steps(view: &ClusterView, next: &NextStep, keys: &Keymap) -> String {
+    let text = next.lines(&view.connection).join("\n") + "\n";
+    let with_key = next.steps().iter().find(|step| step.action().is_some());
+    match (with_key.and_then(|step| step.command(&view.connection)), keys.of_step(next)) {
+        (Some(command), Some(key)) => {
+            text.replace(&format!("{command}\n"), &format!("{command}  # key {key} in the dashboard\n"))
+        }
+        _ => text,
+    }
 }
 
 impl<'a> FindingJson<'a> {
@@ -388,6 +404,16 @@ impl<'a> FindingJson<'a> {
             next: f.next.to_string(),
             key: keys.of_step(&f.next),
             command: f.next.command(&view.connection),
+            steps: f
+                .next
+                .steps()
+                .iter()
+                .map(|step| InstructionJson {
+                    host: step.host.as_deref(),
+                    text: &step.text,
+                    command: step.command(&view.connection),
+                })
+                .collect(),
         }
     }
 }

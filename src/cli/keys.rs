@@ -95,6 +95,8 @@ struct KeyFindingJson {
     severity: Severity,
     line: String,
     next: String,
+    #[serde(skip)]
+    step_lines: Vec<String>,
 }
 
 pub(super) fn run(global: &GlobalArgs, args: &KeysArgs) -> Result<Exit> {
@@ -234,11 +236,15 @@ fn findings(input: &DiagnosisInput<'_>) -> Vec<KeyFindingJson> {
             name: f.key.rule.as_str(),
             severity: f.severity,
             next: f.next.print(Reader::Shell, &input.view.connection),
+            step_lines: f.next.lines(&input.view.connection),
             line: f.line,
         })
         .collect()
 }
 
 fn format_findings(findings: &[KeyFindingJson]) -> String {
-    findings.iter().map(|f| format!("\n{}: {}\n  next: {}\n", f.severity.as_str(), f.line, f.next)).join("")
+    findings
+        .iter()
+        .map(|f| format!("\n{}: {}\n{}\n", f.severity.as_str(), f.line, f.step_lines.join("\n")))
+        .join("")
 }

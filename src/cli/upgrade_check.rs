@@ -20,6 +20,7 @@ use super::runtime::run_async;
 use crate::diagnose::upgrade::{UpgradeEvidence, check_upgrade, default_target, not_visible};
 use crate::keys::{KeyReader, TempDirectories};
 use crate::model::known_defects::Release;
+use crate::model::next_step::ConnectionFlags;
 use crate::model::upgrade::{MinorVersion, UpgradeCheck, members_below};
 use crate::model::{ClusterId, MemberView, Severity, UntrustedText};
 use crate::ops::SnapshotLister;
@@ -108,7 +109,7 @@ impl UpgradeReport {
         for f in self.checks.iter().flat_map(|c| &c.findings).sorted_by_key(|f| Reverse(f.severity)) {
             out += &format!("\n{:<8}  {}\n", f.severity.as_str(), f.line);
             out.extend(f.evidence.iter().map(|line| format!("          - {line}\n")));
-            out += &format!("          next: {}\n", f.next);
+            out.extend(f.next.lines(&ConnectionFlags::default()).into_iter().map(|line| line + "\n"));
         }
         if !self.complete {
             out += "\nNot checked:\n";

@@ -5,6 +5,7 @@ use super::totals::{has_disk_stalls, unusual_counters};
 use super::{DiagnosisInput, Finding, MemberKey, RuleId, slowness};
 use crate::model::member::join_labels;
 use crate::model::messages::Cause;
+use crate::model::next_step::NextStep;
 use crate::model::{MemberState, MemberView, Severity};
 
 /// The limit applies to the warnings and to the counters of each member.
@@ -72,8 +73,8 @@ pub(super) fn add_to(finding: &mut Finding, input: &DiagnosisInput<'_>) {
         vec!["not known to etcdtop".to_owned()]
     } else {
         // The counters do not say when the disk has stalled, so the general advice stays.
-        let first = format!("check the disk of {stalled} with iostat -x 1. If it does not stall");
-        finding.next = finding.next.clone().only_if(&first);
+        let first = NextStep::shell(format!("check the disk of {stalled}"), "iostat -x 1");
+        finding.next = first.then("continue only if it does not stall").then(finding.next.clone());
         vec![format!("a slow disk (a guess, from the earlier stalls of {stalled})")]
     };
     for m in &members {

@@ -49,7 +49,8 @@ pub(super) const RULES: &[Rule] = &[
     },
 ];
 
-pub(super) const REMEDY: &str = "stop other writers on the disk (see iotop), or give etcd a faster one";
+pub(super) const REMEDY: &str =
+    "stop other writers on the disk $ iotop -o; if there are none, give etcd a faster disk";
 
 /// A longer write is a stall. With etcd's defaults, a leader misses two heartbeats meanwhile.
 const STALL: Duration = Duration::from_millis(250);
@@ -290,10 +291,10 @@ fn report(input: &DiagnosisInput<'_>, found: &mut FindingCollector, kind: &Write
     } else if worst.is_over {
         (Severity::Note, "find out what has used the disk in the last 5 min".into())
     } else if worst.spread.p99 > STALL || worst.is_hung() {
-        (Severity::Note, format!("if it stalls again, {REMEDY}").into())
+        (Severity::Note, NextStep::parse(REMEDY).only_if("if it stalls again"))
     } else {
         let good = latency(kind.thresholds.note);
-        (Severity::Note, format!("not urgent; a separate SSD stays below {good}").into())
+        (Severity::Note, format!("not urgent: a separate SSD stays below {good}").into())
     };
     let id = m.id.filter(|_| slow.len() == 1 && worst.severity > Severity::Note);
     let f = found.add(severity, id, line, next);
@@ -305,33 +306,37 @@ fn report(input: &DiagnosisInput<'_>, found: &mut FindingCollector, kind: &Write
     if let Some((m, limit)) = limited.filter(|_| worst.is_problem()) {
         let line = format!("{} is slow: {}", m.label(), limit.describe());
         f.evidence.insert(0, std::mem::replace(&mut f.line, line));
-        f.next = format!("{}; if its writes stay slow, check its disk", limit.remedy()).into();
+        f.next = limit.remedy().then("if its writes stay slow, check its disk");
     }
 }
 
 fn advise(input: &DiagnosisInput<'_>, kind: &WriteKind, slow: &[SlowWrites<'_>]) -> NextStep {
     const PAUSE: Duration = Duration::from_secs(60);
     if slow.iter().all(|writes| !writes.is_hung() && kind.is_fast(input, writes.member, PAUSE)) {
-        return format!("it has been fast for {}; if it stalls again, {REMEDY}", age(PAUSE)).into();
+        return NextStep::parse(REMEDY)
+            .only_if(&format!("it has been fast for {}: if it stalls again", age(PAUSE)));
     }
     if slow.iter().all(|writes| writes.is_idle) {
-        return format!("{REMEDY}; only new writes can show that it is fast again").into();
+        return NextStep::parse(REMEDY)
+            .then("check again later: only new writes can show that it is fast again");
     }
     if stalled_voters::block_quorum(input) && slow.iter().any(|writes| writes.spread.p99 > ELECTION_TIMEOUT) {
-        return format!("{REMEDY}. Until then requests time out, and a restart does not help").into();
+        return NextStep::parse(REMEDY).then("expect timeouts until then: a restart does not help");
     }
     let has_leader = slow.iter().any(|writes| writes.member.role == Role::Leader);
     match fast_voter(input, kind).filter(|_| has_leader) {
         Some(other) => NextStep::with_action(
-            format!("move the leader to {}: its disk is faster; then check this disk", other.label()),
+            format!("move the leader to {}: its disk is faster", other.label()),
             Action::MoveLeader(other.argument()),
-        ),
+        )
+        .then("then check this disk"),
         // A fast voter stores the same writes, so the load is not the cause.
         None => WriteLoad::find(input).filter(|_| fast_voter(input, kind).is_none()).map_or_else(
-            || REMEDY.into(),
+            || NextStep::parse(REMEDY),
             |load| {
-                let text = format!("see who writes: {}. If that is normal, {REMEDY}", load.describe());
+                let text = format!("see who writes: {}", load.describe());
                 NextStep::with_action(text, Action::ShowWriters)
+                    .then(NextStep::parse(REMEDY).only_if("if that is normal"))
             },
         ),
     }

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use super::FlapPolicy::DelayShowAndHide;
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::Severity;
-use crate::model::next_step::{Means, NextStep};
+use crate::model::next_step::NextStep;
 use crate::model::totals::{ProcessTotals, Quantity, TimedValue};
 use crate::model::units::{age, bytes, thousands, time_between};
 
@@ -39,8 +39,8 @@ struct GrowthRow {
     note: u64,
     warning: Option<u64>,
     min_span: Duration,
+    /// See [`NextStep::parse`].
     next: &'static str,
-    command: Option<&'static str>,
 }
 
 /// These values belong to the whole process, which can be more than etcd.
@@ -58,8 +58,7 @@ const GROWING: &[GrowthRow] = &[
         note: 1_000,
         warning: Some(50_000),
         min_span: Duration::from_secs(30),
-        next: "a client may never cancel its watches: if the growth goes on, restart one client at a time until the number falls",
-        command: None,
+        next: "check whether the growth goes on: a client may never cancel its watches; if so, restart one client at a time until the number falls",
     },
     GrowthRow {
         quantity: Quantity::PendingEvents,
@@ -68,8 +67,7 @@ const GROWING: &[GrowthRow] = &[
         note: 10_000,
         warning: None,
         min_span: Duration::from_secs(30),
-        next: "find the client that does not read its events: ss -tn shows a large Send-Q for it",
-        command: None,
+        next: "find the client that does not read its events, by its large Send-Q $ ss -tn",
     },
     GrowthRow {
         quantity: Quantity::Leases,
@@ -79,7 +77,6 @@ const GROWING: &[GrowthRow] = &[
         warning: Some(100_000),
         min_span: Duration::from_secs(30),
         next: "a client may never revoke its leases: let it reuse one lease, or use a shorter TTL",
-        command: None,
     },
     GrowthRow {
         quantity: Quantity::Keys,
@@ -88,8 +85,7 @@ const GROWING: &[GrowthRow] = &[
         note: 20_000,
         warning: None,
         min_span: Duration::from_secs(600),
-        next: "see which keys there are, and whether their client ever deletes them",
-        command: Some("keys"),
+        next: "see which keys there are, and whether their client ever deletes them $ etcdtop keys",
     },
     GrowthRow {
         quantity: Quantity::InUse,
@@ -98,8 +94,7 @@ const GROWING: &[GrowthRow] = &[
         note: 256 << 20,
         warning: None,
         min_span: Duration::from_secs(2 * 3_600),
-        next: "see which keys there are; if they are not more, check that compactions run",
-        command: Some("keys"),
+        next: "see which keys there are $ etcdtop keys; if they are not more, check that compactions run",
     },
     GrowthRow {
         quantity: Quantity::OpenFiles,
@@ -108,8 +103,7 @@ const GROWING: &[GrowthRow] = &[
         note: 500,
         warning: Some(10_000),
         min_span: Duration::from_secs(30),
-        next: "a client may never close its connections: ss -tn on that host shows its address many times",
-        command: None,
+        next: "on that host, look for a client that never closes its connections $ ss -tn",
     },
     GrowthRow {
         quantity: Quantity::Goroutines,
@@ -119,7 +113,6 @@ const GROWING: &[GrowthRow] = &[
         warning: Some(100_000),
         min_span: Duration::from_secs(30),
         next: "requests or streams pile up: look for a client that never closes its streams",
-        command: None,
     },
     GrowthRow {
         quantity: Quantity::SentBytes,
@@ -128,8 +121,7 @@ const GROWING: &[GrowthRow] = &[
         note: 5 << 20,
         warning: None,
         min_span: Duration::from_secs(300),
-        next: "find the client that reads so much: ss -tni on that host shows bytes_sent for each one",
-        command: None,
+        next: "on that host, find the client that reads so much, by its bytes_sent $ ss -tni",
     },
     GrowthRow {
         quantity: Quantity::Memory,
@@ -138,8 +130,7 @@ const GROWING: &[GrowthRow] = &[
         note: 512 << 20,
         warning: None,
         min_span: Duration::from_secs(600),
-        next: "look for slow watchers and large ranges; with large values, a lower --snapshot-count helps",
-        command: None,
+        next: "look for slow watchers and large ranges; with large values, lower --snapshot-count",
     },
 ];
 
@@ -233,8 +224,7 @@ fn growth(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     all.sort_by_key(|(order, ..)| *order);
     let mut all = all.into_iter();
     let Some(((Reverse(severity), ..), row, line)) = all.next() else { return };
-    let means = row.command.map_or(Means::Advice, |command| Means::Etcdtop(command.into()));
-    let f = found.add(severity, None, line, NextStep::new(row.next, means));
+    let f = found.add(severity, None, line, NextStep::parse(row.next));
     f.evidence.extend(all.map(|(.., line)| line));
     f.evidence.push(format!("note from an increase by half, and by {}", (row.format)(row.note)));
 }

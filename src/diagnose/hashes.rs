@@ -31,7 +31,7 @@ fn differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let next = if members.is_empty() {
         save("save a snapshot of each member, and find out which one is right").after("stop all writes")
     } else {
-        save("save a snapshot of another member; then replace the member that differs")
+        save("save a snapshot of another member").then("then replace the member that differs")
     };
     let member = members.first().copied().filter(|_| members.len() == 1);
     let f = found.add(Severity::Critical, member, check.describe(), next);

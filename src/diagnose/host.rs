@@ -4,6 +4,7 @@ use super::FlapPolicy::{DelayShowAndHide, Immediate};
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::host::{WAL_SEGMENT, is_zero};
 use crate::model::local_etcd::LocalEtcd;
+use crate::model::next_step::NextStep;
 use crate::model::{Bytes, Severity};
 
 pub(super) const RULES: &[Rule] = &[
@@ -51,13 +52,13 @@ fn disk_space(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         let Some(disk) = m.data_disk() else { continue };
         let local = input.view.local_etcd.as_deref().filter(|etcd| input.view.row_of(etcd) == Some(m));
         let of_restore = local.and_then(LocalEtcd::advise_on_restore_directory);
-        let next = of_restore
-            .as_deref()
-            .unwrap_or("free space on that disk, or enlarge it; delete nothing in etcd's data directory");
+        let next = of_restore.unwrap_or_else(|| {
+            NextStep::parse("free space on that disk, or enlarge it; delete nothing in etcd's data directory")
+        });
         let severity = |free| if free < WAL_SEGMENT { Severity::Critical } else { Severity::Warning };
         if let Some(free) = disk.wal_free.filter(|free| *free < LOW_SPACE) {
             let line = format!("the WAL disk of {} has only {free} free", m.label());
-            found.add(severity(free), m.id, line, next).key.subject = Some("WAL".into());
+            found.add(severity(free), m.id, line, next.clone()).key.subject = Some("WAL".into());
         }
         // During a defragmentation the member does not respond, and the copy already takes its space.
         let shortage =
@@ -93,7 +94,8 @@ fn compaction_off(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         {
             let line = format!("neither {} nor the API server on its host compacts", m.label());
             let set = input.view.installation().flag_advice("auto-compaction-retention", "1h");
-            let next = format!("remove --etcd-compaction-interval=0 from the API server, or {set}");
+            let next = NextStep::from("remove --etcd-compaction-interval=0 from the API server")
+                .then(format!("or {set}"));
             found.add(Severity::Note, m.id, line, next);
         }
     }

@@ -105,7 +105,12 @@ fn many_events(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let parts: Vec<_> = of_writes.into_iter().chain(of_data).collect();
     if !parts.is_empty() {
         let line = format!("events are {}", parts.join(" and "));
-        found.add(Severity::Note, None, line, "find what fails: kubectl events -n NAMESPACE");
+        found.add(
+            Severity::Note,
+            None,
+            line,
+            NextStep::parse("find what fails $ kubectl events -n NAMESPACE"),
+        );
     }
 }
 
@@ -116,7 +121,7 @@ fn large_resource(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         let severity = if size > Bytes(1 << 30) { Severity::Warning } else { Severity::Note };
         let ago = measured(input, sizes.at);
         let line = format!("listing all {resource} costs the API server at least {size}{ago}");
-        found.add(severity, None, line, "list them by namespace; delete unused ones").key.subject =
+        found.add(severity, None, line, "list them by namespace, and delete unused ones").key.subject =
             Some(resource);
     }
 }
@@ -125,8 +130,8 @@ fn leases_without_keys(input: &DiagnosisInput<'_>, found: &mut FindingCollector)
     let Some(sizes) = current_sizes(input).filter(|sizes| sizes.leases_without_keys >= 1_000) else { return };
     let count = thousands(sizes.leases_without_keys);
     let line = format!("{count} etcd leases have no key{}", measured(input, sizes.at));
-    let next =
-        NextStep::new("fix the client that grants them; to list them", Means::Etcdctl("lease list".into()));
+    let next = NextStep::new("list the leases", Means::Etcdctl("lease list".into()))
+        .then("fix the client that grants them");
     found.add(Severity::Note, None, line, next);
 }
 

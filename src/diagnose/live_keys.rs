@@ -39,10 +39,11 @@ fn from_estimate(input: &DiagnosisInput<'_>, estimate: &SizeEstimate, in_use: By
         format!(", about {} is {}", percent(size.share_of(total)), shortened(&group.label(), 60))
     });
     // An estimate is no reason to delete keys before a recovery was tried.
-    let next = "compact, defragment and disarm; if that frees little, delete keys or raise the quota";
+    let next = NextStep::with_action("compact, defragment and disarm", Action::Recover)
+        .then("if that frees little, delete keys or raise the quota");
     Some(LiveKeys {
         cause: format!("live keys seem to fill it{}", largest.unwrap_or_default()),
-        next: NextStep::with_action(input.view.quota_advice(next), Action::Recover),
+        next: input.view.quota_advice(next),
     })
 }
 
@@ -76,9 +77,10 @@ pub(super) fn count_if_most(input: &DiagnosisInput<'_>) -> Option<u64> {
 fn from_counts(input: &DiagnosisInput<'_>, in_use: Bytes) -> Option<LiveKeys> {
     let keys = count_if_most(input)?;
     let size = Bytes(in_use.0.checked_div(keys)?);
-    let next = "see which keys fill it; delete some or raise the quota, then recover";
+    let next = NextStep::with_action("see which keys fill it", Action::ShowSizes)
+        .then("delete some or raise the quota, then recover");
     Some(LiveKeys {
         cause: format!("{} live keys of about {size} seem to fill it", thousands(keys)),
-        next: NextStep::with_action(input.view.quota_advice(next), Action::ShowSizes),
+        next: input.view.quota_advice(next),
     })
 }

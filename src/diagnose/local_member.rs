@@ -11,7 +11,9 @@ use super::repair::{
     ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise, check_new_cluster,
     choose_repair, describe_cause, repair_evidence, started_members,
 };
-use super::start_advice::{ask_other_hosts, describe_denied_file, describe_unmounted_file, fit_to_host};
+use super::start_advice::{
+    DIAGNOSE_AGAIN, ask_other_hosts, describe_denied_file, describe_unmounted_file, fit_to_host,
+};
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, lost_data, missing_voters};
 use crate::model::host::WAL_SEGMENT;
 use crate::model::installation::supervisor::SupervisorReport;
@@ -170,13 +172,15 @@ fn advise_on_lost_data(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> NextStep
     if let Some((evidence, choice)) = choose(input) {
         return advise(&evidence, &choice);
     }
+    let help = match etcd.installation.manual(Procedure::Replace) {
+        Some(manual) => manual.url,
+        None => "etcdtop member replace --help",
+    };
+    let replace = NextStep::shell("if the other members have a quorum, replace it there", help);
     if etcd.installation.row().repairs != Repairs::Etcdtop {
-        let replace = match etcd.installation.manual(Procedure::Replace) {
-            Some(manual) => format!("replace it, as {} says", manual.url),
-            None => "see etcdtop member replace --help".into(),
-        };
-        let condition = format!("if the other members have a quorum, {replace}. If not");
-        return etcd.installation.new_cluster_step(&condition, "the host with the newest data");
+        let new_cluster =
+            etcd.installation.new_cluster_step("if they have no quorum", "the host with the newest data");
+        return replace.then(new_cluster);
     }
     let stop = etcd.installation.stop_advice();
     let is_cluster_intact = input.view.outage().is_none() && input.view.alarming_change().is_none();
@@ -187,17 +191,13 @@ fn advise_on_lost_data(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> NextStep
         if let Some(next) = ask_other_hosts(input.view, etcd) {
             return next;
         }
-        return format!(
-            "etcdtop can compare only data in volumes. If the other members have no quorum, for each member: {advice}. Run diagnose again"
-        )
-        .into();
+        let first = "continue only if the other members have no quorum; do the next steps for each member: etcdtop can compare only data in volumes";
+        return NextStep::parse(first).then(advice).then(NextStep::parse(DIAGNOSE_AGAIN));
     }
     let path = etcd.data_dir.as_deref().map(quoted_path);
     let command = format!("recover quorum --dry-run --data-dir={}", path.as_deref().unwrap_or("DIR"));
     NextStep::new("keep its data, and compare it with the other copies beside it", Means::Offline(command))
-        .after(format!(
-            "if the other members have a quorum, replace it there (etcdtop member replace --help). If not, {stop}"
-        ))
+        .after(replace.then(stop.only_if("if not")))
 }
 
 fn interruption(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
@@ -215,7 +215,7 @@ fn interruption(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
     let text = "is not fully restored: its restore was interrupted";
     let undo = restore.undo_command.as_ref().map(|command| Cause {
         text: "and its control plane were stopped by a restore, which is no longer needed".into(),
-        next: format!("put the manifests back: {command}").into(),
+        next: NextStep::shell("put the manifests back", command),
     });
     match (&restore.arguments, objection) {
         (None, _) => undo,
@@ -246,26 +246,23 @@ fn displacement(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
 
 fn container_problem(etcd: &LocalEtcd) -> Option<Cause> {
     let (text, next) = etcd.installation.explain_container(etcd.container_problem.as_ref()?);
-    Some(Cause { text, next: next.into() })
+    Some(Cause { text, next })
 }
 
 fn invalid_manifest(etcd: &LocalEtcd) -> Option<Cause> {
     let text = format!("does not run: {}", etcd.manifest_error.as_ref()?);
-    Some(Cause { text, next: "correct that file; then etcd starts by itself".into() })
+    Some(Cause { text, next: "correct that file, and etcd starts by itself".into() })
 }
 
 fn blockage(etcd: &LocalEtcd) -> Option<Cause> {
     // The holder may have the last copy of a deleted db.
     let holder = etcd.holder.as_ref().filter(|_| !etcd.has_deleted_db)?;
     let then = match holder.cause {
-        messages::Cause::DbLocked => "etcd continues".into(),
-        _ if etcd.installation.is_active_static_pod() => "etcd starts within 5 min".into(),
+        messages::Cause::DbLocked => "wait until etcd continues".into(),
+        _ if etcd.installation.is_active_static_pod() => "wait: etcd starts within 5 min".into(),
         _ => etcd.installation.start_advice(),
     };
-    Some(Cause {
-        text: format!("does not start: {holder}"),
-        next: format!("{}; then {then}", holder.advice()).into(),
-    })
+    Some(Cause { text: format!("does not start: {holder}"), next: holder.advice().then(then) })
 }
 
 /// An error of the host comes first: its repair keeps the data, and the damage may be its result.
@@ -297,14 +294,14 @@ fn oom_kill(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
     let ago = age(time_between(last_at, input.view.at));
     let text = format!("was killed {ago} ago, because it has too little memory");
     (time_between(last_at, log.last_line_at?) < MAX_RESTART_DELAY)
-        .then(|| Cause { text, next: MORE_MEMORY.into() })
+        .then(|| Cause { text, next: NextStep::parse(MORE_MEMORY) })
 }
 
 fn from_log(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: &str, error: &LogError) -> Cause {
     if let Some((text, next)) =
         describe_denied_file(etcd, error).or_else(|| describe_unmounted_file(etcd, error))
     {
-        return Cause { text: format!("{state}: {text}. Its log says: {}", error.quote), next: next.into() };
+        return Cause { text: format!("{state}: {text}. Its log says: {}", error.quote), next };
     }
     let Some(known) = error.known else {
         let source = etcd.log.as_ref().map(|log| log.source.to_string()).unwrap_or_default();
@@ -312,21 +309,22 @@ fn from_log(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: &str, error: &L
         return Cause { text: format!("{state}. Its log says: {}", error.quote), next: next.into() };
     };
     let next = match (known.row().remedy.advice(&etcd.installation), &etcd.restore) {
-        (Some(advice), _) => fit_to_host(advice, etcd, known, error.quote.raw()).into(),
-        _ if known == messages::Cause::Removed && input.view.members.is_empty() => {
-            etcd.installation.repair_step(
+        (Some(advice), _) => fit_to_host(advice, etcd, known, error.quote.raw()),
+        _ if known == messages::Cause::Removed && input.view.members.is_empty() => etcd
+            .installation
+            .repair_step(
                 Procedure::Replace,
-                "keep it stopped. If you still need it, add it again",
+                "if you still need it, add it again",
                 Means::Offline("member add --help".into()),
             )
-        }
+            .after("keep it stopped"),
         _ if known.row().remedy.needs_new_data() => advise_on_lost_data(input, etcd),
         (None, Some(restore)) if !restore.other_members.is_empty() => {
             format!("this member is restored: restore the others too, with --restore-id={}", restore.id)
                 .into()
         }
         _ if !etcd.installation.row().can_inspect_host => "replace the member that has lost its data".into(),
-        _ => "run etcdtop diagnose on the other hosts: it names the member with the wrong data".into(),
+        _ => NextStep::parse("on the other hosts, find the member with the wrong data $ etcdtop diagnose"),
     };
     // A failed start creates an empty db in the place of a missing one.
     let has_db = etcd.data.as_ref().and_then(|data| data.db).is_some_and(|db| db.revision > Revision(1));
@@ -373,14 +371,13 @@ fn absence(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Cause {
         }
         Some(_) => (
             "does not run, and its log has no error: it was killed, or stopped before it was ready",
-            format!("look for the OOM killer in dmesg; then {start}"),
+            NextStep::shell("look for the OOM killer", "dmesg").then(start),
         ),
         None => (
             "does not run, and etcdtop has found no log",
-            format!("{start}; if it exits, {}", input.view.give_log_advice(&etcd.installation)),
+            start.then(input.view.give_log_advice(&etcd.installation).only_if("if it exits")),
         ),
     };
-    let next = NextStep::from(next);
     let next = if etcd.has_force_new_cluster { next.after(REMOVE_FORCE_FLAG) } else { next };
     Cause { text: text.into(), next }
 }
@@ -422,7 +419,7 @@ fn closed_peer_port(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Caus
         .by_owner("put that address into --listen-peer-urls", "give the host that address again");
     Some(Cause {
         text: format!("cannot join: it does not listen at its peer URL {url}"),
-        next: format!("save a snapshot if it responds; then {change}, and restart it").into(),
+        next: NextStep::from("save a snapshot if it responds").then(format!("then {change}, and restart it")),
     })
 }
 
@@ -439,5 +436,5 @@ fn peer_certificate_problem(input: &DiagnosisInput<'_>, file: &CertificateFile) 
         return None;
     };
     let text = format!("cannot join: its peer certificate {} {problem}", file.path);
-    Some(Cause { text, next: next.into() })
+    Some(Cause { text, next })
 }

@@ -53,7 +53,7 @@ fn unsafe_settings(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     {
         let names = unmounted().map(|c| c.fill("{container}", &[])).join(", ");
         let line = format!("no volume has the data of {names}: a new container starts empty");
-        found.add(Severity::Note, None, line, format!("for one member at a time: {advice}"));
+        found.add(Severity::Note, None, line, advice.only_if("for one member at a time"));
     }
 }
 

@@ -105,19 +105,18 @@ impl<'a> JudgedLog<'a> {
             && (!self.is_healthy() || self.input.view.has_no_space())
             && let Some(advice) = installation.no_space_exit_advice()
         {
-            return advice.into();
+            return advice;
         }
-        let keep_data =
-            || format!("keep the data of all members, and {}", installation.diagnose_advice("on each host"));
+        let keep_data = || installation.diagnose_advice("each host").after("keep the data of all members");
         let advice = cause.row().remedy.advice(&installation).unwrap_or_else(keep_data);
         let has_tls = self.input.view.connection.etcdctl.iter().any(|flag| flag.name == "cacert");
         if is_rejected_client(cause) && self.is_healthy() && has_tls {
-            return NextStep::new(
-                format!("{advice}. These flags work"),
+            return advice.then(NextStep::new(
+                "compare its flags with these, which work",
                 Means::Etcdctl("endpoint status".into()),
-            );
+            ));
         }
-        advice.into()
+        advice
     }
 
     fn add<'f>(
@@ -249,7 +248,9 @@ fn unknown_warnings(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
         let message: String = commonest.group.message.to_string().chars().take(70).collect();
         let line = format!("{} logs warnings without a known cause ({tally}), such as: {message}", log.name);
-        let next = "if something fails, search etcd's issues for them; diagnose --explain lists them";
-        log.add(found, Severity::Note, line, next.into()).evidence.extend(log.describe(&groups));
+        let next = NextStep::parse(
+            "if something fails, list them $ etcdtop diagnose --explain; search etcd's issues for them",
+        );
+        log.add(found, Severity::Note, line, next).evidence.extend(log.describe(&groups));
     }
 }

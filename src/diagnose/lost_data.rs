@@ -149,17 +149,14 @@ fn changed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             let replace = Means::Etcdtop(format!("member replace {}", shell_quoted(name.raw())));
             let installation = input.view.installation();
             let stop = installation.stop_advice();
-            installation
-                .repair_step(Procedure::Replace, "replace it", replace)
-                .after(format!("on {name}, {stop}"))
+            installation.repair_step(Procedure::Replace, "replace it", replace).after(stop.on(name))
         }
         _ if !down.is_empty() && !input.view.installation().row().can_inspect_host => {
             format!("keep etcd stopped on {down}, and copy that data: it may have the lost writes").into()
         }
-        _ if !down.is_empty() => format!(
-            "keep etcd stopped on {down}, and run etcdtop diagnose there: that data may have the lost writes"
-        )
-        .into(),
+        _ if !down.is_empty() => NextStep::shell("check the data", "etcdtop diagnose")
+            .on(&down)
+            .after(format!("keep etcd stopped on {down}: that data may have the lost writes")),
         _ if is_still_empty && !is_local => advise_remote_restore(input),
         _ => advice_on_keys,
     };
@@ -193,9 +190,9 @@ fn advise_on_keys(
         }
         None => "in a snapshot".into(),
     };
-    let text =
-        format!("check its keys. If keys are missing, look for them {place}. If not, accept the change");
-    NextStep::new(text, Means::Etcdtop("diagnose --accept-change".into()))
+    NextStep::from("check its keys")
+        .then(format!("if keys are missing, look for them {place}"))
+        .then(NextStep::parse("if not, accept the change $ etcdtop diagnose --accept-change"))
 }
 
 fn data_deleted(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
@@ -204,8 +201,10 @@ fn data_deleted(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         return;
     };
     let line = format!("the db of {} was deleted: its data is lost when etcd stops", m.label());
-    let next = "save a snapshot now. Only then stop etcd, and run etcdtop diagnose again";
-    found.add(Severity::Critical, m.id, line, NextStep::with_action(next, Action::SaveSnapshot));
+    let next = NextStep::with_action("save a snapshot now", Action::SaveSnapshot)
+        .then("only then stop etcd")
+        .then(NextStep::shell("diagnose again", "etcdtop diagnose"));
+    found.add(Severity::Critical, m.id, line, next);
 }
 
 /// Returns whether a member is in another cluster that has writes of its own.
@@ -246,11 +245,7 @@ fn separate(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             ),
             (false, Some(_)) => (
                 format!("{name} is a separate cluster at revision {revision}, without {ours}"),
-                format!(
-                    "keep {name} running, and {}",
-                    view.installation().diagnose_advice("on the other hosts")
-                )
-                .into(),
+                view.installation().diagnose_advice("the other hosts").after(format!("keep {name} running")),
             ),
         };
         found.add(Severity::Critical, m.id, line, next);
@@ -275,9 +270,8 @@ fn old_cluster(evidence: &RepairEvidence, ours: &str, found: &mut FindingCollect
         found.add(Severity::Critical, None, line, TWO_CLUSTERS).evidence.extend(common);
     } else if evidence.own.is_restored() && !old.is_empty() {
         let line = format!("etcd on {old} runs with the data from before the restore");
-        let next = format!(
-            "stop etcd on {old} before the old cluster has a quorum. Then etcdtop diagnose there prints how to add it"
-        );
+        let next = NextStep::from(format!("stop etcd on {old} before the old cluster has a quorum"))
+            .then(NextStep::shell("see how to add it", "etcdtop diagnose").on(&old));
         found.add(Severity::Warning, None, line, next);
     }
 }
@@ -329,8 +323,7 @@ fn not_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
                 installation.repair_step(Procedure::Restore, "finish the steps of the restore", Means::Advice)
             }
             Some(etcd) if !is_left_behind(view) => advise_restore_of(etcd, &m.name),
-            _ => NextStep::from("run etcdtop diagnose, which prints the command for the restore")
-                .on(&restored_host),
+            _ => NextStep::shell("get the command for the restore", "etcdtop diagnose").on(&restored_host),
         };
         let f = found.add(Severity::Critical, m.id, format!("{} is not restored yet", m.label()), next);
         f.evidence
@@ -349,19 +342,20 @@ fn advise_on_revisions(view: &ClusterView) -> NextStep {
     let save = newest
         .map_or(Means::Advice, |(m, _)| Means::Etcdtop(format!("snapshot save --member {}", m.argument())));
     let recover = match view.installation().row().repairs {
-        Repairs::Etcdtop => {
-            "stop etcd everywhere, last on the right host, and run etcdtop recover quorum there".into()
-        }
+        Repairs::Etcdtop => NextStep::parse(
+            "stop etcd everywhere, last on the right host; on that host, make a new cluster if no majority is right $ etcdtop recover quorum",
+        ),
         Repairs::Guided { .. } => "restore the right snapshot".into(),
-        Repairs::Manual(manuals) => {
-            format!("restore the right snapshot, as {} says", manuals.of(Procedure::Restore).url)
-        }
+        Repairs::Manual(manuals) => NextStep::shell(
+            "restore the right snapshot, as the manual says",
+            manuals.of(Procedure::Restore).url,
+        ),
     };
-    let text = format!(
-        "save a snapshot of each member, and compare them (revisions: {list}). If a majority is right, replace the others. \
-         If not, {recover}"
-    );
-    NextStep::new(text, save).after("stop all writes")
+    NextStep::from("stop all writes")
+        .then(NextStep::new("save a snapshot of each member", save))
+        .then(format!("compare them (revisions: {list})"))
+        .then("if a majority is right, replace the others")
+        .then(recover.only_if("if not"))
 }
 
 fn revisions_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {

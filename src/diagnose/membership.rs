@@ -92,7 +92,7 @@ fn certificates(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for (m, certificate) in known() {
         let Some((severity, expires)) = expiry(input, certificate.not_after) else { continue };
         let renew = input.view.installation_of(m).renewal_advice();
-        let next = format!("on {}, check the peer certificate too; then {renew}", m.label());
+        let next = renew.then("check the peer certificate too").on(m.label());
         let f = found.add(severity, m.id, format!("the server certificate of {} {expires}", m.label()), next);
         f.evidence.push(format!("{}: valid until {}", certificate.subject, certificate.not_after));
         f.evidence.push(
@@ -102,11 +102,12 @@ fn certificates(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for authority in known().filter_map(|(_, c)| c.authority.as_ref()).unique() {
         let Some((severity, expires)) = expiry(input, authority.not_after) else { continue };
         let line = format!("the certificate authority {} {expires}", authority.subject);
-        let next = "add a new authority to the trusted ones of members and clients, restart one member at a time, \
-            then renew the certificates";
+        let next = NextStep::parse(
+            "add a new authority to the trusted ones of members and clients; restart one member at a time; then renew the certificates",
+        );
         let installation = input.view.installation();
         let manual = format!("replace the authority as the manual of {} says", installation.row().name);
-        let f = found.add(severity, None, line, installation.by_owner(next, &manual));
+        let f = found.add(severity, None, line, installation.by_owner(next, manual.into()));
         f.key.subject = Some(authority.subject.to_string());
         let signed = known().filter(|(_, c)| c.authority.as_ref() == Some(authority));
         f.evidence.extend(signed.map(|(m, c)| format!("{}: {}", m.label(), c.subject)));
@@ -118,15 +119,16 @@ fn certificates(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 fn handshakes(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for m in input.view.responding() {
         let Some(error) = &m.handshake_error else { continue };
-        let next =
-            "put back or renew its certificate; until then, keep this dashboard and other clients running";
+        let next = NextStep::parse(
+            "put back or renew its certificate; until then, keep this dashboard and other clients running",
+        );
         found.add(Severity::Critical, m.id, format!("new connections to {} fail: {error}", m.label()), next);
     }
 }
 
-fn advise_on_voters(input: &DiagnosisInput<'_>, without_learner: &str) -> String {
+fn advise_on_voters(input: &DiagnosisInput<'_>, without_learner: impl Into<NextStep>) -> NextStep {
     match input.view.members.iter().find(|m| m.learner) {
-        Some(m) => format!("finish adding {}, which is still a learner", m.label()),
+        Some(m) => format!("finish adding {}, which is still a learner", m.label()).into(),
         None => without_learner.into(),
     }
 }
@@ -152,7 +154,10 @@ fn single_voter(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             Severity::Note,
             None,
             line,
-            advise_on_voters(input, joining.as_deref().unwrap_or("add two voters to tolerate one failure")),
+            advise_on_voters(
+                input,
+                joining.unwrap_or_else(|| "add two voters to tolerate one failure".into()),
+            ),
         );
     }
 }

@@ -2,6 +2,7 @@
 
 use super::FlapPolicy::DelayShow;
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, others};
+use crate::model::next_step::NextStep;
 use crate::model::{Quota, Severity};
 
 pub(super) const RULES: &[Rule] = &[Rule {
@@ -30,9 +31,9 @@ fn missing(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let next = if m.serves_only_grpc() {
         "set --metrics-url to etcd's --listen-client-http-urls, with * for the host"
     } else {
-        "try curl URL/metrics; for another port, use --metrics-url http://*:PORT"
+        "try to read them $ curl URL/metrics; for another port, use --metrics-url http://*:PORT"
     };
-    let f = found.add(Severity::Note, None, line, next);
+    let f = found.add(Severity::Note, None, line, NextStep::parse(next));
     for m in &without {
         f.evidence.extend(m.metrics_error.as_ref().map(|e| format!("{}: {e}", m.label())));
     }

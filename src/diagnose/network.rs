@@ -8,6 +8,7 @@ use super::thresholds::RTT;
 use super::{Chart, DiagnosisInput, FindingCollector, MemberKey, Rule, RuleId, describe_latency, details};
 use crate::model::member::join_labels;
 use crate::model::metrics::LatencySummary;
+use crate::model::next_step::NextStep;
 use crate::model::units::{latency, time_between};
 use crate::model::verdict::proxy_line;
 use crate::model::{Conflict, MemberId, MemberState, MemberView, MetricsSample, Severity};
@@ -106,7 +107,7 @@ fn out_of_reach(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         let members = hidden.filter(|m| m.has_peers == has_peers && !is_explained(m));
         let names = join_labels(members.clone());
         if !names.is_empty() {
-            let f = found.add(severity, None, format!("{names}: {problem}"), next);
+            let f = found.add(severity, None, format!("{names}: {problem}"), NextStep::parse(next));
             f.key.subject = Some(problem.to_owned());
             f.evidence = details(members);
         }
@@ -160,7 +161,7 @@ fn rtt(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         n => format!("; {n} other pairs too"),
     };
     let line = format!("round trip {pair} takes {} (p99){more}", latency(spread.p99));
-    let f = found.add(Severity::Note, None, line, "not urgent; members in one region stay below 10 ms");
+    let f = found.add(Severity::Note, None, line, "not urgent: members in one region stay below 10 ms");
     f.evidence.extend(notes.iter().map(|(pair, spread)| format!("{pair}: {}", describe_latency(spread))));
     f.evidence.push(RTT.describe());
 }

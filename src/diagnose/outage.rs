@@ -141,7 +141,7 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     if let Some(line) = unknown_state_line(input.view)
         && let Some(next) = input.view.unreached_pod().and_then(|m| m.remedy.as_ref())
     {
-        found.add(Severity::Critical, None, line, next.to_string());
+        found.add(Severity::Critical, None, line, NextStep::parse(&next.printable()));
         return;
     }
     // The credentials are the same for all members, so one refusal is enough.
@@ -174,30 +174,32 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         failing().next().map_or_else(|| input.view.installation(), |m| input.view.installation_of(m));
     let read_log = installation.log_advice();
     let hung = if failing().any(MemberView::may_wait_for_peers) {
-        format!("{}; then {read_log}", advise_on_waiting(input.view))
+        read_log.clone().after(advise_on_waiting(input.view))
     } else {
-        format!("etcd runs and has stopped responding, as with a disk that hangs: {read_log}")
+        read_log
+            .clone()
+            .after("check the disk: etcd runs and has stopped responding, as with a disk that hangs")
     };
     let restarts = failing().next().map(|m| advise_on_restarts(input.view, m)).unwrap_or_default();
     let on_loopback = failing().next().map(|m| advice::advise_on_loopback(input.view, m)).unwrap_or_default();
-    let advice: [(&[MemberState], &str); 5] = [
-        (&[Refused], "nothing listens there: start etcd, or correct --endpoints"),
-        (&[Restarting], &restarts),
-        (&[Hung, Starting, Restarting], &hung),
+    let advice: [(&[MemberState], NextStep); 5] = [
+        (&[Refused], "nothing listens there: start etcd, or correct --endpoints".into()),
+        (&[Restarting], restarts),
+        (&[Hung, Starting, Restarting], hung),
         (
             &[Refused, Hung, Starting, Restarting],
-            "start the refused members: the others may wait for a quorum",
+            "start the refused members: the others may wait for a quorum".into(),
         ),
-        (&[Failing], "use the members' client URLs with --endpoints, usually port 2379"),
+        (&[Failing], "use the members' client URLs with --endpoints, usually port 2379".into()),
     ];
-    let next = match advice.iter().find(|(states, _)| failing().all(|m| states.contains(&m.state))) {
-        _ if failing().all(MemberView::is_in_pod) => read_log.as_str(),
-        Some((_, next)) => *next,
-        None if failing().all(advice::is_closed_on_loopback) => &on_loopback,
+    let next = match advice.into_iter().find(|(states, _)| failing().all(|m| states.contains(&m.state))) {
+        _ if failing().all(MemberView::is_in_pod) => read_log,
+        Some((_, next)) => next,
+        None if failing().all(advice::is_closed_on_loopback) => on_loopback,
         None if input.view.members.len() == 1 && input.view.member_count() == 0 => {
-            "check network, firewall and certificates, or use another endpoint"
+            "check network, firewall and certificates, or use another endpoint".into()
         }
-        None => "check network, firewall, certificates and endpoints from this host",
+        None => "check network, firewall, certificates and endpoints from this host".into(),
     };
     // Without a voter there is no member list, so the quorum may exist elsewhere.
     let line = if input.view.has_responses() {
@@ -245,7 +247,7 @@ fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 
 fn no_leader(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     if let Some(outage @ Outage::NoLeader { .. }) = input.view.outage() {
-        let next = "wait some seconds; then check network and disks of the members";
+        let next = NextStep::parse("wait some seconds; then check network and disks of the members");
         found.add(Severity::Critical, None, format!("no leader: {outage}"), next).members =
             unhealthy(input.view);
     }
@@ -260,7 +262,7 @@ fn is_rejected(m: &MemberView) -> bool {
 fn reason_and_remedy(m: &MemberView) -> (String, NextStep) {
     let detail = m.detail.as_ref().map_or_else(|| "TLS fails".to_owned(), ToString::to_string);
     match &m.remedy {
-        Some(remedy) => (detail.replace(&format!(": {remedy}"), ""), remedy.to_string().into()),
+        Some(remedy) => (detail.replace(&format!(": {remedy}"), ""), NextStep::parse(&remedy.printable())),
         None => (detail, check_certificates()),
     }
 }
@@ -371,9 +373,8 @@ fn member_lists_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector)
     for conflict in &input.view.conflicts {
         if let Conflict::MemberListsDiffer { member } = conflict {
             let line = conflict_line(input.view, conflict);
-            let first =
-                input.view.member(*member).map(|m| input.view.cause_advice(m) + "; ").unwrap_or_default();
-            let next = format!("{first}if it was removed or restored alone, stop it and replace it");
+            let first = input.view.member(*member).map(|m| input.view.cause_advice(m)).unwrap_or_default();
+            let next = first.then("if it was removed or restored alone, stop it and replace it");
             found.add(Severity::Critical, Some(*member), line, next);
         }
     }
@@ -417,7 +418,7 @@ fn stray_endpoints(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         let has_exited = input.view.pod_report_of(m).is_some_and(|pod| pod.last_exit.is_some());
         let (state, next) = match pod::find_cause(input.view, m).filter(|_| has_exited) {
             Some((cause, next)) => (format!("and {cause}"), next),
-            None => (m.state_with_detail(), next.into()),
+            None => (m.state_with_detail(), NextStep::parse(next)),
         };
         let line = format!("{} belongs to no member, {state}", m.label());
         found.add(Severity::Warning, None, line, next).key.subject = Some(m.label());

@@ -7,6 +7,7 @@ use super::{Chart, DiagnosisInput, Finding, FindingCollector, MemberKey, Rule, R
 use crate::model::endpoint::Address;
 use crate::model::local_etcd::{CertificateRole, PortState};
 use crate::model::messages::Cause;
+use crate::model::next_step::NextStep;
 use crate::model::peer_probe::{CertificateState, PeerProbe};
 use crate::model::text::printable;
 use crate::model::{ClusterView, MemberView, Severity};
@@ -67,7 +68,7 @@ fn add<'f>(
     view: &ClusterView,
     faulty: &[Probed<'_>],
     line: String,
-    next: String,
+    next: NextStep,
 ) -> &'f mut Finding {
     let waiting = cut_off(view, faulty);
     let severity = if waiting.is_empty() { Severity::Warning } else { Severity::Critical };
@@ -129,7 +130,7 @@ fn wrong_certificates(input: &DiagnosisInput<'_>, found: &mut FindingCollector) 
         Some(file) => (file.path.to_string(), next),
         None => (
             format!("of {}", name(first)),
-            format!("{next}; for details, {}", installation.diagnose_advice("there")),
+            next.then(installation.diagnose_advice("its host").only_if("if that is not enough")),
         ),
     };
     let line = format!("the peer certificate {subject} {problem}{}", others(&faulty, name));
@@ -166,7 +167,7 @@ fn closed_ports(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 }
 
 /// Returns the line and the next step for probes that have failed in the same way.
-fn describe_failure(view: &ClusterView, state: PortState, group: &[Probed<'_>]) -> (String, String) {
+fn describe_failure(view: &ClusterView, state: PortState, group: &[Probed<'_>]) -> (String, NextStep) {
     let port_of = |(_, probe): &Probed<'_>| match probe.url.address() {
         Address::Tcp { port, .. } => Some(*port),
         _ => None,
@@ -177,7 +178,7 @@ fn describe_failure(view: &ClusterView, state: PortState, group: &[Probed<'_>]) 
     // If the client port answers at the same address, the address and its route are good.
     let is_host_reached = group.iter().all(|(_, probe)| probe.url.host() == probe.endpoint.host());
     let installation = view.installation();
-    let repair_name = "repair DNS or /etc/hosts on this host; etcd needs no restart";
+    let repair_name = "repair DNS or /etc/hosts on this host: etcd needs no restart";
     let check = match state {
         PortState::UnknownName => {
             return (format!("this host cannot resolve {hosts} (peer {names})"), repair_name.into());
@@ -187,18 +188,18 @@ fn describe_failure(view: &ClusterView, state: PortState, group: &[Probed<'_>]) 
         }
         PortState::Unreachable if !is_host_reached => {
             let next = format!("check that address, ip route, and the firewalls for the peer port {ports}");
-            return (format!("this host has no route to {hosts} (peer {names})"), next);
+            return (format!("this host has no route to {hosts} (peer {names})"), next.into());
         }
-        PortState::Timeout if !is_host_reached => format!("; check the address and route of {hosts}"),
-        PortState::Refused => installation.by_owner("; check --listen-peer-urls", "").into(),
-        PortState::Unreachable | PortState::Timeout | PortState::Open => String::new(),
+        PortState::Timeout if !is_host_reached => format!("check the address and route of {hosts}").into(),
+        PortState::Refused => installation.by_owner("check --listen-peer-urls".into(), NextStep::default()),
+        PortState::Unreachable | PortState::Timeout | PortState::Open => NextStep::default(),
     };
-    let open = format!("open the peer port {ports} in the firewalls between all members{check}");
+    let open = check.after(format!("open the peer port {ports} in the firewalls between all members"));
     if probed(view).iter().any(|(_, probe)| probe.is_own) && group.iter().all(|(_, probe)| !probe.is_guessed)
     {
         (format!("etcd runs on {names}, but the peer port is closed to this host ({state})"), open)
     } else {
         let line = format!("etcd runs on {names}, but the peer port seems closed ({state})");
-        (line, format!("{open}. To be sure, {}", installation.diagnose_advice("on a member, without flags")))
+        (line, open.then(installation.diagnose_advice("a member").only_if("to be sure")))
     }
 }

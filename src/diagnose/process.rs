@@ -2,6 +2,7 @@
 
 use super::FlapPolicy::DelayShowAndHide;
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
+use crate::model::next_step::NextStep;
 use crate::model::units::{percent, thousands};
 use crate::model::{Bytes, Severity};
 
@@ -96,7 +97,9 @@ fn slow_watchers(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         };
         if slow >= 100 && slow >= all / 4 {
             let line = format!("{}: {} of {} watchers are slow", m.label(), thousands(slow), thousands(all));
-            let next = "find the client that does not read its events: ss -tn shows a large Send-Q for it";
+            let next = NextStep::parse(
+                "find the client that does not read its events, by its large Send-Q $ ss -tn",
+            );
             let f = found.add(Severity::Warning, m.id, line, next);
             f.evidence.push("warning from 100 and a quarter on".into());
         }

@@ -91,21 +91,24 @@ fn pile_up(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     f.evidence.push(format!("note above 100,000, warning when nothing was compacted for {warns_after}"));
 }
 
-fn advise_on_compactions(input: &DiagnosisInput<'_>) -> String {
+fn advise_on_compactions(input: &DiagnosisInput<'_>) -> NextStep {
     let installation = input.view.installation();
     let set = |value| installation.flag_advice("auto-compaction-retention", value);
     match retention::configured(input) {
         Some(Retention::Revisions(_)) => {
-            format!("{} on each member: its mode counts revisions", set("10000"))
+            format!("{} everywhere: its mode counts revisions", set("10000")).into()
         }
         Some(Retention::Period(_)) => {
             "give the leader the auto-compaction of this member: only the leader compacts".into()
         }
         None if retention::has_api_server(input) => {
-            format!("find out why the API server stopped compacting, or {}", set("1h"))
+            NextStep::from("find out why the API server stopped compacting").then(format!("or {}", set("1h")))
         }
-        None if retention::has_flags(input) => format!("{}, unless a client should compact", set("1h")),
-        None => format!("auto-compaction may be off or keep too much: {}", set("1h")),
+        None if retention::has_flags(input) => {
+            format!("{}, unless a client should compact", set("1h")).into()
+        }
+        None => NextStep::from("check the settings: auto-compaction may be off or keep too much")
+            .then(format!("if so, {}", set("1h"))),
     }
 }
 

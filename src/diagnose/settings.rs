@@ -13,6 +13,7 @@ use itertools::Itertools;
 
 use super::FlapPolicy::{DelayShow, Immediate};
 use super::finding::MemberKey;
+use super::start_advice::DIAGNOSE_AGAIN;
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::local_etcd::LocalEtcd;
 use crate::model::next_step::NextStep;
@@ -137,15 +138,12 @@ pub(super) fn describe_cause(view: &ClusterView, etcd: &LocalEtcd) -> Option<(St
     let serves_stored_url = etcd.client_url.as_ref().is_some_and(|url| is_served(url, &listeners));
     // etcdtop has connected to the stored URL. With another directory, a restart could start an empty cluster.
     if pending.contains(&"listen-client-urls") && !serves_stored_url {
-        let first = if pending.iter().any(|name| name.ends_with("-dir")) {
-            "check that its new directory has the data that you want; then "
-        } else {
-            ""
-        };
-        let next = format!("{first}restart it, and run etcdtop diagnose again");
+        let mut next = NextStep::parse(DIAGNOSE_AGAIN).after("restart it");
+        if pending.iter().any(|name| name.ends_with("-dir")) {
+            next = next.after("check that its new directory has the data that you want");
+        }
         let is_reached = view.row_of(etcd)?.state.is_responding();
-        return (!is_reached)
-            .then(|| ("still runs with its former settings, at another URL".into(), next.into()));
+        return (!is_reached).then(|| ("still runs with its former settings, at another URL".into(), next));
     }
     identity::describe_new_address(view, etcd).or_else(|| tls::describe_peer_problem(view, etcd))
 }
@@ -180,7 +178,7 @@ impl ConfiguredMember<'_> {
         line: String,
         next: &str,
     ) {
-        let f = found.add(severity, self.row.id, line, next);
+        let f = found.add(severity, self.row.id, line, NextStep::parse(next));
         f.members = vec![MemberKey::of(self.row)];
         f.key.subject = names.first().map(ToString::to_string);
         f.evidence.extend(names.iter().map(|name| match self.settings.values.get(name) {
@@ -248,7 +246,7 @@ fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
         && !m.settings.values.keys().any(|name| name.ends_with("-urls"))
     {
         let line = format!("{name} has started before it was configured, and runs without its settings");
-        m.add(found, Severity::Warning, &names, line, "restart it, and run etcdtop diagnose again");
+        m.add(found, Severity::Warning, &names, line, "restart it; diagnose again $ etcdtop diagnose");
     } else if !names.is_empty() {
         let line = format!("{} of {name} changed after its start", describe_flags(&names));
         m.add(
@@ -280,7 +278,7 @@ fn unfit(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             && input.view.members.iter().filter(|other| other.name == m.row.name).count() > 1
         {
             let next =
-                "give each member its own name, and restart one at a time. Keep their data directories";
+                "give each member its own name, and restart one at a time, but keep their data directories";
             m.add(
                 found,
                 Severity::Note,

@@ -9,7 +9,7 @@ use super::thresholds::RECOVERY_TIME;
 use super::{Chart, DiagnosisInput, FindingCollector, FlapPolicy, MemberKey, Rule, RuleId, disk, log};
 use crate::model::cpu::{CpuShortage, cores};
 use crate::model::member::SLOW_AFTER;
-use crate::model::next_step::{Action, Means, NextStep};
+use crate::model::next_step::{Action, NextStep};
 use crate::model::units::{age, latency, thousands, time_between};
 use crate::model::{Bytes, MemberState, MemberView, MetricsSample, Role, Severity};
 use crate::poll::scrapes::{MIXIN_WINDOW, ScrapeWindow};
@@ -160,9 +160,9 @@ impl Bottleneck {
 
     fn remedy(self) -> NextStep {
         match self {
-            Self::Cpu(shortage) => shortage.remedy().into(),
+            Self::Cpu(shortage) => shortage.remedy(),
             Self::Swap(_) => "give it more memory, then turn off swap on its host".into(),
-            Self::Disk(_) => disk::REMEDY.into(),
+            Self::Disk(_) => NextStep::parse(disk::REMEDY),
             Self::RoundTrip(_) => {
                 "look for delay and packet loss between the members, with ping or mtr".into()
             }
@@ -208,20 +208,21 @@ pub(super) fn has_cause(input: &DiagnosisInput<'_>, m: &MemberView) -> bool {
 
 fn advise_without_cause(input: &DiagnosisInput<'_>, m: &MemberView) -> NextStep {
     let next = if input.view.can_host_tell_more(m) {
-        input.view.installation_of(m).diagnose_advice(format!("on the host of {}", m.label()))
+        input.view.installation_of(m).diagnose_advice(format!("the host of {}", m.label()))
     } else {
         input.view.installation_of(m).log_advice()
     };
     let next = log::slowest_range(input, m)
-        .map_or(next, |range| format!("start with its slowest request, for {range}"));
-    let values = describe_values(input, m).map(|values| format!(" ({values})")).unwrap_or_default();
-    format!("cause unknown{values}: {next}").into()
+        .map_or(next, |range| format!("start with its slowest request, for {range}").into());
+    match describe_values(input, m) {
+        Some(values) => next.then(format!("compare with its usual values: {values}")),
+        None => next,
+    }
+    .only_if("cause unknown")
 }
 
 fn advise_on(m: &MemberView, cause: Bottleneck) -> NextStep {
-    let remedy = cause.remedy();
-    let means = remedy.action().cloned().map_or(Means::Advice, Means::Action);
-    NextStep::new(format!("{remedy} ({}: {})", m.label(), cause.describe()), means)
+    cause.remedy().then(format!("check that this ends ({}: {})", m.label(), cause.describe()))
 }
 
 /// Returns the next step for delays on a member. The cause can also be on the leader, for which all members wait.
@@ -236,7 +237,7 @@ pub(super) fn advise_on_cluster(input: &DiagnosisInput<'_>) -> NextStep {
     let suspect = input.view.voters().find(|m| has_cause(input, m));
     match suspect.or(input.view.leader_view()) {
         Some(m) => advise(input, m),
-        None => input.view.installation().log_advice().into(),
+        None => input.view.installation().log_advice(),
     }
 }
 
@@ -255,7 +256,7 @@ fn member_slow(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         let Some(symptom) = slow_status(input, m).or_else(|| many_delays(input, m)) else { continue };
         let cause = Bottleneck::find(input, m);
         let (reason, next) = match cause {
-            Some(cause @ Bottleneck::Reads(_)) => (cause.describe(), advise_on_reads(input, m, cause).into()),
+            Some(cause @ Bottleneck::Reads(_)) => (cause.describe(), advise_on_reads(input, m, cause)),
             Some(cause) => (cause.describe(), cause.remedy()),
             None => (symptom.clone(), advise(input, m)),
         };
@@ -269,9 +270,11 @@ fn member_slow(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn advise_on_reads(input: &DiagnosisInput<'_>, m: &MemberView, reads: Bottleneck) -> String {
-    let range = log::slowest_range(input, m).map(|range| format!("; the slowest request is for {range}"));
-    format!("{}{}", reads.remedy(), range.unwrap_or_default())
+fn advise_on_reads(input: &DiagnosisInput<'_>, m: &MemberView, reads: Bottleneck) -> NextStep {
+    match log::slowest_range(input, m) {
+        Some(range) => reads.remedy().then(format!("start with the slowest request, for {range}")),
+        None => reads.remedy(),
+    }
 }
 
 fn large_reads(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
@@ -280,7 +283,7 @@ fn large_reads(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             input.undisturbed_window(m, SPAN).and_then(Bottleneck::of_clients)
         {
             let advice = advise_on_reads(input, m, reads);
-            let next = format!("normal while a backup runs or a client starts; otherwise {advice}");
+            let next = advice.only_if("otherwise").after("do nothing while a backup runs or a client starts");
             found.add(Severity::Note, m.id, format!("{}: {}", m.label(), reads.describe()), next);
         }
     }

@@ -221,15 +221,14 @@ fn explain_no_space(input: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> Option<(
         return None;
     }
     if let Some(keys) = live_keys::find(input, in_use) {
-        let recover = NextStep::with_action(
-            "compact, defragment and disarm; then delete keys or raise the quota",
-            Action::Recover,
-        );
+        let recover = NextStep::with_action("compact, defragment and disarm", Action::Recover)
+            .then("then delete keys or raise the quota");
         return Some((keys.cause, if share < FULL_IN_USE { recover } else { keys.next }));
     }
     let LongRetention { cause, remedy } = retention::find(input)?;
-    let next = format!("compact, defragment and disarm; then {remedy}");
-    Some((format!("{cause}, which is too much"), NextStep::with_action(next, Action::Recover)))
+    let next = NextStep::with_action("compact, defragment and disarm", Action::Recover)
+        .then(format!("then {remedy}"));
+    Some((format!("{cause}, which is too much"), next))
 }
 
 /// Returns a text such as `m1: db 1.45 GiB, 45 MiB in use, quota 2.00 GiB`.
@@ -260,7 +259,7 @@ fn quota_use<'a>(input: &DiagnosisInput<'a>) -> Vec<QuotaUse<'a>> {
 /// free pages, old revisions, or live keys.
 fn advise_on_space(input: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> NextStep {
     if let Some(next) = input.view.advise_larger_quota(full.size) {
-        return next.into();
+        return next;
     }
     let in_use = full.member.in_use().unwrap_or(full.size);
     if in_use.share_of(full.quota) < FULL_IN_USE {
@@ -269,16 +268,13 @@ fn advise_on_space(input: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> NextStep 
     }
     if live_keys::find(input, in_use).is_some() {
         let next = "live keys fill it: raise the quota, or delete keys before you compact and defragment";
-        return input.view.quota_advice(next).into();
+        return input.view.quota_advice(next);
     }
+    let compact = NextStep::with_action("compact, then defragment", super::revisions::compaction(input));
     if let Some(LongRetention { cause, remedy }) = retention::find(input) {
-        return NextStep::with_action(
-            format!("compact, then defragment; {cause}, so {remedy}"),
-            super::revisions::compaction(input),
-        );
+        return compact.then(format!("keep fewer revisions: {cause}")).then(remedy);
     }
-    let text = "compact, then defragment; if that frees little, delete keys or raise the quota";
-    NextStep::with_action(input.view.quota_advice(text), super::revisions::compaction(input))
+    input.view.quota_advice(compact.then("if that frees little, delete keys or raise the quota"))
 }
 
 /// One finding for all members, because they hold the same data.
@@ -345,7 +341,7 @@ fn quota_large(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let (line, next) = match quota {
         Some(quota) => (
             format!("{name}: quota {quota} is above {SUGGESTED}, the maximum that etcd suggests{others}"),
-            "lower it if possible; otherwise test how long a restart and a restore take",
+            "lower it if possible, or test how long a restart and a restore take",
         ),
         None => (
             format!("{name}: no quota, so the db may grow until the disk is full{others}"),
@@ -365,8 +361,8 @@ fn quota_soon(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let others = others(&soon, |(m, _)| m.label());
     let when = format!("in about {} at {} ({} confidence)", age(f.full_in), f.describe_rate(), f.confidence);
     let line = format!("{}: db reaches its quota {when}{others}", m.label());
-    let next =
-        NextStep::with_action("see who writes so much; compact if no other client does", Action::ShowWriters);
+    let next = NextStep::with_action("see who writes so much", Action::ShowWriters)
+        .then("compact if no other client does");
     let finding = found.add(Severity::Warning, None, line, next);
 
     finding.evidence.extend(soon.iter().map(|(m, f)| format!("{}: {}", m.label(), f.describe())));
@@ -479,7 +475,7 @@ fn contradiction(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for (m, size) in sizes(input) {
         if let Some(in_use) = m.in_use().filter(|b| *b > size) {
             let line = format!("{} reports {in_use} in use, but a db size of {size}", m.label());
-            let next = "do not rely on its sizes; check the file on its disk";
+            let next = "do not rely on its sizes: check the file on its disk";
             found.add(Severity::Warning, m.id, line, next);
         }
     }

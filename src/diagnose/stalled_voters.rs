@@ -2,6 +2,7 @@
 
 use super::slowness::{self, ELECTION_TIMEOUT};
 use super::{DiagnosisInput, Finding, MemberKey, RuleId, disk, log};
+use crate::model::next_step::NextStep;
 use crate::model::{MemberState, MemberView};
 
 fn is_stalled(input: &DiagnosisInput<'_>, m: &MemberView) -> bool {
@@ -30,10 +31,9 @@ pub(super) fn add_to(finding: &mut Finding, input: &DiagnosisInput<'_>) {
         && let Some(name) = guess_slow_disk(input, &affected).map(MemberView::label)
     {
         finding.clues = vec![format!("a slow disk (a guess, from the slow writes of {name})")];
-        finding.next = format!(
-            "probably a slow disk ({name} has one): check with iostat -x 1; give etcd an SSD of its own"
-        )
-        .into();
+        finding.next =
+            NextStep::shell(format!("probably a slow disk ({name} has one): check it"), "iostat -x 1")
+                .then("give etcd an SSD of its own");
     }
 }
 

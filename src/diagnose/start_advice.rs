@@ -11,8 +11,10 @@ use crate::model::next_step::{Means, NextStep};
 use crate::model::text::quoted_path;
 use crate::model::{ClusterView, Endpoint};
 
+pub(super) const DIAGNOSE_AGAIN: &str = "diagnose again $ etcdtop diagnose";
+
 /// Returns the cause and the next step. etcd 3.4 leaves the error of the system out of some messages.
-pub(super) fn describe_denied_file(etcd: &LocalEtcd, error: &LogError) -> Option<(String, String)> {
+pub(super) fn describe_denied_file(etcd: &LocalEtcd, error: &LogError) -> Option<(String, NextStep)> {
     let DeniedFile { user, path, owner, mode, repair } = etcd.denied_file.as_ref()?;
     let is_cause = match error.known {
         Some(Cause::NoPermission | Cause::FileError) => true,
@@ -22,13 +24,13 @@ pub(super) fn describe_denied_file(etcd: &LocalEtcd, error: &LogError) -> Option
     is_cause.then(|| {
         (
             format!("its user {user} may not use {path} (owner {owner}, mode {mode:o})"),
-            format!("{repair}; then {}", etcd.installation.start_advice()),
+            repair.clone().then(etcd.installation.start_advice()),
         )
     })
 }
 
 /// The image can have a file too, so only the log proves that one is missing.
-pub(super) fn describe_unmounted_file(etcd: &LocalEtcd, error: &LogError) -> Option<(String, String)> {
+pub(super) fn describe_unmounted_file(etcd: &LocalEtcd, error: &LogError) -> Option<(String, NextStep)> {
     let files = &etcd.unmounted_files;
     let file =
         files.iter().find(|f| error.quote.raw().contains(&format!(" {}: no such file", f.path.display())))?;
@@ -59,35 +61,37 @@ pub(super) fn ask_other_hosts(view: &ClusterView, etcd: &LocalEtcd) -> Option<Ne
 }
 
 /// Adapts the general advice for a logged error. The error can be of an earlier run, and the user may have repaired its cause since.
-pub(super) fn fit_to_host(advice: String, etcd: &LocalEtcd, cause: Cause, quote: &str) -> String {
+pub(super) fn fit_to_host(advice: NextStep, etcd: &LocalEtcd, cause: Cause, quote: &str) -> NextStep {
     let (advice, may_be_repaired) = match cause {
         Cause::DiskFull => {
             (etcd.advise_on_restore_directory().unwrap_or(advice), etcd.disk_free >= Some(WAL_SEGMENT))
         }
         // The program that has the port or the lock now may be the new etcd.
         Cause::PortInUse | Cause::DataInUse => {
-            (with_setting_places(&advice, etcd, cause, quote), etcd.holder.is_none())
+            (with_setting_places(advice, etcd, cause, quote), etcd.holder.is_none())
         }
         Cause::QuotaFull => (etcd.installation.no_space_exit_advice().unwrap_or(advice), false),
-        _ => (with_setting_places(&advice, etcd, cause, quote), false),
+        _ => (with_setting_places(advice, etcd, cause, quote), false),
     };
     if may_be_repaired && etcd.has_process {
-        return format!("a new etcd is starting: run diagnose again in 10 s. If the error stays, {advice}");
+        return advice
+            .only_if("if the error stays")
+            .after("a new etcd is starting: run diagnose again in 10 s");
     }
     advice
 }
 
 /// Writes each flag as the user has written it, and adds the files to edit.
-fn with_setting_places(advice: &str, etcd: &LocalEtcd, cause: Cause, quote: &str) -> String {
+fn with_setting_places(advice: NextStep, etcd: &LocalEtcd, cause: Cause, quote: &str) -> NextStep {
     let places = &etcd.setting_places;
     let mut files = Vec::new();
-    let respell = |word: &str| {
+    let mut respell = |word: &str| {
         let flag = word.trim_end_matches([',', ';', ')', '.']);
         let place = places.iter().find(|place| flag.strip_prefix("--") == Some(&place.name));
         files.extend(place.map(|place| &place.file));
         place.map_or_else(|| word.into(), |place| word.replace(flag, &place.spelling.printable()))
     };
-    let advice = advice.split(' ').map(respell).join(" ");
+    let advice = advice.map_texts(|text| text.split(' ').map(&mut respell).join(" "));
     let is_of_settings = matches!(cause.row().remedy, Remedy::Flags(..))
         || matches!(
             cause,
@@ -103,7 +107,8 @@ fn with_setting_places(advice: &str, etcd: &LocalEtcd, cause: Cause, quote: &str
     if files.is_empty() {
         return advice;
     }
-    format!("{advice} (in {})", files.iter().map(ToString::to_string).unique().join(", "))
+    advice
+        .then(format!("find these settings in {}", files.iter().map(ToString::to_string).unique().join(", ")))
 }
 
 #[cfg(test)]
@@ -124,7 +129,7 @@ mod tests {
             (Cause::UnknownFlag, true, None, false),
         ] {
             let etcd = LocalEtcd { has_process, disk_free, ..LocalEtcd::default() };
-            let advice = fit_to_host("repair it".into(), &etcd, cause, "");
+            let advice = fit_to_host("repair it".into(), &etcd, cause, "").to_string();
             assert_eq!(advice.starts_with("a new etcd is starting"), waits, "{cause:?}: {advice}");
         }
     }
@@ -133,7 +138,7 @@ mod tests {
     fn only_a_built_in_etcd_runs_alone_after_an_exit_with_nospace() {
         let advise = |kind: InstallationKind| {
             let etcd = LocalEtcd { installation: kind.into(), ..LocalEtcd::default() };
-            fit_to_host("repair it".into(), &etcd, Cause::QuotaFull, "")
+            fit_to_host("repair it".into(), &etcd, Cause::QuotaFull, "").to_string()
         };
         assert!(
             advise(InstallationKind::K3s)

@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use super::FlapPolicy::DelayShow;
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::messages::Cause;
+use crate::model::next_step::NextStep;
 use crate::model::totals::{ProcessTotals, Quantity, TimedValue};
 use crate::model::units::{age, thousands, time_between};
 use crate::model::{MemberView, Severity};
@@ -45,11 +46,11 @@ struct CounterRow {
     /// Events that are normal for each start of a member, and for each move of the leader.
     per_start: u64,
     per_defragmentation: u64,
+    /// See [`NextStep::parse`].
     next: &'static str,
 }
 
-const DISK: &str =
-    "its disk stalls at times: look for backups and other jobs on that disk, or give etcd its own SSD";
+const DISK: &str = "its disk stalls at times: look for backups and other jobs on that disk; if there are none, give etcd its own SSD";
 
 /// A cause comes before its effects. The first row that applies gives the next step.
 const COUNTERS: &[CounterRow] = &[
@@ -81,7 +82,7 @@ const COUNTERS: &[CounterRow] = &[
         warning: Some(500),
         per_start: 10,
         per_defragmentation: 20,
-        next: "its disk or its CPU probably stalls at times: compare the times in its log with the jobs on its host",
+        next: "its disk or its CPU probably stalls at times: compare its log with the jobs on its host",
     },
     CounterRow {
         quantity: Quantity::FailedTransfers,
@@ -131,7 +132,7 @@ const COUNTERS: &[CounterRow] = &[
         warning: None,
         per_start: 20,
         per_defragmentation: 10,
-        next: "search its log for \"/health\": it names the reason; a liveness probe that fails restarts etcd",
+        next: "search its log for \"/health\": it names the reason; correct that, because a liveness probe that fails restarts etcd",
     },
     CounterRow {
         quantity: Quantity::FailedProposals,
@@ -309,7 +310,7 @@ fn past_trouble(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             line = format!("{line}, {part}");
         }
     }
-    let f = found.add(worst.severity, m.id, line + &end, worst.row.next);
+    let f = found.add(worst.severity, m.id, line + &end, NextStep::parse(worst.row.next));
     f.cause = Some(worst.row.cause);
     f.evidence.extend(all.iter().map(|(m, high)| format!("{}: {}", m.label(), high.describe(now))));
     let warning = worst.row.warning.map(|count| format!(", warning from {count}")).unwrap_or_default();

@@ -15,7 +15,7 @@ use super::{DiagnosisInput, Finding, LatestSnapshot, RuleId, findings};
 use crate::model::host::HostValue;
 use crate::model::known_defects::{Release, UPGRADE_TO_3_6, defects_of, is_supported, last_fix_for};
 use crate::model::member::join_labels;
-use crate::model::next_step::{Action, NextStep, Reader};
+use crate::model::next_step::{Action, Means, NextStep};
 use crate::model::upgrade::{
     LocalMember, MinorVersion, UpgradeCheck, UpgradeFinding, V3_5, V3_7, cluster_version, downgrade_target,
     minor_of, release_of,
@@ -38,7 +38,10 @@ pub struct UpgradeEvidence {
 }
 
 fn add_finding(check: &mut UpgradeCheck, view: &ClusterView, f: Finding) {
-    check.add(f.key.rule.as_str(), f.severity, f.line, f.next.print(Reader::Shell, &view.connection));
+    let steps = f.next.steps().iter().map(|step| {
+        NextStep::new(step.sentence(), step.command(&view.connection).map_or(Means::Advice, Means::Shell))
+    });
+    check.add(f.key.rule.as_str(), f.severity, f.line, steps.fold(NextStep::default(), NextStep::then));
 }
 
 /// The minor version after that of the oldest member. `None` if no member has reported a version.
@@ -137,14 +140,16 @@ fn check_versions(
         let required = [MIN_3_5, MIN_3_6].into_iter().find(|r| MinorVersion::from(*r).next() == target);
         if minor > target {
             let line = format!("{subject} is newer than {target}");
-            let next = format!(
-                "correct --to. To go back to {target}, follow https://etcd.io/docs/latest/downgrades/"
-            );
+            let next = NextStep::shell(
+                format!("to go back to {target}, follow the manual"),
+                "https://etcd.io/docs/latest/downgrades/",
+            )
+            .after("correct --to");
             check.add("version_too_new", Severity::Critical, line, next);
         } else if minor.next() < target {
             let line = format!("{subject} cannot skip a minor version");
             let command = view.connection.etcdtop(&format!("upgrade-check --to {}", minor.next()));
-            let next = format!("upgrade to {} first: {command}", minor.next());
+            let next = NextStep::shell(format!("upgrade to {} first", minor.next()), command);
             check.add("version_skipped", Severity::Critical, line, next);
         } else if let Some(required) = required.filter(|required| release < *required) {
             // From 3.5.26 on, only the tools for v2 data are missing.
@@ -175,7 +180,7 @@ fn add_release_notes(check: &mut UpgradeCheck, view: &ClusterView) {
                     "etcd {release} has known defects; {fixed} has all fixes for this minor version"
                 ),
                 evidence: defects_of(release).map(|d| d.describe(release)).collect(),
-                next: format!("update to the newest {} patch release", MinorVersion::from(release)),
+                next: format!("update to the newest {} patch release", MinorVersion::from(release)).into(),
             });
         }
         if !is_supported(release, view.at) {
@@ -196,10 +201,11 @@ fn check_cluster_version(check: &mut UpgradeCheck, view: &ClusterView, target: M
             let severity = if target > oldest { Severity::Critical } else { Severity::Warning };
             let line =
                 format!("the cluster version is still {version}, so the upgrade to {oldest} is not complete");
-            let next = format!(
-                "wait some seconds. If it stays so, start or remove each member that is down, also a learner: {}",
-                view.connection.etcdtop("member list")
-            );
+            let next = NextStep::shell(
+                "if it stays so, start or remove each member that is down, also a learner",
+                view.connection.etcdtop("member list"),
+            )
+            .after("wait some seconds");
             check.add("cluster_version_old", severity, line, next);
         }
         Some(_) => {}

@@ -64,7 +64,7 @@ fn versions_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 }
 
 /// `None` if the versions do not show which members are older.
-fn next_upgrade_step(view: &ClusterView) -> Option<String> {
+fn next_upgrade_step(view: &ClusterView) -> Option<NextStep> {
     let releases = || view.members.iter().filter_map(release_of);
     let (oldest, newest) = (releases().min()?, releases().max()?);
     let left = members_below(view, newest);
@@ -79,7 +79,7 @@ fn next_upgrade_step(view: &ClusterView) -> Option<String> {
     } else {
         format!("upgrade {} next", next.label())
     };
-    Some(format!("{step}; left: {}", describe_order(view, &left)))
+    Some(NextStep::from(step).then(format!("keep this order: {}", describe_order(view, &left))))
 }
 
 fn version_of_each(input: &DiagnosisInput<'_>) -> impl Iterator<Item = String> {
@@ -105,7 +105,7 @@ fn version_known_bad(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         let next = if input.hashes.is_some_and(HashCheck::all_same) {
             update.into()
         } else {
-            NextStep::with_action(format!("compare the data, then {update}"), Action::HashCheck)
+            NextStep::with_action("compare the data", Action::HashCheck).then(format!("then {update}"))
         };
         let f = found.add(Severity::Warning, None, format!("etcd {version}: {}", defect.what), next);
         f.key.subject = Some(version.to_string());
@@ -121,10 +121,8 @@ fn downgrade_target(input: &DiagnosisInput<'_>) -> Option<String> {
 fn downgrade(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     if let Some(target) = downgrade_target(input) {
         let line = format!("a downgrade to {target} is in progress");
-        let next = NextStep::new(
-            "finish it, one member at a time, or cancel it",
-            Means::Etcdctl("downgrade cancel".into()),
-        );
+        let next = NextStep::new("or cancel it", Means::Etcdctl("downgrade cancel".into()))
+            .after("finish it, one member at a time");
         found.add(Severity::Warning, None, line, next).evidence.extend(version_of_each(input));
     }
 }

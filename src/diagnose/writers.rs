@@ -128,14 +128,14 @@ impl<'a> Culprit<'a> {
         let has_client = self.counts.main_writers().any(|name| !is_control_plane(name.raw()));
         match self.name() {
             Some(name) if is_control_plane(name) => {
-                "do not stop it; find what changes these objects or makes them fail"
+                "do not stop it, but find what changes these objects or makes them fail"
             }
             Some(_) => advice,
             None if self.writer.is_some() || self.counts.unknown_cause().is_some() => {
                 "find the client in the audit log of the API server"
             }
             None if has_client => {
-                "read the logs of these writers; parts of Kubernetes usually only react to the others"
+                "read the logs of these writers: parts of Kubernetes usually only react to the others"
             }
             None => "find the client of the most written keys",
         }
@@ -204,7 +204,7 @@ fn dominant_writer(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             None => is_resource(culprit.resource, "events") || is_resource(culprit.resource, "leases"),
         };
         if !is_expected && fight_of(report, &culprit).is_none() {
-            let next = culprit.next_step("read its log; stop it if it is in a loop");
+            let next = culprit.next_step("read its log, and stop it if it is in a loop");
             found.add(Severity::Note, None, culprit.describe(&part, ["makes", "go"]), next).key.subject =
                 (position > 0).then(|| "bytes".into());
         }
@@ -220,7 +220,8 @@ fn filled_by_writer(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let part = percent(size.share_of(report.total.bytes));
     let part = format!("{part} of the kept bytes ({size}){}", measured(input, report.at));
     let mut line = culprit.describe(&part, ["wrote", "went"]);
-    let mut next = culprit.next_step("read its log; if it is in a loop, stop it before you disarm the alarm");
+    let mut next =
+        culprit.next_step("read its log, and if it is in a loop, stop it before you disarm the alarm");
     if let Some((key, counts)) = fight_of(report, &culprit) {
         line += &format!("; {}", describe_fight(key, counts));
         next = END_FIGHT;

@@ -11,6 +11,7 @@ use super::inspect::EtcdSetup;
 use super::unit::{unit_user, unit_values};
 use crate::model::installation::InstallationKind;
 use crate::model::local_etcd::DeniedFile;
+use crate::model::next_step::NextStep;
 use crate::model::text::{quoted_path, shell_quoted};
 
 const READ: u32 = 4;
@@ -32,7 +33,7 @@ impl ServiceAccount {
     }
 
     /// Returns the files that this user needs for `path` and may not use, each with its repair.
-    fn check(&self, path: &Path, access: u32, is_tree: bool) -> Vec<(PathBuf, String)> {
+    fn check(&self, path: &Path, access: u32, is_tree: bool) -> Vec<(PathBuf, NextStep)> {
         // With a link of its own, the user of etcd could have root give it any file.
         if path.ancestors().any(|p| p.symlink_metadata().is_ok_and(|s| s.is_symlink() && s.uid() != 0)) {
             return Vec::new();
@@ -47,21 +48,30 @@ impl ServiceAccount {
             !has_etcd_in_path(&path) && (access == READ || may_have_other_files(&path))
         };
         let relocate = if access == READ {
-            format!(
-                "copy {target} to a directory of etcd, give the copy to {user}, and put its path in the settings"
-            )
+            NextStep::from(format!("copy {target} to a directory of etcd"))
+                .then(format!("give the copy to {user}, and put its path in the settings"))
         } else {
-            format!(
-                "move only etcd's files (the directory member, or the WAL files) from {target} to a new directory, give that and its contents to {user}, and put its path in the settings"
-            )
+            NextStep::from(format!("move only etcd's files (the directory member, or the WAL files) from {target} to a new directory")).then(format!("give that and its contents to {user}, and put its path in the settings"))
         };
         if let Some(shared) = closed.clone().find(|p| !has_etcd_in_path(p)) {
             return vec![(shared.to_owned(), relocate)];
         }
-        let mut found = closed.map(|p| (p.to_owned(), format!("chmod a+x {}", quoted_path(p)))).collect_vec();
+        let mut found = closed
+            .map(|p| {
+                (
+                    p.to_owned(),
+                    NextStep::shell("let etcd enter the directory", format!("chmod a+x {}", quoted_path(p))),
+                )
+            })
+            .collect_vec();
         if !is_tree && access != READ && path.try_exists().is_ok_and(|exists| !exists) {
             let parent = path.ancestors().find(|p| p.exists()).filter(|p| denied(p, WRITE).is_some());
-            found.extend(parent.map(|p| (p.to_owned(), format!("install -d -m 700 -o {user} {target}"))));
+            found.extend(parent.map(|p| {
+                (
+                    p.to_owned(),
+                    NextStep::shell("create the directory", format!("install -d -m 700 -o {user} {target}")),
+                )
+            }));
         }
         let below =
             entries(&path).filter(|p| is_tree && is_data_of_etcd(p)).flat_map(|p| entries(&p).chain([p]));
@@ -77,7 +87,7 @@ impl ServiceAccount {
             } else {
                 format!("chown {flag}{user}:")
             };
-            found.push((file, format!("{change} {target}")));
+            found.push((file, NextStep::shell("give etcd access", format!("{change} {target}"))));
         }
         found
     }
@@ -138,7 +148,11 @@ impl HostFiles {
             path: quoted_path(file).into(),
             owner: rows(&passwd).find(|row| row.2 == uid).map_or(uid.as_str(), |row| row.0).into(),
             mode: stat.mode() & 0o777,
-            repair: found.iter().map(|(_, command)| command).unique().join("; "),
+            repair: found
+                .iter()
+                .map(|(_, step)| step.clone())
+                .unique_by(ToString::to_string)
+                .fold(NextStep::default(), NextStep::then),
         })
     }
 }
@@ -165,9 +179,16 @@ mod tests {
         root
     }
 
+    fn command_or_text(next: &NextStep) -> String {
+        let first = &next.steps()[0];
+        first
+            .command(&crate::model::next_step::ConnectionFlags::default())
+            .unwrap_or_else(|| first.sentence())
+    }
+
     fn repair_for_stranger(path: &Path, access: u32, is_tree: bool) -> String {
         let account = ServiceAccount { name: "etcd".into(), uid: u32::MAX, groups: Vec::new() };
-        account.check(path, access, is_tree).iter().map(|f| &f.1).unique().join("; ")
+        account.check(path, access, is_tree).iter().map(|f| command_or_text(&f.1)).unique().join("; ")
     }
 
     #[test]
@@ -224,7 +245,12 @@ mod tests {
         ] {
             let account = ServiceAccount { name: "etcd".into(), uid: stat.uid() + other, groups };
             let found = account.check(&root.join(name), access, name.is_empty());
-            let text = found.iter().filter(|f| f.0.starts_with(&root)).map(|f| &f.1).unique().join("; ");
+            let text = found
+                .iter()
+                .filter(|f| f.0.starts_with(&root))
+                .map(|f| command_or_text(&f.1))
+                .unique()
+                .join("; ");
             assert_eq!(text.replace(root.to_str().unwrap(), "D").trim_end_matches('/'), expected);
         }
     }

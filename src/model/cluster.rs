@@ -12,7 +12,7 @@ use super::endpoint::Endpoint;
 use super::ids::{Bytes, ClusterId, MemberId, RaftIndex, Revision, Term};
 use super::local_etcd::LocalEtcd;
 use super::member::{MemberState, MemberView, Quota, Role, join_labels};
-use super::next_step::ConnectionFlags;
+use super::next_step::{ConnectionFlags, NextStep};
 use super::peer_probe::PeerProbe;
 use super::pods::PodReport;
 use super::status::{Alarm, AlarmKind};
@@ -227,13 +227,13 @@ impl ClusterView {
     }
 
     /// Returns the next step for endpoints of several clusters.
-    pub(crate) fn other_cluster_advice(&self) -> String {
+    pub(crate) fn other_cluster_advice(&self) -> NextStep {
         let has_same_id = |c: &Conflict| matches!(c, Conflict::OtherCluster { cluster_id, .. } if Some(*cluster_id) == self.cluster_id);
         if self.member_count() == 1 && self.conflicts.iter().any(has_same_id) {
-            let diagnose = self.installation().diagnose_advice("on each host");
-            format!(
-                "each etcd has started alone, and has its own data. If they should be one cluster, {diagnose}"
-            )
+            let diagnose = self.installation().diagnose_advice("each host");
+            diagnose
+                .only_if("if they should be one cluster")
+                .after("keep all data: each etcd has started alone, and has its own data")
         } else {
             "use the endpoints of one cluster".into()
         }
@@ -453,13 +453,13 @@ impl ClusterView {
     }
 
     /// Advises to raise quotas that are smaller than others, unless a file of this size fills 80% of the largest one too.
-    pub(crate) fn advise_larger_quota(&self, size: Bytes) -> Option<String> {
+    pub(crate) fn advise_larger_quota(&self, size: Bytes) -> Option<NextStep> {
         let largest = self.responding().filter_map(|m| m.quota().bytes()).max()?;
         let smaller = self.responding().filter(|m| m.quota().bytes().is_some_and(|quota| quota < largest));
         let names = join_labels(smaller);
         let advice =
             format!("set --quota-backend-bytes of {names} to {largest} as on the others, and restart it");
-        (size.share_of(largest) < 0.8).then(|| self.quota_advice(&advice))
+        (size.share_of(largest) < 0.8).then(|| self.quota_advice(advice))
     }
 
     /// Returns whether any row has a `Status` response, however old.

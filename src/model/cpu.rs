@@ -3,6 +3,7 @@
 use itertools::Itertools;
 
 use super::host::HostValue;
+use super::next_step::NextStep;
 use super::units::percent;
 
 /// From the alert `CPUThrottlingHigh` of Kubernetes.
@@ -57,12 +58,12 @@ impl CpuShortage {
         }
     }
 
-    pub const fn remedy(self) -> &'static str {
-        match self {
+    pub fn remedy(self) -> NextStep {
+        NextStep::parse(match self {
             Self::Throttled(_) => "raise or remove the CPU limit of etcd",
             Self::Stolen(_) => "give its virtual machine CPUs that it does not share",
-            Self::BusyHost(_) => "find the busy programs on its host with top; move them away, or add CPUs",
-        }
+            Self::BusyHost(_) => "find the busy programs on its host $ top; move them away, or add CPUs",
+        })
     }
 }
 

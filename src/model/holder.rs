@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::UntrustedText;
 use super::messages::Cause;
+use super::next_step::NextStep;
 
 /// A process that has a port or a lock that etcd needs.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,15 +30,17 @@ pub enum ProcessState {
 }
 
 impl Holder {
-    /// Returns the words of a next step. Another program may be important, so the user must look at it first.
-    pub(crate) fn advice(&self) -> String {
+    /// Another program may be important, so the user must look at it first.
+    pub(crate) fn advice(&self) -> NextStep {
         let pid = self.pid;
         match (self.state, self.name.raw()) {
-            (ProcessState::WaitsForIo, _) => format!("look for disk errors in dmesg, and stop process {pid}"),
-            (ProcessState::Suspended, "etcd") => {
-                format!("end that old etcd with kill -9 {pid} (its data stays)")
+            (ProcessState::WaitsForIo, _) => {
+                NextStep::shell("look for disk errors", "dmesg").then(format!("stop process {pid}"))
             }
-            _ => format!("see what it is with ps -fp {pid}, and stop it"),
+            (ProcessState::Suspended, "etcd") => {
+                NextStep::shell("end that old etcd, which keeps its data", format!("kill -9 {pid}"))
+            }
+            _ => NextStep::shell("see what it is", format!("ps -fp {pid}")).then("stop it"),
         }
     }
 }

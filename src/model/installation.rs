@@ -24,6 +24,7 @@ pub use self::manuals::{Manual, Procedure};
 pub use self::pods::ClusterStateSource;
 pub use self::row::{Guide, InstallationRow, Repairs};
 use super::local_etcd::LocalContainer;
+use super::next_step::NextStep;
 use super::text::{printable, quoted_path, shell_quoted};
 use super::{ClusterView, Endpoint, MemberView};
 
@@ -188,6 +189,11 @@ impl Installation {
         value.map(shell_quoted)
     }
 
+    /// Returns the steps of a text in the notation of [`NextStep::parse`]. See [`Self::fill`].
+    pub fn steps(&self, steps: &str, values: &[(&str, &str)]) -> NextStep {
+        NextStep::parse(steps).map_texts(|text| self.fill(text, values))
+    }
+
     /// Returns the lines of a guide. See [`Self::fill`].
     pub fn guide(&self, guide: Guide, values: &[(&str, &str)]) -> Vec<String> {
         guide.iter().map(|line| self.fill(line, values)).collect()
@@ -204,20 +210,20 @@ impl Installation {
         Self { is_manifest_moved: self.row().check_kubelet.is_some(), ..self.clone() }
     }
 
-    /// Returns the words of a next step that stops etcd, so that it stays stopped.
-    pub fn stop_advice(&self) -> String {
-        if self.is_manifest_moved { "leave etcd stopped".into() } else { self.fill(self.row().stop, &[]) }
+    /// Returns the step that stops etcd, so that it stays stopped.
+    pub fn stop_advice(&self) -> NextStep {
+        if self.is_manifest_moved { "leave etcd stopped".into() } else { self.steps(self.row().stop, &[]) }
     }
 
-    /// Returns the words of a next step that gets etcd started.
-    pub fn start_advice(&self) -> String {
+    /// Returns the step that gets etcd started.
+    pub fn start_advice(&self) -> NextStep {
         let check = self.row().check_kubelet.filter(|_| !self.is_manifest_moved);
-        self.fill(check.unwrap_or(self.row().start), &[])
+        self.steps(check.unwrap_or(self.row().start), &[])
     }
 
-    /// Returns the words of a next step that shows etcd's log.
-    pub fn log_advice(&self) -> String {
-        self.fill(self.row().read_log, &[])
+    /// Returns the step that shows etcd's log.
+    pub fn log_advice(&self) -> NextStep {
+        self.steps(self.row().read_log, &[])
     }
 }
 

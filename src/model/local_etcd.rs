@@ -13,6 +13,7 @@ use super::installation::container::ContainerProblem;
 use super::installation::supervisor::SupervisorReport;
 use super::log::LogReport;
 use super::member::MemberView;
+use super::next_step::NextStep;
 use super::repair::RepairEvidence;
 use super::settings::{SettingsReport, covers};
 use super::text::{UntrustedText, quoted_path};
@@ -89,7 +90,7 @@ pub struct DeniedFile {
     pub owner: UntrustedText,
     pub mode: u32,
     /// The commands or steps for all such files.
-    pub repair: String,
+    pub repair: NextStep,
 }
 
 /// A setting has the path of a file on the host, and the container of etcd has no mount at that path.
@@ -253,12 +254,11 @@ impl LocalEtcd {
     }
 
     /// Returns the next step for a full data disk. `None` unless a restore has left files there.
-    pub fn advise_on_restore_directory(&self) -> Option<String> {
+    pub fn advise_on_restore_directory(&self) -> Option<NextStep> {
         let (path, size) = self.restore_directories.iter().max_by_key(|(_, size)| *size)?;
         let path = quoted_path(path);
-        Some(format!(
-            "move {path} ({size}, left by a restore) to another disk, or enlarge this one; delete nothing in member/"
-        ))
+        let text = format!("move {path} ({size}, left by a restore) to another disk, or enlarge this one");
+        Some(NextStep::from(text).then("delete nothing in member/"))
     }
 }
 

@@ -127,65 +127,13 @@ impl ConnectionFlags {
 
 /// Whether a message has a command with connection flags or `sudo`.
 pub(crate) fn has_connection_flags(text: &str) -> bool {
-    replace_connection_flags(text, "") != text
-}
-
-/// Removes `sudo`, the variables and the connection flags from the commands in a message. A command that had any of them gets
-/// `replacement` before its arguments. `replacement` is empty or ends with a space.
-pub(crate) fn replace_connection_flags(text: &str, replacement: &str) -> String {
-    let ends_with_program = |text: &str| text.ends_with("etcdtop ") || text.ends_with("etcdctl ");
-    let mut out = String::new();
-    let mut rest = text;
-    let mut has_removed = false;
-    while !rest.is_empty() {
-        let is_flag = rest.starts_with("--") && (ends_with_program(&out) || out.ends_with("kubectl "));
-        let (word, after) = rest.split_at(rest.find(' ').map_or(rest.len(), |space| space + 1));
-        if word.contains('=') && (is_flag || word.starts_with("ETCDCTL_")) {
-            (rest, has_removed) = (after_quoted_word(rest), true);
-        } else if let Some(before) = word.strip_suffix("kubectl ")
-            && let Some(command) = etcdctl_in_pod(after)
-        {
-            out += before;
-            (rest, has_removed) = (command, true);
-        } else if let Some(before) = word.strip_suffix("sudo ")
-            && ["etcdtop ", "etcdctl ", "ETCDCTL_", "kubectl "].iter().any(|start| after.starts_with(start))
-        {
-            out += before;
-            (rest, has_removed) = (after, true);
-        } else {
-            if has_removed && ends_with_program(&out) {
-                out += replacement;
-            }
-            out += word;
-            (rest, has_removed) = (after, has_removed && ends_with_program(word));
-        }
-    }
-    out
-}
-
-/// Returns the text from `etcdctl` on, if these arguments of kubectl run it in a pod.
-fn etcdctl_in_pod(mut arguments: &str) -> Option<&str> {
-    while arguments.starts_with("--") {
-        arguments = after_quoted_word(arguments);
-    }
-    let (_, command) = arguments.strip_prefix("exec ")?.split_once(" -- ")?;
-    command.starts_with("etcdctl ").then_some(command)
-}
-
-/// Skips a word `name=value` and its space. [`shell_quoted`] has written the value.
-fn after_quoted_word(text: &str) -> &str {
-    let has_escapes = text.split_once('=').is_some_and(|(_, value)| value.starts_with("$'"));
-    let mut is_quoted = false;
-    let mut chars = text.chars();
-    while let Some(c) = chars.next() {
-        match c {
-            '\\' if has_escapes || !is_quoted => _ = chars.next(),
-            '\'' => is_quoted = !is_quoted,
-            ' ' if !is_quoted => break,
-            _ => {}
-        }
-    }
-    chars.as_str()
+    const PROGRAMS: [&str; 3] = ["etcdtop", "etcdctl", "kubectl"];
+    text.split(' ').tuple_windows().any(|(word, next)| match word.trim_start_matches('(') {
+        // `kubectl exec` has `--` before the program.
+        "sudo" | "--" => PROGRAMS.contains(&next),
+        word if PROGRAMS.contains(&word) => next.starts_with("--") && next.contains('='),
+        word => word.starts_with("ETCDCTL_") && word.contains('='),
+    })
 }
 
 /// Something that etcdtop does: with a key on the dashboard, or with a command.
@@ -266,6 +214,21 @@ pub struct Instruction {
 }
 
 impl Instruction {
+    fn parse(step: &str) -> Self {
+        let (host, step) = match step.strip_prefix("on ").and_then(|rest| rest.split_once(", ")) {
+            Some((host, rest)) => (Some(host.to_owned()), rest),
+            None => (None, step),
+        };
+        let Some((text, command)) = step.split_once(" $ ") else {
+            return Self { host, text: step.into(), means: Means::Advice };
+        };
+        let means = match command.strip_prefix("etcdtop ") {
+            Some(arguments) if host.is_none() => Means::Etcdtop(arguments.into()),
+            _ => Means::Shell(command.into()),
+        };
+        Self { host, text: text.into(), means }
+    }
+
     /// Returns `None` if no key of the dashboard does this step.
     pub const fn action(&self) -> Option<&Action> {
         if let Means::Action(action) = &self.means { Some(action) } else { None }
@@ -329,6 +292,37 @@ impl NextStep {
         Self::new(text, Means::Shell(command.into()))
     }
 
+    /// Reads the notation for fixed texts: `stop etcd; on each host, read the log $ dmesg`.
+    ///
+    /// A command of etcdtop for this host gets the connection flags. A name or a path could contain the separators, so add those
+    /// afterwards, with [`Self::map_texts`].
+    pub fn parse(steps: &str) -> Self {
+        Self(steps.split("; ").map(Instruction::parse).collect())
+    }
+
+    /// Changes each text, and each command of another program.
+    #[must_use]
+    pub(crate) fn map_texts(mut self, mut change: impl FnMut(&str) -> String) -> Self {
+        for step in &mut self.0 {
+            step.text = change(&step.text);
+            if let Means::Shell(command) = &mut step.means {
+                *command = change(command);
+            }
+        }
+        self
+    }
+
+    /// Fails unless each step is one sentence of at most 20 words.
+    #[cfg(test)]
+    #[track_caller]
+    pub(crate) fn assert_short_steps(&self) {
+        for text in self.0.iter().map(Instruction::sentence) {
+            assert!(text.split_whitespace().count() <= 20, "more than 20 words: {text}");
+            let has_separator = ["; ", ". ", " $ "].iter().any(|separator| text.contains(separator));
+            assert!(!has_separator && !text.ends_with('.'), "not one sentence: {text}");
+        }
+    }
+
     pub fn steps(&self) -> &[Instruction] {
         &self.0
     }
@@ -389,7 +383,7 @@ impl NextStep {
             let sentence = start_sentence(step.sentence());
             match step.command(flags) {
                 Some(command) => {
-                    lines.extend([format!("  {number}. {sentence}:"), format!("       {command}")])
+                    lines.extend([format!("  {number}. {sentence}:"), format!("       {command}")]);
                 }
                 None => lines.push(format!("  {number}. {sentence}.")),
             }
@@ -435,30 +429,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_are_removed_whatever_their_values_are() {
-        for value in ["a:1", "a b", "it's c", "a\\", "a\n' b"] {
-            let flag = |is_variable| ConnectionFlag { name: "user", value: value.into(), is_variable };
-            let etcdctl = [flag(true), flag(false), flag(false)].into();
-            let line = ConnectionFlags { etcdctl, ..ConnectionFlags::default() }.etcdctl("del --prefix=x");
-            assert_eq!(replace_connection_flags(&format!("run: {line}"), ""), "run: etcdctl del --prefix=x");
-        }
-    }
-
-    #[test]
-    fn only_commands_with_sudo_or_flags_get_the_replacement() {
+    fn only_commands_with_sudo_or_flags_count() {
         for (text, expected) in [
-            ("first (sudo etcdtop defrag)", "first (etcdtop ... defrag)"),
-            ("sudo ETCDCTL_DISCOVERY_SRV='' etcdctl --endpoints=a:1 defrag", "etcdctl ... defrag"),
-            ("etcdtop --user=a defrag && etcdtop man", "etcdtop ... defrag && etcdtop man"),
-            ("kubectl etcdtop --context=a defrag", "kubectl etcdtop ... defrag"),
-            (
-                "run kubectl --context='a b' exec p -c etcd -- etcdctl --key=k defrag",
-                "run etcdctl ... defrag",
-            ),
-            ("kubectl --context=a --namespace=b delete pod c", "kubectl delete pod c"),
-            ("use sudo if etcdtop cannot read it", "use sudo if etcdtop cannot read it"),
+            ("first (sudo etcdtop defrag)", true),
+            ("sudo ETCDCTL_DISCOVERY_SRV='' etcdctl defrag", true),
+            ("kubectl etcdtop --context=a defrag", true),
+            ("run kubectl exec p -c etcd -- etcdctl defrag", true),
+            ("kubectl --context='a b' delete pod c", true),
+            ("etcdctl del --prefix=x", false),
+            ("use sudo if etcdtop cannot read it", false),
         ] {
-            assert_eq!(replace_connection_flags(text, "... "), expected);
+            assert_eq!(has_connection_flags(text), expected, "{text}");
         }
     }
 
@@ -472,6 +453,22 @@ mod tests {
         let flags = ConnectionFlags { etcdctl: etcdctl.into(), ..ConnectionFlags::default() };
         let command = NextStep::new("", Means::DiagnoseAt("b".into())).command(&flags);
         assert_eq!(command.unwrap(), "etcdtop --endpoints=b --cacert=a diagnose");
+    }
+
+    #[test]
+    fn notation_gives_connection_flags_only_to_commands_for_this_host() {
+        let next = NextStep::parse("wait; look $ etcdtop status; on m2, look $ etcdtop diagnose");
+        assert_eq!(next.steps()[2].host.as_deref(), Some("m2"));
+        assert_eq!(
+            next.lines(&ConnectionFlags::of_endpoints("a:1")),
+            [
+                "  1. Wait.",
+                "  2. Look:",
+                "       etcdtop --endpoints=a:1 status",
+                "  3. On m2, look:",
+                "       etcdtop diagnose"
+            ]
+        );
     }
 
     #[test]

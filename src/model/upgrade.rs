@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use self::flags::UnsupportedFlag;
 use super::known_defects::{Release, minor_release};
+use super::next_step::{ConnectionFlags, NextStep, Reader};
 use super::{ClusterView, ListedMember, MemberId, MemberView, Severity, UntrustedText};
 
 pub const V3_5: MinorVersion = MinorVersion(3, 5);
@@ -139,7 +140,13 @@ pub struct UpgradeFinding {
     pub severity: Severity,
     pub line: String,
     pub evidence: Vec<String>,
-    pub next: String,
+    /// Its commands already have their connection flags.
+    #[serde(serialize_with = "serialize_steps")]
+    pub next: NextStep,
+}
+
+fn serialize_steps<S: serde::Serializer>(next: &NextStep, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&next.print(Reader::Shell, &ConnectionFlags::default()))
 }
 
 impl UpgradeCheck {
@@ -152,7 +159,7 @@ impl UpgradeCheck {
         name: &'static str,
         severity: Severity,
         line: String,
-        next: impl Into<String>,
+        next: impl Into<NextStep>,
     ) {
         self.findings.push(UpgradeFinding { name, severity, line, evidence: Vec::new(), next: next.into() });
     }

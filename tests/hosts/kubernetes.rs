@@ -136,7 +136,7 @@ fn expired_certificate_and_damaged_wal_are_repaired_as_printed() {
              -extfile <(echo extendedKeyUsage=clientAuth)",
     );
     let found = diagnose(node).expect("/etc/kubernetes/pki/apiserver-etcd-client.crt", "kubeadm certs renew");
-    node.run(text_after(&found.next, "renew it: "));
+    node.run(text_after(&found.next, "renew it (").trim_end_matches(')'));
     node.run("etcdtop diagnose --for 0s");
 
     node.run(&format!("{}; pkill -x etcd", damage_wal("/registry/namespaces/shop")));
@@ -176,7 +176,10 @@ fn members_of_three_nodes_are_repaired_as_printed() {
     }
     cp3.run("pkill -x etcd");
     let found = wait_for_diagnosis(cp3, "peer.crt lacks its address");
-    cp3.run(&format!("mv /etc/kubernetes/pki/etcd/peer.* .; {}", text_after(&found.next, "and run ")));
+    cp3.run(&format!(
+        "mv /etc/kubernetes/pki/etcd/peer.* .; {}",
+        text_after(&found.next, "certificate (").trim_end_matches(')')
+    ));
     wait_until_ready(cp3);
 
     cp3.run(

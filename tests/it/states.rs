@@ -58,10 +58,9 @@ const fn members_down(
     ClusterState { description, suspended, killed, extra_fault: ExtraFault::None, verdict, advice }
 }
 
-const START: &str = "start etcd there, or give its log to etcdtop diagnose --log FILE";
-const HUNG: &str = "read etcd's log; if it stays hung, restart this member";
-const NO_QUORUM: &str =
-    "save a snapshot now: it needs no quorum; then repair the other voters, and do not restart";
+const START: &str = "start etcd there (e: all 2 steps)";
+const HUNG: &str = "read etcd's log (e: all 2 steps)";
+const NO_QUORUM: &str = "save a snapshot now";
 
 const STATES: [ClusterState; 16] = [
     members_down("All members run.", &[], &[], "HEALTHY 3/3 healthy", "s: save a snapshot"),
@@ -246,9 +245,6 @@ impl BrokenCluster {
 pub fn table() -> String {
     let mut table = "| what is true | verdict | first advice |\n|---|---|---|\n".to_owned();
     for ClusterState { description, verdict, advice, .. } in &STATES {
-        // On the screen, this advice ends with the name of the member.
-        let advice = advice.replace("do not restart", "do not restart the member that responds");
-
         table.push_str(&format!("| {description} | {verdict} | {advice} |\n"));
     }
     table

@@ -18,7 +18,6 @@ use crate::dashboard::state::Keymap;
 use crate::diagnose::{self, Finding, FlapFilter, RuleId};
 use crate::etcd::ConnectionOptions;
 use crate::model::VerdictKind;
-use crate::model::next_step::Reader;
 use crate::ops::SnapshotLister;
 use crate::poll::history::ClusterHistory;
 use crate::poll::{ClusterPoller, HostDemand, PollOptions};
@@ -76,10 +75,10 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
         for (event, finding) in changes_between(&shown, &findings) {
             let next = match event {
                 FindingChange::Over => String::new(),
-                _ => format!("  -> {}", finding.next.print(Reader::Shell, &view.connection)),
+                _ => super::format_steps(&view, &finding.next, keys),
             };
             let text =
-                format!("{time}  {event:<7}  {:<8}  {}{next}\n", finding.severity.as_str(), finding.line);
+                format!("{time}  {event:<7}  {:<8}  {}\n{next}", finding.severity.as_str(), finding.line);
             let finding = FindingJson::new(&view, finding, keys);
             print_result(format, &text, &ChangeJson { at: view.at, event, finding })?;
         }

@@ -193,7 +193,7 @@ impl JudgedLog<'_> {
     /// Returns the words that follow the name of the member, and the next step.
     fn explain_loop(&self, last: &EtcdRun) -> (String, NextStep) {
         let installation = self.installation();
-        let find_stopper = installation.fill(installation.row().find_stopper, &[]);
+        let find_stopper = installation.steps(installation.row().find_stopper, &[]);
         let with_cause =
             |cause: Cause| (format!("ends again and again: {}", cause.row().text), self.advise(cause));
         let failure = self.report.last_failure.as_ref().and_then(|error| error.known);
@@ -201,17 +201,16 @@ impl JudgedLog<'_> {
             (Some(RunEnd::Failed), Some(cause)) => with_cause(cause),
             (Some(RunEnd::Failed), None) => (
                 "crashes again and again".into(),
-                format!("etcdtop does not know the error: {}", installation.log_advice()).into(),
+                installation.log_advice().only_if("because etcdtop does not know the error"),
             ),
             (Some(RunEnd::Killed), _) if self.is_out_of_memory(last) => with_cause(Cause::OutOfMemory),
-            _ if !last.is_ready => {
-                ("is stopped again and again before it is ready".into(), find_stopper.into())
-            }
+            _ if !last.is_ready => ("is stopped again and again before it is ready".into(), find_stopper),
             (Some(RunEnd::Killed), _) => (
                 "is killed again and again".into(),
-                format!("unless dmesg shows the OOM killer: {find_stopper}").into(),
+                NextStep::parse("look for the OOM killer $ dmesg; continue only if it has not killed etcd")
+                    .then(find_stopper),
             ),
-            _ => ("is stopped by a signal again and again".into(), find_stopper.into()),
+            _ => ("is stopped by a signal again and again".into(), find_stopper),
         }
     }
 }
@@ -224,7 +223,7 @@ fn restart_loops(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         if log.member.is_some_and(|m| m.state == MemberState::Refused && !m.is_in_pod())
             && installation.row().check_kubelet.is_none()
         {
-            next = format!("{next}. If it stays down, {}", installation.start_advice()).into();
+            next = next.then(installation.start_advice().only_if("if it stays down"));
         }
         let count = log.report.restarts.unwrap_or_default().max(runs.len() as u64);
         let line = format!("{} {text} ({count} times, last after {})", log.name, age(runs[0].duration()));

@@ -17,7 +17,6 @@ pub(super) fn advise_on_member(
     host: Option<String>,
 ) -> Option<(Severity, NextStep)> {
     let has_outage = input.view.outage().is_some();
-    let critical = |advice: &str| (Severity::Critical, advice.into());
     let installation = input.view.installation_of(m);
     let (read_log, find_cause) = (installation.log_advice(), input.view.cause_advice(m));
     let is_elsewhere = input.view.can_host_tell_more(m);
@@ -36,37 +35,43 @@ pub(super) fn advise_on_member(
         | MemberState::Removed
         | MemberState::Slow => return None,
         MemberState::Refused | MemberState::Unreachable if lost_data::may_have_only_copy(input.view, m) => {
-            critical(&format!("do not start it: first {find_cause}"))
+            critical(find_cause.after("do not start it"))
         }
 
         MemberState::Hung | MemberState::Starting if has_outage => {
-            let next = on_its_host(read_log.into());
+            let next = on_its_host(read_log);
             (
                 Severity::Critical,
                 if m.may_wait_for_peers() { next.after(advise_on_waiting(input.view)) } else { next },
             )
         }
         MemberState::Starting => (Severity::Note, "wait: it loads its data".into()),
-        MemberState::Restarting => critical(&advise_on_restarts(input.view, m)),
+        MemberState::Restarting => critical(advise_on_restarts(input.view, m)),
         MemberState::Hung
             if input.history.is_in_maintenance() && input.history.has_maintenance_at(m.since) =>
         {
             critical(HUNG_IN_OPERATION)
         }
         MemberState::Hung => {
-            let first = if is_elsewhere { "run etcdtop diagnose, read dmesg" } else { &read_log };
-            let general = on_its_host(first.into()).then(IF_HUNG);
+            let first = if is_elsewhere {
+                installation
+                    .diagnose_advice(&host)
+                    .then(NextStep::shell("read the log of the kernel", "dmesg"))
+            } else {
+                read_log
+            };
+            let general = on_its_host(first).then(IF_HUNG);
             (Severity::Critical, slowness::advise_on_cpu_limit(m).unwrap_or(general))
         }
-        MemberState::Refused => critical(&advise_on_refusal(input.view, m)),
-        MemberState::Unreachable if input.view.container_of(m).is_some() => critical(&find_cause),
+        MemberState::Refused => critical(advise_on_refusal(input.view, m)),
+        MemberState::Unreachable if input.view.container_of(m).is_some() => critical(find_cause),
         MemberState::Unreachable if input.view.is_from_prometheus => {
-            critical(&format!("connect to the cluster, or {find_cause}"))
+            critical(find_cause.only_if("if that fails").after("connect to the cluster"))
         }
         MemberState::Unreachable if m.listed && m.client_urls.is_empty() => {
-            critical(&format!("it has never joined this cluster: {find_cause}"))
+            critical(find_cause.only_if("because it has never joined this cluster"))
         }
-        MemberState::Unreachable if is_closed_on_loopback(m) => critical(&advise_on_loopback(input.view, m)),
+        MemberState::Unreachable if is_closed_on_loopback(m) => critical(advise_on_loopback(input.view, m)),
         MemberState::Unreachable
             if m.has_peers == Some(false)
                 && m.is_voter()
@@ -74,23 +79,23 @@ pub(super) fn advise_on_member(
                 && m.remedy.is_none()
                 && installation.row().can_inspect_host =>
         {
-            let text = "check host, network and firewall. If it is gone for good, remove it";
-            (Severity::Critical, NextStep::new(text, member_command("remove", m)))
+            let remove = NextStep::new("if it is gone for good, remove it", member_command("remove", m));
+            critical(remove.after("check host, network and firewall"))
         }
-        MemberState::Unreachable => {
-            critical(m.remedy.as_ref().map_or("check host, network and firewall", |remedy| remedy.raw()))
-        }
+        MemberState::Unreachable => critical(NextStep::parse(
+            m.remedy.as_ref().map_or("check host, network and firewall", |remedy| remedy.raw()),
+        )),
         MemberState::Tls => (Severity::Critical, check_certificates()),
         MemberState::Auth => critical("check --user and its role"),
         // See `poll/former_leader.rs`.
         MemberState::NoLeader if m.status.as_ref().is_some_and(|s| s.leader.is_some()) => {
             critical("its disk may hang: check disk and log, then restart it")
         }
-        MemberState::NoLeader => critical(&format!("check its network and peer URLs, or {find_cause}")),
+        MemberState::NoLeader => critical(find_cause.after("check its network and peer URLs")),
         MemberState::Unstarted if m.learner => {
             let by_user = NextStep::new("start it, or remove it", member_command("remove", m));
-            let wait = format!("wait until it has joined; if it does not, {find_cause}");
-            (Severity::Note, installation.by_owner(by_user, wait.into()))
+            let wait = find_cause.only_if("if it does not").after("wait until it has joined");
+            (Severity::Note, installation.by_owner(by_user, wait))
         }
         // Removing it needs a quorum too.
         MemberState::Unstarted if has_outage => critical("start it: the quorum needs its vote"),
@@ -102,7 +107,7 @@ pub(super) fn advise_on_member(
             (Severity::Warning, NextStep::new(text, member_command("remove", m)))
         }
         MemberState::Failing if !m.listed => critical("use a member's client URL instead"),
-        MemberState::Failing => critical(&read_log),
+        MemberState::Failing => critical(read_log),
     })
 }
 
@@ -112,8 +117,8 @@ pub(super) fn is_closed_on_loopback(m: &MemberView) -> bool {
         && m.endpoint.as_ref().is_some_and(Endpoint::is_loopback)
 }
 
-pub(super) fn advise_on_loopback(view: &ClusterView, m: &MemberView) -> String {
-    format!("{}; if you use a tunnel, check it", view.cause_advice(m))
+pub(super) fn advise_on_loopback(view: &ClusterView, m: &MemberView) -> NextStep {
+    view.cause_advice(m).then("if you use a tunnel, check it")
 }
 
 /// etcd listens as soon as it starts. It responds after it has loaded its data and joined a quorum.
@@ -126,25 +131,33 @@ pub(super) fn advise_on_waiting(view: &ClusterView) -> String {
     format!("{first}: after a start, etcd waits for a quorum")
 }
 
-fn advise_on_refusal(view: &ClusterView, m: &MemberView) -> String {
+fn advise_on_refusal(view: &ClusterView, m: &MemberView) -> NextStep {
     let find_cause = view.cause_advice(m);
     match (view.outage(), view.can_host_tell_more(m)) {
         _ if !view.installation().row().can_inspect_host => find_cause,
         // Members that start without their data can make an empty cluster with the old ids.
-        (Some(_), true) => "start etcd there if etcdtop diagnose on that host finds good data".into(),
-        (Some(_), false) => format!("start etcd there if it has its data; if it exits, {find_cause}"),
+        (Some(_), true) => NextStep::parse(
+            "on that host, check the data $ etcdtop diagnose; start etcd there if its data is good",
+        ),
+        (Some(_), false) => find_cause.only_if("if it exits").after("start etcd there if it has its data"),
         // `kubeadm reset` leaves the member in the list if it cannot reach the cluster.
         (None, true) if m.listed && view.installation().by_owner(true, !m.learner) => {
-            format!(
-                "start etcd there, or {find_cause}. If the host was reset, see etcdtop member remove --help"
-            )
+            let remove = NextStep::shell(
+                "if the host was reset, see how to remove it",
+                "etcdtop member remove --help",
+            );
+            find_cause.only_if("if it exits").after("start etcd there").then(remove)
         }
-        (None, _) => format!("start etcd there, or {find_cause}"),
+        (None, _) => find_cause.only_if("if it exits").after("start etcd there"),
     }
 }
 
-pub(super) fn advise_on_restarts(view: &ClusterView, m: &MemberView) -> String {
-    format!("find out why etcd exits: {}", view.cause_advice(m))
+pub(super) fn advise_on_restarts(view: &ClusterView, m: &MemberView) -> NextStep {
+    view.cause_advice(m).only_if("because etcd exits")
+}
+
+fn critical(next: impl Into<NextStep>) -> (Severity, NextStep) {
+    (Severity::Critical, next.into())
 }
 
 pub(super) fn check_certificates() -> NextStep {

@@ -15,7 +15,7 @@ use crate::model::{ClusterView, MemberState, MemberView};
 pub(super) fn find_cause(view: &ClusterView, m: &MemberView) -> Option<(String, NextStep)> {
     let report = view.pod_report_of(m)?;
     let installation = view.installation_of(m);
-    let advice = |text| NextStep::from(installation.fill(text, &[]));
+    let advice = |text| installation.steps(text, &[]);
     Some(match &report.state {
         PodState::Running => {
             from_log(view, m, report, "cannot join", report.log.as_ref()?.join_error.as_ref()?)
@@ -25,28 +25,30 @@ pub(super) fn find_cause(view: &ClusterView, m: &MemberView) -> Option<(String, 
         PodState::Missing => (
             "its pod is not running: it does not exist".into(),
             match installation.stateful_set {
-                Some(_) => advice("check replicas and events: {kubectl} describe statefulset {stateful_set}"),
-                None if installation.row().can_inspect_host => view.cause_advice(m).into(),
-                None => advice("find out what has deleted it: {kubectl} get events"),
+                Some(_) => {
+                    advice("check replicas and events $ {kubectl} describe statefulset {stateful_set}")
+                }
+                None if installation.row().can_inspect_host => view.cause_advice(m),
+                None => advice("find out what has deleted it $ {kubectl} get events"),
             },
         ),
         PodState::Terminating => (
             "its pod is not running: it is being deleted".into(),
-            advice("wait; if it stays, check its node: {kubectl} get nodes"),
+            advice("wait; if it stays, check its node $ {kubectl} get nodes"),
         ),
         PodState::Unscheduled(reason) => (
             format!("its pod has no node ({reason})"),
-            advice("give it a node and a volume that fit: {kubectl} describe pod {pod}"),
+            advice("give it a node and a volume that fit $ {kubectl} describe pod {pod}"),
         ),
         PodState::NoImage(reason) => (
             format!("its node cannot get the image ({reason})"),
-            advice("correct the image or its pull secret: {kubectl} describe pod {pod}"),
+            advice("correct the image or its pull secret $ {kubectl} describe pod {pod}"),
         ),
         PodState::Waiting(reason) => {
             let event = report.events.first().map(|event| format!(". Last event: {event}"));
             (
                 format!("its pod is not running ({reason}){}", event.unwrap_or_default()),
-                advice("find out what it waits for: {kubectl} describe pod {pod}"),
+                advice("find out what it waits for $ {kubectl} describe pod {pod}"),
             )
         }
         PodState::Exited | PodState::Restarted => exit_cause(view, m, report)?,
@@ -56,7 +58,10 @@ pub(super) fn find_cause(view: &ClusterView, m: &MemberView) -> Option<(String, 
 fn exit_cause(view: &ClusterView, m: &MemberView, report: &PodReport) -> Option<(String, NextStep)> {
     let exit = report.last_exit.as_ref()?;
     if exit.reason.raw() == "OOMKilled" {
-        return Some(("etcd was killed, because it has too little memory".into(), MORE_MEMORY.into()));
+        return Some((
+            "etcd was killed, because it has too little memory".into(),
+            NextStep::parse(MORE_MEMORY),
+        ));
     }
     let log = report.log.as_ref();
     if let Some(error) = log.and_then(|log| log.exit_error.as_ref()) {
@@ -66,10 +71,9 @@ fn exit_cause(view: &ClusterView, m: &MemberView, report: &PodReport) -> Option<
     if let Some(error) = log.and_then(|log| log.join_error.as_ref()) {
         return Some(from_log(view, m, report, "cannot join", error));
     }
-    let reader =
-        if report.is_log_forbidden { "ask for the right to get pods/log, then read" } else { "read" };
-    let next = format!("{reader} {}", log_command(view, m, report));
-    Some((format!("its container has exited with {exit}"), next.into()))
+    let read = NextStep::shell("read its log", log_command(view, m, report));
+    let next = if report.is_log_forbidden { read.after("ask for the right to get pods/log") } else { read };
+    Some((format!("its container has exited with {exit}"), next))
 }
 
 fn log_command(view: &ClusterView, m: &MemberView, report: &PodReport) -> String {
@@ -88,9 +92,13 @@ fn from_log(
     let cause = error.known.map(|known| format!(": {}", known.row().text)).unwrap_or_default();
     let next = match error.known {
         // The files on the node show more than the log, and decide which repair loses nothing.
-        _ if view.can_host_tell_more(m) => format!("run etcdtop diagnose on the node {}", report.node).into(),
+        _ if view.can_host_tell_more(m) => {
+            view.installation().diagnose_advice(format!("the node {}", report.node))
+        }
         Some(known) => advise(view, m, known),
-        None => format!("etcdtop does not know this error: read {}", log_command(view, m, report)).into(),
+        None => {
+            NextStep::shell("etcdtop does not know this error: read its log", log_command(view, m, report))
+        }
     };
     (format!("etcd {state}{cause}. Its log says: {}", error.quote), next)
 }
@@ -98,16 +106,17 @@ fn from_log(
 fn advise(view: &ClusterView, m: &MemberView, known: Cause) -> NextStep {
     let installation = view.installation_of(m);
     if let Some(advice) = known.row().remedy.advice(&installation) {
-        advice.into()
+        advice
     } else if !known.row().remedy.needs_new_data() || lost_data::may_have_only_copy(view, m) {
         "keep all volumes, and find out which members have your data".into()
     } else if view.outage().is_some() {
         installation
-            .new_cluster_step("keep all volumes. If no majority can start", "the host with the newest data")
+            .new_cluster_step("if no majority can start", "the host with the newest data")
+            .after("keep all volumes")
     } else if m.listed && m.state != MemberState::Unstarted {
         view.replace_step("the others have a quorum, so replace it", m)
     } else if let Some(manual) = installation.manual(Procedure::Replace) {
-        format!("if you still need it, let it join again. {manual}").into()
+        NextStep::from("if you still need it, let it join again").then(manual)
     } else if view.has_member_in(MemberState::Unstarted) {
         "follow the steps that etcdtop has printed when it added the member".into()
     } else if let Some(command) = installation.pod.as_deref().and_then(|pod| add_command(view, pod)) {

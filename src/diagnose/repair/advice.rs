@@ -300,7 +300,7 @@ fn must_stop(evidence: &RepairEvidence) -> bool {
 }
 
 fn advise_start(own: &OwnMember) -> String {
-    let start = own.setup.installation.start_advice();
+    let start = own.setup.installation.start_advice().to_string();
     if own.setup.has_force_new_cluster { format!("{REMOVE_FORCE_FLAG}; then {start}") } else { start }
 }
 

@@ -127,7 +127,12 @@ pub(super) fn peer_url_differs(input: &DiagnosisInput<'_>, found: &mut FindingCo
             (severity, line, update("give it the URL of its settings"))
         } else if listed.iter().any(|url| may_serve(&m, url)) || m.settings.lacks_address_of(new) {
             let line = format!("the settings of {name} have another peer URL than the member list");
-            (Severity::Note, line, update(&format!("if {old} is right, correct the settings. If not")))
+            (
+                Severity::Note,
+                line,
+                update("if not, update the member list")
+                    .after(format!("if {old} is right, correct the settings")),
+            )
         } else {
             let line = format!("{name} is not at its peer URL in the member list, {old}");
             (
@@ -159,7 +164,10 @@ fn update_command(m: &MemberView, urls: &[Endpoint]) -> Means {
 pub(super) fn describe_new_address(view: &ClusterView, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
     let lost = find_lost_listener(&etcd.settings.settings);
     if let Some(lost) = lost.filter(|lost| etcd.has_process && !lost.may_float) {
-        return Some((lost.text, etcd.installation.by_owner(REPLACE_ADDRESS, RESTART_AT_ADDRESS).into()));
+        return Some((
+            lost.text,
+            NextStep::parse(etcd.installation.by_owner(REPLACE_ADDRESS, RESTART_AT_ADDRESS)),
+        ));
     }
     let old = etcd.old_peer_url.as_ref().filter(|url| etcd.has_left(url))?;
     let next = match view.voters().find(|m| m.peer_urls.contains(old) && view.outage().is_none()) {
@@ -171,9 +179,8 @@ pub(super) fn describe_new_address(view: &ClusterView, etcd: &LocalEtcd) -> Opti
             update_command(m, &parse_urls(&etcd.peer_urls)),
         ),
         None if !etcd.has_process => return None,
-        None => etcd.installation.new_cluster_step(
-            "give most hosts their old addresses back. If you cannot: with etcd stopped everywhere",
-            "the host with the newest data",
+        None => etcd.installation.new_cluster_step("if you cannot", "the host with the newest data").after(
+            NextStep::parse("give most hosts their old addresses back; if you cannot, stop etcd everywhere"),
         ),
     };
     Some((format!("has a new address, and the member list still has {old}"), next))

@@ -4,6 +4,7 @@ use super::configured_members;
 use crate::diagnose::FlapPolicy::DelayShow;
 use crate::diagnose::thresholds::RECOVERY_TIME;
 use crate::diagnose::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
+use crate::model::next_step::NextStep;
 use crate::model::units::thousands;
 use crate::model::{MemberView, Severity};
 
@@ -69,7 +70,8 @@ fn streams(input: &DiagnosisInput<'_>, m: &MemberView, found: &mut FindingCollec
         thousands(limit)
     );
     let effect = if severity == Severity::Note { "if requests hang" } else { "new requests probably hang" };
-    let next = format!("{effect} (all HTTP clients share one connection): {remedy}");
+    let next = NextStep::from(format!("{effect}: {remedy}"))
+        .then("count all HTTP clients together, because they share one connection");
     found.add(severity, m.id, line, next).key.subject = Some("streams".into());
 }
 
@@ -86,8 +88,7 @@ fn invalid_writes(input: &DiagnosisInput<'_>, m: &MemberView, found: &mut Findin
     };
     let line = format!("{} has rejected {} writes as invalid since its start", m.label(), thousands(count));
     let (size, operations) = (describe("max-request-bytes"), describe("max-txn-ops"));
-    let next = format!(
-        "read the error in the client; if its writes exceed {size} or {operations}, split them or raise that limit"
-    );
+    let next = NextStep::from("read the error in the client")
+        .then(format!("if its writes exceed {size} or {operations}, split them or raise that limit"));
     found.add(Severity::Note, m.id, line, next).key.subject = Some("writes".into());
 }

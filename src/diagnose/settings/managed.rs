@@ -13,7 +13,7 @@ use crate::model::text::printable;
 use crate::model::{ClusterView, Endpoint, MemberView, Severity};
 
 pub(super) const RESTART_AT_ADDRESS: &str =
-    "give the host that address again. Or restart the service, and diagnose again";
+    "give the host that address again; or restart the service, and diagnose again";
 
 pub(super) fn address_differs(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let view = input.view;
@@ -23,7 +23,7 @@ pub(super) fn address_differs(input: &DiagnosisInput<'_>, found: &mut FindingCol
     let lost = find_lost_listener(&etcd.settings.settings).filter(|lost| etcd.has_process && !lost.may_float);
     let (text, next) = match (etcd.address_change(m), lost) {
         (Some((old, new)), _) => describe_move(view, etcd, m, &old, &new),
-        (None, Some(lost)) => (lost.text, RESTART_AT_ADDRESS.into()),
+        (None, Some(lost)) => (lost.text, NextStep::parse(RESTART_AT_ADDRESS)),
         (None, None) => return,
     };
     let is_needed = launcher.checks_peer_url || view.member_count() > 1;
@@ -50,16 +50,16 @@ pub(super) fn describe_move(
     };
     let back = format!("{back}, and restart {}", etcd.installation.row().name);
     let next = if view.voter_count() == 1 {
-        let text = format!("{back}. Or save a snapshot, and restore it here");
+        let text = "or save a snapshot, and restore it here";
         etcd.installation.repair_step(Procedure::Restore, text, Means::Advice)
     } else {
-        view.replace_step(format!("{back}. Or let it join again"), m)
+        view.replace_step("or let it join again", m)
     };
-    (format!("is at {to} now, but the member list has {from}"), next)
+    (format!("is at {to} now, but the member list has {from}"), next.after(back))
 }
 
 /// Returns the next step for an only member whose host has several addresses. The distribution may have taken the wrong one.
-pub(in crate::diagnose) fn advise_on_joining(view: &ClusterView) -> Option<String> {
+pub(in crate::diagnose) fn advise_on_joining(view: &ClusterView) -> Option<NextStep> {
     let etcd = view.local_etcd.as_deref()?;
     let setting = etcd.installation.kind.layout().launcher.as_ref()?.address_setting;
     let row = view.row_of(etcd).filter(|m| m.is_voter() && etcd.address_change(m).is_none())?;
@@ -68,6 +68,7 @@ pub(in crate::diagnose) fn advise_on_joining(view: &ClusterView) -> Option<Strin
     let others =
         all.iter().filter(|ip| ip.is_ipv4() && !ip.is_loopback() && **ip != used).unique().take(2).join(", ");
     (all.contains(&used) && !others.is_empty()).then(|| {
-        format!("new servers can join it only at {used}, not at {others}. If that is wrong, set {setting}")
+        NextStep::from(format!("check its address: new servers can join it only at {used}, not at {others}"))
+            .then(format!("if that is wrong, set {setting}"))
     })
 }

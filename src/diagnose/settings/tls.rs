@@ -63,7 +63,7 @@ pub(super) fn describe(problem: &TlsProblem) -> (String, &'static str) {
         TlsProblem::MissingClientUsage => ("lacks the key usage clientAuth".into(), BOTH_USAGES),
         TlsProblem::MissingIssuer(path) => (
             format!("lacks the issuer of {path}"),
-            "issue that certificate with the authority of the cluster, or add its issuer on all members and restart one at a time",
+            "issue that certificate with the cluster's authority, or add its issuer on all members and restart one at a time",
         ),
         TlsProblem::ForbiddenName => (
             "has a name that --peer-cert-allowed-cn lacks".into(),

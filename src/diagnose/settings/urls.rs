@@ -7,11 +7,12 @@ use itertools::Itertools;
 use super::{ConfiguredMember, configured_members, is_served, parse_urls};
 use crate::diagnose::{DiagnosisInput, FindingCollector};
 use crate::model::member::join_labels;
+use crate::model::next_step::NextStep;
 use crate::model::settings::MemberSettings;
 use crate::model::text::printable;
 use crate::model::{ClusterView, Endpoint, MemberView, Severity};
 
-pub(super) const REPLACE_ADDRESS: &str = "give the host that address again. Or put the new one into etcd's URLs and \
+pub(super) const REPLACE_ADDRESS: &str = "give the host that address again; or put the new one into etcd's URLs and \
     certificates, restart it, and diagnose again";
 const LISTENERS: [&str; 4] =
     ["listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
@@ -89,7 +90,7 @@ fn check_peer_url(input: &DiagnosisInput<'_>, m: &ConfiguredMember<'_>, found: &
         } else {
             (
                 "does not lead to its host",
-                "unless it is behind NAT, correct DNS, or put its new address into its settings, restart it, and diagnose again",
+                "unless it is behind NAT, correct DNS; or put its new address into its settings, restart it, and diagnose again",
             )
         };
         // Only the peers must know the name, and one lookup can fail by chance.
@@ -154,8 +155,9 @@ fn check_local_urls(view: &ClusterView, found: &mut FindingCollector) {
     let names = join_labels(members.iter().map(|(m, _)| *m));
     let verb = if members.len() == 1 { "advertises" } else { "advertise" };
     let urls = members.iter().map(|(_, url)| url.to_string()).unique().join(", ");
-    let next = "for one member at a time: put only addresses of its host into --advertise-client-urls, check that \
-        --listen-client-urls covers them, and restart it";
+    let next = NextStep::parse(
+        "put only addresses of its host into --advertise-client-urls of each member; check that --listen-client-urls covers them; restart one member at a time",
+    );
     let line = format!("{names} {verb} {urls}, which other hosts cannot use");
     found.add(Severity::Note, None, line, next).key.subject = Some("advertise-client-urls".into());
 }

@@ -1,6 +1,7 @@
 //! Checks the flags of the members on this host.
 
 use super::UpgradeEvidence;
+use crate::model::next_step::NextStep;
 use crate::model::upgrade::flags::unsupported_flags;
 use crate::model::upgrade::{FlagInUse, MinorVersion, UpgradeCheck, minor_of};
 use crate::model::{ClusterView, Severity};
@@ -33,8 +34,8 @@ pub(super) fn check_flags(
             } else if flag.name.ends_with("peer-skip-client-san-verification") {
                 let line =
                     format!("{name} has {text}, and {target} ignores it, so it can refuse the other members");
-                let next = format!(
-                    "{next}. In a config file, the key is skip-client-san-verification below peer-transport-security"
+                let next = NextStep::from(next).then(
+                    "in a config file, the key is skip-client-san-verification below peer-transport-security",
                 );
                 check.add("setting_ignored", Severity::Critical, line, next);
             } else {

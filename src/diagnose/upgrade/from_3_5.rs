@@ -8,11 +8,13 @@ use std::collections::BTreeMap;
 use itertools::Itertools;
 
 use super::MIN_3_5;
+use crate::model::next_step::NextStep;
 use crate::model::upgrade::{MemberRecord, MinorVersion, UpgradeCheck, V3_6, release_of};
 use crate::model::{ClusterView, MemberView, Severity};
 
 /// The default of `--max-learners` in 3.6.
 const MAX_LEARNERS: usize = 1;
+const RESTART_AGAIN: &str = "then restart each once more, one at a time, and check again";
 
 /// The data of one member, or why it could not be read. The texts are escaped.
 #[derive(Debug)]
@@ -59,9 +61,10 @@ pub(super) fn check_member_lists(stores: &[MemberStores]) -> UpgradeCheck {
                 if !differences(lists).is_empty() {
                     let line =
                         format!("{label} runs 3.6, and its member list differs from that of the 3.5 members");
-                    let next = format!(
-                        "start all members, also {label}, with {MIN_3_5} or a later 3.5, then restart each once more, one at a time, and check again (etcd#20967)"
-                    );
+                    let next = NextStep::from(format!(
+                        "start all members, also {label}, with {MIN_3_5} or a later 3.5 (etcd#20967)"
+                    ))
+                    .then(RESTART_AGAIN);
                     check.add("upgraded_list_differs", Severity::Critical, line, next);
                 }
             }
@@ -74,14 +77,17 @@ pub(super) fn check_member_lists(stores: &[MemberStores]) -> UpgradeCheck {
         }
     }
     // A member that starts sends its entry to all members, but only the updated ones store it. Hence the second restart.
-    let next = format!(
-        "update all 3.5 members to {MIN_3_5} or a later 3.5, then restart each once more, one at a time, and check again"
-    );
+    let next =
+        NextStep::from(format!("update all 3.5 members to {MIN_3_5} or a later 3.5")).then(RESTART_AGAIN);
     for ((name, line), labels) in found {
         let line = format!("{line}; stored on {}", labels.iter().sorted().join(", "));
         // Only its own start repairs the entry of a member.
-        let other_way = if name == "member_missing" { ". If it was never started, remove it" } else { "" };
-        check.add(name, Severity::Critical, line, format!("{next}{other_way}"));
+        let other_way = if name == "member_missing" {
+            "if it was never started, remove it".into()
+        } else {
+            NextStep::default()
+        };
+        check.add(name, Severity::Critical, line, next.clone().then(other_way));
     }
     check
 }
@@ -125,13 +131,17 @@ pub(super) fn check_v2(stores: &[MemberStores]) -> UpgradeCheck {
     };
     if let Some(labels) = labels(&[V2Store::HasKeys]) {
         let line = format!("3.6 would refuse to start with the v2 keys on {labels}");
-        let next = "copy the keys that you need to v3, because no snapshot has them; then delete each: ETCDCTL_API=2 etcdctl --endpoints=CLIENT_URL rm --recursive KEY";
+        let next = NextStep::parse(
+            "copy the keys that you need to v3, because no snapshot has them; then delete each $ ETCDCTL_API=2 etcdctl --endpoints=CLIENT_URL rm --recursive KEY",
+        );
         check.add("v2_keys", Severity::Critical, line, next);
     }
     if let Some(labels) = labels(&[V2Store::HasKeys, V2Store::ApiOn]) {
         let line = format!("the v2 API is on at {labels}; 3.6 does not have it");
-        let next = "when no v2 keys and clients are left, remove --enable-v2, and start each member once with \
-            --snapshot-count=1, so that 3.6 reads no v2 writes from the WAL; then restart it with the old value";
+        let next = NextStep::parse(
+            "when no v2 keys and clients are left, remove --enable-v2; start each member once with \
+            --snapshot-count=1, so that 3.6 reads no v2 writes from the WAL; then restart it with the old value",
+        );
         check.add("v2_api_on", Severity::Critical, line, next);
     }
     check

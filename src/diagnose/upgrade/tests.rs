@@ -91,7 +91,7 @@ fn wrong_list_on_one_member_stops_a_running_upgrade() {
         summary(&checks),
         "warning versions_differ, critical member_missing, critical peer_url_changes"
     );
-    assert!(checks[1].findings[0].next.starts_with("resolve the critical"));
+    assert!(checks[1].findings[0].next.to_string().starts_with("resolve the critical"));
     assert_eq!(checks[3].findings[0].line, "3.6 would not know the member m (2); stored on b");
 }
 
@@ -115,7 +115,7 @@ fn incomplete_check_names_no_next_member() {
     let lists = Err("permission denied".into());
     let stores = [MemberStores { label: "m2".into(), is_upgraded: false, lists, v2: Ok(V2Store::ApiOff) }];
     let checks = check(&cluster(["3.5.37", "3.5.37", "3.6.17"]), "3.6", stores.into());
-    assert!(checks[1].findings[0].next.starts_with("complete the checks"), "{checks:?}");
+    assert!(checks[1].findings[0].next.to_string().starts_with("complete the checks"), "{checks:?}");
 }
 
 #[test]

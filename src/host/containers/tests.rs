@@ -60,7 +60,7 @@ fn stopped_container_has_its_port_and_the_command_of_compose() {
     let command = "docker compose -p a -f /root/a/compose.yaml up -d --no-deps --force-recreate e3";
     assert_eq!(container.installation().compose.unwrap(), command);
     json["HostConfig"]["AutoRemove"] = true.into();
-    assert_eq!(parse(json.clone()).unwrap().installation().stop_advice(), "stop etcd");
+    assert_eq!(parse(json.clone()).unwrap().installation().stop_advice().to_string(), "stop etcd");
     json["Config"]["Labels"]["io.kubernetes.pod.name"] = "etcd".into();
     assert!(parse(json).is_none());
 }
@@ -105,9 +105,9 @@ fn states_that_no_log_shows_have_a_next_step() {
         let mut json = project("a", "2100").remove(2);
         json["State"] = state;
         let container = parse(json).unwrap();
-        assert!(next(&container).contains(expected), "{expected}");
+        assert!(next(&container).to_string().contains(expected), "{expected}");
         let stale = container.with_stopped_engine(&HostFiles::tree("/none", "m1"));
-        assert!(stale.pid().is_none() && next(&stale).contains("systemctl start docker"));
+        assert!(stale.pid().is_none() && next(&stale).to_string().contains("systemctl start docker"));
     }
 }
 
@@ -117,11 +117,11 @@ fn advice_for_a_container_without_a_volume_has_no_placeholder() {
     assert_eq!(parse(json.clone()).unwrap().installation().volume_advice(), None);
     json["Mounts"] = json!([]);
     let installation = parse(json.clone()).unwrap().installation();
-    let advice = installation.volume_advice().unwrap();
-    assert!(advice.starts_with("mkdir -m 700 /var/lib/a-e3-1-data && docker stop a-e3-1 && docker cp"));
-    assert!(advice.contains("/. /var/lib/a-e3-1-data;"), "{advice}");
+    let advice = installation.volume_advice().unwrap().to_string();
+    assert!(advice.contains("(mkdir -m 700 /var/lib/a-e3-1-data && docker stop a-e3-1 && docker cp"));
+    assert!(advice.contains("/. /var/lib/a-e3-1-data);"), "{advice}");
     json["Args"].as_array_mut().unwrap().push("--wal-dir=/wal".into());
-    assert!(!parse(json).unwrap().installation().volume_advice().unwrap().contains("docker"));
+    assert!(!parse(json).unwrap().installation().volume_advice().unwrap().to_string().contains("docker"));
     assert!(installation.rejoin_guide()[0].contains("an empty volume at /"));
 }
 
@@ -129,9 +129,11 @@ fn advice_for_a_container_without_a_volume_has_no_placeholder() {
 fn member_behind_a_loopback_port_gets_the_pipe_for_its_log() {
     let mut view = view_without_e3("127.0.0.1:2100");
     view.connection.installation = InstallationKind::Docker;
-    assert!(view.cause_advice(&view.members[2]).ends_with("2>&1 | etcdtop diagnose --log -"));
+    assert!(view.cause_advice(&view.members[2]).to_string().ends_with("2>&1 | etcdtop diagnose --log -)"));
     view.members[2].peer_urls.clear();
-    assert!(view.cause_advice(&view.members[2]).starts_with("run docker logs"));
+    assert!(
+        view.cause_advice(&view.members[2]).to_string().starts_with("give its log to etcdtop (docker logs")
+    );
 }
 
 #[test]
@@ -197,7 +199,7 @@ fn file_of_the_host_needs_a_mount_or_the_path_of_its_mount() {
         "Mounts": [{"Source": "/srv/pki", "Destination": "/certs"}],
     }));
     let setup = container.unwrap().to_setup(&[]);
-    let advice = setup.installation().mount_advice(&host.unmounted_files(&setup));
+    let advice = setup.installation().mount_advice(&host.unmounted_files(&setup)).to_string();
     let expected = "replace /srv/pki with /certs in etcd's settings, and add the volume /srv/other/b:/srv/other/b:ro, \
         and add the volume /etc/c:/etc/c:ro. If it has data, keep that";
     assert!(advice.starts_with(expected), "{advice}");

@@ -5,6 +5,7 @@ use itertools::Itertools;
 use super::Installation;
 use crate::model::UntrustedText;
 use crate::model::local_etcd::UnmountedFile;
+use crate::model::next_step::NextStep;
 use crate::model::text::quoted_path;
 
 /// A state of a container that etcd's log does not show. The log explains the others: running, restarting and exited.
@@ -19,43 +20,43 @@ pub enum ContainerProblem {
 }
 
 impl Installation {
-    /// Returns the words that follow the name of the member, and those of the next step.
-    pub fn explain_container(&self, problem: &ContainerProblem) -> (String, String) {
+    /// Returns the words that follow the name of the member, and the next step.
+    pub fn explain_container(&self, problem: &ContainerProblem) -> (String, NextStep) {
         let (text, next) = match problem {
             ContainerProblem::Paused => {
-                ("does not respond: its container is paused".into(), "resume it ({kind} unpause {container})")
+                ("does not respond: its container is paused".into(), "resume it $ {kind} unpause {container}")
             }
             ContainerProblem::StartFailed(error) => (
                 format!("does not run: its container cannot start. The engine says: {error}"),
-                "correct that; then start it ({kind} start {container})",
+                "correct that; then start it $ {kind} start {container}",
             ),
             ContainerProblem::Dead => (
                 "does not run: its container is partly removed".into(),
-                "note its volume ({kind} inspect {container}); then create the container again with that volume",
+                "note its volume $ {kind} inspect {container}; then create the container again with that volume",
             ),
             ContainerProblem::DockerStopped => (
                 "does not run, because Docker does not run".into(),
-                "start Docker (systemctl start docker); if that fails, read journalctl -u docker",
+                "start Docker $ systemctl start docker; if that fails, read its log $ journalctl -u docker",
             ),
         };
-        (text, self.fill(next, &[]))
+        (text, self.steps(next, &[]))
     }
 
-    /// Returns the words of a next step that moves the data into a volume. `None` if it is in one.
-    pub fn volume_advice(&self) -> Option<String> {
+    /// Returns the steps that move the data into a volume. `None` if it is in one.
+    pub fn volume_advice(&self) -> Option<NextStep> {
         let text = if self.has_wal_dir {
             "stop {container}, and copy both {path} and its --wal-dir into volumes; then create the container again with them"
         } else {
             // `mkdir` fails if the directory exists, so the files of two copies never mix.
-            "mkdir -m 700 /var/lib/{container}-data && {kind} stop {container} && \
+            "stop it, and copy its data $ mkdir -m 700 /var/lib/{container}-data && {kind} stop {container} && \
              {kind} cp -a {container}:{path}/. /var/lib/{container}-data; \
-             only if all three succeed, create the container again with the volume /var/lib/{container}-data:{path}"
+             only if that succeeds, create the container again with the volume /var/lib/{container}-data:{path}"
         };
-        Some(self.fill(text, &[("path", self.unmounted_data_dir.as_deref()?)]))
+        Some(self.steps(text, &[("path", self.unmounted_data_dir.as_deref()?)]))
     }
 
-    /// Returns the words of a next step after which etcd sees these files.
-    pub fn mount_advice(&self, files: &[UnmountedFile]) -> String {
+    /// Returns the steps after which etcd sees these files.
+    pub fn mount_advice(&self, files: &[UnmountedFile]) -> NextStep {
         let is_pod = self.kind.layout().static_pod.is_some();
         let change = |file: &UnmountedFile| {
             if let Some((source, destination)) = &file.mount {
@@ -73,12 +74,14 @@ impl Installation {
                 format!("add the volume {path}:{path}:ro")
             }
         };
-        let changes = files.iter().map(change).unique().join(", and ");
+        let changes = files.iter().map(change).unique().fold(NextStep::default(), NextStep::then);
         match self.volume_advice() {
             _ if is_pod => changes,
-            Some(advice) => format!("{changes}. If it has data, keep that: {advice}"),
-            None if self.compose.is_some() => format!("{changes}; then {}", self.fill("{compose}", &[])),
-            None => format!("{changes}; then create the container again, and keep its volumes"),
+            Some(advice) => changes.then(advice.only_if("if it has data")),
+            None if self.compose.is_some() => {
+                changes.then(self.steps("then create the container again $ {compose}", &[]))
+            }
+            None => changes.then("then create the container again, and keep its volumes"),
         }
     }
 

@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use crate::model::next_step::{ConnectionFlags, NextStep, Reader};
+
 /// A repair that replaces data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumIter)]
 pub enum Procedure {
@@ -14,14 +16,20 @@ pub enum Procedure {
 /// The page for one [`Procedure`].
 #[derive(Debug, PartialEq, Eq)]
 pub struct Manual {
-    /// A sentence that names the distribution's own procedure, without a full stop.
+    /// Steps that name the distribution's own procedure. They have no command, because the manual has more steps around it.
     pub summary: &'static str,
     pub url: &'static str,
 }
 
+impl From<&Manual> for NextStep {
+    fn from(manual: &Manual) -> Self {
+        Self::shell("read the manual first", manual.url).then(Self::parse(manual.summary))
+    }
+}
+
 impl fmt::Display for Manual {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}. First read {}", self.summary, self.url)
+        f.write_str(&NextStep::from(self).print(Reader::Shell, &ConnectionFlags::default()))
     }
 }
 
@@ -47,12 +55,12 @@ const ETCD_RECOVERY: &str = "https://etcd.io/docs/latest/op-guide/recovery/";
 const K3S_SNAPSHOTS: &str = "https://docs.k3s.io/cli/etcd-snapshot";
 pub(super) const K3S: Manuals = Manuals {
     replace: Manual {
-        summary: "With k3s, you delete the node, and join the server again",
+        summary: "delete the node, and join the server again",
         url: "https://docs.k3s.io/datastore/ha-embedded",
     },
-    recover_quorum: Manual { summary: "The procedure is k3s server --cluster-reset", url: K3S_SNAPSHOTS },
+    recover_quorum: Manual { summary: "follow its steps for k3s server --cluster-reset", url: K3S_SNAPSHOTS },
     restore: Manual {
-        summary: "The procedure is k3s server --cluster-reset with --cluster-reset-restore-path",
+        summary: "follow its steps for k3s server --cluster-reset with --cluster-reset-restore-path",
         url: K3S_SNAPSHOTS,
     },
 };
@@ -60,24 +68,27 @@ pub(super) const K3S: Manuals = Manuals {
 const RKE2_BACKUP: &str = "https://docs.rke2.io/datastore/backup_restore";
 pub(super) const RKE2: Manuals = Manuals {
     replace: Manual {
-        summary: "With RKE2, you delete the node, and join the server again",
+        summary: "delete the node, and join the server again",
         url: "https://docs.rke2.io/install/ha",
     },
-    recover_quorum: Manual { summary: "The procedure is rke2 server --cluster-reset", url: RKE2_BACKUP },
+    recover_quorum: Manual { summary: "follow its steps for rke2 server --cluster-reset", url: RKE2_BACKUP },
     restore: Manual {
-        summary: "The procedure is rke2 server --cluster-reset with --cluster-reset-restore-path",
+        summary: "follow its steps for rke2 server --cluster-reset with --cluster-reset-restore-path",
         url: RKE2_BACKUP,
     },
 };
 
 pub(super) const K0S: Manuals = Manuals {
     replace: Manual {
-        summary: "The procedure of k0s is \"Remove or replace a controller\"",
+        summary: "follow its section \"Remove or replace a controller\"",
         url: "https://docs.k0sproject.io/stable/remove_controller/",
     },
-    recover_quorum: Manual { summary: "The manual of k0s has no procedure for this", url: ETCD_RECOVERY },
+    recover_quorum: Manual {
+        summary: "adapt these steps of etcd, because k0s has no procedure for this",
+        url: ETCD_RECOVERY,
+    },
     restore: Manual {
-        summary: "The procedure is k0s restore, which takes only an archive of k0s backup",
+        summary: "follow its steps for k0s restore, which takes only an archive of k0s backup",
         url: "https://docs.k0sproject.io/stable/backup/",
     },
 };
@@ -85,26 +96,26 @@ pub(super) const K0S: Manuals = Manuals {
 const OPENSHIFT_BACKUP: &str = "https://docs.redhat.com/en/documentation/openshift_container_platform/latest/html/backup_and_restore/control-plane-backup-and-restore";
 pub(super) const OPENSHIFT: Manuals = Manuals {
     replace: Manual {
-        summary: "The procedure of OpenShift is \"Replacing an unhealthy etcd member\"",
+        summary: "follow its section \"Replacing an unhealthy etcd member\"",
         url: OPENSHIFT_BACKUP,
     },
     recover_quorum: Manual {
-        summary: "The procedure is quorum-restore.sh, since OpenShift 4.18",
+        summary: "follow its steps for quorum-restore.sh, since OpenShift 4.18",
         url: OPENSHIFT_BACKUP,
     },
     restore: Manual {
-        summary: "The procedure is cluster-restore.sh, which takes only a backup of cluster-backup.sh",
+        summary: "follow its steps for cluster-restore.sh, which takes only a backup of cluster-backup.sh",
         url: OPENSHIFT_BACKUP,
     },
 };
 
 const TALOS_RECOVERY: Manual = Manual {
-    summary: "The procedure is talosctl bootstrap --recover-from",
+    summary: "follow its steps for talosctl bootstrap --recover-from",
     url: "https://docs.siderolabs.com/talos/v1.13/build-and-extend-talos/cluster-operations-and-maintenance/disaster-recovery",
 };
 pub(super) const TALOS: Manuals = Manuals {
     replace: Manual {
-        summary: "The procedure is talosctl etcd remove-member, and a reset of the node",
+        summary: "follow its steps for talosctl etcd remove-member, and a reset of the node",
         url: "https://docs.siderolabs.com/talos/v1.13/troubleshooting/troubleshooting",
     },
     recover_quorum: TALOS_RECOVERY,
@@ -114,17 +125,17 @@ pub(super) const TALOS: Manuals = Manuals {
 const BITNAMI_CHART: &str = "https://github.com/bitnami/charts/tree/main/bitnami/etcd";
 pub(super) const BITNAMI: Manuals = Manuals {
     replace: Manual {
-        summary: "With Bitnami's chart, a pod without data joins by itself",
+        summary: "let the pod start without data: with Bitnami's chart, it joins by itself",
         url: BITNAMI_CHART,
     },
     recover_quorum: Manual {
-        summary: "Restart no pod, because it can delete its data. Bitnami's chart needs a snapshot, and startFromSnapshot",
+        summary: "restart no pod, because it can delete its data; give Bitnami's chart a snapshot with startFromSnapshot",
         url: BITNAMI_CHART,
     },
-    restore: Manual { summary: "The procedure of Bitnami's chart is startFromSnapshot", url: BITNAMI_CHART },
+    restore: Manual { summary: "follow its steps for startFromSnapshot", url: BITNAMI_CHART },
 };
 
-const OF_OPERATOR: &str = "Each operator has its own procedure: see its manual";
+const OF_OPERATOR: &str = "follow the procedure in the manual of your operator";
 pub(super) const OPERATOR: Manuals = Manuals {
     replace: Manual {
         summary: OF_OPERATOR,

@@ -26,30 +26,33 @@ impl Installation {
     /// Returns the step of a repair. The manual of a distribution takes the place of `means`.
     pub fn repair_step(&self, procedure: Procedure, text: impl Display, means: Means) -> NextStep {
         match self.manual(procedure) {
-            Some(manual) => format!("{text}. {manual}").into(),
+            Some(manual) => NextStep::from(text.to_string()).then(manual),
             None => NextStep::new(text.to_string(), means),
         }
     }
 
-    /// Returns the words of a next step that finds the cause on other hosts. `place` is a text such as `on m2`.
-    pub fn diagnose_advice(&self, place: impl Display) -> String {
-        if self.row().can_inspect_host { format!("run etcdtop diagnose {place}") } else { self.log_advice() }
+    /// Returns the next step that finds the cause on other hosts. `host` is a text such as `each host`.
+    pub fn diagnose_advice(&self, host: impl Display) -> NextStep {
+        if self.row().can_inspect_host {
+            NextStep::shell("find the cause", "etcdtop diagnose").on(host)
+        } else {
+            self.log_advice()
+        }
     }
 
-    /// Returns the words of a next step that sets a flag of etcd. `flag` has no leading dashes.
+    /// Returns the words of a step that sets a flag of etcd. `flag` has no leading dashes.
     pub fn flag_advice(&self, flag: &str, value: &str) -> String {
         let variable = format!("ETCD_{}", flag.to_uppercase().replace('-', "_"));
         self.fill(self.row().set_flag, &[("flag", flag), ("variable", &variable), ("value", value)])
     }
 
-    /// Returns the words of a next step if NOSPACE ends the program that has etcd built in. No member then runs long enough for a repair.
-    pub fn no_space_exit_advice(&self) -> Option<String> {
+    /// Returns the next step if NOSPACE ends the program that has etcd built in. No member then runs long enough for a repair.
+    pub fn no_space_exit_advice(&self) -> Option<NextStep> {
         let row = self.row();
-        let (stop, alone, name) = (self.stop_advice(), self.fill(row.run_alone?, &[]), row.name);
-        Some(format!(
-            "on each server: {stop}, and {alone}. Run etcdtop recover nospace once. Then end each etcd. {name} can write again: {}",
-            self.start_advice()
-        ))
+        let run_alone = self.stop_advice().then(self.steps(row.run_alone?, &[])).on("each server");
+        let recover = NextStep::parse("on one server, end the alarm $ etcdtop recover nospace");
+        let start = self.start_advice().only_if(&format!("now that {} can write again", row.name));
+        Some(run_alone.then(recover).then(start.after("end the separate etcd").on("each server")))
     }
 
     /// Returns `by_user`, unless the distribution promotes its learners.
@@ -61,51 +64,51 @@ impl Installation {
     pub fn new_cluster_step(&self, condition: &str, place: &str) -> NextStep {
         let text = format!("{condition}, make a new cluster");
         match self.row().repairs {
-            Repairs::Etcdtop => {
-                NextStep::new(format!("{text} on {place}"), Means::EtcdtopOnHost("recover quorum".into()))
-            }
+            Repairs::Etcdtop => NextStep::new(text, Means::EtcdtopOnHost("recover quorum".into())).on(place),
             Repairs::Guided { .. } => {
-                let text = format!(
-                    "{text}: snapshot restore FILE prints the steps. Delete no pod and no volume. \
-                     If a pod responds, first save its data"
-                );
-                NextStep::new(text, Means::Etcdtop("snapshot save".into()))
+                let save = "delete no pod and no volume; if a pod responds, first save its data $ etcdtop snapshot save";
+                let restore = Means::Etcdtop("snapshot restore FILE".into());
+                NextStep::parse(save)
+                    .then(NextStep::new(format!("{text} with the steps that this prints"), restore))
             }
             Repairs::Manual(manuals) => {
                 let manual = manuals.of(Procedure::RecoverQuorum);
                 if self.row().can_inspect_host {
-                    format!("{text} from the best copy, which etcdtop diagnose names on {place}. {manual}")
-                        .into()
+                    let find =
+                        NextStep::shell("find the best copy of the data", "etcdtop diagnose").on(place);
+                    find.then(format!("{text} from the best copy")).then(manual)
                 } else {
-                    format!("{text} from the newest data. {manual}").into()
+                    NextStep::from(format!("{text} from the newest data")).then(manual)
                 }
             }
         }
     }
 
-    /// Returns the words of a next step that renews the server certificate.
-    pub fn renewal_advice(&self) -> String {
-        self.fill(self.row().renew_certificates, &[("certificate", "etcd-server")])
+    /// Returns the next step that renews the server certificate.
+    pub fn renewal_advice(&self) -> NextStep {
+        self.steps(self.row().renew_certificates, &[("certificate", "etcd-server")])
     }
 
     /// Returns the same for a file. kubeadm renews its own files, whichever program starts etcd, and no others.
-    pub fn file_renewal_advice(&self, file: &CertificateFile) -> String {
+    pub fn file_renewal_advice(&self, file: &CertificateFile) -> NextStep {
         match kubeadm_name(file) {
             Some(name) => {
-                self.fill(InstallationKind::Kubeadm.row().renew_certificates, &[("certificate", name)])
+                self.steps(InstallationKind::Kubeadm.row().renew_certificates, &[("certificate", name)])
             }
             None if self.kind == InstallationKind::Kubeadm => Self::default().renewal_advice(),
             None => self.renewal_advice(),
         }
     }
 
-    /// Returns the words of a next step that adds `host` to a peer certificate. A renewal by kubeadm keeps the old names.
-    pub fn peer_certificate_advice(&self, file: &CertificateFile, host: impl Display) -> String {
+    /// Returns the next step that adds `host` to a peer certificate. A renewal by kubeadm keeps the old names.
+    pub fn peer_certificate_advice(&self, file: &CertificateFile, host: impl Display) -> NextStep {
         if kubeadm_name(file).is_some() {
-            return "move peer.crt and peer.key away, and run kubeadm init phase certs etcd-peer".into();
+            return NextStep::parse(
+                "move peer.crt and peer.key away; issue a new certificate $ kubeadm init phase certs etcd-peer",
+            );
         }
         let issue = format!("issue a certificate for this host, with {host} as a subject alternative name");
-        self.by_owner(issue, self.renewal_advice())
+        self.by_owner(issue.into(), self.renewal_advice())
     }
 }
 
@@ -161,17 +164,15 @@ impl ClusterView {
         self.installation().row().can_inspect_host && !self.seems_local(m)
     }
 
-    /// Returns the words of a next step that finds out why a member is not healthy.
-    pub(crate) fn cause_advice(&self, m: &MemberView) -> String {
+    /// Returns the next step that finds out why a member is not healthy.
+    pub(crate) fn cause_advice(&self, m: &MemberView) -> NextStep {
         let installation = self.installation_of(m);
         if self.can_host_tell_more(m) && self.may_have_unseen_containers() {
-            return format!(
-                "run etcdtop diagnose as root on its host, or {}",
-                self.give_log_advice(&installation)
-            );
+            let as_root = NextStep::shell("find the cause as root", "etcdtop diagnose").on("its host");
+            return as_root.then(self.give_log_advice(&installation).only_if("if you cannot"));
         }
         if !installation.row().can_inspect_host || !self.seems_local(m) {
-            return installation.diagnose_advice("on that host");
+            return installation.diagnose_advice("that host");
         }
         let etcd = self.local_etcd.as_ref().filter(|etcd| self.row_of(etcd) == Some(m));
         if etcd.is_some_and(|etcd| etcd.log.is_some()) {
@@ -189,11 +190,12 @@ impl ClusterView {
             && self.responding().any(|m| m.endpoint.as_ref().is_some_and(Endpoint::is_loopback))
     }
 
-    /// Returns the words of a next step that lets etcdtop explain a log that it has not read.
-    pub(crate) fn give_log_advice(&self, installation: &Installation) -> String {
-        let print = installation.row().print_log;
-        let verb = if print.is_some() { "run" } else { "give its log to" };
-        format!("{verb} {}", self.log_command(installation, print))
+    /// Returns the next step that lets etcdtop explain a log that it has not read.
+    pub(crate) fn give_log_advice(&self, installation: &Installation) -> NextStep {
+        NextStep::shell(
+            "give its log to etcdtop",
+            self.log_command(installation, installation.row().print_log),
+        )
     }
 
     fn log_command(&self, installation: &Installation, print: Option<&str>) -> String {
@@ -206,13 +208,18 @@ impl ClusterView {
     }
 
     /// Adds the place of the setting to an advice that changes the quota.
-    pub(crate) fn quota_advice(&self, advice: &str) -> String {
+    pub(crate) fn quota_advice(&self, advice: impl Into<NextStep>) -> NextStep {
         let installation = self.installation();
         if installation.kind == InstallationKind::Unknown {
             return advice.into();
         }
-        let advice = advice.replace("same --quota-backend-bytes", "same quota");
-        let advice = advice.replace("--quota-backend-bytes", "the quota");
-        format!("{advice} ({})", installation.flag_advice("quota-backend-bytes", "BYTES"))
+        let advice = advice.into().map_texts(|text| {
+            text.replace("same --quota-backend-bytes", "same quota")
+                .replace("--quota-backend-bytes", "the quota")
+        });
+        advice.then(format!(
+            "to change the quota, {}",
+            installation.flag_advice("quota-backend-bytes", "BYTES")
+        ))
     }
 }

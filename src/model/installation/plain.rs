@@ -10,7 +10,7 @@ pub(super) const UNKNOWN: InstallationRow = InstallationRow {
     repairs: Repairs::Etcdtop,
     read_log: "read etcd's log",
     print_log: None,
-    find_stopper: "read the log of what starts etcd. Common causes: a probe, a timeout, a watchdog, or on Kubernetes containerd's cgroup driver",
+    find_stopper: "read the log of what starts etcd; look for a probe, a timeout, a watchdog, or on Kubernetes containerd's cgroup driver",
     stop: "stop etcd",
     start: "start it",
     check_kubelet: None,
@@ -42,11 +42,11 @@ pub(super) const PROCESS: InstallationRow = InstallationRow {
 
 pub(super) const SYSTEMD: InstallationRow = InstallationRow {
     name: "systemd",
-    read_log: "read journalctl -u etcd",
+    read_log: "read etcd's log $ journalctl -u etcd",
     print_log: Some("journalctl -u etcd -n 5000 -o short-iso"),
-    find_stopper: "if you did not stop it, read journalctl -u etcd. A guess: remove WatchdogSec, or raise TimeoutStartSec",
-    stop: "systemctl stop etcd",
-    start: "start it (systemctl start etcd)",
+    find_stopper: "if you did not stop it, read its log $ journalctl -u etcd; if systemd stops it, remove WatchdogSec, or raise TimeoutStartSec",
+    stop: "stop etcd $ systemctl stop etcd",
+    start: "start it $ systemctl start etcd",
     set_flag: "set --{flag}={value} in ExecStart or {variable}={value} in the EnvironmentFile (not both)",
     rejoin: &[
         "The flags belong in ExecStart. Stop etcd with systemctl stop etcd. When its data is moved, start it:",
@@ -62,10 +62,10 @@ pub(super) const KUBEADM: InstallationRow = InstallationRow {
     data_dir: Some("/var/lib/etcd"),
     read_log: "read its log in /var/log/pods/kube-system_etcd-*",
     print_log: Some("cat $(ls -tr /var/log/pods/kube-system_etcd-*/etcd/*.log)"),
-    find_stopper: "likely cause: SystemdCgroup of containerd differs from the kubelet's cgroupDriver; or a probe fails. Read journalctl -u kubelet -g etcd",
-    stop: "stop etcd (mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/)",
-    start: "start it (mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/)",
-    check_kubelet: Some("check that the kubelet runs (systemctl status kubelet)"),
+    find_stopper: "check the likely cause: SystemdCgroup of containerd differs from the kubelet's cgroupDriver; look for a probe that fails $ journalctl -u kubelet -g etcd",
+    stop: "stop etcd $ mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/",
+    start: "start it $ mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/",
+    check_kubelet: Some("check that the kubelet runs $ systemctl status kubelet"),
     set_flag: "set --{flag}={value} in etcd.yaml and in the ConfigMap kubeadm-config",
     set_version: "set the image to etcd {version}",
     rejoin: &[
@@ -73,17 +73,17 @@ pub(super) const KUBEADM: InstallationRow = InstallationRow {
         "kubeadm join adds its own member: to use it, stop any running plan and remove this member.",
     ],
     rejoin_variables: None,
-    renew_certificates: "renew it: kubeadm certs renew {certificate}",
+    renew_certificates: "renew it $ kubeadm certs renew {certificate}",
     ..UNKNOWN
 };
 
 pub(super) const DOCKER: InstallationRow = InstallationRow {
     name: "Docker",
-    read_log: "read {kind} logs {container}",
+    read_log: "read etcd's log $ {kind} logs {container}",
     print_log: Some("{kind} logs {container} 2>&1"),
-    find_stopper: "check its health check and its memory limit: {kind} events --since 1h --until 0s --filter container={container}",
-    stop: "{kind} stop {container}",
-    start: "start it ({kind} start {container})",
+    find_stopper: "check its health check and its memory limit $ {kind} events --since 1h --until 0s --filter container={container}",
+    stop: "stop etcd $ {kind} stop {container}",
+    start: "start it $ {kind} start {container}",
     set_flag: "set --{flag}={value} in the command of the container",
     set_version: "set the image to etcd {version}",
     rejoin: &[

@@ -5,6 +5,9 @@ use super::manuals::Manuals;
 /// Lines for the user. A line that starts with two spaces is a command, or text to copy.
 pub type Guide = &'static [&'static str];
 
+/// Steps in the notation of [`NextStep::parse`](crate::model::next_step::NextStep::parse).
+type Steps = &'static str;
+
 /// The words and paths of one kind of installation.
 ///
 /// A text is part of a sentence, and has no full stop. Texts and guides can have the placeholders of
@@ -18,17 +21,17 @@ pub struct InstallationRow {
     /// Whether etcdtop can run on the host of a member and find it there.
     pub can_inspect_host: bool,
     pub repairs: Repairs,
-    pub read_log: &'static str,
+    pub read_log: Steps,
     /// A command that writes the log to its standard output.
     pub print_log: Option<&'static str>,
     /// The next step if something stops etcd again and again.
-    pub find_stopper: &'static str,
+    pub find_stopper: Steps,
     /// etcd must stay stopped after this step.
-    pub stop: &'static str,
+    pub stop: Steps,
     /// Undoes `stop`.
-    pub start: &'static str,
+    pub start: Steps,
     /// Replaces `start` for a static pod whose manifest is in place.
-    pub check_kubelet: Option<&'static str>,
+    pub check_kubelet: Option<Steps>,
     /// Sets etcd's flag `{flag}`, whose variable is `{variable}`, to `{value}`.
     pub set_flag: &'static str,
     /// Installs etcd `{version}`.
@@ -42,7 +45,7 @@ pub struct InstallationRow {
     /// How the distribution removes a member for good.
     pub remove_member: Option<&'static str>,
     /// `{certificate}` is kubeadm's name for it.
-    pub renew_certificates: &'static str,
+    pub renew_certificates: Steps,
     /// The setting that limits the open files of etcd.
     pub file_limit: &'static str,
     /// Where `/metrics` are if the client port serves only gRPC. `*` is the host of the member.
@@ -50,7 +53,7 @@ pub struct InstallationRow {
     /// The program that has etcd built in. The memory and the open files in `/metrics` are those of that whole program.
     pub embedded_in: Option<&'static str>,
     /// Runs a built-in etcd without its program.
-    pub run_alone: Option<&'static str>,
+    pub run_alone: Option<Steps>,
     /// The reason why no host can reach the client ports of the other members.
     pub hidden_members: Option<&'static str>,
 }

@@ -2,6 +2,7 @@
 
 use super::InstallationKind;
 use crate::model::UntrustedText;
+use crate::model::next_step::NextStep;
 
 pub const SYSTEMCTL: [&str; 3] = ["/usr/local/bin/systemctl", "/usr/bin/systemctl", "/bin/systemctl"];
 
@@ -53,16 +54,20 @@ impl SupervisorReport {
         format!("the unit {} is {}{label}{}", self.unit, self.state, errors.join("; "))
     }
 
-    pub fn advice(&self) -> String {
+    pub fn advice(&self) -> NextStep {
         let unit = self.unit;
-        let log = self.file.as_ref().map_or_else(|| format!("journalctl -u {unit}"), ToString::to_string);
+        let read_log = match &self.file {
+            Some(file) => format!("read {file}").into(),
+            None => NextStep::shell("read its log", format!("journalctl -u {unit}")),
+        };
+        let restart = NextStep::shell("then restart it", format!("systemctl restart {unit}"));
         match self.errors.first() {
             Some(error) if error.raw().ends_with("9/KILL") => {
-                format!("look for the OOM killer in dmesg; then systemctl restart {unit}")
+                NextStep::shell("look for the OOM killer", "dmesg").then(restart)
             }
-            Some(_) => format!("correct the first error ({log} has more); then systemctl restart {unit}"),
-            None if self.is_started() => format!("if etcd does not start within 5 min, read {log}"),
-            None => format!("start it (systemctl start {unit})"),
+            Some(_) => read_log.then("correct the first error").then(restart),
+            None if self.is_started() => read_log.only_if("if etcd does not start within 5 min"),
+            None => NextStep::shell("start it", format!("systemctl start {unit}")),
         }
     }
 }

@@ -7,6 +7,8 @@ use super::InstallationKind::{
     self, Bitnami, Docker, K0s, K3s, Kubeadm, OpenShift, Operator, Podman, Rke2, StatefulSet, Systemd, Talos,
 };
 use super::is_placeholder;
+use crate::model::messages::Cause;
+use crate::model::next_step::NextStep;
 
 /// Words in lower case, and the only kinds that may use them. `Unknown` and `Process` have none.
 const WORDS: &[(&[&str], &[InstallationKind])] = &[
@@ -46,7 +48,14 @@ const BY_USER: &[&str] = &[
 ];
 
 /// Advice that needs etcdtop on the host of a member.
-const ON_HOST: &[&str] = &["diagnose on ", "diagnose there", ": run etcdtop diagnose,", "on the host of"];
+const ON_HOST: &[&str] = &[
+    "diagnose on ",
+    "diagnose there",
+    "cause: etcdtop diagnose",
+    "root: etcdtop diagnose",
+    "data: etcdtop diagnose",
+    "on the host of",
+];
 
 fn placeholders(text: &str) -> impl Iterator<Item = &str> {
     text.split('{')
@@ -90,6 +99,24 @@ pub fn assert_fit(texts: impl IntoIterator<Item = (InstallationKind, String)>) {
     };
     let errors = texts.into_iter().filter_map(check).unique().join("\n");
     assert!(errors.is_empty(), "{errors}");
+}
+
+#[test]
+fn each_row_and_each_cause_has_short_steps() {
+    for kind in InstallationKind::iter() {
+        let (installation, row) = (super::Installation::from(kind), kind.row());
+        let cells =
+            [row.read_log, row.find_stopper, row.stop, row.start, row.renew_certificates, row.set_flag];
+        for cell in cells.into_iter().chain(row.check_kubelet).chain(row.run_alone) {
+            installation.steps(cell, &[]).assert_short_steps();
+        }
+        for manual in super::Procedure::iter().filter_map(|procedure| installation.manual(procedure)) {
+            NextStep::from(manual).assert_short_steps();
+        }
+        for next in Cause::iter().filter_map(|cause| cause.row().remedy.advice(&installation)) {
+            next.assert_short_steps();
+        }
+    }
 }
 
 /// Reads the `Debug` form, so that a new column needs no change here.

@@ -4,6 +4,7 @@ use strum::{EnumIter, EnumString, IntoStaticStr};
 
 use crate::model::Severity;
 use crate::model::installation::{Installation, Procedure};
+use crate::model::next_step::NextStep;
 
 /// Why etcd has logged a message. [`Cause::row`] describes each one.
 ///
@@ -149,13 +150,15 @@ pub enum CauseKind {
     Noise,
 }
 
-/// Kind of repair that an error needs.
+/// Kind of repair that an error needs. The texts have the notation of [`NextStep::parse`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remedy {
     /// The data is good. The text is an instruction for the host of the member.
     OnHost(&'static str),
     /// The same for flags that a distribution writes by itself. The second text is for such an installation.
     Flags(&'static str, &'static str),
+    /// The last step replaces the member, so the manual of a distribution follows it.
+    MayReplace(&'static str),
     /// The cause is on the host of another member.
     OnPeer(&'static str),
     /// The member cannot use its data. The repair depends on the other members.
@@ -168,19 +171,21 @@ pub enum Remedy {
 
 impl Remedy {
     /// Returns the next step, or `None` if it depends on the other members.
-    pub fn advice(self, installation: &Installation) -> Option<String> {
+    pub fn advice(self, installation: &Installation) -> Option<NextStep> {
         let row = installation.row();
         match self {
             Self::OnPeer(text) if row.can_inspect_host => {
-                Some(format!("{text}: run etcdtop diagnose on the host of that member"))
+                Some(NextStep::parse(text).then(installation.diagnose_advice("the host of that member")))
             }
             Self::OnHost(text) | Self::OnPeer(text) => {
-                let manual = installation.manual(Procedure::Replace).map(|manual| format!(". {manual}"));
-                let text = text.replace("{replace_manual}", &manual.unwrap_or_default());
-                Some(text.replace("{file_limit}", row.file_limit))
+                Some(NextStep::parse(text).map_texts(|text| text.replace("{file_limit}", row.file_limit)))
+            }
+            Self::MayReplace(text) => {
+                let manual = installation.manual(Procedure::Replace).map(NextStep::from);
+                Some(NextStep::parse(text).then(manual.unwrap_or_default()))
             }
             Self::Flags(by_user, by_distribution) => {
-                Some(installation.by_owner(by_user, by_distribution).into())
+                Some(NextStep::parse(installation.by_owner(by_user, by_distribution)))
             }
             Self::NewData | Self::Membership | Self::OneCluster => None,
         }

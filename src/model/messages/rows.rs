@@ -1,6 +1,6 @@
 //! What each cause means, and what to do about it.
 
-use super::cause::Remedy::{Flags, Membership, NewData, OnHost, OnPeer, OneCluster};
+use super::cause::Remedy::{Flags, MayReplace, Membership, NewData, OnHost, OnPeer, OneCluster};
 use super::cause::{Cause, CauseKind, CauseRow, Remedy};
 use crate::model::Severity::{self, Critical, Note, Warning};
 
@@ -10,7 +10,7 @@ pub const MORE_MEMORY: &str = "give it more memory; when it runs, compact and de
 const REMOVE_OWN_FLAGS: &str = "undo your own settings for the URLs and certificates of etcd";
 const SAME_VERSION: Remedy = OnHost("start the version of etcd that the other members have");
 const NEW_ADDRESS: Remedy = Flags(
-    "give the host its old address; for a new one, change etcd's URLs and certificates, and see etcdtop member update --help",
+    "give the host its old address; for a new one, change etcd's URLs and certificates; see how to put a new address into the member list $ etcdtop member update --help",
     "give the host its old address, or replace the member, with its new address in --peer-urls",
 );
 
@@ -60,7 +60,7 @@ impl Cause {
             ),
             Self::DiskFails => EXIT.row(
                 "its disk fails or is read-only",
-                OnHost("read dmesg, and repair the disk or its mount; if the disk is lost, replace the member"),
+                OnHost("look for disk errors $ dmesg; repair the disk or its mount; if the disk is lost, replace the member"),
             ),
             Self::NoPermission => EXIT.row(
                 "it may not use one of its files",
@@ -68,7 +68,7 @@ impl Cause {
             ),
             Self::PortInUse => EXIT.row(
                 "another program listens on its port",
-                OnHost("find that program with ss -ltnp, and stop it"),
+                OnHost("find that program $ ss -ltnp; stop it"),
             ),
             Self::AddressMissing => EXIT.row("the host does not have its address", NEW_ADDRESS),
             Self::OutOfMemory => EXIT.row("it has too little memory", OnHost(MORE_MEMORY)),
@@ -78,7 +78,7 @@ impl Cause {
             ),
             Self::DataInUse => EXIT.row(
                 "another process uses its data directory",
-                OnHost("find that process with lslocks, and stop it"),
+                OnHost("find that process $ lslocks; stop it"),
             ),
             Self::UnfitFileSystem => EXIT.row(
                 "its file system lacks locks, mmap or fsync",
@@ -86,7 +86,7 @@ impl Cause {
             ),
             Self::WrongPath => EXIT.row(
                 "one of its paths leads to the wrong kind of file",
-                OnHost("look at that path with namei -l; then correct the setting, the link or the mount"),
+                OnHost("look at that path $ namei -l PATH; then correct the setting, the link or the mount"),
             ),
             Self::UnusableCertificate => EXIT.row(
                 "a certificate or its key is not usable",
@@ -101,7 +101,7 @@ impl Cause {
             ),
             Self::UnknownFlag => EXIT.row(
                 "this version of etcd does not have one of its flags",
-                OnHost("remove or rename that flag; etcd's upgrade guide lists the new names"),
+                OnHost("remove or rename that flag: etcd's upgrade guide lists the new names"),
             ),
             Self::FlagAndVariable => EXIT.row(
                 "a setting is both a flag and a variable",
@@ -136,18 +136,18 @@ impl Cause {
             ),
             Self::V2Requests => EXIT.row(
                 "its WAL still has requests of the v2 API",
-                OnHost("start 3.5 again, stop all v2 clients, and let it save a raft snapshot (lower --snapshot-count). Then run etcdtop upgrade-check"),
+                OnHost("start 3.5 again, and stop all v2 clients; let it save a raft snapshot (lower --snapshot-count); check the upgrade $ etcdtop upgrade-check"),
             ),
             Self::OlderData => EXIT.row(
                 "its data is not ready for this version of etcd",
-                OnHost("start the previous version again, and run etcdtop upgrade-check"),
+                OnHost("start the previous version again; check the upgrade $ etcdtop upgrade-check"),
             ),
             Self::ClusterVersion => EXIT.row("its version does not fit the cluster", SAME_VERSION),
             Self::NoPeerToJoin => EXIT.row(
                 "it has no data, and reaches no other member",
                 Flags(
                     "check --data-dir and its mount, then --initial-cluster, peer certificates and firewall",
-                    "check the mount of its data, the firewall, and that the server it joins has etcd at an address that it can reach (etcdtop member list there)",
+                    "check the mount of its data, and the firewall; on the server that it joins, check that etcd has an address that this member can reach $ etcdtop member list",
                 ),
             ),
             Self::HeadlessService => EXIT.row(
@@ -160,7 +160,7 @@ impl Cause {
             ),
             Self::Discovery => EXIT.row(
                 "it cannot find its cluster by discovery",
-                OnHost("check --data-dir, then the discovery service or the SRV records; each new cluster needs a new token"),
+                OnHost("check --data-dir, then the discovery service or the SRV records; give each new cluster a new token"),
             ),
             Self::WrongToken => EXIT.row(
                 "its server token does not fit the data",
@@ -168,7 +168,7 @@ impl Cause {
             ),
             Self::DuplicateName => EXIT.row(
                 "the cluster already has a member with the name of this node",
-                OnHost("if it is a new host, give it another name. If it has lost its data, replace its member{replace_manual}"),
+                MayReplace("if it is a new host, give it another name; if it has lost its data, replace its member"),
             ),
             Self::AlreadyBootstrapped => EXIT.row(
                 "its data directory is empty or has no WAL, but the cluster knows it; if a disk is not mounted, mount it",
@@ -187,7 +187,7 @@ impl Cause {
             Self::DbBehindWal => EXIT.row("its db is missing, or older than its WAL", NewData),
             Self::TornWal => EXIT.row(
                 "a record of its WAL is half written, or too large for this etcd",
-                OnHost("copy the data directory, then start the newest patch release of etcd: 3.5.7 and later repair this, and keep all data"),
+                OnHost("copy the data directory; start the newest patch release of etcd: 3.5.7 and later repair this, and keep all data"),
             ),
             Self::WalNotRepaired | Self::DamagedWal => EXIT.row("its WAL is damaged", NewData),
             Self::DamagedDb => EXIT.row("its db is damaged", NewData),
@@ -197,15 +197,15 @@ impl Cause {
             ),
             Self::SuspectData => EXIT.row(
                 "its data may be damaged",
-                OnHost("copy the data directory, and start etcd again. If the error returns and the others are healthy, replace the member"),
+                OnHost("copy the data directory, and start etcd again; if the error returns and the others are healthy, replace the member"),
             ),
             Self::FileError => EXIT.row(
                 "it cannot read or write its files",
-                OnHost("check the owner, the free space and the mount of its data directory, and read dmesg"),
+                OnHost("check the owner, the free space and the mount of its data directory; look for disk errors $ dmesg"),
             ),
             Self::DbLocked => join(1).row(
                 "another process has locked its db, or the db still loads",
-                OnHost("look for that process with lslocks, and stop it; if there is none, wait"),
+                OnHost("look for that process $ lslocks; stop it; if there is none, wait"),
             ),
             Self::AddressChanged => join(1).row(
                 "its name or address differs from the member list",
@@ -249,11 +249,11 @@ impl Cause {
             ),
             Self::Corruption => lasting(Critical, 1).on_host(
                 "the members have different data",
-                "find the member that differs with etcdtop diagnose --hashkv, and replace it",
+                "find the member that differs $ etcdtop diagnose --hashkv; replace it",
             ),
             Self::QuotaFull => lasting(Critical, 1).on_host(
                 "its db has reached the quota (NOSPACE)",
-                "run etcdtop recover nospace on that cluster; if live keys fill the db, delete some or raise the quota",
+                "on a host of that cluster, end the alarm $ etcdtop recover nospace; if live keys fill the db, delete some or raise the quota",
             ),
             Self::OwnCertificateInvalid => lasting(Critical, 1).on_host(
                 "its own certificate has expired, or a clock is wrong",
@@ -265,7 +265,7 @@ impl Cause {
             ),
             Self::SlowDisk => lasting(Warning, 2).on_host(
                 "its disk is slow",
-                "look for other writers and for limits of that disk with iostat -x 1 (package sysstat); give etcd an SSD of its own",
+                "look for other writers and for limits of that disk (package sysstat) $ iostat -x 1; give etcd an SSD of its own",
             ),
             Self::ManyFiles => lasting(Warning, 1).on_host(
                 "it has used 80% of the files that it may open",
@@ -281,7 +281,7 @@ impl Cause {
             ),
             Self::RemovedPeer => passing(Warning, 20).on_host(
                 "a removed or unknown member sends to it",
-                "stop the etcd that is not in the member list; it can only join as a new member",
+                "stop the etcd that is not in the member list: it can only join as a new member",
             ),
             Self::WrongPeerUrl => passing(Warning, 20).on_host(
                 "a peer URL leads to the wrong member or program",
@@ -289,19 +289,19 @@ impl Cause {
             ),
             Self::PeerRefuses => passing(Warning, 2).on_host(
                 "a peer refuses connections",
-                "start etcd on that peer. If it runs, check its address in the member list, and the firewall of its peer port",
+                "start etcd on that peer; if it runs, check its address in the member list, and the firewall of its peer port",
             ),
             Self::PeerUnreachable => passing(Warning, 2).on_host(
                 "it cannot reach a peer",
-                "check that the host of that peer is up and has its old address, then the firewall of the peer port",
+                "check that the host of that peer is up and has its old address; check the firewall of the peer port",
             ),
             Self::LateHeartbeats => lasting(Warning, 6).on_host(
                 "it sends heartbeats late: slow disk or too little CPU",
-                "check the disk with iostat -x 1, and the CPU and its limits with top; move other work off this host",
+                "check the disk $ iostat -x 1; check the CPU and its limits $ top; move other work off this host",
             ),
             Self::Stalled => lasting(Warning, 5).on_host(
                 "it stalls for seconds",
-                "check its disk with iostat -x 1, then its CPU limit, swap and pauses of the virtual machine",
+                "check its disk $ iostat -x 1; check its CPU limit, swap and pauses of the virtual machine",
             ),
             Self::SlowNetwork => passing(Warning, 20).on_host(
                 "it drops messages, because a peer is slow or down",
@@ -341,11 +341,11 @@ impl Cause {
             ),
             Self::StartTimesOut => passing(Warning, 1).on_host(
                 "it is stopped, because it is not ready in time",
-                "etcd is only ready with a quorum: start the other members at the same time, and check the peer port",
+                "etcd is only ready with a quorum: start the other members at the same time; check the peer port",
             ),
             Self::Killed => passing(Warning, 2).on_host(
                 "it was killed",
-                "read dmesg for a lack of memory; else find the program or the probe that kills it",
+                "look for a lack of memory $ dmesg; if there was none, find the program or the probe that kills it",
             ),
             Self::NotServing => passing(Warning, 10).on_host(
                 "its own host cannot connect to it",
@@ -405,11 +405,11 @@ impl Cause {
             ),
             Self::DamagedSnapFile => lasting(Warning, 1).on_host(
                 "one of its raft snapshot files is not readable",
-                "save a snapshot of the cluster now, and read dmesg for errors of the disk",
+                "save a snapshot of the cluster now; look for disk errors $ dmesg",
             ),
             Self::VersionChange => passing(Note, 3).on_host(
                 "an upgrade or a downgrade is not finished",
-                "bring all members to the same version; etcdtop upgrade-check shows what is missing",
+                "bring all members to the same version; see what is missing $ etcdtop upgrade-check",
             ),
             Self::IgnoredTls => ADVICE.on_host(
                 "it has certificates, but a URL without TLS",
@@ -425,7 +425,7 @@ impl Cause {
             ),
             Self::Internal => lasting(Warning, 10).on_host(
                 "it reports an internal error, or one without a known cause",
-                "read the lines before it, and keep the data. Try the newest patch release of etcd, or report the error to its project",
+                "read the lines before it, and keep the data; try the newest patch release of etcd, or report the error to its project",
             ),
             Self::Noise => NOISE.on_host("nothing is wrong, or another line has the cause", "do nothing"),
         }

@@ -109,7 +109,8 @@ fn k3s_without_a_quorum_gets_the_best_copy_and_the_manual() {
         m2.try_run(&format!("etcdtop {command} -o json"))
             .expect_code(code)
             .expect_text("from the db of this host")
-            .expect_text("k3s server --cluster-reset. First read https://docs.k3s.io/");
+            .expect_text("https://docs.k3s.io/")
+            .expect_text("its steps for k3s server --cluster-reset");
     }
 }
 

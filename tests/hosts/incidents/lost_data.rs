@@ -146,7 +146,7 @@ fn member_that_starts_a_cluster_of_its_own_is_named_on_each_host() {
         "rm -r /var/lib/etcd/member; echo ETCD_INITIAL_CLUSTER=m1=https://10.77.0.1:2380 >>/etc/default/etcd",
     );
     wait_until_healthy(&cluster.hosts);
-    diagnose(m2).expect("m1 is a separate cluster", "stop etcd on 10.77.0.1; then replace it");
+    diagnose(m2).expect("m1 is a separate cluster", "stop etcd on 10.77.0.1; replace it");
     let found = diagnose(m1).expect("m1 is a separate cluster, without m", "systemctl stop etcd");
     m1.run("systemctl stop etcd");
     join_with(m1, m1, &found.command);
@@ -172,11 +172,12 @@ fn host_that_is_not_restored_yet_is_named_on_each_host() {
     wait_until_healthy(&cluster.hosts[..2]);
     wait_until_leaderless(m3);
     let [_, found] =
-        [(m3, "on 10.77.0.1: run etcdtop diagnose"), (m1, "on the host of m3")].map(|(host, next)| {
-            let found = diagnose(host).expect("m3 is not restored yet", next);
-            assert!(!found.report.to_string().contains("do not restart"), "{:#}", found.report);
-            found
-        });
+        [(m3, "on 10.77.0.1, get the command for the restore (etcdtop diagnose)"), (m1, "on the host of m3")]
+            .map(|(host, next)| {
+                let found = diagnose(host).expect("m3 is not restored yet", next);
+                assert!(!found.report.to_string().contains("do not restart"), "{:#}", found.report);
+                found
+            });
     restore_other(m3, &found.command);
     expect_keys(&cluster.hosts, 5);
     expect_no_problem(m3);

@@ -50,8 +50,8 @@ fn hosts_that_a_package_has_started_become_one_cluster() {
     Diagnosis::new(m1.try_run(&format!("{named} diagnose --for 0s -o json")).json()).expect(line, "");
     expect_refusal(m1, "etcdtop member add m2 --peer-urls=https://10.77.0.2:2380 --yes", "cannot reach");
 
-    let found = diagnose(m1)
-        .expect(line, "save a snapshot on each host; then to keep the data of m1 and lose that of m2");
+    let found =
+        diagnose(m1).expect(line, "save a snapshot on each host; to keep the data of m1 and lose that of m2");
     let saved = save_snapshot(m2);
     m1.run(&format!("{} --confirm m1", found.command));
     join_with(m1, m2, &diagnose(m1).expect(line, "add each").command);

@@ -52,7 +52,9 @@ pub(super) fn check_lost_quorum(nodes: &[Host], laptop: &Host) {
     });
     let mut findings = report["findings"].as_array().unwrap().iter();
     let advice = findings.find(|finding| finding["next"].to_string().contains("make a new cluster"));
-    laptop.run(&format!("{} /root/store.db", advice.unwrap()["command"].as_str().unwrap()));
+    let mut steps = advice.unwrap()["steps"].as_array().unwrap().iter();
+    let save = steps.find(|step| step["text"].to_string().contains("save its data"));
+    laptop.run(&format!("{} /root/store.db", save.unwrap()["command"].as_str().unwrap()));
 
     let restore = format!("{etcdtop} snapshot restore /root/store.db");
     let refusal = laptop.try_run(&format!("{restore} --confirm '?'")).expect_code(3).err;

@@ -5,6 +5,7 @@ use etcdtop::glossary::GLOSSARY;
 use etcdtop::model::installation::InstallationKind;
 use etcdtop::model::known_defects::{DEFECTS, Defect};
 use etcdtop::model::messages::{Cause, CauseKind, Remedy, texts_of};
+use etcdtop::model::next_step::{ConnectionFlags, Reader};
 use etcdtop::ops::table::StepKind;
 use itertools::Itertools;
 use strum::IntoEnumIterator;
@@ -78,6 +79,7 @@ pub fn messages() -> String {
 fn describe_cause(cause: Cause) -> String {
     let (name, row): (&str, _) = (cause.into(), cause.row());
     let advice = row.remedy.advice(&InstallationKind::Systemd.into());
+    let advice = advice.map(|next| next.print(Reader::Shell, &ConnectionFlags::default()));
     let next = advice.as_deref().unwrap_or(match row.remedy {
         Remedy::OneCluster => "finish the restore, or replace the member that has lost its data",
         _ => "see [new data for a member](../runbooks/member-down.md#new-data-for-a-member)",

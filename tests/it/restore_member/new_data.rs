@@ -165,7 +165,10 @@ async fn each_distribution_is_referred_to_its_manual_unless_the_directory_is_new
             member.host.expect(&flags, 0, "--replicas=0");
             member.host.expect(&format!("{flags} --static-pods"), 2, "--static-pods does not work");
             let text = recover("--dry-run").all();
-            assert!(text.contains("Delete no pod") && text.contains("snapshot save"), "{text}");
+            assert!(
+                text.to_lowercase().contains("delete no pod") && text.contains("snapshot save"),
+                "{text}"
+            );
         }
         member.host.expect(&format!("{} {flags}", member.flags), 0, "create the new data");
     }

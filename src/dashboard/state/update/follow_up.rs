@@ -113,8 +113,8 @@ fn explain_return(state: &mut State) {
             finding.line += &format!(": the db has grown to {size} again, the quota is {quota}");
         }
     }
-    let raise = state.shown.view.quota_advice("raise --quota-backend-bytes");
-    finding.next = format!("{first}, or {raise}; then recover again").into();
+    let first = state.shown.view.quota_advice(format!("{first}, or raise --quota-backend-bytes"));
+    finding.next = first.then("then recover again");
 }
 
 struct DbSizes {

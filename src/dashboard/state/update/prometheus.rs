@@ -37,7 +37,7 @@ pub(super) fn on_event(state: &mut State, event: PrometheusEvent) {
 }
 
 pub(super) fn notice(line: &str) -> Finding {
-    let next = NextStep::new("to see the settings", Means::Etcdtop("config show".into()));
+    let next = NextStep::new("check the settings", Means::Etcdtop("config show".into()));
     let meaning = "Prometheus supplies the time before the start of etcdtop. Live values and operations do not need it.";
     Finding::new(RuleId::Prometheus, None, Severity::Note, line.to_owned(), next, meaning)
 }

@@ -1,19 +1,21 @@
 //! Explains the findings of this cluster, and the values of the open screen from the glossary.
 
+use itertools::Itertools;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
 use super::{draw_lines, indented, plan_details, text_columns};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{Screen, State};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, wrap, wrap_styled};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, width, wrap, wrap_styled};
 use crate::dashboard::ui::screens;
 use crate::dashboard::ui::theme::Theme;
-use crate::dashboard::ui::widgets::findings::{is_counted_only, next_step};
+use crate::dashboard::ui::widgets::findings::{connection, current_steps, is_counted_only};
 use crate::dashboard::ui::widgets::operation::instructions;
 use crate::dashboard::ui::widgets::rows::scroll_keys;
-use crate::diagnose;
+use crate::diagnose::{self, Finding};
 use crate::glossary::{GLOSSARY, GlossaryEntry};
+use crate::model::next_step::Reader;
 
 fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
     let mut lines = Vec::new();
@@ -27,7 +29,14 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
     let (notes, current): (Vec<_>, Vec<_>) = findings.partition(|f| is_counted_only(state, f));
     for f in current.into_iter().chain(notes) {
         lines.extend(wrap_styled(&f.line, columns, theme.severity(f.severity)));
-        labelled(&mut lines, "next", &[next_step(state, f)], columns, theme.accent);
+        for row in &f.copies {
+            if width(row) <= columns {
+                lines.push((row.clone(), theme.text));
+            } else {
+                lines.extend(wrap_styled(&row.split_whitespace().join(" "), columns, theme.text));
+            }
+        }
+        add_steps(&mut lines, state, f, theme, columns);
         labelled(&mut lines, "cause", &f.clues, columns, theme.text);
         labelled(&mut lines, "evidence", &f.evidence, columns, theme.text);
         if state.shown.findings.first() == Some(f) {
@@ -41,6 +50,28 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
     }
     lines.pop();
     lines
+}
+
+fn add_steps(lines: &mut Vec<StyledText>, state: &State, finding: &Finding, theme: &Theme, columns: u16) {
+    let (next, key) = current_steps(state, finding);
+    let flags = connection(state);
+    for (number, step) in (1..).zip(next.steps()) {
+        let (text, command) = match step.action() {
+            Some(action) if next.action() == Some(action) => {
+                (step.print(Reader::Dashboard { key: key.as_deref() }, &flags), None)
+            }
+            _ => (step.sentence(), step.command(&flags)),
+        };
+        let mut label = format!("{number}.");
+        for row in wrap(&text, columns.saturating_sub(5)) {
+            lines.push((format!("{:>4} {row}", std::mem::take(&mut label)), theme.accent));
+        }
+        if let Some(command) = command {
+            lines.extend(
+                plan_details::wrap_command(&command, columns).into_iter().map(|row| (row, theme.key)),
+            );
+        }
+    }
 }
 
 /// Adds texts in a column, with the label before the first one.

@@ -64,7 +64,7 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
 }
 
 /// Each row but the last ends with a backslash, so that a shell reads one command. The rest of a broken word is not indented.
-fn wrap_command(command: &str, columns: u16) -> Vec<String> {
+pub(super) fn wrap_command(command: &str, columns: u16) -> Vec<String> {
     let text = format!("$ {command}");
     let mut rest = text.as_str();
     let mut indent = "  ";

@@ -11,7 +11,7 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width, wrap_to};
 use crate::dashboard::ui::widgets::bar;
 use crate::dashboard::ui::widgets::fields::{self, Field, FieldGroup};
-use crate::dashboard::ui::widgets::findings::{connection, explained_finding, next_step};
+use crate::dashboard::ui::widgets::findings::{connection, explained_finding, first_step};
 use crate::dashboard::ui::widgets::rows::{possible_key, scroll_keys};
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
 use crate::diagnose::is_about_keys;
@@ -157,7 +157,9 @@ fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, locatio
     let findings =
         state.shown.findings.iter().filter(|f| is_about_keys(f) && Some(*f) != explained_finding(state));
     let findings = findings.map(|f| {
-        (canvas.glyphs.severity(f.severity), format!("{}. Next: {}", f.line, next_step(state, f)), theme.text)
+        // This text is wrapped later, so it gets no row for a command.
+        let next = first_step(state, f, u16::MAX, 0).concat();
+        (canvas.glyphs.severity(f.severity), format!("{}. Next: {next}", f.line), theme.text)
     });
     let has_kept_writes = data.sizes.as_ref().is_some_and(|sizes| sizes.kept_writes.is_some());
     let is_offered = state.shown.view.has_no_space() && !has_kept_writes && data.sizes_progress.is_none();

@@ -9,7 +9,7 @@ use crate::dashboard::state::operations::is_outage;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16, width, wrap};
 use crate::diagnose::{Finding, RuleId};
-use crate::model::next_step::{Action, ConnectionFlags, Reader, replace_connection_flags};
+use crate::model::next_step::{Action, ConnectionFlags, NextStep, Reader};
 use crate::model::{Severity, VerdictKind};
 
 const INDENT: u16 = 3;
@@ -73,8 +73,8 @@ pub fn min_height(state: &State, columns: u16) -> u16 {
     to_u16(1 + problems.map(|rows| rows.preferred_height()).sum::<usize>())
 }
 
-/// Returns the next step with its command, or with its key if the action is possible now.
-pub fn next_step(state: &State, finding: &Finding) -> String {
+/// Returns the steps of a finding, and the key of their action if that is possible now.
+pub fn current_steps(state: &State, finding: &Finding) -> (NextStep, Option<String>) {
     let frees_space =
         matches!(finding.next.action(), Some(Action::Compact(_) | Action::Defragment | Action::Recover));
     let operations = &state.shown.operations;
@@ -82,10 +82,48 @@ pub fn next_step(state: &State, finding: &Finding) -> String {
         && (operations.running().is_some()
             || operations.elsewhere().is_some_and(|other| other.since.is_some()))
     {
-        return "wait until the operation has finished".into();
+        return ("wait until the operation has finished".into(), None);
     }
-    let key = action_of(&finding.next).and_then(|id| possible_key(state, id));
-    finding.next.print(Reader::Dashboard { key: key.as_deref() }, &connection(state))
+    (finding.next.clone(), action_of(&finding.next).and_then(|id| possible_key(state, id)))
+}
+
+/// Returns the rows of the first step, and says where the rest is.
+///
+/// A part of a command can do harm. So a command that needs more than one row, or more than `max_rows` with its text, is left to
+/// the explanation.
+pub fn first_step(state: &State, finding: &Finding, columns: u16, max_rows: usize) -> Vec<String> {
+    let (next, key) = current_steps(state, finding);
+    let Some(first) = next.steps().first() else { return Vec::new() };
+    let explain = state.keymap.first(ActionId::Explain);
+    let action_index = next.steps().iter().position(|step| step.action().is_some());
+    let hint = match (next.steps().len(), action_index, &key) {
+        (1, ..) => None,
+        (count, Some(index @ 1..), Some(key)) => {
+            Some(format!("({explain}: all {count} steps, press {key} for step {})", index + 1))
+        }
+        (count, ..) => Some(format!("({explain}: all {count} steps)")),
+    };
+    let flags = connection(state);
+    let (None, Some(command)) = (first.action(), first.command(&flags)) else {
+        return wrap_with(&first.print(Reader::Dashboard { key: key.as_deref() }, &flags), &hint, columns);
+    };
+    let rows = wrap_with(&format!("{}:", first.sentence()), [&command].into_iter().chain(&hint), columns);
+    if width(&command) <= columns && rows.len() <= max_rows {
+        return rows;
+    }
+    wrap_with(&first.sentence(), [&hint.unwrap_or_else(|| format!("({explain}: the command)"))], columns)
+}
+
+/// Wraps a text, and adds parts that must each stay in one row.
+fn wrap_with<'a>(text: &str, parts: impl IntoIterator<Item = &'a String>, columns: u16) -> Vec<String> {
+    let mut rows = wrap(text, columns);
+    for part in parts {
+        match rows.last_mut() {
+            Some(row) if width(row).saturating_add(width(part)) < columns => *row += &format!(" {part}"),
+            _ => rows.push(part.clone()),
+        }
+    }
+    rows
 }
 
 /// Returns the flags for a command on screen. A recording does not say how to reach its cluster.
@@ -97,17 +135,15 @@ pub fn connection(state: &State) -> ConnectionFlags {
     }
 }
 
-/// Returns the next step for the pane. If it needs more than one row, dots replace the connection flags of its command.
-/// The explanation has the whole command.
-fn short_next_step(state: &State, finding: &Finding, columns: u16) -> String {
-    let next = next_step(state, finding);
+fn step_in_pane(state: &State, finding: &Finding, columns: u16) -> Vec<String> {
     let room = if columns >= WIDE { columns / 2 - 1 } else { columns.saturating_sub(INDENT + 3) };
-    if width(&next) <= room { next } else { replace_connection_flags(&next, "... ") }
+    first_step(state, finding, room, 2)
 }
 
 /// Returns the width of the next steps: as much as the longest one needs, up to half.
 fn beside_columns(state: &State, columns: u16) -> u16 {
-    let longest = others(state).iter().map(|f| width(&short_next_step(state, f, columns))).max().unwrap_or(0);
+    let rows = others(state).into_iter().flat_map(|f| step_in_pane(state, f, columns));
+    let longest = rows.map(|row| width(&row)).max().unwrap_or(0);
     (longest + 1).clamp(columns / 4, columns / 2)
 }
 
@@ -121,16 +157,16 @@ struct FindingRows<'a> {
 
 impl<'a> FindingRows<'a> {
     fn new(state: &State, finding: &'a Finding, columns: u16, beside_columns: u16) -> Self {
-        let next = short_next_step(state, finding, columns);
-        let fits = width(&finding.line).saturating_add(width(&next)).saturating_add(INDENT + 3) < columns;
+        let next = step_in_pane(state, finding, columns);
+        let next_width = width(&next.join(" "));
+        let fits = width(&finding.line).saturating_add(next_width).saturating_add(INDENT + 3) < columns;
         let next_column = if columns >= WIDE {
             Some(columns - beside_columns)
         } else {
-            fits.then(|| columns - width(&next) - 1)
+            fits.then(|| columns - next_width - 1)
         };
         let line_room = next_column.unwrap_or(columns + 1).saturating_sub(INDENT + 2);
-        let next_room = columns.saturating_sub(next_column.unwrap_or(INDENT + 2) + 1);
-        Self { finding, lines: wrap(&finding.line, line_room), next: wrap(&next, next_room), next_column }
+        Self { finding, lines: wrap(&finding.line, line_room), next, next_column }
     }
 
     fn preferred_height(&self) -> usize {

@@ -11,7 +11,6 @@ use crate::dashboard::state::operation_progress::OperationProgress;
 use crate::dashboard::state::update::AGE_STEP;
 use crate::dashboard::state::{Observation, Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap_to};
-use crate::model::next_step::replace_connection_flags;
 use crate::model::units::{age, percent, time_between};
 use crate::model::verdict::tolerated_failures_text;
 use crate::model::{MemberState, VerdictKind};
@@ -74,9 +73,7 @@ fn verdict_lines(state: &State, columns: u16) -> Vec<HeaderLine> {
         if finding.next.action().is_some() && has_unpolled_operation(state) {
             return cause(&finding.line).collect();
         }
-        let next = findings::next_step(state, finding);
-        let command = finding.next.command(&findings::connection(state)).unwrap_or_default();
-        let next = wrap_next_step(&next, &command, room.saturating_sub(width(NEXT)));
+        let next = findings::first_step(state, finding, room.saturating_sub(width(NEXT)), MAX_LINES);
         return cause(&finding.line).chain(next.into_iter().map(HeaderLine::NextStep)).collect();
     }
     if state.shown.operations.on_screen(state.screen).is_some() {
@@ -91,15 +88,6 @@ fn verdict_lines(state: &State, columns: u16) -> Vec<HeaderLine> {
 fn has_unpolled_operation(state: &State) -> bool {
     let operation = state.shown.operations.on_screen(state.screen);
     operation.is_some_and(|operation| operation.end.as_ref().is_none_or(|(_, at)| state.shown.view.at <= *at))
-}
-
-/// If `command` does not fit in one row, dots replace its flags, so that it cannot run. The explanation has the whole command.
-fn wrap_next_step(text: &str, command: &str, columns: u16) -> Vec<String> {
-    let rows = wrap_to(text, columns, MAX_LINES);
-    if rows.iter().any(|row| row.contains(command) && width(row) <= columns) {
-        return rows;
-    }
-    wrap_to(&replace_connection_flags(text, "... "), columns, MAX_LINES)
 }
 
 /// Draws badges and the clock at the right end, and returns the remaining area.
@@ -316,15 +304,4 @@ fn poll_age(state: &State) -> Option<String> {
     }
     let polled = format!("polled {} ago", age(age_of_view));
     Some(every.map_or(polled.clone(), |every| format!("{polled}, {every}")))
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn command_that_does_not_fit_keeps_its_arguments() {
-        let command = "etcdtop --endpoints=https://10.0.0.1:2379 config show";
-        let text = format!("check: {command}");
-        assert_eq!(super::wrap_next_step(&text, command, 40), ["check: etcdtop ... config show"]);
-        assert_eq!(super::wrap_next_step(&text, command, 70), [text]);
-    }
 }

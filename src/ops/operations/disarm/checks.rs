@@ -1,5 +1,6 @@
 //! What must be true before and after an alarm is disarmed. `member` is none for all members that raise it. No I/O.
 
+use crate::model::next_step::NextStep;
 use crate::model::units::percent;
 use crate::model::{AlarmKind, ClusterId, ClusterView, MemberId, MemberView, Revision};
 use crate::ops::engine::outcome::StepOutcome;
@@ -74,20 +75,18 @@ fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, be
     };
     let in_use = m.in_use().unwrap_or(size);
     let first = if let Some(advice) = view.advise_larger_quota(size) {
-        advice
+        advice.to_string()
     } else if m.learner {
         let next: String = view.installation().learner_advice("promote it or remove it");
         format!("a learner cannot be defragmented: {next}")
     } else if in_use.share_of(quota) >= below && may_be_in_use_stale(m) && recovery_command(view).is_none() {
         view.quota_advice(
-            "defragment; if that is done, live keys fill the db: delete keys or raise --quota-backend-bytes",
-        )
+            NextStep::parse("defragment, if you have not done so; if the db stays full, delete keys or raise --quota-backend-bytes")).to_string()
     } else if in_use.share_of(quota) >= below {
         let command = recovery_command(view)
             .map_or_else(String::new, |command| format!("run: {command}; if that frees too little, "));
-        view.quota_advice(&format!(
-            "all of it is in use: {command}delete keys or raise --quota-backend-bytes"
-        ))
+        view.quota_advice(format!("all of it is in use: {command}delete keys or raise --quota-backend-bytes"))
+            .to_string()
     } else {
         format!("defragment all members first: {}", view.connection.etcdtop("defrag --auto-disarm"))
     };
