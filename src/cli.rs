@@ -57,6 +57,7 @@ use color_eyre::{Report, Result};
 
 use crate::config::check_variables;
 use crate::model::text::shell_quoted;
+use crate::ops::plan::planner::PlanError;
 use crate::sandbox::SandboxError;
 
 /// Runs the command. Prints its error, if any, on standard error.
@@ -74,6 +75,10 @@ fn report_error(cli: &Cli, error: &Report) -> Exit {
     if error.is::<SandboxError>() {
         // An error may contain several lines from the log of a member.
         text.lines().for_each(|line| stderr_line!("{line}"));
+    } else if let Some(PlanError::Impossible(refusal)) = error.downcast_ref()
+        && let Some(start) = text.strip_suffix(&refusal.to_string())
+    {
+        output::write_refusal(start, refusal);
     } else {
         stderr_line!("{text}");
     }

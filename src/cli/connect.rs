@@ -19,6 +19,7 @@ use crate::etcd::ConnectionOptions;
 use crate::model::text::printable;
 use crate::model::{ClusterView, Conflict, Endpoint, MemberState, Verdict, VerdictKind};
 use crate::ops::journal::history::{self, OperationHistory, call_with_timeout};
+use crate::ops::plan::conditions::{self, Refusal, command_step};
 use crate::os::activity::Activity;
 use crate::poll::history::ClusterHistory;
 use crate::poll::{ClusterPoller, PollOptions, known_members};
@@ -173,13 +174,10 @@ pub(super) fn require_one_cluster(view: &ClusterView) -> Result<()> {
 }
 
 /// Returns what has changed and the next step, if a job finds another cluster than last time.
-pub(super) fn describe_change(view: &ClusterView) -> Option<String> {
-    let change = view.alarming_change()?;
-    let diagnose = view.connection.etcdtop("diagnose");
-    Some(format!(
-        "since the last run, {}. To find the cause, run {diagnose}. If the change is intended, run {diagnose} --accept-change",
-        change.describe()
-    ))
+pub(super) fn describe_change(view: &ClusterView) -> Option<Refusal> {
+    let reason = format!("since the last run, {}", view.alarming_change()?.describe());
+    let accept = command_step(view, "if the change is intended, accept it", "diagnose --accept-change");
+    Some(Refusal::new(reason, conditions::diagnose(view).then(accept)))
 }
 
 pub(super) fn first_verdict(view: &ClusterView) -> Verdict {

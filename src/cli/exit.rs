@@ -10,7 +10,7 @@ use crate::dashboard::state::KeymapError;
 use crate::etcd::discovery::DiscoveryError;
 use crate::keys::KeysError;
 use crate::kubectl::PluginError;
-use crate::ops::operations::restore::{RestoreError, SurvivorError};
+use crate::ops::operations::restore::RestoreError;
 use crate::ops::plan::planner::PlanError;
 use crate::os::NeedsLinuxError;
 use crate::recording::recorder::RecorderError;
@@ -56,8 +56,7 @@ impl Exit {
             || matches!(error.downcast_ref(), Some(PluginError::Usage(_)))
             || error.downcast_ref().is_some_and(RestoreError::is_usage)
             || matches!(error.downcast_ref(), Some(RecorderError::Exists(_)));
-        let is_refused = error.is::<SurvivorError>()
-            || matches!(error.downcast_ref(), Some(PlanError::Impossible(_)))
+        let is_refused = matches!(error.downcast_ref(), Some(PlanError::Impossible(_)))
             || matches!(error.downcast_ref(), Some(PluginError::Refused(_)))
             || matches!(error.downcast_ref(), Some(KeysError::NoDirectory(_)));
         let is_unreachable = error.is::<DiscoveryError>()

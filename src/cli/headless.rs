@@ -34,6 +34,7 @@ use crate::ops::engine::launch::{PreparedOperation, launch};
 use crate::ops::engine::outcome::OperationOutcome;
 use crate::ops::engine::run_options::RunOptions;
 use crate::ops::journal::operation::Operation;
+use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::planner::PlanError::{self, Impossible, NothingToDo, Unreachable};
 use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
 use crate::ops::{EngineTimeouts, StopReason};
@@ -58,7 +59,7 @@ enum NotStarted {
     /// Another process is doing the same job.
     RunsElsewhere(String),
     /// Another process has taken a lock since the plan was made.
-    Locked(String),
+    Locked(Refusal),
     DryRun,
     Failed(String),
     Interrupted(Interruption),
@@ -90,7 +91,9 @@ pub(super) struct CommandRun {
     result: RunResult,
     reason: Option<String>,
     pub(super) exit: Exit,
-    last_line: Option<String>,
+    last_line: Option<Refusal>,
+    /// Text such as `nothing was changed`, which stands before `last_line`.
+    effect: Option<&'static str>,
     plan: Option<Plan>,
     is_plan_shown: bool,
     operation: Option<Operation>,
@@ -99,22 +102,23 @@ pub(super) struct CommandRun {
     /// `false` if an old snapshot could not be removed.
     pub(super) is_pruned: bool,
     /// Describes a change of the cluster that the user has not accepted.
-    pub(super) change: Option<String>,
+    pub(super) change: Option<Refusal>,
 }
 
 impl CommandRun {
-    pub(super) fn set_result(&mut self, exit: Exit, result: RunResult, reason: impl Into<String>) {
-        let reason = reason.into();
+    pub(super) fn set_result(&mut self, exit: Exit, result: RunResult, message: impl Into<Refusal>) {
+        let message = message.into();
+        let reason = message.to_string();
         self.exit = exit;
         self.result = result;
         self.reason = (!reason.is_empty()).then_some(reason);
-        self.last_line = self.reason.clone().filter(|_| exit != Exit::Done);
+        self.last_line = (self.reason.is_some() && exit != Exit::Done).then_some(message);
     }
 
     /// Adds a check to the plan of a dry run. A check that blocks makes it a refusal.
     pub(super) fn add_check(&mut self, check: PreflightCheck) {
         if check.result == CheckResult::Block && self.exit == Exit::Done {
-            self.set_result(Exit::Refused, RunResult::Refused, &check.line);
+            self.set_result(Exit::Refused, RunResult::Refused, check.message());
         }
         if let Some(plan) = &mut self.plan {
             plan.checks.push(check);
@@ -125,10 +129,6 @@ impl CommandRun {
     fn set_not_started(&mut self, cause: NotStarted, is_snapshot: bool) -> Result<()> {
         // Old snapshots may have been removed already.
         let effect = if is_snapshot { "no snapshot was saved" } else { "nothing was changed" };
-        let has_effect_line = matches!(
-            cause,
-            NotStarted::NoPlan(Impossible(_)) | NotStarted::Locked(_) | NotStarted::Failed(_)
-        );
         let (exit, result, reason) = match cause {
             NotStarted::Error(error) => return Err(error),
             NotStarted::DryRun => (Exit::Done, RunResult::Planned, "--dry-run: nothing was done".to_owned()),
@@ -140,10 +140,15 @@ impl CommandRun {
                 stderr_line!("etcdtop: skipped: {reason}");
                 (Exit::Done, RunResult::Skipped, reason)
             }
-            NotStarted::NoPlan(Impossible(reason)) | NotStarted::Locked(reason) => {
-                (Exit::Refused, RunResult::Refused, reason)
+            NotStarted::NoPlan(Impossible(refusal)) | NotStarted::Locked(refusal) => {
+                self.set_result(Exit::Refused, RunResult::Refused, refusal);
+                self.effect = Some(effect);
+                return Ok(());
             }
-            NotStarted::Failed(reason) => (Exit::Failed, RunResult::Failed, reason),
+            NotStarted::Failed(reason) => {
+                self.effect = Some(effect);
+                (Exit::Failed, RunResult::Failed, reason)
+            }
             NotStarted::NoPlan(Unreachable(reason)) => (Exit::Unreachable, RunResult::Unreachable, reason),
             NotStarted::Interrupted(Interruption::Signal(number))
             | NotStarted::InterruptedRemoval(Interruption::Signal(number)) => {
@@ -160,10 +165,7 @@ impl CommandRun {
                 (Exit::Failed, RunResult::Failed, reason)
             }
         };
-        self.set_result(exit, result, &reason);
-        if has_effect_line {
-            self.last_line = Some(format!("{effect}: {reason}"));
-        }
+        self.set_result(exit, result, reason);
         Ok(())
     }
 
@@ -198,11 +200,11 @@ impl CommandRun {
 
     /// Prints why the run was not successful, if it was not. This must be the last output, because a user reads it first.
     pub(super) fn print_last_line(&self) {
-        if let Some(line) = &self.last_line {
-            let lines = output::wrap_note(
-                &format!("etcdtop: {}", printable(line)),
-                self.plan.as_ref().and_then(note_width),
-            );
+        if let Some(message) = &self.last_line {
+            let effect = self.effect.map(|effect| format!("{effect}: ")).unwrap_or_default();
+            let first = format!("etcdtop: {effect}{}", printable(&message.first_line()));
+            let mut lines = output::wrap_note(&first, self.plan.as_ref().and_then(note_width));
+            lines.extend(message.step_lines());
             output::write_stderr_last(&(lines.join("\n") + "\n"));
         }
     }
@@ -266,6 +268,7 @@ pub(super) async fn run_plan(
         reason: None,
         exit: Exit::Failed,
         last_line: None,
+        effect: None,
         plan: None,
         is_plan_shown: false,
         operation: None,

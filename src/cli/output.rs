@@ -20,6 +20,7 @@ use crate::config::OutputFormat;
 use crate::model::next_step::has_connection_flags;
 pub(super) use crate::model::revisions::format_revision;
 use crate::model::text::{printable, printable_json, printable_lines, wrap};
+use crate::ops::plan::conditions::Refusal;
 use crate::snapshot::PruneResult;
 
 /// Prints lines on standard output, with control characters escaped. A closed pipe (`| head`) is not an error.
@@ -39,6 +40,14 @@ pub(super) fn print_result(format: OutputFormat, text: &str, json: &impl Seriali
 /// Prints one escaped line on standard error. Used by `stderr_line!`.
 pub(super) fn write_stderr_line(text: std::fmt::Arguments<'_>) {
     write_stderr(&format!("{}\n", printable(&text.to_string())));
+}
+
+/// Prints a refusal with its steps on standard error, after `start`.
+pub(super) fn write_refusal(start: &str, refusal: &Refusal) {
+    stderr_line!("{start}{}", refusal.first_line());
+    for line in refusal.step_lines() {
+        stderr_line!("{line}");
+    }
 }
 
 /// None unless the stream is a terminal that knows its size.

@@ -107,9 +107,10 @@ pub(crate) struct ProcessOutput {
 }
 
 impl ProcessOutput {
-    /// Returns the last line of standard error that is not empty.
+    /// Returns the last line of standard error that is not empty. The indented steps of a refusal are joined to their reason.
     pub(crate) fn last_error(&self) -> String {
-        self.stderr.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("no reason given").to_owned()
+        let text = self.stderr.replace("\n       ", " ").replace("\n  1. ", ". 1. ").replace("\n  ", " ");
+        text.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("no reason given").to_owned()
     }
 }
 

@@ -360,6 +360,15 @@ impl NextStep {
         self
     }
 
+    /// Writes `flags` into the commands, for code that prints the steps and does not know the cluster.
+    #[must_use]
+    pub fn with_flags(mut self, flags: &ConnectionFlags) -> Self {
+        for step in &mut self.0 {
+            step.means = step.command(flags).map_or(Means::Advice, Means::Shell);
+        }
+        self
+    }
+
     /// Returns the first action that has a key on the dashboard.
     pub fn action(&self) -> Option<&Action> {
         self.0.iter().find_map(Instruction::action)

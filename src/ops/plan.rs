@@ -17,6 +17,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use self::conditions::Refusal;
 use super::engine::run_options::RunOptions;
 pub use super::operations::compact::KeepRevisions;
 pub use super::operations::defrag::DefragOptions;
@@ -79,11 +80,23 @@ pub enum CheckResult {
 pub struct PreflightCheck {
     pub result: CheckResult,
     pub line: String,
+    /// The parts of `line`. No file stores them, because a blocked plan never runs.
+    #[serde(skip)]
+    refusal: Option<Refusal>,
 }
 
 impl PreflightCheck {
     pub fn new(result: CheckResult, line: impl Into<String>) -> Self {
-        Self { result, line: line.into() }
+        Self { result, line: line.into(), refusal: None }
+    }
+
+    pub fn from_refusal(refusal: Refusal) -> Self {
+        Self { result: CheckResult::Block, line: refusal.to_string(), refusal: Some(refusal) }
+    }
+
+    /// Returns the text for people. Only a check that blocks has separate steps.
+    pub fn message(&self) -> Refusal {
+        self.refusal.clone().unwrap_or_else(|| self.line.as_str().into())
     }
 }
 
@@ -159,6 +172,11 @@ impl Plan {
     /// Returns the lines of the checks that block the plan.
     pub fn blocking_checks(&self) -> impl Iterator<Item = &str> {
         self.checks.iter().filter(|c| c.result == CheckResult::Block).map(|c| c.line.as_str())
+    }
+
+    /// Returns the first check that blocks the plan.
+    pub fn refusal(&self) -> Option<Refusal> {
+        self.checks.iter().find(|c| c.result == CheckResult::Block).map(PreflightCheck::message)
     }
 
     /// Returns the name that must be typed to confirm the plan. `None` if the plan needs no name.

@@ -253,7 +253,8 @@ async fn corrupt_leader_gives_no_data() {
     let refused =
         job.expect_exit(3, &["member", "add", "m4", "--peer-urls=http://127.0.0.1:1", "--yes"]).await;
     assert!(refused.err.contains(&format!("{name} has different data")), "{}", refused.all());
-    let advice = refused.err.rsplit_once("etcdtop --").unwrap().1.split_whitespace().skip(1);
+    let advice =
+        refused.err.rsplit_once("etcdtop --").unwrap().1.lines().next().unwrap().split_whitespace().skip(1);
     let compared = job.run(&advice.chain(["--for=0s"]).collect::<Vec<_>>()).await;
     assert!(compared.out.contains("same"), "{}", compared.all());
     let read = job.expect_exit(0, &["get", "colour", "--raw"]).await;

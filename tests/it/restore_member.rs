@@ -268,7 +268,7 @@ fn refused_restore_changes_nothing() {
         ("--yes --read-only", 3, "read-only"),
         ("--yes --static-pods", 3, "etcd.yaml, which does not exist"),
         ("--yes --name=m2", 2, "--name: m1"),
-        ("--yes --name=m2 --initial-cluster=m2=http://127.0.0.1:2", 3, "restore m1 first"),
+        ("--yes --name=m2 --initial-cluster=m2=http://127.0.0.1:2", 3, "1. Restore m1 first"),
         ("--yes --restore-id=../x", 2, "copy the id"),
     ] {
         host.expect(&format!("{ALONE} {flags}"), code, text);

@@ -3,7 +3,6 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use color_eyre::eyre::{Result, bail, ensure};
 use tokio::task::spawn_blocking;
 
 use super::CommandRun;
@@ -11,39 +10,38 @@ use super::args::ChangeArgs;
 use super::latencies::format_perf;
 use super::report::{RunReport, RunResult, StepJson, planned_steps};
 use crate::cli::output::{self, or_dash, table};
-use crate::model::AlarmKind;
-use crate::model::next_step::ConnectionFlags;
-use crate::model::text::{printable_lines, shell_quoted};
+use crate::model::text::{printable, printable_lines, shell_quoted};
 use crate::model::units::{age, bytes, latency};
+use crate::model::{AlarmKind, ClusterView};
 use crate::ops::journal::operation::Operation;
 use crate::ops::operations::member::MemberChange;
+use crate::ops::plan::conditions::{Refusal, compare_hashes};
 use crate::ops::plan::{CheckResult, Plan, PreflightCheck, Step, StepAction};
 use crate::ops::table::properties::Scope;
 
 /// Returns the text that confirms the plan, from the flags or from the prompt. The error says why the plan is not confirmed.
 pub(super) async fn ask(
     plan: &Plan,
-    flags: &ConnectionFlags,
+    view: &ClusterView,
     args: &ChangeArgs,
     is_plan_shown: &mut bool,
-) -> Result<String> {
+) -> Result<String, Refusal> {
     if !plan.changes_cluster() {
         return Ok(String::new());
     }
     let name = plan.confirm_name.as_str();
     if let Some(typed) = &args.confirm {
-        ensure!(typed.trim() == name, "--confirm {typed:?} is not {name:?}");
+        if typed.trim() != name {
+            return Err(format!("--confirm {typed:?} is not {name:?}").into());
+        }
         return Ok(name.to_owned());
     }
     if args.yes {
         let disarms_corrupt =
             |s: &Step| matches!(s.action, StepAction::Disarm { alarm: AlarmKind::Corrupt, .. });
         if plan.steps.iter().any(disarms_corrupt) {
-            bail!(
-                "--yes does not disarm CORRUPT: find the member with different data first ({}), then use --confirm {}",
-                flags.etcdtop("diagnose --hashkv"),
-                shell_quoted(name)
-            );
+            let confirm = format!("use --confirm {} when no member has different data", shell_quoted(name));
+            return Err(Refusal::new("--yes does not disarm CORRUPT", compare_hashes(view).then(confirm)));
         }
         let removes = |s: &Step| matches!(s.action.member_change(), Some(MemberChange::RemoveMember { .. }));
         let risky_change =
@@ -51,15 +49,13 @@ pub(super) async fn ask(
         if let Some(change) = risky_change
             && plan.checks.iter().any(|c| c.result == CheckResult::Warn)
         {
-            bail!(
-                "--yes does not confirm {change} with a warning: read it, then use --confirm {}",
-                shell_quoted(name)
-            );
+            let next = format!("read it, then use --confirm {}", shell_quoted(name));
+            return Err(Refusal::new(format!("--yes does not confirm {change} with a warning"), next));
         }
         return Ok(name.to_owned());
     }
     if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
-        bail!("the plan was not confirmed: without a terminal, use --yes");
+        return Err(Refusal::new("the plan was not confirmed", "without a terminal, use --yes"));
     }
     *is_plan_shown = true;
     let question = match plan.required_name() {
@@ -76,8 +72,8 @@ pub(super) async fn ask(
     match plan.required_name() {
         Some(name) if answer == name => Ok(name.to_owned()),
         None if matches!(answer.to_lowercase().as_str(), "y" | "yes") => Ok(String::new()),
-        Some(name) => bail!("you typed {answer:?}, not {name:?}"),
-        None => bail!("you did not answer y"),
+        Some(name) => Err(format!("you typed {answer:?}, not {name:?}").into()),
+        None => Err("you did not answer y".into()),
     }
 }
 
@@ -132,7 +128,9 @@ pub(in crate::cli) fn format_checks(checks: &[PreflightCheck], width: u16) -> St
             CheckResult::Warn => "warning",
             CheckResult::Block => "blocked",
         };
-        for line in output::wrap_note(&check.line, Some(width - 9)) {
+        let message = check.message();
+        let first = output::wrap_note(&printable(&message.first_line()), Some(width - 9));
+        for line in first.into_iter().chain(message.step_lines()) {
             out.push_str(&format!("{result:>7}  {line}\n"));
             result = "";
         }
@@ -196,6 +194,15 @@ pub(super) fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn line_feed_in_a_name_starts_no_line() {
+        let next = crate::model::next_step::NextStep::shell("stop a\nb", "kill a\nb");
+        let check = PreflightCheck::from_refusal(Refusal::new("a\nsudo etcdtop --user=b runs", next));
+        let text = format_checks(&[check], 80);
+        let lines: Vec<_> = text.lines().map(str::trim).collect();
+        assert_eq!(lines, [r"blocked  a\nsudo etcdtop --user=b runs", r"1. Stop a\nb:", r"kill a\nb"]);
+    }
 
     #[test]
     fn command_in_a_check_stays_on_one_line() {

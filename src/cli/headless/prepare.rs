@@ -103,15 +103,16 @@ pub(super) async fn confirm_plan(
             return Err(PlanError::NothingToDo(reason).into());
         }
         Some(ConfirmError::NothingToDo(_)) => return Err(NotStarted::Failed(plan.missing.join("; "))),
-        Some(refusal) => return Err(PlanError::Impossible(refusal.to_string()).into()),
+        Some(ConfirmError::Blocked(refusal)) => return Err(PlanError::Impossible(refusal).into()),
+        Some(error) => return Err(PlanError::Impossible(error.to_string().into()).into()),
         None => {}
     }
     if command.args.run.dry_run {
         return Err(NotStarted::DryRun);
     }
-    let typed = confirmation::ask(&plan, &view.connection, command.args, &mut run.is_plan_shown).await;
-    let typed = typed.map_err(|e| PlanError::Impossible(e.to_string()))?;
-    let confirmed = confirm(plan, &mode, &typed).map_err(|e| PlanError::Impossible(e.to_string()))?;
+    let typed = confirmation::ask(&plan, &view, command.args, &mut run.is_plan_shown).await;
+    let typed = typed.map_err(PlanError::Impossible)?;
+    let confirmed = confirm(plan, &mode, &typed).map_err(|e| PlanError::Impossible(e.to_string().into()))?;
     Ok(ConfirmedRun { confirmed, dialer, poll, history })
 }
 
@@ -135,7 +136,7 @@ pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, 
     let limit = SNAPSHOT_TIMEOUT + poll.handle().view().max_work_time();
     let prepared = launch::prepare(confirmed, journal_directory(), dialer, poll.handle(), limit, on_wait);
     let prepared = Activity::new("taking the locks").run(Box::pin(prepared)).await;
-    let prepared = prepared.map_err(|e| NotStarted::Locked(e.to_string()))?;
+    let prepared = prepared.map_err(|e| NotStarted::Locked(e.refusal()))?;
     for warning in &prepared.warnings {
         print_note(prepared.confirmed.plan(), &format!("etcdtop: warning: {warning}"));
     }

@@ -15,8 +15,8 @@ use crate::host::binaries::cache_directory;
 use crate::host::data_dir::DataDir;
 use crate::host::static_pods::{ETCD, StaticPods};
 use crate::model::installation::Procedure;
-use crate::model::next_step::Reader;
 use crate::ops::operations::restore::{MemberRestore, RestoreError, RestoreRequest, Survivor};
+use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::planner::PlanError;
 use crate::os::require_linux;
 use crate::poll::survey::SurveyOptions;
@@ -38,11 +38,13 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
     match RestoreMethod::find(settings, Procedure::RecoverQuorum, args.data_dir.as_deref()) {
         Some(RestoreMethod::Manual(recovery)) => return run_async(method::refuse(settings, &recovery)),
         Some(RestoreMethod::Guided(installation, _)) => {
-            let step = installation.new_cluster_step("If the quorum is lost for good", "");
-            let next = step.print(Reader::Shell, &settings.connection_flags(&settings.endpoints.value));
-            return Err(
-                PlanError::Impossible(format!("etcdtop cannot reach the volumes of pods. {next}")).into()
-            );
+            let step = installation.new_cluster_step("if the quorum is lost for good", "");
+            let next = step.with_flags(&settings.connection_flags(&settings.endpoints.value));
+            return Err(PlanError::Impossible(Refusal::new(
+                "etcdtop cannot reach the volumes of pods",
+                next,
+            ))
+            .into());
         }
         None => {}
     }
@@ -62,7 +64,7 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
     let name = args.name.as_deref().or_else(|| setup.as_ref()?.settings.get("name"));
     let own_setup = setup.as_ref().filter(|setup| setup.path("data-dir").as_ref() == Some(&data.path));
     let wal = args.run.wal_dir.clone().or_else(|| own_setup?.path("wal-dir")).unwrap_or_else(|| data.wal());
-    let survivor = Survivor::read(&data, &wal, own_setup, name)?;
+    let survivor = Survivor::read(&data, &wal, own_setup, name).map_err(PlanError::from)?;
     let name = survivor.member.name.raw().to_owned();
     let restore = MemberRestore::new(RestoreRequest {
         file: survivor.file.clone(),

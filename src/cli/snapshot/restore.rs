@@ -16,7 +16,7 @@ use crate::cli::connect::{inputs, output_format};
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::headless::format_checks;
-use crate::cli::output::{print_result, write_stderr};
+use crate::cli::output::{print_result, write_refusal, write_stderr};
 use crate::cli::plugin;
 use crate::cli::runtime::run_async;
 use crate::config::{Settings, load, load_for_pods};
@@ -30,6 +30,7 @@ use crate::ops::operations::restore::{
     RestoreRun, RestoreRunError,
 };
 use crate::ops::plan::CheckResult;
+use crate::ops::plan::conditions::Refusal;
 use crate::os::require_linux;
 use crate::poll::survey::SurveyOptions;
 
@@ -192,25 +193,27 @@ pub(in crate::cli) async fn check_and_restore(
         if !args.dry_run && !settings.read_only.value {
             report_undo(checks.undo_earlier_run(restore));
         }
-        return finish(&report, &plan, Exit::Refused, Some(reason.into()));
+        return finish(&report, &plan, Exit::Refused, Some(reason));
     }
     if args.dry_run {
         let has_confirmation = (args.yes || args.confirm.is_some()) && !steps.is_empty();
         if has_confirmation && let Err(e) = confirm(args, &restore.name, &checks) {
-            return finish(&report, &plan, Exit::Refused, Some(e.to_string()));
+            return finish(&report, &plan, Exit::Refused, Some(e.to_string().into()));
         }
         return finish(&report, &plan, Exit::Done, None);
     }
     if !steps.is_empty() {
         write_stderr(&plan);
         if let Err(reason) = confirm(args, &restore.name, &checks) {
-            return finish(&report, "", Exit::Refused, Some(reason.to_string()));
+            return finish(&report, "", Exit::Refused, Some(reason.to_string().into()));
         }
     }
     let run = match RestoreRun::start(restore, checks) {
         Ok(run) => run,
-        Err(e @ RestoreRunError::Locked) => return finish(&report, "", Exit::Refused, Some(e.to_string())),
-        Err(e) => return finish(&report, "", Exit::Failed, Some(e.to_string())),
+        Err(e @ RestoreRunError::Locked) => {
+            return finish(&report, "", Exit::Refused, Some(e.to_string().into()));
+        }
+        Err(e) => return finish(&report, "", Exit::Failed, Some(e.to_string().into())),
     };
     for step in &steps {
         stderr_line!("step {} of {}: {}", report.steps_done + 1, steps.len(), step.title());
@@ -224,7 +227,7 @@ pub(in crate::cli) async fn check_and_restore(
             }
             Err(e) => {
                 let reason = format!("{e}. {}", restore.advice_after_failure());
-                return finish(&report, "", Exit::Failed, Some(reason));
+                return finish(&report, "", Exit::Failed, Some(reason.into()));
             }
         }
     }
@@ -247,7 +250,7 @@ fn print_report(
     report: &RestoreReport,
     text: &str,
     exit: Exit,
-    reason: Option<String>,
+    reason: Option<Refusal>,
 ) -> Result<Exit> {
     if let Some(reason) = &reason {
         let outcome = match exit {
@@ -255,8 +258,9 @@ fn print_report(
             Exit::Unknown => "not checked",
             _ => "failed",
         };
-        stderr_line!("etcdtop: {outcome}: {reason}");
+        write_refusal(&format!("etcdtop: {outcome}: "), reason);
     }
+    let reason = reason.map(|reason| reason.to_string());
     print_result(output_format(settings), text, &RestoreJson { report, exit, reason }).map(|()| exit)
 }
 

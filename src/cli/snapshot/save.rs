@@ -85,14 +85,14 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let needed = if name.is_none() { directory.parent() } else { Some(directory.as_path()) };
     if !is_default && let Some(missing) = needed.filter(|path| is_missing(path)) {
         let reason = format!("the directory {} does not exist: create it first", missing.display());
-        return Err(PlanError::Impossible(reason).into());
+        return Err(PlanError::Impossible(reason.into()).into());
     }
     // The rename would replace /dev/null, or the link /dev/stdout, for the whole host.
     if let Some(file) = name.as_ref().map(|name| directory.join(name))
         && (directory == Path::new("/dev") || file.exists() && !file.is_file())
     {
         let reason = format!("{} is not a regular file: for a pipe, use snapshot save -", file.display());
-        return Err(PlanError::Impossible(reason).into());
+        return Err(PlanError::Impossible(reason.into()).into());
     }
     if name.as_ref().is_some_and(|name| [".gz", ".zst", ".zip", ".xz"].iter().any(|end| name.ends_with(end)))
     {
@@ -125,9 +125,10 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let file = run.report().steps.iter().find_map(|s| s.saved_file().map(Path::to_owned));
     if let Some(file) = &file {
         match run.change.take() {
-            Some(change) => {
-                let reason = format!("the snapshot was saved as {}, but {change}", file.display());
-                run.set_result(Exit::Failed, RunResult::Failed, reason);
+            Some(mut change) => {
+                change.reason =
+                    format!("the snapshot was saved as {}, but {}", file.display(), change.reason);
+                run.set_result(Exit::Failed, RunResult::Failed, change);
             }
             None => warn_of_lost_data(&directory, file),
         }

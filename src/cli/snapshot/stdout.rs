@@ -14,7 +14,7 @@ use crate::cli::connect::{access, describe_change, poll_cluster, read_journal, w
 use crate::cli::exit::Exit;
 use crate::cli::headless::prepare::require_reachable;
 use crate::cli::members::find_member;
-use crate::cli::output::activity_line;
+use crate::cli::output::{activity_line, write_refusal};
 use crate::cli::runtime::{Interruption, deadline_after, run_async, unless_interrupted, wait_for_end};
 use crate::config::Settings;
 use crate::keys::KeyReader;
@@ -91,7 +91,7 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let name = settings.cluster_name(view.cluster_id);
     let input = PlanInput { different_data: history.different_data, ..PlanInput::new(&view, &name, "") };
     let plan = plan(&request, &input).wrap_err(NOT_SAVED)?;
-    if let Some(reason) = plan.blocking_checks().next() {
+    if let Some(reason) = plan.refusal() {
         return Err(PlanError::from(reason)).wrap_err(NOT_SAVED);
     }
     for check in plan.checks.iter().filter(|check| check.result == CheckResult::Warn) {
@@ -116,6 +116,6 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         member.name
     );
     let Some(change) = describe_change(&view) else { return Ok(Exit::Done) };
-    stderr_line!("etcdtop: the snapshot was saved, but {change}");
+    write_refusal("etcdtop: the snapshot was saved, but ", &change);
     Ok(Exit::Failed)
 }

@@ -15,6 +15,7 @@ use crate::config::{Settings, env};
 use crate::etcd::Dialer;
 use crate::ops::journal::other_operation::describe_owner;
 use crate::ops::journal::{self, Journal, JournalError, OperationOutcome, history};
+use crate::ops::plan::conditions::Refusal;
 use crate::ops::{AccessMode, ConfirmedPlan, Engine, EngineTimeouts, OperationEvent, Progress, StopRequest};
 use crate::poll::PollHandle;
 
@@ -25,6 +26,15 @@ pub enum LaunchError {
     Journal(#[from] JournalError),
     #[error(transparent)]
     Lock(#[from] LockError),
+}
+
+impl LaunchError {
+    pub(crate) fn refusal(&self) -> Refusal {
+        match self {
+            Self::Lock(LockError::Held(holder, flags)) => super::lock::refuse_held_lock(holder, flags),
+            _ => self.to_string().into(),
+        }
+    }
 }
 
 /// The channels to an engine that runs in a task. Dropping them does not stop it.

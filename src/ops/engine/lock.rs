@@ -14,10 +14,12 @@ pub use crate::etcd::lease::KEY;
 use crate::etcd::lease::LOCK_TIMEOUT;
 use crate::etcd::{Connection, Dialer, EtcdError, LeaseId, LockResult, Permit};
 use crate::model::next_step::ConnectionFlags;
+use crate::model::next_step::NextStep;
 use crate::model::text::printable;
 use crate::model::{ClusterId, ClusterView, MemberView, Revision};
 use crate::ops::plan::PlanId;
 use crate::ops::plan::conditions::{MAX_LAG, lag};
+use crate::ops::plan::conditions::{Refusal, WAIT};
 use crate::ops::plan::guard::ConfirmedPlan;
 use crate::os::time_since_boot;
 use crate::poll::PollHandle;
@@ -32,21 +34,22 @@ pub(super) const STALL_TTL: Duration = Duration::from_secs(600 + 1_800);
 /// A step does not wait longer for a write that only informs other processes.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(in crate::ops) fn removal_advice(flags: &ConnectionFlags) -> String {
-    format!(
-        "If that process is gone, wait until the lock expires, or run: {}",
-        flags.etcdctl(&format!("del {KEY}"))
+pub(in crate::ops) fn advise_on_held_lock(flags: &ConnectionFlags) -> NextStep {
+    let text = "if that process is gone, wait until the lock expires, or remove the lock";
+    NextStep::shell(text, flags.etcdctl(&format!("del {KEY}"))).after(WAIT)
+}
+
+pub(super) fn refuse_held_lock(holder: &str, flags: &ConnectionFlags) -> Refusal {
+    Refusal::new(
+        format!("another etcdtop is changing this cluster: {}", printable(holder)),
+        advise_on_held_lock(flags),
     )
 }
 
 #[derive(Debug, Error)]
 pub enum LockError {
     /// Another process holds the lock. The text names it.
-    #[error(
-        "another etcdtop is changing this cluster: {}. Wait until it has finished. {}",
-        printable(.0),
-        removal_advice(.1)
-    )]
+    #[error("{}", refuse_held_lock(.0, .1))]
     Held(String, ConnectionFlags),
     /// The cluster is read-only or has no quorum, or the user has no permission.
     #[error(

@@ -15,7 +15,7 @@ use crate::model::AlarmKind;
 use crate::model::next_step::ConnectionFlags;
 use crate::model::text::printable;
 use crate::ops::engine::announcement::{AnnouncedState, AnnouncedStep, Announcement};
-use crate::ops::engine::lock::{is_from_snapshot, reachable_voters, removal_advice};
+use crate::ops::engine::lock::{advise_on_held_lock, is_from_snapshot, reachable_voters};
 use crate::ops::journal;
 use crate::ops::plan::conditions::{Refusal, WAIT};
 use crate::ops::plan::{PlanId, PlanRequest};
@@ -134,7 +134,7 @@ impl OtherOperation {
     /// Returns the text for the check that blocks a plan.
     pub(in crate::ops) fn describe_with_advice(&self, flags: &ConnectionFlags) -> Refusal {
         let since = self.since.map(|at| at.strftime(", since %H:%M:%S UTC").to_string()).unwrap_or_default();
-        let next = if self.has_lock { format!("{WAIT}. {}", removal_advice(flags)) } else { WAIT.into() };
+        let next = if self.has_lock { advise_on_held_lock(flags) } else { WAIT.into() };
         Refusal::new(format!("{} by {}{since}", self.title, self.by), next)
     }
 }

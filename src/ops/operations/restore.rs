@@ -22,5 +22,5 @@ pub use guided::{ExpectedCluster, GuidedRecovery, GuidedRequest};
 pub use manual::ManualRecovery;
 pub use report::RestoreReport;
 pub use request::{RestoreId, RestoreRequest};
-pub use survivor::{Survivor, SurvivorError};
+pub use survivor::Survivor;
 pub use target::{MemberRestore, RestoreError};

@@ -12,6 +12,7 @@ use super::conditions::{Condition, Refusal};
 use super::{CheckResult, OnStepFailure, Plan, PlanId, PlanRequest, PreflightCheck, Step, StepAction};
 use crate::diagnose::Finding;
 use crate::etcd::EtcdError;
+use crate::model::next_step::NextStep;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView};
 use crate::ops::engine::run_options::RunOptions;
 use crate::ops::table::StepKind;
@@ -63,7 +64,7 @@ pub enum PlanError {
     #[error("{0}")]
     NothingToDo(String),
     #[error("{0}")]
-    Impossible(String),
+    Impossible(Refusal),
     /// The member that was asked did not respond.
     #[error("{0}")]
     Unreachable(String),
@@ -77,20 +78,20 @@ impl PlanError {
             Refused | Unreachable | OutOfReach | Tls | Hung | Starting | Restarting => {
                 Self::Unreachable(message)
             }
-            _ => Self::Impossible(message),
+            _ => Self::Impossible(message.into()),
         }
     }
 }
 
 impl From<Refusal> for PlanError {
     fn from(refusal: Refusal) -> Self {
-        Self::Impossible(refusal.to_string())
+        Self::Impossible(refusal)
     }
 }
 
 impl From<&str> for PlanError {
     fn from(reason: &str) -> Self {
-        Self::Impossible(reason.to_owned())
+        Self::Impossible(reason.into())
     }
 }
 
@@ -168,7 +169,7 @@ impl<'a> PlanBuilder<'a> {
         match self.input.own_operation.as_ref().or(other_operation) {
             Some(running) => {
                 self.plan.is_locked_out = true;
-                self.block(format!("another operation is running: {}", running.reason), &running.next);
+                self.block(format!("another operation is running: {}", running.reason), running.next.clone());
             }
             None if !needs_lock => {}
             None if knows_all_hosts => self.pass("no other operation is running"),
@@ -190,8 +191,9 @@ impl<'a> PlanBuilder<'a> {
     }
 
     /// `next` tells the user how to get further.
-    pub(in crate::ops) fn block(&mut self, reason: impl Into<String>, next: impl Into<String>) {
-        self.add_check(CheckResult::Block, Refusal::new(reason, next).to_string());
+    pub(in crate::ops) fn block(&mut self, reason: impl Into<String>, next: impl Into<NextStep>) {
+        let next = next.into().with_flags(&self.input.view.connection);
+        self.plan.checks.push(PreflightCheck::from_refusal(Refusal::new(reason, next)));
     }
 
     pub(in crate::ops) fn require(&mut self, condition: Condition, pass_line: impl Into<String>) {

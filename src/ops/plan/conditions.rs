@@ -3,35 +3,72 @@
 use std::fmt;
 
 pub use crate::model::member::MAX_LAG;
+use crate::model::next_step::{ConnectionFlags, Means, NextStep, Reader};
+use crate::model::text::printable;
 use crate::model::units::thousands;
 use crate::model::{AlarmKind, ClusterId, ClusterView, Conflict, MemberId, MemberState, MemberView};
 use crate::poll::SAME_MOMENT;
 use Condition::{Failed, Met, NotYet};
 
 /// The reason why a plan or a step cannot start, and what the user can do about it.
+///
+/// [`Display`](fmt::Display) writes all of it in one line, for JSON and the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub reason: String,
-    pub next: String,
+    pub next: NextStep,
 }
 
 impl Refusal {
-    pub fn new(reason: impl Into<String>, next: impl Into<String>) -> Self {
-        Self { reason: reason.into(), next: next.into() }
+    /// The commands of `next` must be complete: see [`NextStep::with_flags`].
+    pub fn new(reason: impl Into<String>, next: impl Into<NextStep>) -> Self {
+        let next = next.into();
+        #[cfg(test)]
+        tests::assert_printable(&next);
+        Self { reason: reason.into(), next }
+    }
+
+    fn is_one_line(&self) -> bool {
+        match self.next.steps() {
+            [only] => only.means == Means::Advice,
+            steps => steps.is_empty(),
+        }
+    }
+
+    /// Returns the reason. A single step without a command is in the same line.
+    pub fn first_line(&self) -> String {
+        if self.is_one_line() { self.to_string() } else { self.reason.clone() }
+    }
+
+    /// Returns the escaped lines that follow [`Self::first_line`].
+    pub fn step_lines(&self) -> Vec<String> {
+        if self.is_one_line() {
+            return Vec::new();
+        }
+        self.next.lines(&ConnectionFlags::unknown()).iter().map(|line| printable(line).into_owned()).collect()
+    }
+}
+
+/// For a message that is complete in one line.
+impl<T: Into<String>> From<T> for Refusal {
+    fn from(line: T) -> Self {
+        Self::new(line, NextStep::default())
     }
 }
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_sentence = self.next.starts_with(char::is_uppercase);
-        let separator = if is_sentence {
+        let next = self.next.print(Reader::Shell, &ConnectionFlags::unknown());
+        let separator = if next.is_empty() {
+            ""
+        } else if next.starts_with(char::is_uppercase) {
             ". "
         } else if self.reason.contains(": ") {
             "; "
         } else {
             ": "
         };
-        write!(f, "{}{separator}{}", self.reason, self.next)
+        write!(f, "{}{separator}{next}", self.reason)
     }
 }
 
@@ -46,26 +83,34 @@ pub enum Condition {
     Failed(Refusal),
 }
 
-pub(in crate::ops) fn not_yet(reason: impl Into<String>, next: impl Into<String>) -> Condition {
+pub(in crate::ops) fn not_yet(reason: impl Into<String>, next: impl Into<NextStep>) -> Condition {
     NotYet(Refusal::new(reason, next))
 }
 
-pub(in crate::ops) fn failed(reason: impl Into<String>, next: impl Into<String>) -> Condition {
+pub(in crate::ops) fn failed(reason: impl Into<String>, next: impl Into<NextStep>) -> Condition {
     Failed(Refusal::new(reason, next))
 }
 
 pub const WAIT: &str = "wait until it has finished";
-pub(in crate::ops) const REPAIR_MEMBER: &str = "wait, or find the cause with etcdtop diagnose";
+
+/// Returns a step with a command of etcdtop for this cluster.
+pub(crate) fn command_step(view: &ClusterView, text: impl Into<String>, arguments: &str) -> NextStep {
+    NextStep::shell(text, view.connection.etcdtop(arguments))
+}
+
+pub(in crate::ops) fn wait_or_diagnose(view: &ClusterView) -> NextStep {
+    command_step(view, "wait, or find the cause", "diagnose")
+}
 
 /// Returns the next step for a problem of the whole cluster.
-pub(in crate::ops) fn diagnose(view: &ClusterView) -> String {
-    format!("find the cause with {}", view.connection.etcdtop("diagnose"))
+pub(crate) fn diagnose(view: &ClusterView) -> NextStep {
+    command_step(view, "find the cause", "diagnose")
 }
 
 pub(in crate::ops) fn removed(view: &ClusterView, id: MemberId) -> Refusal {
     Refusal::new(
         format!("member {id} was removed"),
-        format!("choose one of {}", view.connection.etcdtop("member list")),
+        command_step(view, "choose another member", "member list"),
     )
 }
 
@@ -96,15 +141,18 @@ pub(in crate::ops) fn has_leader(view: &ClusterView, cluster: ClusterId) -> Cond
     all([same_cluster(view, cluster), leader])
 }
 
+pub(crate) fn compare_hashes(view: &ClusterView) -> NextStep {
+    command_step(view, "compare the data of the members", "diagnose --hashkv")
+}
+
 pub(in crate::ops) fn no_corrupt(view: &ClusterView) -> Condition {
     let raisers = view.alarm_members(AlarmKind::Corrupt);
     if raisers.is_empty() {
         return Met;
     }
-    let hash_check = view.connection.etcdtop("diagnose --hashkv");
-    let next = format!(
-        "replace the member with different data, if there is one, then disarm CORRUPT. First run {hash_check}"
-    );
+    let next = compare_hashes(view)
+        .then("replace the member with different data, if there is one")
+        .then("disarm CORRUPT");
     failed(format!("CORRUPT raised by {raisers}"), next)
 }
 
@@ -140,7 +188,7 @@ pub fn lag(view: &ClusterView, m: &MemberView) -> Option<u64> {
     })
 }
 
-pub(in crate::ops) fn is_healthy(m: &MemberView) -> Condition {
+pub(in crate::ops) fn is_healthy(view: &ClusterView, m: &MemberView) -> Condition {
     let detail = || m.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
     match m.state {
         MemberState::Ok | MemberState::Slow => Met,
@@ -154,7 +202,7 @@ pub(in crate::ops) fn is_healthy(m: &MemberView) -> Condition {
             format!("{} is not reachable from this host, so its health is unknown", m.label()),
             "add its tunnel or another URL to --endpoints",
         ),
-        _ => not_yet(format!("{}{}", m.describe_state(), detail()), REPAIR_MEMBER),
+        _ => not_yet(format!("{}{}", m.describe_state(), detail()), wait_or_diagnose(view)),
     }
 }
 
@@ -171,7 +219,7 @@ pub(in crate::ops) fn check_member(view: &ClusterView, m: &MemberView) -> Condit
             "wait until it and the leader respond in time",
         ),
     };
-    all([is_healthy(m), caught_up])
+    all([is_healthy(view, m), caught_up])
 }
 
 pub(in crate::ops) fn voter(view: &ClusterView, id: MemberId) -> Result<&MemberView, Condition> {
@@ -193,4 +241,33 @@ pub(in crate::ops) fn is_raised(view: &ClusterView, member: Option<MemberId>, al
 /// Returns whether the member of a step is healthy again, and has caught up.
 pub(in crate::ops) fn is_back(cluster: ClusterId, view: &ClusterView, member: MemberId) -> Condition {
     all([has_leader(view, cluster), view.member(member).map_or(Met, |m| check_member(view, m))])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks each refusal that a unit test produces.
+    pub(super) fn assert_printable(next: &NextStep) {
+        assert_eq!(*next, next.clone().with_flags(&ConnectionFlags::unknown()), "a command lacks its flags");
+    }
+
+    #[test]
+    fn only_a_single_step_without_a_command_stays_in_the_first_line() {
+        let look = NextStep::shell("look", "ls /");
+        for (next, lines, stored) in [
+            (NextStep::default(), &["why"][..], "why"),
+            ("wait".into(), &["why: wait"], "why: wait"),
+            (look.clone(), &["why", "  1. Look:", "       ls /"], "why: look: ls /"),
+            (
+                look.after("wait"),
+                &["why", "  1. Wait.", "  2. Look:", "       ls /"],
+                "why: wait; look: ls /",
+            ),
+        ] {
+            let refusal = Refusal::new("why", next);
+            assert_eq!([vec![refusal.first_line()], refusal.step_lines()].concat(), lines);
+            assert_eq!(refusal.to_string(), stored);
+        }
+    }
 }

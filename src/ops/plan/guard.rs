@@ -4,6 +4,7 @@
 use thiserror::Error;
 
 use super::Plan;
+use super::conditions::Refusal;
 use crate::etcd::Permit;
 
 /// Whether the settings allow changes to the cluster.
@@ -19,9 +20,8 @@ pub enum AccessMode {
 pub enum ConfirmError {
     #[error("etcdtop is read-only ({0}): to allow changes, use --read-only=false")]
     ReadOnly(String),
-    /// The text is the line of a preflight check.
     #[error("{0}")]
-    Blocked(String),
+    Blocked(Refusal),
     #[error("nothing to do: {0}")]
     NothingToDo(String),
     #[error("type {0:?} to confirm")]
@@ -53,8 +53,8 @@ pub fn refusal(plan: &Plan, mode: &AccessMode) -> Option<ConfirmError> {
     {
         return Some(ConfirmError::ReadOnly(setting.clone()));
     }
-    if let Some(line) = plan.blocking_checks().next() {
-        return Some(ConfirmError::Blocked(line.to_owned()));
+    if let Some(refusal) = plan.refusal() {
+        return Some(ConfirmError::Blocked(refusal));
     }
     plan.steps.is_empty().then(|| ConfirmError::NothingToDo(plan.skipped.join("; ")))
 }

@@ -6,14 +6,16 @@ use itertools::Itertools;
 use strum::IntoEnumIterator;
 
 use super::builder::{PlanBuilder, PlanInput};
-use super::conditions::{Condition, Refusal, check_member, no_corrupt};
+use super::conditions::{
+    Condition, Refusal, check_member, command_step, compare_hashes, diagnose, no_corrupt,
+};
 use super::{Plan, StepAction};
 use crate::diagnose::{Finding, RuleId};
-use crate::model::next_step::Reader;
+use crate::model::next_step::NextStep;
 use crate::model::verdict::conflict_line;
 use crate::model::{ClusterView, Conflict, MemberId, MemberView, Severity};
 use crate::ops::operations::member::MemberChange;
-use crate::ops::operations::member::checks::{listed, may_be_healthy_voter, member_at};
+use crate::ops::operations::member::checks::{listed, may_be_healthy_voter, member_at, member_step};
 use crate::ops::operations::move_leader::plan::move_to_best_voter;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumIter, strum::Display)]
@@ -140,12 +142,9 @@ struct FoundHazard {
 fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHazard> {
     let mut found = Vec::new();
     let mut add = |hazard, member, refusal| found.push(FoundHazard { hazard, member, refusal });
-    let diagnose = view.connection.etcdtop("diagnose");
     let compare = || {
-        format!(
-            "disarm CORRUPT if all members agree, or after you have removed the wrong ones. First run {}",
-            view.connection.etcdtop("diagnose --hashkv")
-        )
+        compare_hashes(view)
+            .then("disarm CORRUPT if all members agree, or after you have removed the wrong ones")
     };
     let has_hash_result = different_data.iter().any(|id| listed(view, *id).is_some());
     for m in view.members.iter().filter(|m| m.listed) {
@@ -170,7 +169,7 @@ fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHaz
     }
     let without_majority = Conflict::RevisionsDiffer { member: None };
     if view.conflicts.contains(&without_majority) {
-        let next = format!("remove the members that have the wrong data. First run {diagnose}");
+        let next = diagnose(view).then("remove the members that have the wrong data");
         add(Hazard::UnknownDifference, None, Refusal::new(conflict_line(view, &without_majority), next));
     }
     if let Condition::Failed(refusal) = no_corrupt(view) {
@@ -184,24 +183,23 @@ fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHaz
         add(Hazard::Corrupt, None, refusal);
     }
     if view.has_no_space() {
-        let next = format!("first run {}", view.connection.etcdtop("recover nospace"));
+        let next = command_step(view, "first free space", "recover nospace");
         add(Hazard::NoSpace, None, Refusal::new("NOSPACE is raised", next));
     }
     if let Some(change) = view.alarming_change() {
-        add(Hazard::LostData, None, Refusal::new(change.describe(), format!("first run {diagnose}")));
+        add(Hazard::LostData, None, Refusal::new(change.describe(), diagnose(view)));
     }
     found
 }
 
 /// The leader cannot be replaced while another voter is down, and a learner cannot be replaced at all.
-fn advise_repair(view: &ClusterView, m: &MemberView, different_data: &[MemberId]) -> String {
-    let command = |verb: &str, m: &MemberView| view.connection.etcdtop(&format!("{verb} {}", m.argument()));
+fn advise_repair(view: &ClusterView, m: &MemberView, different_data: &[MemberId]) -> NextStep {
     let from = m.id.filter(|_| m.id == view.leader);
     let step = from.and_then(|from| move_to_best_voter(view, from, different_data, &[]));
     match step.and_then(|step| view.member(step.action.member()?)) {
-        Some(to) => format!("first move the leader: {}", command("move-leader", to)),
-        None if m.learner => format!("remove it, and add it again: {}", command("member remove", m)),
-        None => view.replace_step("replace it", m).print(Reader::Shell, &view.connection),
+        Some(to) => command_step(view, "first move the leader", &format!("move-leader {}", to.argument())),
+        None if m.learner => member_step(view, "remove it", "remove", m).then("add it again"),
+        None => view.replace_step("replace it", m).with_flags(&view.connection),
     }
 }
 
@@ -209,7 +207,7 @@ fn find(input: &PlanInput) -> Vec<FoundHazard> {
     let from_finding = |f: &Finding| {
         let (.., hazard) =
             Hazard::RULES.iter().find(|(rule, min, _)| *rule == f.key.rule && f.severity >= *min)?;
-        let refusal = Refusal::new(&f.line, f.next.print(Reader::Shell, &input.view.connection));
+        let refusal = Refusal::new(&f.line, f.next.clone().with_flags(&input.view.connection));
         Some(FoundHazard { hazard: *hazard, member: f.key.member, refusal })
     };
     let mut found = find_in_view(&input.view, &input.different_data);

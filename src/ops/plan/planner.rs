@@ -16,7 +16,7 @@ pub fn plan(request: &PlanRequest, input: &PlanInput) -> Result<Plan, PlanError>
         return Err(Refusal::new("no member has responded yet", diagnose(&input.view)).into());
     };
     if let Some(endpoint) = input.view.blocking_proxy() {
-        return Err(PlanError::Impossible(proxy_line(endpoint)));
+        return Err(PlanError::Impossible(proxy_line(endpoint).into()));
     }
     if input.view.member_count() == 0 {
         return Err(Refusal::new("the member list is unknown", diagnose(&input.view)).into());

@@ -11,9 +11,9 @@ use crate::cli::{RunOutput, run_with};
 use crate::packaging::command;
 use crate::support::cluster::program;
 
-/// Runs the command at the end of a refusal. It must not need quotes.
+/// Runs the command of a refusal. It must not need quotes.
 fn follow(host: &RestoreHost, refusal: &RunOutput, more: &str) -> RunOutput {
-    let line = refusal.err.lines().last().unwrap().rsplit_once(": etcdtop ").unwrap().1;
+    let line = refusal.err.lines().find_map(|line| line.trim().strip_prefix("etcdtop ")).unwrap();
     let args: Vec<_> = line.split(' ').chain(more.split_whitespace()).collect();
     host.with_command("", |_, env| run_with(&args, env))
 }
@@ -46,7 +46,10 @@ fn refusals_name_commands_and_flags_that_work() {
     host.expect(&flags, 3, "Replace it by a directory");
     fs::remove_file(host.path("data/member/wal")).unwrap();
     let refusal = host.expect(&flags, 3, "the old data has no WAL");
-    let flags = format!("{flags} {}", refusal.err.split_whitespace().last().unwrap());
+    let flags = format!(
+        "{flags} {}",
+        refusal.err.split_whitespace().rfind(|word| word.starts_with("--wal-dir=")).unwrap()
+    );
     host.expect(&flags, 0, "");
 
     fs::write(host.path("prod.db.json"), "{").unwrap();

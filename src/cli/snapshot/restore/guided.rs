@@ -38,7 +38,7 @@ pub(in crate::cli) async fn run(
     let mut report = recovery.report();
     let plan = format_plan(&report, args);
     if let Some(reason) = recovery.checks.first(CheckResult::Block) {
-        return print_report(settings, &report, &plan, Exit::Refused, Some(reason.into()));
+        return print_report(settings, &report, &plan, Exit::Refused, Some(reason));
     }
     let guide = recovery.guide();
     let steps = format_guide(&guide);
@@ -48,7 +48,7 @@ pub(in crate::cli) async fn run(
     }
     write_stderr(&plan);
     if let Err(reason) = confirm(args, &report.member, &recovery.checks) {
-        return print_report(settings, &report, "", Exit::Refused, Some(reason.to_string()));
+        return print_report(settings, &report, "", Exit::Refused, Some(reason.to_string().into()));
     }
     report.guide = guide;
     write_stderr(&steps);
@@ -65,7 +65,13 @@ pub(in crate::cli) async fn run(
     let status = match result.unwrap_or_else(|_| Err(eyre!("no new cluster was seen for an hour"))) {
         Ok(status) => status,
         Err(e) => {
-            return print_report(settings, &report, "", Exit::Failed, Some(format!("{e:#}. Run {diagnose}")));
+            return print_report(
+                settings,
+                &report,
+                "",
+                Exit::Failed,
+                Some(format!("{e:#}. Run {diagnose}").into()),
+            );
         }
     };
     (report.cluster_id, report.revision) = (Some(status.cluster_id), Some(status.revision));
@@ -74,7 +80,7 @@ pub(in crate::cli) async fn run(
         let reason = format!(
             "a cluster runs with revision {revision}, and etcdtop has no data to compare. If it is right, finish the steps, and run {diagnose} --accept-change"
         );
-        return print_report(settings, &report, "", Exit::Unknown, Some(reason));
+        return print_report(settings, &report, "", Exit::Unknown, Some(reason.into()));
     }
     report.next = vec!["Finish the remaining steps. Then check all members:".into(), format!("  {diagnose}")];
     let text =

@@ -12,6 +12,7 @@ use crate::host::{EtcdSetup, HostFiles};
 use crate::model::installation::{Guide, Installation, InstallationKind, Procedure, Repairs};
 use crate::model::text::{printable, wrap};
 use crate::ops::operations::restore::ManualRecovery;
+use crate::ops::plan::PreflightCheck;
 use crate::poll::remembered_installation;
 use crate::poll::survey::SurveyOptions;
 
@@ -72,6 +73,6 @@ pub(in crate::cli) async fn refuse(settings: &Settings, recovery: &ManualRecover
     let report = Box::pin(recovery.report()).await;
     let notes = report.notes.iter().flat_map(|note| wrap(&printable(note), WIDTH));
     let text: String = notes.map(|line| line + "\n").collect();
-    let reason = report.checks.first().map(|check| check.line.clone());
+    let reason = report.checks.first().map(PreflightCheck::message);
     print_report(settings, &report, &text, Exit::Refused, reason)
 }

@@ -91,6 +91,9 @@ impl PlanDialog {
     pub(super) fn make_plan(&mut self) {
         match self.plan_from_fields() {
             Ok(plan) => self.plan = plan,
+            Err(PlanError::Impossible(refusal)) => {
+                self.plan.checks = vec![PreflightCheck::from_refusal(refusal)];
+            }
             Err(error) => self.plan.checks = vec![PreflightCheck::new(CheckResult::Block, error.to_string())],
         }
         // In a form, enter also leads to the next field.

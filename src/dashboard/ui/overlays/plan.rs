@@ -2,7 +2,9 @@
 
 use itertools::Itertools;
 use ratatui::layout::Rect;
+use ratatui::style::Style;
 
+use super::plan_details::next_step_rows;
 use super::plan_options::option_rows;
 use super::plan_steps::step_rows;
 use super::{Row, key_row, name_prompt};
@@ -56,8 +58,12 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, body: Rect, dialog: &P
     for part in [STEPS, CHECKS, EFFECT] {
         let excess = needed_rows(&parts).saturating_sub(area.height.into());
         if excess > 0 && parts[part].len() > 1 {
-            let hidden = parts[part].len().min(excess + 1);
-            parts[part].truncate(parts[part].len() - hidden);
+            let mut kept = parts[part].len().saturating_sub(excess + 1);
+            // The start of a command is not shown without its end.
+            while kept > 0 && parts[part][kept - 1].iter().any(|(text, _)| text.ends_with('\\')) {
+                kept -= 1;
+            }
+            let hidden = parts[part].drain(kept..).count();
             parts[part]
                 .push(vec![(format!("  {}: f1 shows all", count(hidden, "more row")), canvas.theme.warning)]);
         }
@@ -133,28 +139,36 @@ fn check_rows(state: &State, dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, col
     let glyphs = canvas.glyphs;
     let room = columns.saturating_sub(2);
     let lines = |result| plan.checks.iter().filter(move |c| c.result == result).map(|c| c.line.as_str());
-    let mut texts = Vec::new();
+    let mut rows = Vec::new();
     let passed = lines(CheckResult::Pass).count();
     if dialog.can_start() && passed > 0 {
         let since = time_between(dialog.evidence.view.at, state.shown.data_time);
         let when = if since.as_secs() < 60 { String::new() } else { format!(" {} ago", age(since)) };
-        texts.push((glyphs.done, format!("{} passed{when}", count(passed, "check")), theme.ok));
+        rows.extend(marked_rows(
+            glyphs.done,
+            &format!("{} passed{when}", count(passed, "check")),
+            theme.ok,
+            room,
+        ));
     }
-    texts.extend(
-        lines(CheckResult::Block).map(|line| (glyphs.critical, format!("blocked: {line}"), theme.critical)),
-    );
+    for check in plan.checks.iter().filter(|c| c.result == CheckResult::Block) {
+        let refusal = check.message();
+        let first = format!("blocked: {}", refusal.first_line());
+        rows.extend(marked_rows(glyphs.critical, &first, theme.critical, room));
+        rows.extend(next_step_rows(&refusal, theme, columns).into_iter().map(|row| vec![row]));
+    }
     // The effect and the options of a plan that frees space already give the reason for the name.
     let reason = plan.confirm_reason.as_deref().filter(|_| plan.request.properties().scope != Scope::Space);
     let warnings = reason.filter(|_| dialog.can_start()).into_iter().chain(lines(CheckResult::Warn));
-    texts.extend(warnings.map(|line| (glyphs.warning, summary(line, room).to_owned(), theme.warning)));
-    let mut rows = Vec::new();
-    for (mark, text, style) in texts {
-        let marks = std::iter::once(mark).chain(std::iter::repeat(" "));
-        rows.extend(
-            marks.zip(wrap_all(&text, room)).map(|(mark, line)| vec![(format!("{mark} {line}"), style)]),
-        );
-    }
+    rows.extend(
+        warnings.flat_map(|line| marked_rows(glyphs.warning, summary(line, room), theme.warning, room)),
+    );
     rows
+}
+
+fn marked_rows(mark: &str, text: &str, style: Style, columns: u16) -> Vec<Row> {
+    let marks = std::iter::once(mark).chain(std::iter::repeat(" "));
+    marks.zip(wrap_all(text, columns)).map(|(mark, line)| vec![(format!("{mark} {line}"), style)]).collect()
 }
 
 /// Returns the first sentences of a warning, as far as they fit into one row. If the first one does not fit, it takes more rows.

@@ -9,7 +9,8 @@ use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::dashboard::ui::widgets::operation::instructions::wrap_instruction;
 use crate::model::units::age;
-use crate::ops::plan::{CheckResult, Step};
+use crate::ops::plan::conditions::Refusal;
+use crate::ops::plan::{CheckResult, PreflightCheck, Step};
 use crate::ops::table::StepKind;
 
 /// Wrapped to `columns`.
@@ -26,8 +27,10 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
         (CheckResult::Pass, glyphs.done, theme.ok),
     ] {
         let reason = plan.confirm_reason.iter().filter(|_| result == CheckResult::Warn);
-        for line in reason.chain(plan.checks.iter().filter(|c| c.result == result).map(|c| &c.line)) {
-            indented(&mut checks, &format!("{mark} {line}"), columns, style);
+        let messages = plan.checks.iter().filter(|c| c.result == result).map(PreflightCheck::message);
+        for message in reason.map(Refusal::from).chain(messages) {
+            indented(&mut checks, &format!("{mark} {}", message.first_line()), columns, style);
+            checks.extend(next_step_rows(&message, theme, columns));
         }
     }
     let mut steps = Vec::new();
@@ -63,9 +66,25 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
     sections(parts, theme)
 }
 
+/// Returns the numbered steps of a refusal. Each command has rows of its own.
+pub(super) fn next_step_rows(refusal: &Refusal, theme: &Theme, columns: u16) -> Vec<StyledText> {
+    let mut rows = Vec::new();
+    for line in refusal.step_lines() {
+        if line.starts_with("   ") {
+            rows.extend(wrap_command(line.trim_start(), columns).into_iter().map(|row| (row, theme.key)));
+        } else {
+            rows.extend(
+                wrap_all(&line, columns.saturating_sub(2)).iter().map(|row| (format!("  {row}"), theme.text)),
+            );
+        }
+    }
+    rows
+}
+
 /// Each row but the last ends with a backslash, so that a shell reads one command. The rest of a broken word is not indented.
 pub(super) fn wrap_command(command: &str, columns: u16) -> Vec<String> {
-    let text = format!("$ {command}");
+    let prompt = if command.starts_with("https://") { "" } else { "$ " };
+    let text = format!("{prompt}{command}");
     let mut rest = text.as_str();
     let mut indent = "  ";
     let mut rows = Vec::new();

@@ -5,7 +5,7 @@ use crate::model::{ClusterId, ClusterView, MemberState, MemberView, Revision};
 use crate::ops::engine::outcome::StepOutcome;
 use crate::ops::engine::pending_call::{LostCall, new_metrics};
 use crate::ops::plan::conditions::Condition::{self, Met};
-use crate::ops::plan::conditions::{REPAIR_MEMBER, WAIT, failed, has_leader, not_yet};
+use crate::ops::plan::conditions::{WAIT, failed, has_leader, not_yet, wait_or_diagnose};
 
 pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView, revision: Revision) -> Condition {
     match view.revision {
@@ -41,7 +41,7 @@ pub(in crate::ops) fn check_compacted(before: &ClusterView, now: &ClusterView) -
                     "{} does not respond, so it is unknown whether it is still compacting",
                     m.label()
                 );
-                return not_yet(reason, REPAIR_MEMBER);
+                return not_yet(reason, wait_or_diagnose(now));
             }
             continue;
         }

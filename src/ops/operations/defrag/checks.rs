@@ -47,7 +47,7 @@ fn can_spare(view: &ClusterView, member: MemberId) -> Condition {
 /// Returns whether the health of the members allows to defragment this voter.
 pub(in crate::ops) fn can_defragment(view: &ClusterView, member: MemberId) -> Condition {
     match voter(view, member) {
-        Ok(m) => all([is_healthy(m), can_spare(view, member), check_member(view, m)]),
+        Ok(m) => all([is_healthy(view, m), can_spare(view, member), check_member(view, m)]),
         Err(reason) => reason,
     }
 }

@@ -16,7 +16,7 @@ use crate::ops::journal::history::{PastOperation, PastStep, defragmentation_work
 use crate::ops::operations::compact::plan::COMPACTION_IS_FINAL;
 use crate::ops::plan::builder::{PlanBuilder, PlanError, name_to_type};
 use crate::ops::plan::conditions::{
-    Condition, MAX_LAG, REPAIR_MEMBER, all, diagnose, has_leader, lag, no_corrupt,
+    Condition, MAX_LAG, all, command_step, has_leader, lag, no_corrupt, wait_or_diagnose,
 };
 use crate::ops::plan::{CheckResult, OnStepFailure, PlanRequest, Step, StepAction, etcdctl_for_member};
 
@@ -49,7 +49,7 @@ impl<'a> PlanBuilder<'a> {
             }
         }
         if targets.is_empty() && !down.is_empty() {
-            self.block(down.join("; "), REPAIR_MEMBER);
+            self.block(down.join("; "), wait_or_diagnose(&self.input.view));
         } else {
             if !options.members.is_empty() && !down.is_empty() {
                 self.plan
@@ -163,8 +163,8 @@ impl<'a> PlanBuilder<'a> {
             let names = join_labels(unhealthy.iter().copied().filter(|m| m.state != MemberState::OutOfReach));
             let advice = if view.outage().is_some() {
                 format!(
-                    "Restore the quorum first, and do not remove a member while the quorum is lost: {}",
-                    diagnose(view)
+                    "Restore the quorum first, and do not remove a member while the quorum is lost: find the cause with {}",
+                    view.connection.etcdtop("diagnose")
                 )
             } else if is_safe && view.tolerated_failures() == Some(0) {
                 "If another member fails now, the quorum is lost".into()
@@ -210,7 +210,7 @@ impl<'a> PlanBuilder<'a> {
         if view.has_no_space()
             && matches!(self.plan.request, PlanRequest::Defragment(DefragOptions { rule: Some(_), .. }))
         {
-            let next = format!("run by hand: {}", view.connection.etcdtop("recover nospace"));
+            let next = command_step(&view, "run the recovery by hand", "recover nospace");
             self.block("under NOSPACE no cluster lock keeps the jobs of the hosts apart", next);
         } else if view.has_no_space() {
             self.warn("under NOSPACE there is no cluster lock: make sure that no other host defragments now");

@@ -40,7 +40,7 @@ pub async fn measure(
     poll: &PollHandle,
     target: &DeleteTarget,
 ) -> Result<DeleteSize, PlanError> {
-    target.check().map_err(|e| PlanError::Impossible(e.to_string()))?;
+    target.check().map_err(|e| PlanError::Impossible(e.to_string().into()))?;
     let view = poll.view();
     let (endpoint, cluster, member) = voter_for_reads(&view)
         .and_then(|m| Some((m.endpoint.as_ref()?, view.cluster_id?, m.id?)))

@@ -17,7 +17,7 @@ use crate::ops::table::StepKind;
 impl PlanBuilder<'_> {
     pub(in crate::ops) fn delete(&mut self, request: &DeleteRequest) -> Result<(), PlanError> {
         let target = &request.target;
-        target.check().map_err(|e| PlanError::Impossible(e.to_string()))?;
+        target.check().map_err(|e| PlanError::Impossible(e.to_string().into()))?;
         let size = request.size.ok_or("the keys were not counted")?;
         if size.keys == 0 {
             let reason = if target.is_prefix {

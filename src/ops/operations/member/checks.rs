@@ -7,8 +7,7 @@ use itertools::Itertools;
 
 use super::{MemberChange, MemberRequest, NewMember};
 use crate::model::endpoint::is_loopback_url;
-use crate::model::installation::Procedure;
-use crate::model::next_step::Reader;
+use crate::model::next_step::NextStep;
 use crate::model::settings::DEFAULT_PEER_URL;
 use crate::model::units::thousands;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView, Outage, UntrustedText};
@@ -16,7 +15,7 @@ use crate::ops::engine::outcome::StepOutcome;
 use crate::ops::engine::pending_call::LostCall;
 use crate::ops::plan::conditions::Condition::{self, Failed, Met, NotYet};
 use crate::ops::plan::conditions::{
-    MAX_LAG, Refusal, all, check_member, diagnose, failed, has_leader, lag, not_yet, removed,
+    MAX_LAG, Refusal, all, check_member, command_step, diagnose, failed, has_leader, lag, not_yet, removed,
 };
 
 /// Returns the member with this id, unless it was removed. A view keeps the row of a removed member while its endpoint is polled.
@@ -93,7 +92,7 @@ fn has_voters(
     except: Option<MemberId>,
     needed: usize,
     risk: &str,
-    next: &str,
+    next: impl Into<NextStep>,
 ) -> Condition {
     let voters = || view.voters().filter(|m| m.id != except);
     let (healthy, others): (Vec<_>, Vec<_>) =
@@ -104,7 +103,7 @@ fn has_voters(
         // The voters that are down are not needed, so they are not the reason.
         _ if healthy.len() + late.len() >= needed => all(late.iter().map(|m| check_member(view, m))),
         Some(NotYet(cause)) => not_yet(format!("{}; {risk}", cause.reason), next),
-        Some(Failed(cause)) => failed(format!("{cause}; {risk}"), next),
+        Some(Failed(cause)) => failed(format!("{}; {risk}", cause.reason), cause.next.clone().then(next)),
         _ => failed(risk, "add another voter first"),
     }
 }
@@ -116,16 +115,10 @@ pub(in crate::ops) fn check_before(
     change: &MemberChange,
 ) -> Condition {
     if let Some(outage @ Outage::QuorumLost { .. }) = view.outage() {
-        let recover = if let Some(manual) = view.installation().manual(Procedure::RecoverQuorum) {
-            format!("make a new cluster. {manual}")
-        } else if view.installation().row().can_inspect_host {
-            view.connection.etcdtop_on_host("recover quorum").map_or("restore a snapshot".into(), |command| {
-                format!("run on the host of a member that is left: {command}")
-            })
-        } else {
-            format!("run {}", view.connection.etcdtop("recover quorum"))
-        };
-        let next = format!("start the others. If they are gone for good, {recover}");
+        let recover = view
+            .installation()
+            .new_cluster_step("if they are gone for good", "the host of a member that is left");
+        let next = recover.after("start the others").with_flags(&view.connection);
         return not_yet(format!("no leader: {outage}"), next);
     }
     if view.installation().row().hidden_members.is_some() && takes_no_vote(change, view) {
@@ -182,17 +175,19 @@ pub(super) fn url_is_taken(view: &ClusterView, owner: &MemberView) -> Refusal {
     let next = match owner {
         _ if owner.state.is_healthy() => "choose another".into(),
         _ if owner.learner || !has_started(owner) => {
-            format!("start it, or first remove it: {}", member_command(view, "remove", owner))
+            member_step(view, "start it, or first remove it", "remove", owner)
         }
-        _ => view
-            .replace_step("if it has lost its data, replace it", owner)
-            .print(Reader::Shell, &view.connection),
+        _ => view.replace_step("if it has lost its data, replace it", owner).with_flags(&view.connection),
     };
     Refusal::new(format!("{} has this peer URL", owner.label()), next)
 }
 
-fn member_command(view: &ClusterView, verb: &str, m: &MemberView) -> String {
-    view.connection.etcdtop(&format!("member {verb} {}", m.argument()))
+pub(in crate::ops) fn member_step(view: &ClusterView, text: &str, verb: &str, m: &MemberView) -> NextStep {
+    command_step(view, text, &format!("member {verb} {}", m.argument()))
+}
+
+fn remove_if_gone(view: &ClusterView, m: &MemberView) -> NextStep {
+    member_step(view, "if it is gone for good, remove it", "remove", m)
 }
 
 fn may_be_gone(m: &MemberView) -> bool {
@@ -201,15 +196,10 @@ fn may_be_gone(m: &MemberView) -> bool {
 }
 
 /// Returns the step for the voter that [`has_voters`] names. A member that may still run is not offered for removal.
-fn advise_on_unhealthy_voter(view: &ClusterView, except: Option<MemberId>) -> String {
+fn advise_on_unhealthy_voter(view: &ClusterView, except: Option<MemberId>) -> NextStep {
     match view.voters().find(|m| m.id != except && check_member(view, m) != Met) {
-        Some(m) if may_be_gone(m) => {
-            format!(
-                "repair it first. If it is gone for good, remove it: {}",
-                member_command(view, "remove", m)
-            )
-        }
-        _ => format!("repair it first: {}", view.connection.etcdtop("diagnose")),
+        Some(m) if may_be_gone(m) => remove_if_gone(view, m).after("repair it first"),
+        _ => command_step(view, "repair it first", "diagnose"),
     }
 }
 
@@ -222,25 +212,24 @@ fn can_add(view: &ClusterView, peer_urls: &[String]) -> Condition {
         view.voters().find(|m| m.peer_urls == [DEFAULT_PEER_URL.into()] && peer_urls.iter().all(is_remote))
     {
         let reason = format!("the new member cannot reach {} at {DEFAULT_PEER_URL}", m.label());
-        return failed(reason, "first give it the address of its host with member update");
+        let update = format!("member update {} --peer-urls=URL", m.argument());
+        return failed(reason, command_step(view, "first give it the address of its host", &update));
     }
     if let Some(m) = view.members.iter().find(|m| m.listed && m.learner) {
-        let remove = if may_be_gone(m) {
-            format!(". If it is gone for good, remove it: {}", member_command(view, "remove", m))
-        } else {
-            String::new()
-        };
         let by_user = if LearnerState::new(view, m) == LearnerState::Ready {
-            format!("first promote it: {}", member_command(view, "promote", m))
+            member_step(view, "first promote it", "promote", m)
         } else {
-            format!("promote it when it has caught up{remove}")
+            "promote it when it has caught up".into()
         };
-        let next = view.installation().by_owner(by_user, format!("wait until it is a voter{remove}"));
+        let mut next = view.installation().by_owner(by_user, "wait until it is a voter".into());
+        if may_be_gone(m) {
+            next = next.then(remove_if_gone(view, m));
+        }
         return failed(format!("{} is a learner", m.label()), next);
     }
     // etcd before 3.5.30 and 3.6.11 refuses this too. A replacement must know that before it removes a member.
     let next = advise_on_unhealthy_voter(view, None);
-    has_voters(view, None, view.voter_count(), "it counts for the quorum", &next)
+    has_voters(view, None, view.voter_count(), "it counts for the quorum", next)
 }
 
 /// etcd accepts a promotion from 90% of the leader's index on, also of a learner that is down. The learner counts for the quorum at once.
@@ -299,7 +288,7 @@ fn can_remove(view: &ClusterView, m: &MemberView) -> Condition {
     // The quorum that commits the removal of a dead voter is a quorum afterwards too.
     let needed = if may_be_healthy_voter(m) { others } else { 0 };
     let risk = format!("without {name} the quorum could be lost");
-    all([has_voters(view, m.id, needed, &risk, &advise_on_unhealthy_voter(view, m.id)), is_follower(view, m)])
+    all([has_voters(view, m.id, needed, &risk, advise_on_unhealthy_voter(view, m.id)), is_follower(view, m)])
 }
 
 pub(in crate::ops) fn may_be_healthy_voter(m: &MemberView) -> bool {
@@ -388,7 +377,7 @@ mod tests {
             (view.members[2].state, view.members[2].learner) = (state, is_learner);
             let refusal = format!("{:?}", can_add(&view, &["http://m4:2380".into()]));
             assert!(refusal.contains(command), "{refusal}");
-            assert_eq!(refusal.contains("remove"), refusal.contains("If it is gone for good"));
+            assert_eq!(refusal.contains("remove"), refusal.contains("if it is gone for good"));
             view.members[2].has_peers = Some(true);
             assert!(!format!("{:?}", can_add(&view, &["http://m4:2380".into()])).contains("remove"));
         }

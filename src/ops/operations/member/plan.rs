@@ -140,10 +140,11 @@ impl PlanBuilder<'_> {
             return;
         };
         let choice = choose_repair(&evidence);
-        let next = advise(&evidence, &choice).print(Reader::Shell, &view.connection);
+        let next = advise(&evidence, &choice);
         match (&choice.repair, describe_losses(&choice.losses)) {
             (Repair::Mount(_), _) => self.block(format!("the disk of {name} is not mounted"), next),
             (Repair::Start | Repair::Reconnect(_) | Repair::PutBack(_), _) => {
+                let next = next.print(Reader::Shell, &view.connection);
                 self.warn(format!("{name} has valid files, and may need no new data. First {next}"));
             }
             (_, Some(losses)) => self.warn(format!("writes that only {name} has are lost: {losses}")),
@@ -326,7 +327,7 @@ impl MemberPlanner<'_, '_> {
             // The learner may be the new member of a replacement that another host has started.
             (Some(m), _) if m.learner => {
                 let reason = format!("{} is a learner: promote it, or remove it", m.label());
-                return Err(PlanError::Impossible(reason));
+                return Err(PlanError::Impossible(reason.into()));
             }
             (Some(m), _) => {
                 self.remove(member, m);
@@ -336,7 +337,7 @@ impl MemberPlanner<'_, '_> {
                 let reason = format!(
                     "member {member} was removed, and voter {id} has the new peer URL: to replace that one, name it by its id"
                 );
-                return Err(PlanError::Impossible(reason));
+                return Err(PlanError::Impossible(reason.into()));
             }
             (None, _) => "The old member is already removed.",
         };
@@ -403,8 +404,7 @@ impl MemberPlanner<'_, '_> {
                 let replace =
                     Means::Etcdtop(format!("member replace {} --peer-urls={urls}", other.argument()));
                 let text = "if the new member takes its place, replace it";
-                let step = self.expected.installation().repair_step(Procedure::Replace, text, replace);
-                step.print(Reader::Shell, &self.expected.connection)
+                self.expected.installation().repair_step(Procedure::Replace, text, replace)
             };
             self.builder.block(format!("another member has the name {name}"), next);
         }

@@ -111,7 +111,7 @@ pub(in crate::ops) fn remaining(view: &ClusterView, to: MemberId) -> Result<Plan
 /// The lag does not matter: the old leader waits until the new one has caught up.
 pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView, to: MemberId) -> Condition {
     match voter(view, to) {
-        Ok(m) => all([has_leader(view, cluster), is_healthy(m)]),
+        Ok(m) => all([has_leader(view, cluster), is_healthy(view, m)]),
         Err(reason) => reason,
     }
 }

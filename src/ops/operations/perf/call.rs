@@ -52,7 +52,7 @@ pub async fn observe(
     view: &ClusterView,
     options: &PerfOptions,
 ) -> Result<ClusterUsage, PlanError> {
-    options.check_prefix().map_err(|e| PlanError::Impossible(e.to_string()))?;
+    options.check_prefix().map_err(|e| PlanError::Impossible(e.to_string().into()))?;
     let observing = async {
         let connection = connect(dialer, view, view.cluster_id.ok_or(EtcdError::NoLeader)?).await?;
         let (_, before) = count(&connection, &options.prefix.key).await?;

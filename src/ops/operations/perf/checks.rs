@@ -3,10 +3,11 @@
 use super::PerfOptions;
 use crate::model::host::WAL_SEGMENT;
 use crate::model::member::DEFAULT_QUOTA;
+use crate::model::next_step::NextStep;
 use crate::model::units::percent;
 use crate::model::{Bytes, ClusterId, ClusterView, Quota};
 use crate::ops::plan::conditions::Condition::{self, Met};
-use crate::ops::plan::conditions::{all, failed, has_leader, is_healthy, is_steady};
+use crate::ops::plan::conditions::{all, diagnose, failed, has_leader, is_healthy, is_steady};
 
 /// The rest of the quota is for other clients, and for the removal of the test keys.
 pub(super) const MAX_PERF_QUOTA_SHARE: f64 = 0.8;
@@ -26,10 +27,9 @@ pub(in crate::ops) fn check_before(
 
 /// Returns whether a performance check may continue. A lag is normal under its load.
 pub(super) fn can_keep_writing(view: &ClusterView, cluster: ClusterId) -> Condition {
-    let no_alarm = view.alarms.first().map_or(Met, |a| {
-        failed(format!("{} is raised", a.kind), format!("run {}", view.connection.etcdtop("diagnose")))
-    });
-    let voters = all(view.voters().map(is_healthy));
+    let no_alarm =
+        view.alarms.first().map_or(Met, |a| failed(format!("{} is raised", a.kind), diagnose(view)));
+    let voters = all(view.voters().map(|m| is_healthy(view, m)));
     all([no_alarm, voters, has_leader(view, cluster), can_grow(view, Bytes(0))])
 }
 
@@ -57,8 +57,12 @@ fn can_grow(view: &ClusterView, growth: Bytes) -> Condition {
         let size = Bytes(m.db_size()?.0.saturating_add(growth.0));
         let quota = m.quota().bytes().unwrap_or(DEFAULT_QUOTA);
         let (verb, advice) = match growth.0 {
-            0 => ("is", "compact and defragment; if that frees too little, delete keys or raise --quota-backend-bytes"),
-            _ => ("could reach", "use a smaller --load or --duration"),
+            0 => (
+                "is",
+                NextStep::from("compact and defragment")
+                    .then("if that frees too little, delete keys or raise --quota-backend-bytes"),
+            ),
+            _ => ("could reach", "use a smaller --load or --duration".into()),
         };
         let name = m.label();
         let limit = percent(MAX_PERF_QUOTA_SHARE);

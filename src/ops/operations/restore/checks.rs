@@ -13,8 +13,9 @@ use crate::host::Etcdutl;
 use crate::host::data_dir::{RestoreStage, is_wal_in_use, wal_files};
 use crate::model::Bytes;
 use crate::model::known_defects::Release;
+use crate::model::next_step::NextStep;
 use crate::model::text::quoted_path;
-use crate::ops::plan::CheckResult::{self, Block, Pass, Warn};
+use crate::ops::plan::CheckResult::{self, Pass, Warn};
 use crate::ops::plan::PreflightCheck;
 use crate::ops::plan::conditions::{Refusal, WAIT};
 use crate::os::is_mount_root;
@@ -83,19 +84,22 @@ impl RestoreChecks {
     }
 
     /// `next` tells the user how to get further.
-    pub(super) fn block(&mut self, reason: impl Into<String>, next: impl Into<String>) {
-        self.all.push(PreflightCheck::new(Block, Refusal::new(reason, next).to_string()));
+    pub(super) fn block(&mut self, reason: impl Into<String>, next: impl Into<NextStep>) {
+        self.all.push(PreflightCheck::from_refusal(Refusal::new(reason, next)));
     }
 
     /// Adds a check that has not passed, with its `next` step.
-    pub fn block_or_warn(&mut self, blocks: bool, reason: impl Into<String>, next: impl Into<String>) {
-        let result = if blocks { Block } else { Warn };
-        self.all.push(PreflightCheck::new(result, Refusal::new(reason, next).to_string()));
+    pub fn block_or_warn(&mut self, blocks: bool, reason: impl Into<String>, next: impl Into<NextStep>) {
+        if blocks {
+            self.block(reason, next);
+        } else {
+            self.warn(Refusal::new(reason, next).to_string());
+        }
     }
 
-    /// Returns the line of the first check with this result.
-    pub fn first(&self, result: CheckResult) -> Option<&str> {
-        self.all.iter().find(|check| check.result == result).map(|check| check.line.as_str())
+    /// Returns the message of the first check with this result.
+    pub fn first(&self, result: CheckResult) -> Option<Refusal> {
+        self.all.iter().find(|check| check.result == result).map(PreflightCheck::message)
     }
 
     pub(super) fn describe_loss(&self) -> String {
@@ -115,12 +119,8 @@ impl RestoreChecks {
                 _ if is_db => "Use another member, or restore a snapshot".into(),
                 IntegrityCheck::Metadata => format!(
                     "If the snapshot is the right one, move {} away, and name the members with --initial-cluster",
-                    SnapshotMetadata::path_of(&restore.request.file).display()
-                ),
-                _ => format!(
-                    "To find another one, run: etcdtop snapshot list {}",
-                    quoted_path(file.parent().unwrap_or(file))
-                ),
+                    SnapshotMetadata::path_of(&restore.request.file).display()).into(),
+_ => NextStep::shell("find another one", format!("etcdtop snapshot list {}", quoted_path(file.parent().unwrap_or(file)))),
             };
             self.block(format!("the {source} is not valid: {damage}"), remedy);
         } else {
@@ -183,7 +183,7 @@ impl RestoreChecks {
             let to = pods.stopped.display();
             self.block(
                 format!("{from} and {to} are on different disks, so a rename cannot move the manifests"),
-                restore.advice_to_stop_pods(),
+                restore.advice_to_stop_pods(None),
             );
         }
         match data.check_start(&restore.id.to_string()) {
@@ -209,7 +209,7 @@ impl RestoreChecks {
         let free = space.free;
         let needed = Bytes(size.0.saturating_add(RESTORE_WAL_SIZE.0));
         match free.0.checked_sub(needed.0).map(Bytes) {
-            None => self.block(format!("{directory} has {free} free, and the restore needs {needed}, of which the WAL takes {RESTORE_WAL_SIZE}"), format!("Free {} on that disk{alternative}. Failed restores leave files in restore-*/partial-* there", Bytes(needed.0 - free.0))),
+            None => self.block(format!("{directory} has {free} free, and the restore needs {needed}, of which the WAL takes {RESTORE_WAL_SIZE}"), NextStep::from(format!("free {} on that disk{alternative}", Bytes(needed.0 - free.0))).then("look for files of failed restores in restore-*/partial-* there")),
             Some(left) if left < spare_space(needed) => {
                 self.warn(format!("only {left} stay free in {directory}, and etcd stops when its disk is full: free space soon"));
             }
@@ -251,7 +251,8 @@ impl RestoreChecks {
                     "use the same --wal-dir",
                 );
             } else if !is_named && !is_certain && data.member().join("snap").exists() && !used.exists() {
-                self.block("the old data has no WAL, so etcd may run with --wal-dir, and would start with its old WAL", format!("Name that directory with --wal-dir. If etcd has no such setting, use --wal-dir={}", quoted_path(&used)));
+                let default = format!("use --wal-dir={} if etcd has no such setting", quoted_path(&used));
+                self.block("the old data has no WAL, so etcd may run with --wal-dir, and would start with its old WAL", NextStep::from("name that directory with --wal-dir").then(default));
             }
         } else if used.starts_with(data.member()) {
             self.block(
@@ -287,7 +288,11 @@ impl RestoreChecks {
         let is_later =
             |other: &String| *other > id.to_string() && data.stage(other) >= RestoreStage::Replaced;
         if !has_id && restore.name != *first {
-            self.block("all members need the same --restore-id", format!("restore {first} first, which prints the command for this host. If the host of {first} is lost, restore the cluster without it: {}", restore.command_without_first_member()));
+            let without = format!("if the host of {first} is lost, restore the cluster without it");
+            let next =
+                NextStep::from(format!("restore {first} first, which prints the command for this host"))
+                    .then(NextStep::shell(without, restore.command_without_first_member()));
+            self.block("all members need the same --restore-id", next);
         } else if !has_id && *stage == RestoreStage::Finished {
             self.block(format!("this snapshot was already restored here, with --restore-id={id}"), again);
         } else if let Some(later) = data.restore_ids().find(is_later).filter(|_| has_id) {
@@ -298,12 +303,12 @@ impl RestoreChecks {
                 Some(name) => {
                     self.block(
                         format!("this host was restored as {name}, not as {}", restore.name),
-                        format!("Check --name and --data-dir. {again}"),
+                        NextStep::from("check --name and --data-dir").then(again),
                     );
                 }
                 None => self.block(
                     "the restored data is no longer in place",
-                    format!("If the restored cluster works, replace this member. {again}"),
+                    NextStep::from("if the restored cluster works, replace this member").then(again),
                 ),
             }
         }
@@ -346,7 +351,8 @@ impl RestoreChecks {
         if is_placeholder && restore.stage != RestoreStage::Prepared {
             self.block(
                 format!("{} is a file that an interrupted restore has left", member.display()),
-                "finish that restore (etcdtop diagnose prints its command), or keep etcd stopped and remove this file",
+                NextStep::shell("to finish that restore, get its command", "etcdtop diagnose")
+                    .then("to give it up, keep etcd stopped and remove this file"),
             );
         }
         for path in
@@ -356,7 +362,11 @@ impl RestoreChecks {
             if is_mount_root(path)
                 || path.symlink_metadata().is_ok_and(|stat| !stat.is_dir() || Some(stat.dev()) != device)
             {
-                self.block(format!("{} is a link or a mount point, which a rename cannot replace", path.display()), "Replace it by a directory with a copy of its files. Remove a mount from fstab too, or the old files return at the next boot");
+                let reason =
+                    format!("{} is a link or a mount point, which a rename cannot replace", path.display());
+                let next = NextStep::from("replace it by a directory with a copy of its files")
+                    .then("remove a mount from fstab too, or the old files return at the next boot");
+                self.block(reason, next);
             }
         }
         if data.join("snap/db").exists() {

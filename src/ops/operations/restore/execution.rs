@@ -17,7 +17,7 @@ use crate::host::static_pods::{ETCD, MANIFESTS};
 use crate::host::{Etcdutl, RestoreEntry, RestoreStart, child};
 use crate::model::text::quoted_path;
 use crate::ops::journal::current_user;
-use crate::ops::plan::conditions::WAIT;
+use crate::ops::plan::conditions::{Refusal, WAIT};
 use crate::os::activity::Activity;
 use crate::os::programs;
 use crate::poll::memory::expect_restored_cluster;
@@ -73,7 +73,7 @@ pub enum RestoreRunError {
     Locked,
     /// A check has failed since the plan was made. `undo` says what has become of the stopped pods.
     #[error("{reason}")]
-    Refused { reason: String, undo: Option<String> },
+    Refused { reason: Refusal, undo: Option<String> },
     #[error("{}: {reason}", path.display())]
     DataDirectory { path: PathBuf, reason: io::Error },
     #[error("etcdutl: it was not found")]
@@ -130,7 +130,8 @@ impl<'a> RestoreRun<'a> {
         for objection in self.restore.check_repair().await.objections {
             let mut reason = self.restore.describe(&objection);
             if objection.kind == ObjectionKind::QuorumWarning && !self.has_quorum_warning && has_old_data {
-                reason += ". This is new since the plan: to restore anyway, run the command again";
+                reason.reason += ". This is new since the plan";
+                reason.next = reason.next.then("to restore anyway, run the command again");
             } else if !objection.kind.is_blocking() {
                 continue;
             }

@@ -7,6 +7,7 @@ use super::target::{EtcdPod, MemberRestore};
 use crate::host::data_dir::RestoreStage;
 use crate::host::static_pods::{API_SERVER, ETCD, MANIFESTS};
 use crate::model::known_defects::minor_release;
+use crate::model::next_step::NextStep;
 use crate::model::text::quoted_path;
 
 impl RestoreChecks {
@@ -37,16 +38,20 @@ impl RestoreChecks {
                 return self.block_unknown_pod(
                     restore,
                     format!("the settings of etcd's static pod are unknown, because {e}"),
-                    "Correct that, or",
+                    restore.advice_to_stop_pods(None).only_if("if you cannot correct that"),
                 );
             }
         };
         let Some(directory) = pod.data_directory() else {
             let (reason, next) = match pod.manifest.mount_in_data(&pod.settings) {
-                None => ("has no --data-dir in a hostPath without subPath".into(), "Correct that, or"),
+                None => (
+                    "has no --data-dir in a hostPath without subPath".into(),
+                    restore.advice_to_stop_pods(None).only_if("if you cannot correct that"),
+                ),
                 Some(at) => (
                     format!("has a separate volume at {}, which would keep its old files", at.display()),
-                    "Replace them by the restored files before etcd starts. To restore,",
+                    restore
+                        .advice_to_stop_pods(Some("replace the files of that volume by the restored files")),
                 ),
             };
             return self.block_unknown_pod(restore, format!("etcd's static pod {reason}"), next);
@@ -73,8 +78,8 @@ impl RestoreChecks {
         self.check_api_server(restore);
     }
 
-    fn block_unknown_pod(&mut self, restore: &MemberRestore, reason: String, next: &str) {
-        self.block(reason, format!("{next} {}", restore.advice_to_stop_pods()));
+    fn block_unknown_pod(&mut self, restore: &MemberRestore, reason: String, next: NextStep) {
+        self.block(reason, next);
         // The advice moves the manifest of the API server away, so the next run cannot check it.
         self.check_api_server(restore);
     }

@@ -11,11 +11,9 @@ use crate::diagnose::repair::{
 use crate::host::data_dir::resolve;
 use crate::host::static_pods::{ETCD, MANIFESTS};
 use crate::host::{DataReader, EtcdSetup, HostFiles, MemberFiles};
-use crate::model::next_step::Reader;
+use crate::model::next_step::NextStep;
 use crate::model::repair::RepairEvidence;
 use crate::model::{Revision, UntrustedText};
-use crate::ops::plan::CheckResult::{Block, Warn};
-use crate::ops::plan::PreflightCheck;
 use crate::ops::plan::conditions::Refusal;
 
 /// The result of the comparison at one time.
@@ -33,8 +31,8 @@ impl RestoreChecks {
             let blocks = objection.kind.is_blocking();
             self.has_quorum_warning |= objection.kind == ObjectionKind::QuorumWarning;
             self.objection = self.objection.or(blocks.then_some(objection.kind));
-            self.all
-                .push(PreflightCheck::new(if blocks { Block } else { Warn }, restore.describe(&objection)));
+            let refusal = restore.describe(&objection);
+            self.block_or_warn(blocks, refusal.reason, refusal.next);
         }
         let Some(survivor) = restore.request.survivor.as_ref().filter(|survivor| !survivor.is_resumed) else {
             return;
@@ -42,7 +40,10 @@ impl RestoreChecks {
         let is_running =
             restore.data.is_database_open().unwrap_or(false) && survivor.data.wal_damage.is_none();
         if is_running && survivor.member_count == 1 {
-            self.block("etcd runs as the only member, so it has a quorum", "run etcdtop diagnose");
+            self.block(
+                "etcd runs as the only member, so it has a quorum",
+                NextStep::shell("find the cause", restore.request.connection.etcdtop("diagnose")),
+            );
         }
         self.warn("writes that this db does not have are lost for good");
     }
@@ -119,9 +120,8 @@ impl MemberRestore {
         evidence
     }
 
-    pub(super) fn describe(&self, objection: &Objection) -> String {
-        Refusal::new(&objection.reason, objection.next.print(Reader::Shell, &self.request.connection))
-            .to_string()
+    pub(super) fn describe(&self, objection: &Objection) -> Refusal {
+        Refusal::new(&objection.reason, objection.next.clone().with_flags(&self.request.connection))
     }
 
     /// Starts the static pods that this restore has stopped, if the old cluster is back and this member still has its old data. Returns

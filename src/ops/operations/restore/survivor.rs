@@ -12,26 +12,26 @@ use crate::host::data_dir::{DataDir, RestoreStage};
 use crate::host::{DataReader, EtcdSetup, is_same_file};
 use crate::model::UntrustedText;
 use crate::model::local_etcd::DataReport;
-use crate::model::next_step::ConnectionFlags;
+use crate::model::next_step::{ConnectionFlags, NextStep};
 use crate::model::text::shell_quoted;
 use crate::model::upgrade::MemberRecord;
+use crate::ops::plan::conditions::Refusal;
 use crate::os::files;
 use crate::snapshot::{Snapshot, SnapshotError, read_wal_ids, stored_members};
 
 /// A hard link in the data directory. A resumed run finds the old db by it, after the data was replaced.
 const LINK: &str = "recover-quorum.db";
 
-/// Why the data of this host cannot become a new cluster.
-#[derive(Debug, thiserror::Error)]
-pub enum SurvivorError {
-    #[error("the db of this member cannot be used: {0}. etcdtop diagnose says which repair loses least")]
-    Database(SnapshotError),
-    #[error(
-        "this member was removed from its cluster, which has {0}. Stop and disable etcd here, and run etcdtop diagnose there"
-    )]
-    Removed(String),
-    #[error("name the member of this host with --name: {0}")]
-    UnknownName(String),
+fn refuse_db(error: &SnapshotError) -> Refusal {
+    let next = NextStep::shell("find the repair that loses least", "etcdtop diagnose");
+    Refusal::new(format!("the db of this member cannot be used: {error}"), next)
+}
+
+fn refuse_removed_member(others: &str) -> Refusal {
+    let next = NextStep::shell("check the cluster", "etcdtop diagnose")
+        .on("those hosts")
+        .after("stop and disable etcd here");
+    Refusal::new(format!("this member was removed from its cluster, which has {others}"), next)
 }
 
 /// The member whose data becomes the new cluster.
@@ -57,7 +57,7 @@ impl Survivor {
         wal: &Path,
         setup: Option<&EtcdSetup>,
         name: Option<&str>,
-    ) -> Result<Self, SurvivorError> {
+    ) -> Result<Self, Refusal> {
         let link = data.path.join(LINK);
         let last_restore = data.last_restore();
         let is_replaced =
@@ -69,7 +69,7 @@ impl Survivor {
         let file = if is_resumed { link.clone() } else { data.database() };
         let damaged = |damage| SnapshotError::Damaged { path: file.clone(), damage };
         let members = Snapshot::open(&file).and_then(|db| stored_members(&db).map_err(damaged));
-        let mut others = members.map_err(SurvivorError::Database)?;
+        let mut others = members.map_err(|e| refuse_db(&e))?;
         let report = if is_resumed { DataReport::default() } else { DataReader::default().read(&file, wal) };
 
         let name = name.or(last_restore.as_ref().map(|(_, name)| name.as_str()));
@@ -80,10 +80,12 @@ impl Survivor {
         // The disk can be a copy of that of another member.
         let configured = setup.and_then(|setup| setup.configured_member(&others, wal_id)).map(|m| m.id);
         let position = if let Some(id) = configured.or(wal_id) {
-            others.iter().position(|m| m.id == id).ok_or(SurvivorError::Removed(names))?
+            others.iter().position(|m| m.id == id).ok_or_else(|| refuse_removed_member(&names))?
         } else {
             let by_name = others.iter().position(|m| Some(m.name.raw()) == name);
-            by_name.or((others.len() == 1).then_some(0)).ok_or(SurvivorError::UnknownName(names))?
+            by_name
+                .or((others.len() == 1).then_some(0))
+                .ok_or(format!("name the member of this host with --name: {names}"))?
         };
         let member_count = others.len();
         let member = others.remove(position);

@@ -14,6 +14,7 @@ use crate::host::data_dir::{DataDir, RestoreStage, resolve};
 use crate::host::static_pods::{API_SERVER, ETCD, MANIFEST_DIRECTORY, StaticPods};
 use crate::host::{DataReader, EtcdSettings, HostFiles, PodManifest, SettingsError};
 use crate::model::installation::{Installation, InstallationKind, Repairs};
+use crate::model::next_step::NextStep;
 use crate::model::text::{quoted_path, shell_quoted};
 use crate::model::upgrade::MemberRecord;
 use crate::model::{ClusterId, MemberId, Revision};
@@ -349,7 +350,7 @@ impl MemberRestore {
     }
 
     /// Returns the next step if etcdtop cannot stop the static pods. It ends with the same restore, without `--static-pods`.
-    pub(super) fn advice_to_stop_pods(&self) -> String {
+    pub(super) fn advice_to_stop_pods(&self, before_start: Option<&str>) -> NextStep {
         let request = &self.request;
         let mut words = match request.survivor {
             Some(_) => vec!["etcdtop recover quorum".to_owned()],
@@ -367,11 +368,11 @@ impl MemberRestore {
         if request.is_raw && request.survivor.is_none() {
             words.push("--raw".into());
         }
-        format!(
-            "move {API_SERVER} and {ETCD} from {} into its parent (move {ETCD} back after the restore, and the other when all members run), wait until both pods have stopped, and run: {}",
-            request.pods.running.display(),
-            words.join(" ")
-        )
+        let manifests = request.pods.running.display();
+        NextStep::from(format!("move {API_SERVER} and {ETCD} from {manifests} into its parent"))
+            .then(NextStep::shell("when both pods have stopped, restore", words.join(" ")))
+            .then(before_start.map(NextStep::from).unwrap_or_default())
+            .then(format!("move {ETCD} back, and {API_SERVER} when all members run"))
     }
 }
 

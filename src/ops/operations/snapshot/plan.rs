@@ -10,7 +10,7 @@ use crate::model::{ClusterView, MemberId, MemberView, Role};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::Condition::{self, Failed, Met};
-use crate::ops::plan::conditions::{MAX_LAG, REPAIR_MEMBER, lag, not_yet, removed};
+use crate::ops::plan::conditions::{MAX_LAG, lag, not_yet, removed, wait_or_diagnose};
 use crate::ops::plan::{PlanRequest, Step, StepAction, etcdctl_for_member};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::SnapshotFirst;
@@ -174,7 +174,7 @@ pub(in crate::ops) fn remaining(
 pub(in crate::ops) fn check_before(view: &ClusterView, member: MemberId) -> Condition {
     match view.member(member) {
         Some(m) if m.state.is_responding() => Met,
-        Some(m) => not_yet(m.describe_state(), REPAIR_MEMBER),
+        Some(m) => not_yet(m.describe_state(), wait_or_diagnose(view)),
         None => Failed(removed(view, member)),
     }
 }

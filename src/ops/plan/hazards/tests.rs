@@ -177,7 +177,7 @@ fn under_corrupt_only_a_hash_check_allows_a_new_member() {
     };
     let refusal =
         |index, different_data: &[MemberId]| replace(index, different_data).blocking_checks().join("");
-    assert!(refusal(1, &[]).ends_with("diagnose --hashkv"));
+    assert!(refusal(1, &[]).contains("etcdtop diagnose --hashkv; disarm CORRUPT if all members agree"));
     assert!(refusal(1, &[leader]).contains("move-leader"));
     assert_eq!([refusal(1, &[follower]), refusal(0, &[leader])], ["", ""]);
 

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::GuidedRecovery;
 use crate::model::UntrustedText;
+use crate::model::next_step::NextStep;
 use crate::model::text::quoted_path;
 use crate::os::PathRule;
 use crate::snapshot::{
@@ -18,10 +19,8 @@ impl GuidedRecovery {
             self.checks.warn(format!("{reason}: that user can choose the data that you restore"));
         }
         if let Err(e) = self.check_snapshot(path, peer_urls) {
-            self.checks.block(
-                format!("the snapshot is not valid: {e}"),
-                "etcdtop snapshot list shows the saved snapshots",
-            );
+            let next = NextStep::shell("find another one", "etcdtop snapshot list");
+            self.checks.block(format!("the snapshot is not valid: {e}"), next);
         }
     }
 
@@ -60,10 +59,10 @@ impl GuidedRecovery {
             self.checks.block("etcdutl cannot unpack this file", "unpack it first");
         } else if snapshot.trailer().is_none() {
             let file = quoted_path(file);
-            self.checks.block(
-                "etcdutl needs a checksum at the end of the file",
-                format!("If it is the db of a stopped member, restore this copy: (umask 077; set -C; (cat {file}; openssl sha256 -binary {file}) >snapshot-copy.db)"),
-            );
+            let copy =
+                format!("(umask 077; set -C; (cat {file}; openssl sha256 -binary {file}) >snapshot-copy.db)");
+            let next = NextStep::shell("if it is the db of a stopped member, restore this copy", copy);
+            self.checks.block("etcdutl needs a checksum at the end of the file", next);
         }
     }
 }
