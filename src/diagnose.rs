@@ -317,6 +317,8 @@ impl FindingCollector {
         let finding = Finding::new(self.rule.id, id, severity, line, next, self.rule.meaning);
         #[cfg(test)]
         tests::rule_table::assert_key_matches_text(&finding.next);
+        #[cfg(test)]
+        finding.next.assert_short_steps();
         self.list.push(Finding { chart: self.rule.chart, ..finding });
         let last = self.list.len() - 1;
         &mut self.list[last]
@@ -373,6 +375,8 @@ pub fn findings(input: &DiagnosisInput<'_>) -> Vec<Finding> {
     for finding in &mut list {
         clues::add_to(finding, input);
         stalled_voters::add_to(finding, input);
+        #[cfg(test)]
+        finding.next.assert_short_steps();
     }
     explains::merge(list)
 }

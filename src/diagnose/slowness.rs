@@ -218,7 +218,6 @@ fn advise_without_cause(input: &DiagnosisInput<'_>, m: &MemberView) -> NextStep 
         Some(values) => next.then(format!("compare with its usual values: {values}")),
         None => next,
     }
-    .only_if("cause unknown")
 }
 
 fn advise_on(m: &MemberView, cause: Bottleneck) -> NextStep {

@@ -15,7 +15,7 @@ use super::{DiagnosisInput, Finding, LatestSnapshot, RuleId, findings};
 use crate::model::host::HostValue;
 use crate::model::known_defects::{Release, UPGRADE_TO_3_6, defects_of, is_supported, last_fix_for};
 use crate::model::member::join_labels;
-use crate::model::next_step::{Action, Means, NextStep};
+use crate::model::next_step::{Action, NextStep};
 use crate::model::upgrade::{
     LocalMember, MinorVersion, UpgradeCheck, UpgradeFinding, V3_5, V3_7, cluster_version, downgrade_target,
     minor_of, release_of,
@@ -38,10 +38,7 @@ pub struct UpgradeEvidence {
 }
 
 fn add_finding(check: &mut UpgradeCheck, view: &ClusterView, f: Finding) {
-    let steps = f.next.steps().iter().map(|step| {
-        NextStep::new(step.sentence(), step.command(&view.connection).map_or(Means::Advice, Means::Shell))
-    });
-    check.add(f.key.rule.as_str(), f.severity, f.line, steps.fold(NextStep::default(), NextStep::then));
+    check.add(f.key.rule.as_str(), f.severity, f.line, f.next.with_flags(&view.connection));
 }
 
 /// The minor version after that of the oldest member. `None` if no member has reported a version.

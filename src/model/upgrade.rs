@@ -161,7 +161,10 @@ impl UpgradeCheck {
         line: String,
         next: impl Into<NextStep>,
     ) {
-        self.findings.push(UpgradeFinding { name, severity, line, evidence: Vec::new(), next: next.into() });
+        let next: NextStep = next.into();
+        #[cfg(test)]
+        next.assert_short_steps();
+        self.findings.push(UpgradeFinding { name, severity, line, evidence: Vec::new(), next });
     }
 
     /// Returns the worst severity, or `None` without a finding. The check can still be incomplete.

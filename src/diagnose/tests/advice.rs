@@ -313,10 +313,10 @@ fn unstarted_voter_is_removed_by_its_id() {
 #[test]
 fn advice_for_a_hung_member_names_its_host_and_not_a_tunnel() {
     for (advertised, endpoint, start) in [
-        ("https://cp2.example:2380", "127.0.0.1:12379", "on cp2.example: "),
-        ("https://cp2.example:2380", "bastion:12379", "on cp2.example: "),
-        ("http://localhost:2380", "10.1.1.2:2379", "on 10.1.1.2: "),
-        ("http://0.0.0.0:2380", "10.1.1.2:2379", "on 10.1.1.2: "),
+        ("https://cp2.example:2380", "127.0.0.1:12379", "on cp2.example, "),
+        ("https://cp2.example:2380", "bastion:12379", "on cp2.example, "),
+        ("http://localhost:2380", "10.1.1.2:2379", "on 10.1.1.2, "),
+        ("http://0.0.0.0:2380", "10.1.1.2:2379", "on 10.1.1.2, "),
         ("unix:///run/peer", "unix:///run/etcd", "read etcd's log"),
         ("http://127.0.0.1:2380", "127.0.0.1:2379", "read etcd's log"),
     ] {

@@ -153,7 +153,7 @@ fn only_a_stopped_unit_without_errors_needs_a_start() {
     for (state, errors, next) in [
         (UnitState::Inactive, vec![], "start it"),
         (UnitState::Active, vec![], "if etcd does not start"),
-        (UnitState::Failed, vec!["why".into()], "correct the first error"),
+        (UnitState::Failed, vec!["why".into()], "read its log (journalctl -u a); correct the first error"),
     ] {
         let supervisor = Some(SupervisorReport { unit: "a", state, errors, file: None });
         let log = Some(LogReport { is_stopped: true, ..LogReport::default() });
@@ -164,9 +164,9 @@ fn only_a_stopped_unit_without_errors_needs_a_start() {
 #[test]
 fn advice_has_the_files_and_the_spelling_of_this_host() {
     for (message, next) in [
-        ("error listing data dir: /d", "chown a: /d; then start it"),
+        ("error listing data dir: /d", "chown a: /d; start it"),
         ("couldn't find local name a", "make ETCD_NAME and"),
-        ("flag provided but not defined: -a", "(in /env)"),
+        ("flag provided but not defined: -a", "settings in /env"),
     ] {
         let exit_error = Some(LogError { known: classify_exit(message, ""), quote: message.into() });
         let found = next_while_down(LocalEtcd {
@@ -213,7 +213,7 @@ fn expired_certificate_of_the_api_server_is_critical_on_a_healthy_cluster() {
     let view = with_local(clean(), LocalEtcd { certificates: vec![file], ..LocalEtcd::default() });
     let found = first(&view, RuleId::CertificateFileExpires);
     assert_eq!(found.severity, Severity::Critical);
-    assert_eq!(found.next.to_string(), "renew it: kubeadm certs renew apiserver-etcd-client");
+    assert_eq!(found.next.to_string(), "renew it (kubeadm certs renew apiserver-etcd-client)");
 }
 
 #[test]

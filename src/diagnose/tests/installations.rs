@@ -119,12 +119,15 @@ fn lost_quorum_names_the_best_copy_and_the_manual_or_the_plan() {
         match view.installation().manual(Procedure::RecoverQuorum) {
             Some(manual) => {
                 let best =
-                    if kind.row().can_inspect_host { "diagnose names" } else { "m1 has the newest data" };
+                    if kind.row().can_inspect_host { "find the best copy" } else { "m1 has the newest data" };
                 assert!(text.contains(best), "{kind}: {text}");
                 assert!(text.ends_with(&manual.to_string()), "{kind}: {text}");
             }
             None if kind == InstallationKind::StatefulSet => {
-                assert!(text.ends_with("etcdtop snapshot save"), "{kind}: {text}");
+                assert!(
+                    text.contains("etcdtop snapshot save") && text.ends_with("snapshot restore FILE"),
+                    "{kind}: {text}"
+                );
             }
             None => assert!(text.ends_with("etcdtop recover quorum"), "{kind}: {text}"),
         }

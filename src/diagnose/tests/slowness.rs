@@ -122,7 +122,7 @@ fn cause_is_named_only_if_clients_wait() {
         ("read less", |m, s| m.metrics_mut().client_sent = Some(s << 26)),
         ("see who writes", |m, s| m.metrics_mut().client_received = Some(s << 26)),
         ("see who writes", |m, s| m.metrics_mut().proposals_committed = Some(s * 5_000)),
-        ("cause unknown (CPU 0.25 cores)", |m, s| m.metrics_mut().cpu_millis = Some(s * 250)),
+        ("usual values: CPU 0.25 cores", |m, s| m.metrics_mut().cpu_millis = Some(s * 250)),
     ];
     for (next, set_cause) in causes {
         let with_slow_requests = |rate| {

@@ -102,8 +102,8 @@ fn next_member_is_a_follower_and_needs_a_healthy_cluster() {
         all.into_iter().find(|f| f.key.rule.as_str() == "versions_differ").unwrap().next.to_string()
     };
     let mut view = cluster(["3.6.9", "3.6.9", "3.6.17"]);
-    assert_eq!(next(&view), "upgrade m2 next; left: m2, m1 (leader)");
-    let wait = "stop no member until m3 is healthy and in sync; left: m2, m1 (leader)";
+    assert_eq!(next(&view), "upgrade m2 next; keep this order: m2, m1 (leader)");
+    let wait = "stop no member until m3 is healthy and in sync; keep this order: m2, m1 (leader)";
     assert_eq!(next(&with_state(view.clone(), 2, MemberState::Refused, "")), wait);
     view.members[2].lag = Some(5_000);
     assert_eq!(next(&view), wait);

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::diagnose::RuleId;
+use crate::model::next_step::{Action, NextStep};
 use crate::model::{Revision, Term};
 use crate::testing::{cluster_without_findings, listing, test_time};
 
@@ -101,8 +102,8 @@ fn only_the_last_of_two_hung_leaders_was_the_leader() {
     assert_eq!(
         found,
         [
-            (false, "on 10.0.0.1: read etcd's log".to_owned()),
-            (true, "on 10.0.0.2: read etcd's log".to_owned())
+            (false, "on 10.0.0.1, read etcd's log".to_owned()),
+            (true, "on 10.0.0.2, read etcd's log".to_owned())
         ]
     );
 }
@@ -139,5 +140,27 @@ fn advice_to_save_a_snapshot_ends_when_one_has_the_current_revision() {
         feed(&mut s, 1, ClusterView { revision: Some(current), ..quorum_lost() });
         let shown = text(&mut s, 80, 24);
         assert!(shown.contains(next), "{shown}");
+    }
+}
+
+#[test]
+fn header_has_the_first_step_and_a_command_only_if_it_is_whole() {
+    let long = format!("ls{} /end", " /directory".repeat(8));
+    for (command, is_in_header) in [("ls /end", true), (&long, false)] {
+        let mut s = state(&[no_space()]);
+        let recover = NextStep::with_action("compact it all", Action::Recover);
+        s.shown.findings[0].next = NextStep::shell("look", command).on("m2").then(recover);
+        s.shown.findings[0].copies = vec!["COPY    REVISION".into()];
+
+        let shown = text(&mut s, 80, 24);
+        assert!(shown.contains("next  on m2, look") && !shown.contains("compact it all"), "{shown}");
+        assert!(shown.contains("(e: all 2 steps, press R for step 2)"), "{shown}");
+        assert_eq!([shown.contains("ls /"), shown.contains("/end")], [is_in_header; 2], "{shown}");
+
+        press(&mut s, "e");
+        let shown = text(&mut s, 80, 24);
+        for part in ["COPY    REVISION", "1. on m2, look", "$ ls /", "/end", "2. press R: compact it all"] {
+            assert!(shown.contains(part), "{part}: {shown}");
+        }
     }
 }
