@@ -121,19 +121,19 @@ impl PlanRequest {
     #[allow(clippy::match_same_arms)] // Each request has its own row.
     pub(crate) const fn properties(&self) -> RequestProperties {
         use {Scope::{Cluster, Load, Members, Space}, SnapshotFirst::{ByDefault, Never, Offered}};
-        let                               (scope,   snapshot_first, needs_lock, reads_disks, can_resume, risk) = match self {
-            Self::Compact(_)            => (Space,   Offered,   true,  false, true,  None),
-            Self::Defragment(_)         => (Space,   Offered,   true,  true,  true,  None),
-            Self::MoveLeader { .. }     => (Cluster, Never,     true,  false, true,  None),
-            Self::Disarm                => (Cluster, Never,     true,  false, true,  None),
-            Self::Snapshot { .. }       => (Cluster, Never,     false, false, true,  None),
-            Self::HashCheck             => (Cluster, Never,     true,  false, true,  None),
-            Self::RecoverNoSpace { .. } => (Space,   ByDefault, true,  true,  true,  None),
-            Self::Delete(_)             => (Cluster, ByDefault, true,  true,  true,  Some("a deletion")),
-            Self::Member(_)             => (Members, Never,     true,  true,  true,  None),
-            Self::CheckPerf { .. }      => (Load,    Never,     true,  true,  false, Some("a performance check")),
+        let                               (scope,   snapshot_first, needs_lock, can_resume, risk) = match self {
+            Self::Compact(_)            => (Space,   Offered,   true,  true,  None),
+            Self::Defragment(_)         => (Space,   Offered,   true,  true,  None),
+            Self::MoveLeader { .. }     => (Cluster, Never,     true,  true,  None),
+            Self::Disarm                => (Cluster, Never,     true,  true,  None),
+            Self::Snapshot { .. }       => (Cluster, Never,     false, true,  None),
+            Self::HashCheck             => (Cluster, Never,     true,  true,  None),
+            Self::RecoverNoSpace { .. } => (Space,   ByDefault, true,  true,  None),
+            Self::Delete(_)             => (Cluster, ByDefault, true,  true,  Some("a deletion")),
+            Self::Member(_)             => (Members, Never,     true,  true,  None),
+            Self::CheckPerf { .. }      => (Load,    Never,     true,  false, Some("a performance check")),
         };
-        RequestProperties { scope, snapshot_first, needs_lock, reads_disks, can_resume, risk }
+        RequestProperties { scope, snapshot_first, needs_lock, can_resume, risk }
     }
 
     /// Returns whether it belongs to `etcdtop member`.

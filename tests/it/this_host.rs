@@ -21,7 +21,7 @@ use crate::support::pty::Pty;
 use crate::support::wait_for;
 use crate::support::watch::PollWatch;
 
-/// One member in its own mount namespace. Its disk, config file and log do not exist outside, as in a container.
+/// The first member of a cluster, in its own mount namespace. Its disk, config file and log do not exist outside, as in a container.
 struct ContainedMember {
     cluster: TestCluster,
     directory: TempDir,
@@ -30,7 +30,7 @@ struct ContainedMember {
 const START: &str = r#"#!/usr/bin/env -S unshare -Urm sh
 set -e
 disk=$(dirname "$0")/disk
-mkdir "$disk"
+mkdir -p "$disk"
 mount -t tmpfs -o size=200m none "$disk"
 printf '%s\n' "$@" | sed '/^--data-dir/d; s/^--//; s/=/: /' >"$disk/config"
 cat >>"$disk/config" <<END
@@ -42,7 +42,7 @@ exec "$(dirname "$0")/etcd" --config-file "$disk/config" --quota-backend-bytes=1
 "#;
 
 impl ContainedMember {
-    async fn start(version: &str) -> Self {
+    async fn start(version: &str, members: usize) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let (real, script) = (binaries(version), directory.path().join("start"));
         symlink(&real.etcd, directory.path().join("etcd")).unwrap();
@@ -53,7 +53,7 @@ impl ContainedMember {
         );
         fs::set_permissions(&script, PermissionsExt::from_mode(0o700)).unwrap();
         let options = SandboxOptions {
-            members: 1,
+            members,
             binaries: Some(Binaries { etcd: script, ..real }),
             quota: Some(Bytes(16 << 20)),
             ..SandboxOptions::default()
@@ -83,7 +83,7 @@ fn is_polled(view: &ClusterView) -> bool {
 }
 
 async fn check_full_disk(version: &str) {
-    let member = ContainedMember::start(version).await;
+    let member = ContainedMember::start(version, 1).await;
     let cluster = &member.cluster;
     let job = JobHost::new(cluster.endpoints_text());
     fill(cluster, 1, 400, 100);
@@ -122,6 +122,18 @@ async fn check_full_disk(version: &str) {
     assert!(partial.all().contains("not done: the disk of m1 has"), "{}", partial.all());
     job.expect_exit(0, &recover("0")).await;
     cluster.etcdctl(&["put", "after", "recovery"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: user namespaces"]
+async fn full_disk_is_a_warning_for_a_new_leader_and_stops_no_backup() {
+    let member = ContainedMember::start(NEWEST, 2).await;
+    let job = JobHost::new(member.cluster.endpoints_text());
+    job.expect_exit(0, &["move-leader", "m2", "--yes", LONG_TIMEOUT]).await;
+    member.leave_free(18 << 10);
+    let moved = job.expect_exit(0, &["move-leader", "m1", "--yes", LONG_TIMEOUT]).await;
+    assert!(moved.err.contains("warning: the disk of m1 has"), "{}", moved.all());
+    job.expect_exit(0, &["snapshot", "save", "--member=m1", LONG_TIMEOUT]).await;
 }
 
 /// With this flag a command waits for a member that responds late on a busy machine.

@@ -33,6 +33,7 @@ use crate::ops::plan::guard::refusal;
 use crate::ops::plan::planner::{self, PlanError, PlanInput};
 use crate::ops::plan::{CheckResult, Plan, PlanRequest};
 use crate::ops::table::StepKind;
+use crate::ops::table::properties::Scope;
 use crate::ops::{ConfirmError, ConfirmedPlan, SnapshotLister, confirm, dispatch};
 use crate::os::activity::Activity;
 use crate::poll::history::ClusterHistory;
@@ -41,6 +42,8 @@ use crate::snapshot;
 
 /// How long to plan again if an election or a restart blocks the plan.
 const STEADY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The check of a stopped member can take minutes, and must not delay a backup or a move of the leader.
+const INSPECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Even a dry run waits for this many polls before an unknown lag blocks its plan.
 const LAG_POLLS: u32 = 5;
 /// How long a snapshot waits for another process of this host that saves one. A large db adds to it.
@@ -180,15 +183,7 @@ async fn plan_when_steady(
     let mut can_wait_for_job = other_job::can_wait(command, request);
     loop {
         let mut view = Arc::clone(&views.borrow_and_update());
-        if request.properties().reads_disks {
-            view = poll.handle().read_host(view).await;
-        }
-        if request.is_member_operation() {
-            view = poll.handle().probe_peer_urls(poll.handle().inspect_host(view).await).await;
-        } else if request.properties().reads_disks && !view.out_of_reach_names().is_empty() {
-            // The engine needs the peer certificate to ask hidden followers.
-            view = poll.handle().inspect_host(view).await;
-        }
+        view = add_host_evidence(&poll.handle(), view, request).await;
         let made = plan(settings, command, &view, &poll.handle(), &lister, request).await;
         if can_wait_for_job
             && let Ok((plan, ..)) = &made
@@ -219,6 +214,27 @@ async fn plan_when_steady(
             reported = words;
         }
     }
+}
+
+/// Reads this host as the dashboard does, so that both check a plan against the same hazards.
+pub(in crate::cli) async fn add_host_evidence(
+    poll: &PollHandle,
+    view: Arc<ClusterView>,
+    request: &PlanRequest,
+) -> Arc<ClusterView> {
+    let view = poll.read_host(view).await;
+    let inspecting = Box::pin(poll.inspect_host(Arc::clone(&view)));
+    if request.is_member_operation() {
+        return poll.probe_peer_urls(inspecting.await).await;
+    }
+    if request.properties().scope == Scope::Space && !view.out_of_reach_names().is_empty() {
+        // The engine needs the peer certificate to ask hidden followers.
+        return inspecting.await;
+    }
+    timeout(INSPECTION_TIMEOUT, inspecting).await.unwrap_or_else(|_| {
+        stderr_line!("etcdtop: warning: the etcd of this host was not checked, because that takes too long");
+        view
+    })
 }
 
 /// One late response leaves the lag of a healthy voter unknown until the next poll.

@@ -12,17 +12,19 @@ use rustix::fs::{FileType, fstat};
 use super::save::{SaveArgs, VerifyChoice};
 use crate::cli::connect::{access, describe_change, poll_cluster, read_journal, warn};
 use crate::cli::exit::Exit;
-use crate::cli::headless::prepare::require_reachable;
+use crate::cli::headless::prepare::{add_host_evidence, require_reachable};
 use crate::cli::members::find_member;
 use crate::cli::output::{activity_line, write_refusal};
 use crate::cli::runtime::{Interruption, deadline_after, run_async, unless_interrupted, wait_for_end};
 use crate::config::Settings;
+use crate::diagnose::{DiagnosisInput, findings};
 use crate::keys::KeyReader;
 use crate::ops::operations::snapshot::stream::write_to_output;
 use crate::ops::plan::planner::{PlanError, PlanInput, plan};
 use crate::ops::plan::{CheckResult, PlanRequest, VerifyLevel};
 use crate::os::signals::Signals;
 use crate::poll::PollOptions;
+use crate::poll::history::ClusterHistory;
 
 const NOT_SAVED: &str = "no snapshot was saved";
 
@@ -87,9 +89,12 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let member = args.member.as_ref().map(|m| find_member(&view, m)).transpose()?;
     let request =
         PlanRequest::Snapshot { member, directory: ".".into(), name: None, verify: VerifyLevel::Fast };
+    let view = add_host_evidence(&poll.handle(), view, &request).await;
+    let findings = findings(&DiagnosisInput::new(&view, &ClusterHistory::default()));
     let history = read_journal(&view).unwrap_or_default();
     let name = settings.cluster_name(view.cluster_id);
-    let input = PlanInput { different_data: history.different_data, ..PlanInput::new(&view, &name, "") };
+    let input =
+        PlanInput { findings, different_data: history.different_data, ..PlanInput::new(&view, &name, "") };
     let plan = plan(&request, &input).wrap_err(NOT_SAVED)?;
     if let Some(reason) = plan.refusal() {
         return Err(PlanError::from(reason)).wrap_err(NOT_SAVED);

@@ -10,7 +10,7 @@ use super::conditions::{
     Condition, Refusal, check_member, command_step, compare_hashes, diagnose, no_corrupt,
 };
 use super::{Plan, StepAction};
-use crate::diagnose::{Finding, RuleId};
+use crate::diagnose::{Finding, MemberKey, RuleId};
 use crate::model::next_step::NextStep;
 use crate::model::verdict::conflict_line;
 use crate::model::{ClusterView, Conflict, MemberId, MemberView, Severity};
@@ -204,14 +204,21 @@ fn advise_repair(view: &ClusterView, m: &MemberView, different_data: &[MemberId]
 }
 
 fn find(input: &PlanInput) -> Vec<FoundHazard> {
-    let from_finding = |f: &Finding| {
-        let (.., hazard) =
-            Hazard::RULES.iter().find(|(rule, min, _)| *rule == f.key.rule && f.severity >= *min)?;
-        let refusal = Refusal::new(&f.line, f.next.clone().with_flags(&input.view.connection));
-        Some(FoundHazard { hazard: *hazard, member: f.key.member, refusal })
-    };
     let mut found = find_in_view(&input.view, &input.different_data);
-    found.extend(input.findings.iter().flat_map(Finding::parts).filter_map(from_finding));
+    for f in input.findings.iter().flat_map(Finding::parts) {
+        let row = Hazard::RULES.iter().find(|(rule, min, _)| *rule == f.key.rule && f.severity >= *min);
+        let Some(&(.., hazard)) = row else { continue };
+        let refusal = Refusal::new(&f.line, f.next.clone().with_flags(&input.view.connection));
+        // A broken connection is a problem of both of its ends.
+        let peers = if hazard == Hazard::PeerCut { f.peers.as_slice() } else { &[] };
+        for key in f.members.iter().chain(peers) {
+            let member = if let MemberKey::Id(id) = key { Some(*id) } else { None };
+            found.push(FoundHazard { hazard, member, refusal: refusal.clone() });
+        }
+        if f.members.is_empty() {
+            found.push(FoundHazard { hazard, member: None, refusal });
+        }
+    }
     found
 }
 
@@ -298,7 +305,7 @@ impl PlanBuilder<'_> {
             let line = found.refusal.to_string();
             match found.response_of_plan(&self.input.view, self.plan.steps.iter().map(|step| &step.action)) {
                 Response::Ignore => {}
-                // The condition of a step has said the same.
+                // The condition of a step, or the same finding for another member, has said the same.
                 _ if self.plan.checks.iter().any(|check| check.line == line) => {}
                 Response::Warn => self.warn(line),
                 Response::Quorum | Response::Block => self.block(found.refusal.reason, found.refusal.next),

@@ -6,8 +6,6 @@ pub struct RequestProperties {
     pub snapshot_first: SnapshotFirst,
     /// Whether another operation that holds the cluster lock blocks the plan.
     pub needs_lock: bool,
-    /// Whether the plan checks the free disk space of members on this host.
-    pub reads_disks: bool,
     /// Whether etcdtop offers to resume it after a signal or a closed terminal.
     pub can_resume: bool,
     /// With this name for the change, `--yes` does not confirm a plan that has a warning.

@@ -50,6 +50,23 @@ fn blocked_plan_is_made_again_for_the_same_member_and_needs_a_new_confirmation()
 }
 
 #[test]
+fn command_of_a_blocked_plan_is_shown_completely_or_not_at_all() {
+    let endpoints = (1..=7).map(|i| format!("https://host{i}.example:2379")).join(",");
+    let connection = crate::model::next_step::ConnectionFlags::of_endpoints(&endpoints);
+    let mut s = state(&[ClusterView { connection, ..with_hung(2) }]);
+    press(&mut s, "D");
+    assert_shows(&mut s, "1. Wait, or find the cause:");
+    let command = format!("$etcdtop--endpoints={endpoints}diagnose");
+    let mut is_shown = Vec::new();
+    for height in 10..=24 {
+        let shown = text(&mut s, 80, height);
+        is_shown.push(shown.replace([' ', '\n', '\\', '│'], "").contains(&command));
+        assert_eq!(is_shown.last(), Some(&shown.contains("$ etcdtop")), "{shown}");
+    }
+    assert!(!is_shown[0] && is_shown.ends_with(&[true]), "{is_shown:?}");
+}
+
+#[test]
 fn warning_disappears_unless_the_user_has_begun_to_confirm() {
     for (keys, has_warning) in [("c", false), ("c p r", true)] {
         let mut s = state(&[with_hung(2)]);

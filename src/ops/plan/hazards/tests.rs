@@ -1,14 +1,20 @@
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::*;
+use crate::diagnose::{DiagnosisInput, findings};
 use crate::model::cluster_change::{ClusterChange, ClusterRecord};
+use crate::model::local_etcd::LocalEtcd;
+use crate::model::member::SeparateCluster;
+use crate::model::metrics::Histogram;
 use crate::model::{Alarm, AlarmKind, Revision};
 use crate::ops::operations::delete::DeleteTarget;
 use crate::ops::operations::member::{MemberRequest, NewMember};
 use crate::ops::operations::perf::{ClusterUsage, PerfLoad, PerfOptions};
 use crate::ops::plan::planner::plan;
 use crate::ops::plan::{CheckResult, DefragOptions, KeepRevisions, Plan, PlanRequest, VerifyLevel};
-use crate::testing::{delete_request, healthy, replace_request};
+use crate::poll::history::ClusterHistory;
+use crate::testing::{delete_request, free_disk, healthy, replace_request, with_host};
 
 /// m1 is the leader, and m6 is a learner in a plan that promotes it.
 fn cluster(column: Column) -> ClusterView {
@@ -68,9 +74,11 @@ fn request(column: Column, view: &ClusterView) -> (PlanRequest, Option<usize>) {
     (request, Some(1))
 }
 
-/// Changes the view, or returns a finding. Also returns a part of the text for this hazard.
-fn cause(hazard: Hazard, view: &mut ClusterView, member: MemberId) -> (Vec<Finding>, &'static str) {
-    let text = match hazard {
+/// Gives a member the fault. Returns a part of the text for this hazard.
+fn cause(hazard: Hazard, view: &mut ClusterView, index: usize) -> &'static str {
+    let member = id(view, index);
+    let seconds = view.at.duration_since(crate::testing::test_time()).as_secs().unsigned_abs();
+    match hazard {
         Hazard::DifferentData => {
             view.conflicts.push(Conflict::RevisionsDiffer { member: Some(member) });
             "has different data than"
@@ -105,21 +113,89 @@ fn cause(hazard: Hazard, view: &mut ClusterView, member: MemberId) -> (Vec<Findi
             view.closed_peer_urls.push(member);
             "does not listen"
         }
-        Hazard::Split
-        | Hazard::UnsafeSetting
-        | Hazard::PeerCut
-        | Hazard::Certificate
-        | Hazard::FullDisk
-        | Hazard::SlowDisk => {
-            let (rule, severity, _) =
-                Hazard::RULES.into_iter().find(|(.., of_rule)| *of_rule == hazard).unwrap();
-            return (
-                vec![Finding::new(rule, Some(member), severity, "a finding".into(), "repair it", "")],
-                "a finding",
-            );
+        Hazard::Split => {
+            view.members[index].separate = Some(SeparateCluster::default());
+            "two clusters accept writes"
         }
+        Hazard::UnsafeSetting => {
+            let MemberView { name, peer_urls, .. } = view.members[index].clone();
+            view.local_etcd = Some(Arc::new(LocalEtcd {
+                name,
+                peer_urls,
+                has_force_new_cluster: true,
+                ..LocalEtcd::default()
+            }));
+            "force-new-cluster"
+        }
+        Hazard::PeerCut => {
+            view.members[index].metrics_mut().send_failures = vec![(id(view, 4), seconds)];
+            "to m5 fail"
+        }
+        Hazard::Certificate => {
+            view.members[index].handshake_error = Some("expired".into());
+            "fail: expired"
+        }
+        Hazard::FullDisk => {
+            *view = with_host(view.clone(), index, free_disk(18));
+            "and a defragmentation needs"
+        }
+        Hazard::SlowDisk => {
+            let buckets = vec![(0.256, 0), (0.512, seconds), (f64::INFINITY, seconds)];
+            view.members[index].metrics_mut().wal_fsync = Some(Histogram { buckets });
+            "fsync of its WAL"
+        }
+    }
+}
+
+/// Observes the fault of these members for a minute, and plans with the findings of all rules. Returns the check that names it.
+fn check_of(request: &PlanRequest, column: Column, hazard: Hazard, faulty: &[usize]) -> Option<CheckResult> {
+    let mut history = ClusterHistory::default();
+    let mut view = cluster(column);
+    let mut text = "";
+    for seconds in (0..=60).step_by(5) {
+        view = cluster(column);
+        view.at += Duration::from_secs(seconds);
+        for m in &mut view.members {
+            (m.status_at, m.metrics_at) = (Some(view.at), Some(view.at));
+        }
+        for index in faulty {
+            text = cause(hazard, &mut view, *index);
+        }
+        history.push(&view);
+    }
+    if column == Column::Disarm && view.alarms.is_empty() {
+        view.alarms.push(Alarm { member: id(&view, 0), kind: AlarmKind::NoSpace });
+    }
+    let findings = findings(&DiagnosisInput::new(&view, &history));
+    worst_check(&plan(request, &PlanInput { findings, ..PlanInput::new(&view, "prod", "k") }).unwrap(), text)
+}
+
+/// `is_own` says whether the member of the step has the fault. This must not read the table.
+fn expected(hazard: Hazard, column: Column, is_own: bool) -> Option<CheckResult> {
+    use Column::*;
+    let (blocked, warned): (&[Column], &[Column]) = match hazard {
+        Hazard::DifferentData if is_own => (&[MoveLeader, Add, Promote], &[Defrag, Snapshot]),
+        Hazard::DifferentData => (&[CheckPerf], &[Compact, Defrag, Disarm, Delete, Add, Promote, Remove]),
+        Hazard::UnknownDifference => (&[Add, Promote, CheckPerf], &[MoveLeader, Snapshot, Delete, Remove]),
+        Hazard::Corrupt => (&[Compact, Defrag, Delete, CheckPerf], &[Add, Promote, Update, Remove]),
+        Hazard::NoSpace => (&[CheckPerf], &[Add]),
+        Hazard::LostData => (&[CheckPerf], &[column]),
+        Hazard::Split if is_own => (&[], &[Snapshot, Add, Promote, Update]),
+        Hazard::Split => (&[CheckPerf], &[Compact, Delete, Add, Promote, Update, Remove]),
+        Hazard::ClosedPeerUrl if !is_own => (&[], &[Add, Promote, Update, Remove]),
+        Hazard::UnsafeSetting | Hazard::ClosedPeerUrl => (&[], &[Add, Promote]),
+        Hazard::PeerCut if is_own => (&[], &[MoveLeader, Add, Promote, Update, Remove]),
+        Hazard::PeerCut => (&[], &[Add, Promote, Update, Remove, CheckPerf]),
+        Hazard::Certificate => (&[], &[Add, Update]),
+        Hazard::FullDisk if is_own => (&[Defrag], &[MoveLeader, Promote]),
+        Hazard::FullDisk => (&[CheckPerf], &[Delete, Remove]),
+        Hazard::SlowDisk if is_own => (&[], &[Defrag, MoveLeader, HashCheck, Promote]),
+        Hazard::SlowDisk => (&[], &[]),
     };
-    (Vec::new(), text)
+    if blocked.contains(&column) {
+        return Some(CheckResult::Block);
+    }
+    warned.contains(&column).then_some(CheckResult::Warn)
 }
 
 fn worst_check(plan: &Plan, text: &str) -> Option<CheckResult> {
@@ -131,38 +207,29 @@ fn plan_for(request: &PlanRequest, view: &ClusterView) -> Plan {
 }
 
 #[test]
-fn each_cell_decides_the_plan_of_its_operation() {
+fn each_fault_of_one_or_two_members_reaches_the_plans_that_it_endangers() {
+    let mut wrong = Vec::new();
     for (hazard, column) in Hazard::iter().cartesian_product(Column::iter()) {
         let (request, own) = request(column, &cluster(column));
-        let (for_own, for_other) = hazard.cell(column);
-        // Each voter is an own member of a hash check.
-        let other = (column != Column::HashCheck).then_some((3, for_other));
-        for (index, response) in own.map(|own| (own, for_own)).into_iter().chain(other) {
-            let mut view = cluster(column);
-            let member = id(&view, index);
-            let (findings, text) = cause(hazard, &mut view, member);
-            if column == Column::Disarm && view.alarms.is_empty() {
-                view.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
+        let mut cases = vec![vec![3]];
+        cases.extend(own.into_iter().flat_map(|own| [vec![own], vec![own, 3]]));
+        for faulty in cases {
+            // Each voter is an own member of a hash check.
+            let is_own = |index: &usize| own == Some(*index) || column == Column::HashCheck;
+            let worst = faulty.iter().filter_map(|index| expected(hazard, column, is_own(index))).max();
+            let found = check_of(&request, column, hazard, &faulty);
+            if found != worst {
+                wrong.push(format!("{column} with {hazard:?} of {faulty:?}: {found:?}, not {worst:?}"));
             }
-            let plan = plan(
-                &request,
-                &PlanInput { findings: findings.clone(), ..PlanInput::new(&view, "prod", "k") },
-            )
-            .unwrap();
-            let expected = match response {
-                Response::Ignore => None,
-                Response::Warn | Response::Quorum => Some(CheckResult::Warn),
-                Response::Block => Some(CheckResult::Block),
-            };
-            assert_eq!(
-                worst_check(&plan, text),
-                expected,
-                "{hazard:?} of m{}, {column}: {:#?}",
-                index + 1,
-                plan.checks
-            );
         }
     }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn new_leader_that_loses_the_messages_of_a_peer_has_a_warning() {
+    let request = PlanRequest::MoveLeader { to: id(&healthy(5), 4) };
+    assert_eq!(check_of(&request, Column::MoveLeader, Hazard::PeerCut, &[3]), Some(CheckResult::Warn));
 }
 
 #[test]

@@ -101,3 +101,23 @@ fn single_changes_work_on_each_kind_and_warn_of_its_owner() {
         }
     }
 }
+
+#[test]
+fn replacement_without_a_quorum_names_the_recovery_that_works_there() {
+    for kind in InstallationKind::iter() {
+        let mut view = with_state(cluster_without_findings(3), 0, MemberState::NoLeader, "why");
+        for index in [1, 2] {
+            view = with_state(view, index, MemberState::Refused, "why");
+        }
+        view.connection.installation = kind;
+        let plan = plan_for(&view, &replace_request(&view.members[2]));
+        let line = plan.blocking_checks().find(|line| line.starts_with("no leader")).unwrap();
+        let expected = match kind.row().repairs {
+            Repairs::Etcdtop => "etcdtop recover quorum",
+            Repairs::Guided { .. } => "snapshot restore",
+            Repairs::Manual(manuals) => manuals.of(Procedure::RecoverQuorum).url,
+        };
+        assert!(line.contains(expected), "{kind}: {line}");
+        assert_eq!(line.contains("recover quorum"), kind.row().repairs == Repairs::Etcdtop, "{kind}: {line}");
+    }
+}
