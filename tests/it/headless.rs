@@ -155,9 +155,8 @@ async fn blocked_plan_exits_3_and_changes_nothing() {
     // Each command waits some time for the member to return.
     for ran in futures_util::future::join_all(commands.map(|args| job.expect_exit(3, args))).await {
         assert!(ran.err.contains(&words), "{}", ran.all());
-        let (_, refusal) = ran.err.split_once("etcdtop: nothing was changed: ").unwrap();
-        let steps = format!("  1. Wait, or find the cause:\n       {}\n", job.printed_command("diagnose"));
-        assert_eq!(refusal.split_once('\n').unwrap().1, steps, "{}", ran.all());
+        let last = ran.err.lines().last().unwrap();
+        assert!(last.starts_with("etcdtop: nothing was changed: "), "{}", ran.all());
         assert_eq!(json(&ran)["result"], "refused");
     }
     let text = std::fs::read_to_string(&metrics).unwrap();

@@ -178,7 +178,7 @@ impl<'a> PlanBuilder<'a> {
         self.plan
     }
 
-    pub(in crate::ops) fn add_check(&mut self, result: CheckResult, line: impl Into<String>) {
+    fn add_check(&mut self, result: CheckResult, line: impl Into<String>) {
         self.plan.checks.push(PreflightCheck::new(result, line));
     }
 
@@ -194,6 +194,14 @@ impl<'a> PlanBuilder<'a> {
     pub(in crate::ops) fn block(&mut self, reason: impl Into<String>, next: impl Into<NextStep>) {
         let next = next.into().with_flags(&self.input.view.connection);
         self.plan.checks.push(PreflightCheck::from_refusal(Refusal::new(reason, next)));
+    }
+
+    pub(in crate::ops) fn block_or_warn(&mut self, blocks: bool, reason: String, next: NextStep) {
+        if blocks {
+            self.block(reason, next);
+        } else {
+            self.warn(Refusal::new(reason, next).to_string());
+        }
     }
 
     pub(in crate::ops) fn require(&mut self, condition: Condition, pass_line: impl Into<String>) {

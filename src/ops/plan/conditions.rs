@@ -249,6 +249,7 @@ mod tests {
 
     /// Checks each refusal that a unit test produces.
     pub(super) fn assert_printable(next: &NextStep) {
+        next.assert_short_steps();
         assert_eq!(*next, next.clone().with_flags(&ConnectionFlags::unknown()), "a command lacks its flags");
     }
 

@@ -4,6 +4,7 @@ use std::fs;
 
 use etcd_client::{AlarmAction, AlarmType, Client};
 use etcdtop::model::installation::{Installation, InstallationKind, Procedure};
+use etcdtop::model::next_step::{ConnectionFlags, NextStep};
 use serde_json::json;
 use strum::IntoEnumIterator;
 
@@ -148,7 +149,10 @@ async fn each_distribution_is_referred_to_its_manual_unless_the_directory_is_new
             let kind = format!("--installation={kind}");
             member.host.with_command("", |_, env| run_with(&["recover", "quorum", &kind, flag], env))
         };
-        let manual = |procedure| Installation::from(kind).manual(procedure).unwrap().to_string();
+        let manual = |procedure| {
+            let steps = NextStep::from(Installation::from(kind).manual(procedure).unwrap());
+            steps.lines(&ConnectionFlags::default()).join("\n")
+        };
         let is_managed = [K3s, Rke2, K0s, OpenShift, Talos, Bitnami, Operator].contains(&kind);
         assert_eq!(kind.is_managed(), is_managed, "{kind}");
         if is_managed {

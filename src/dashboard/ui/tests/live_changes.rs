@@ -53,15 +53,16 @@ fn blocked_plan_is_made_again_for_the_same_member_and_needs_a_new_confirmation()
 fn command_of_a_blocked_plan_is_shown_completely_or_not_at_all() {
     let endpoints = (1..=7).map(|i| format!("https://host{i}.example:2379")).join(",");
     let connection = crate::model::next_step::ConnectionFlags::of_endpoints(&endpoints);
-    let mut s = state(&[ClusterView { connection, ..with_hung(2) }]);
+    let mut s = state(&[ClusterView { connection, ..healthy(3) }]);
+    update(&mut s, held_lock());
     press(&mut s, "D");
-    assert_shows(&mut s, "1. Wait, or find the cause:");
-    let command = format!("$etcdtop--endpoints={endpoints}diagnose");
+    assert_shows(&mut s, "1. Wait until it has finished.");
+    let command = format!("$etcdctl--endpoints={endpoints}deletcdtop/lock");
     let mut is_shown = Vec::new();
     for height in 10..=24 {
         let shown = text(&mut s, 80, height);
         is_shown.push(shown.replace([' ', '\n', '\\', '│'], "").contains(&command));
-        assert_eq!(is_shown.last(), Some(&shown.contains("$ etcdtop")), "{shown}");
+        assert_eq!(is_shown.last(), Some(&shown.contains("$ etcdctl")), "{shown}");
     }
     assert!(!is_shown[0] && is_shown.ends_with(&[true]), "{is_shown:?}");
 }

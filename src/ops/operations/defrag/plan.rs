@@ -10,15 +10,16 @@ use super::checks::{can_defragment, find_full_quota};
 use super::rule::DefragRule;
 use crate::model::known_defects::{DEFECTS, DefectCondition, Release};
 use crate::model::member::{DEFAULT_QUOTA, join_labels};
+use crate::model::next_step::NextStep;
 use crate::model::units::thousands;
 use crate::model::{Bytes, ClusterView, MemberId, MemberState, MemberView, Quota, Revision, Role};
 use crate::ops::journal::history::{PastOperation, PastStep, defragmentation_work};
 use crate::ops::operations::compact::plan::COMPACTION_IS_FINAL;
 use crate::ops::plan::builder::{PlanBuilder, PlanError, name_to_type};
 use crate::ops::plan::conditions::{
-    Condition, MAX_LAG, all, command_step, has_leader, lag, no_corrupt, wait_or_diagnose,
+    Condition, MAX_LAG, all, command_step, diagnose, has_leader, lag, no_corrupt, wait_or_diagnose,
 };
-use crate::ops::plan::{CheckResult, OnStepFailure, PlanRequest, Step, StepAction, etcdctl_for_member};
+use crate::ops::plan::{OnStepFailure, PlanRequest, Step, StepAction, etcdctl_for_member};
 
 impl<'a> PlanBuilder<'a> {
     /// Returns the voters to defragment, in order: the smallest file first, the leader last.
@@ -152,7 +153,6 @@ impl<'a> PlanBuilder<'a> {
         let voters = self.voters();
         let mut defragmented = self.plan.steps.iter().filter_map(|s| s.action.defragmented_member());
         let is_safe = defragmented.all(|m| can_defragment(view, m) == Condition::Met);
-        let result = if is_safe { CheckResult::Warn } else { CheckResult::Block };
         let (healthy, unhealthy): (Vec<_>, Vec<_>) =
             voters.iter().copied().partition(|m| m.state.is_healthy());
         let count = format!("{} of {} voters healthy", healthy.len(), voters.len());
@@ -162,23 +162,27 @@ impl<'a> PlanBuilder<'a> {
         } else if unhealthy.iter().any(|m| m.state != MemberState::OutOfReach) {
             let names = join_labels(unhealthy.iter().copied().filter(|m| m.state != MemberState::OutOfReach));
             let advice = if view.outage().is_some() {
-                format!(
-                    "Restore the quorum first, and do not remove a member while the quorum is lost: find the cause with {}",
-                    view.connection.etcdtop("diagnose")
-                )
+                diagnose(view)
+                    .then("restore the quorum first, and do not remove a member while the quorum is lost")
             } else if is_safe && view.tolerated_failures() == Some(0) {
                 "If another member fails now, the quorum is lost".into()
             } else if is_safe {
                 "The others keep the quorum while one of them is defragmented".into()
             } else {
-                format!(
+                NextStep::from(format!(
                     "Repair {names}, then run this again: the quorum could be lost while another member is defragmented"
-                )
+                ))
             };
             let states = unhealthy.iter().map(|m| m.describe_state()).join(", ");
-            self.add_check(result, format!("{states} ({count}). {advice}"));
+            self.block_or_warn(!is_safe, format!("{states} ({count})"), advice);
         } else {
-            self.add_check(result, format!("{count}, and the health of {out_of_reach} is unknown: not reachable from this host; add a tunnel or another URL for each to --endpoints"));
+            let reason =
+                format!("{count}, and the health of {out_of_reach} is unknown: not reachable from this host");
+            self.block_or_warn(
+                !is_safe,
+                reason,
+                "add a tunnel or another URL for each to --endpoints".into(),
+            );
         }
         let leader = view.leader.map(|id| view.name_of(id)).unwrap_or_default();
         let term = view.term.map_or_else(String::new, |t| format!(", term {}", t.0));

@@ -7,7 +7,9 @@ use crate::ops::engine::outcome::StepOutcome;
 use crate::ops::engine::pending_call::LostCall;
 use crate::ops::engine::run_options::Permille;
 use crate::ops::plan::conditions::Condition::{self, Failed, Met};
-use crate::ops::plan::conditions::{all, diagnose, failed, has_leader, is_raised, no_corrupt, not_yet};
+use crate::ops::plan::conditions::{
+    all, command_step, diagnose, failed, has_leader, is_raised, no_corrupt, not_yet,
+};
 
 pub(in crate::ops) fn check_before(
     cluster: ClusterId,
@@ -74,29 +76,36 @@ fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, be
         return Met;
     };
     let in_use = m.in_use().unwrap_or(size);
-    let first = if let Some(advice) = view.advise_larger_quota(size) {
-        advice.to_string()
+    let mut reason = format!(
+        "the db size of {} is {size}, {} of its quota {quota}, and the alarm can only be disarmed below {}",
+        m.label(),
+        percent(size.share_of(quota)),
+        percent(below)
+    );
+    let next = if let Some(advice) = view.advise_larger_quota(size) {
+        advice
     } else if m.learner {
-        let next: String = view.installation().learner_advice("promote it or remove it");
-        format!("a learner cannot be defragmented: {next}")
-    } else if in_use.share_of(quota) >= below && may_be_in_use_stale(m) && recovery_command(view).is_none() {
-        view.quota_advice(
-            NextStep::parse("defragment, if you have not done so; if the db stays full, delete keys or raise --quota-backend-bytes")).to_string()
-    } else if in_use.share_of(quota) >= below {
-        let command = recovery_command(view)
-            .map_or_else(String::new, |command| format!("run: {command}; if that frees too little, "));
-        view.quota_advice(format!("all of it is in use: {command}delete keys or raise --quota-backend-bytes"))
-            .to_string()
+        reason += "; a learner cannot be defragmented";
+        view.installation().learner_advice("promote it or remove it")
+    } else if in_use.share_of(quota) < below {
+        command_step(view, "defragment all members first", "defrag --auto-disarm")
+    } else if may_be_in_use_stale(m) && recovery_command(view).is_none() {
+        advise_on_full_quota(view, Some(command_step(view, "defragment, if you have not done so", "defrag")))
     } else {
-        format!("defragment all members first: {}", view.connection.etcdtop("defrag --auto-disarm"))
+        reason += ": all of it is in use";
+        advise_on_full_quota(
+            view,
+            recovery_command(view).map(|command| NextStep::shell("remove the old revisions", command)),
+        )
     };
-    failed(
-        format!(
-            "the db size of {} is {size}, {} of its quota {quota}, and the alarm can only be disarmed below {}",
-            m.label(),
-            percent(size.share_of(quota)),
-            percent(below)
-        ),
-        first,
-    )
+    failed(reason, next.with_flags(&view.connection))
+}
+
+/// `first` frees space without deleting a key.
+pub(in crate::ops) fn advise_on_full_quota(view: &ClusterView, first: Option<NextStep>) -> NextStep {
+    let last = view.quota_advice("delete keys, or raise --quota-backend-bytes");
+    match first {
+        Some(first) => first.then(last.only_if("if that frees too little")),
+        None => last,
+    }
 }

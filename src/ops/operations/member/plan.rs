@@ -95,7 +95,7 @@ impl PlanBuilder<'_> {
         let view = &self.input.view;
         self.plan.title = format!("Replacement of member {}", printable(name));
         let reason = format!("etcdtop does not replace a member of {}", view.installation().row().name);
-        self.block(reason, manual.to_string());
+        self.block(reason, manual);
         if view.outage().is_some() {
             let condition = check_before(self.plan.cluster, view, &MemberChange::RemoveMember { member });
             self.require(condition, "the cluster has a leader");
@@ -169,11 +169,9 @@ impl PlanBuilder<'_> {
         let name = m.label();
         let installation = view.installation_of(m);
         let stop = match installation.kind {
-            InstallationKind::Unknown => format!("first stop etcd on the host of {name}"),
-            _ if local.is_some() || !installation.row().can_inspect_host => {
-                format!("first {}", installation.stop_advice())
-            }
-            _ => format!("first, on the host of {name}, {}", installation.stop_advice()),
+            InstallationKind::Unknown => format!("stop etcd on the host of {name}").into(),
+            _ if local.is_some() || !installation.row().can_inspect_host => installation.stop_advice(),
+            _ => installation.stop_advice().on(format!("the host of {name}")),
         };
         let is_down = !m.learner
             && matches!(m.state, MemberState::Refused | MemberState::Restarting | MemberState::Starting);
@@ -201,7 +199,7 @@ impl PlanBuilder<'_> {
         } else if m.separate.is_some() {
             self.block(format!("{name} runs as a separate cluster"), stop);
         } else if is_down && !is_stopped && installation.row().may_start_empty {
-            self.warn(format!("{stop}: it could start as an empty cluster"));
+            self.warn(format!("first {stop}: it could start as an empty cluster"));
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use crate::etcd::EtcdError;
+use crate::model::next_step::NextStep;
 use crate::model::text::shell_quoted;
 use crate::model::units::{percent, thousands};
 use crate::model::{Bytes, ClusterView, MemberView};
@@ -12,7 +13,7 @@ use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::compact::plan::COMPACTION_IS_FINAL;
 use crate::ops::operations::defrag::DefragOptions;
 use crate::ops::operations::defrag::plan::advise_on_hidden;
-use crate::ops::operations::disarm::checks::{may_be_in_use_stale, recovery_command};
+use crate::ops::operations::disarm::checks::{advise_on_full_quota, may_be_in_use_stale, recovery_command};
 use crate::ops::operations::snapshot::VerifyLevel;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::{OnStepFailure, PlanRequest, StepAction};
@@ -120,15 +121,12 @@ impl<'a> PlanBuilder<'a> {
             }
             return;
         }
-        let raise = self.input.view.quota_advice("raise --quota-backend-bytes");
         // The kept revisions may be old ones too.
-        let advice = match recovery_command(&self.input.view).filter(|_| keep > 0) {
-            Some(command) => {
-                format!("to keep no old revision, run: {command}. If that frees too little, delete keys")
-            }
-            None => "delete keys".to_owned(),
-        };
-        let advice = format!("{advice}, or {raise}");
+        let command = if keep > 0 { recovery_command(&self.input.view) } else { None };
+        let advice = advise_on_full_quota(
+            &self.input.view,
+            command.map(|command| NextStep::shell("keep no old revision", command)),
+        );
         let reason = match keep {
             0 => "there are no old revisions".into(),
             _ => format!("the plan keeps all revisions (up to {})", thousands(keep)),
@@ -299,9 +297,9 @@ mod tests {
             plan.blocking_checks().next().map(str::to_owned)
         };
         for (revisions, advice) in [
-            (60, "run: etcdtop recover nospace. If that frees too little, delete keys"),
+            (60, "revision: etcdtop recover nospace; if that frees too little, delete keys"),
             // A single deletion since the last compaction.
-            (1, "run: etcdtop recover nospace. If that"),
+            (1, "revision: etcdtop recover nospace; if that"),
             (0, "delete keys, or raise --quota-backend-bytes"),
         ] {
             let refused = refusal(revisions, 1_000).unwrap();

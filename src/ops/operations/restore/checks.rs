@@ -25,7 +25,7 @@ use crate::snapshot::{
 
 /// Only a running member keeps those without data from starting an empty cluster.
 const STOP_OTHERS_FIRST: &str =
-    "first stop etcd where it seems down or has no data (it can restart as an empty cluster); then ";
+    "first stop etcd where it seems down or has no data (it can restart as an empty cluster)";
 
 /// The results of the preflight checks, and what they have found for the run.
 #[derive(Default)]
@@ -117,10 +117,14 @@ impl RestoreChecks {
         if let Some(damage) = &restore.damage {
             let remedy = match damage.check {
                 _ if is_db => "Use another member, or restore a snapshot".into(),
-                IntegrityCheck::Metadata => format!(
+                IntegrityCheck::Metadata => NextStep::from(format!(
                     "If the snapshot is the right one, move {} away, and name the members with --initial-cluster",
-                    SnapshotMetadata::path_of(&restore.request.file).display()).into(),
-_ => NextStep::shell("find another one", format!("etcdtop snapshot list {}", quoted_path(file.parent().unwrap_or(file)))),
+                    SnapshotMetadata::path_of(&restore.request.file).display()
+                )),
+                _ => NextStep::shell(
+                    "find another one",
+                    format!("etcdtop snapshot list {}", quoted_path(file.parent().unwrap_or(file))),
+                ),
             };
             self.block(format!("the {source} is not valid: {damage}"), remedy);
         } else {
@@ -209,7 +213,17 @@ _ => NextStep::shell("find another one", format!("etcdtop snapshot list {}", quo
         let free = space.free;
         let needed = Bytes(size.0.saturating_add(RESTORE_WAL_SIZE.0));
         match free.0.checked_sub(needed.0).map(Bytes) {
-            None => self.block(format!("{directory} has {free} free, and the restore needs {needed}, of which the WAL takes {RESTORE_WAL_SIZE}"), NextStep::from(format!("free {} on that disk{alternative}", Bytes(needed.0 - free.0))).then("look for files of failed restores in restore-*/partial-* there")),
+            None => {
+                let reason = format!(
+                    "{directory} has {free} free, and the restore needs {needed}, of which the WAL takes {RESTORE_WAL_SIZE}"
+                );
+                let next =
+                    NextStep::from(format!("free {} on that disk{alternative}", Bytes(needed.0 - free.0)));
+                self.block(
+                    reason,
+                    next.then("look for files of failed restores in restore-*/partial-* there"),
+                );
+            }
             Some(left) if left < spare_space(needed) => {
                 self.warn(format!("only {left} stay free in {directory}, and etcd stops when its disk is full: free space soon"));
             }
@@ -320,20 +334,20 @@ _ => NextStep::shell("find another one", format!("etcdtop snapshot list {}", quo
         let installation = restore.installation();
         let stop = installation.stop_advice();
         let has_others = restore.former_members.len() > 1 || restore.members.len() > 1;
-        let first = if has_others { STOP_OTHERS_FIRST } else { "" };
+        let first = if has_others { STOP_OTHERS_FIRST.into() } else { NextStep::default() };
         match restore.data.is_in_use() {
             Ok(false) => self.pass("no etcd uses the data directory"),
             Ok(true) if restore.request.survivor.is_some() && !restore.request.moves_pods => {
-                self.block(problem, format!("{first}on this host, {stop}"));
+                self.block(problem, first.then(stop.on("this host")));
             }
             Ok(true) if restore.request.moves_pods => {
                 self.warn("etcd runs on this data directory, and will be stopped. If only this member is broken, replace it instead: see etcdtop member replace --help");
                 if has_others {
-                    self.warn(format!("{first}confirm this plan"));
+                    self.warn(format!("{first}; then confirm this plan"));
                 }
             }
             Ok(true) if installation.is_active_static_pod() => self.block(problem, "use --static-pods"),
-            Ok(true) => self.block(problem, format!("{first}on every host, {stop}")),
+            Ok(true) => self.block(problem, first.then(stop.on("every host"))),
             Err(e) => self.block(
                 format!("cannot check whether etcd uses {}: {e}", restore.data.path.display()),
                 "Run as root or as the user of etcd",

@@ -26,7 +26,7 @@ impl ManualRecovery {
     pub async fn report(&self) -> RestoreReport {
         let row = self.installation.row();
         let mut checks = RestoreChecks::default();
-        checks.block(format!("etcdtop does not replace the data of {}", row.name), self.manual.to_string());
+        checks.block(format!("etcdtop does not replace the data of {}", row.name), self.manual);
         let evidence = self.collect_evidence().await;
         let notes = match &evidence {
             Some(evidence) => self.describe_repairs(evidence),

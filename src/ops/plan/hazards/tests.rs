@@ -114,8 +114,9 @@ fn cause(hazard: Hazard, view: &mut ClusterView, index: usize) -> &'static str {
             "does not listen"
         }
         Hazard::Split => {
-            view.members[index].separate = Some(SeparateCluster::default());
-            "two clusters accept writes"
+            view.members[index].separate =
+                Some(SeparateCluster { is_emptied: true, ..SeparateCluster::default() });
+            "its clients use other data"
         }
         Hazard::UnsafeSetting => {
             let MemberView { name, peer_urls, .. } = view.members[index].clone();
