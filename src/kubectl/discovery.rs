@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::command::run_json;
 use super::error::{KubectlError, PluginError};
 use crate::model::endpoint::DEFAULT_CLIENT_PORT;
-use crate::model::installation::{ClusterStateSource, Installation, InstallationKind};
+use crate::model::installation::{Installation, InstallationKind};
 use crate::model::pods::{EtcdPod, KubeContext, PodCluster};
 use crate::model::text::{quoted_path, shell_quoted};
 
@@ -252,20 +252,6 @@ fn debug_mount(container: &Value, directory: &str) -> Option<(Value, String)> {
     (!has_variable).then(|| (json!({"name": mount["name"], "mountPath": root}), quoted_path(&path)))
 }
 
-fn cluster_state_source(container: &Value) -> ClusterStateSource {
-    let line = items(&container["command"]).iter().chain(items(&container["args"])).map(text).join("\n");
-    let has = |texts: &[&str]| texts.iter().any(|text| line.contains(text));
-    if setting(container, "config-file").is_some() {
-        ClusterStateSource::Unknown
-    } else if has(&["-state=new", "-state new", "-state=existing", "-state existing"]) {
-        ClusterStateSource::Flag
-    } else if has(&["initial-cluster-state", "ETCD_INITIAL_CLUSTER_STATE"]) {
-        ClusterStateSource::Unknown
-    } else {
-        ClusterStateSource::Variable
-    }
-}
-
 fn read_installation(pod: &Value) -> Installation {
     let container = main_container(pod);
     let found = setting(container, "data-dir").and_then(|data| {
@@ -283,7 +269,6 @@ fn read_installation(pod: &Value) -> Installation {
     Installation {
         container: Some(text(&container["name"]).to_owned()),
         stateful_set: group_of(pod).map(str::to_owned),
-        set_existing: cluster_state_source(container),
         mounts: mounts.map(to_json),
         directories: directories.map(|directories| directories.join(" ")),
         ..Installation::default()
@@ -385,7 +370,6 @@ mod tests {
         let found = read_pod(&chart);
         assert_eq!(kind_of(&chart), InstallationKind::Bitnami);
         assert_eq!(found.installation.directories.unwrap(), "/v/a/wal /v/a/data/member");
-        assert_eq!(found.installation.set_existing, ClusterStateSource::Variable);
         assert_eq!(kind_of(&pod("a-0", "EtcdCluster", &json!({"name": "etcd"}))), InstallationKind::Operator);
     }
 

@@ -21,7 +21,6 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 pub use self::manuals::{Manual, Procedure};
-pub use self::pods::ClusterStateSource;
 pub use self::row::{Guide, InstallationRow, Repairs};
 use super::local_etcd::LocalContainer;
 use super::next_step::NextStep;
@@ -122,8 +121,6 @@ pub struct Installation {
     pub pod: Option<String>,
     /// `{stateful_set}`.
     pub stateful_set: Option<String>,
-    /// `{set_existing}`: the command that sets the initial cluster state in the `StatefulSet`.
-    pub set_existing: ClusterStateSource,
     /// `{mounts}`: the JSON that gives a debug container the volumes and the user of etcd.
     pub mounts: Option<String>,
     /// `{directories}`: etcd's `member` directory and its WAL in that container, already quoted.
@@ -180,7 +177,6 @@ impl Installation {
             "container" => self.container.as_deref(),
             "pod" => self.pod.as_deref(),
             "stateful_set" => self.stateful_set.as_deref(),
-            "set_existing" => return Some(self.fill(self.set_existing.command(), &[])),
             "mounts" => self.mounts.as_deref(),
             "directories" => return Some(printable(self.directories.as_deref()?).into_owned()),
             "host" => self.host.as_deref(),

@@ -3,31 +3,6 @@
 use super::manuals;
 use super::row::{InstallationRow, Repairs};
 
-/// The place where a `StatefulSet` sets `--initial-cluster-state`. etcd refuses to start with both the flag and the variable.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ClusterStateSource {
-    Flag,
-    /// Also if nothing sets it.
-    Variable,
-    #[default]
-    Unknown,
-}
-
-impl ClusterStateSource {
-    /// Returns the command that sets the state to `existing`.
-    pub(super) const fn command(self) -> &'static str {
-        match self {
-            Self::Flag => {
-                "{kubectl} get statefulset {stateful_set} -o json | sed 's/cluster-state[= ]new/cluster-state=existing/g; /\"resourceVersion\"/d' | {kubectl} replace -f -"
-            }
-            Self::Variable => {
-                "{kubectl} set env statefulset/{stateful_set} -c {container} ETCD_INITIAL_CLUSTER_STATE=existing"
-            }
-            Self::Unknown => "{kubectl} edit statefulset {stateful_set}",
-        }
-    }
-}
-
 const ON_DELETE: &str = r#"  {kubectl} patch statefulset {stateful_set} -p '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'"#;
 /// Kubernetes cannot stop one pod of a `StatefulSet`, but the pod can get an image without etcd.
 const STOP: &str = "  {kubectl} set image pod/{pod} {container}=registry.k8s.io/pause:3.10";
@@ -50,8 +25,8 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
     rejoin: &[
         "Keep Kubernetes from restarting the other pods:",
         ON_DELETE,
-        "Set --initial-cluster-state=existing, also in your own manifest. --initial-cluster must list exactly the members above:",
-        "  {set_existing}",
+        "Set the initial cluster state to existing, as a flag or as a variable, not as both. The initial cluster must list exactly the members above. Change your own manifest too:",
+        "  {kubectl} edit statefulset {stateful_set}",
         "If the pod does not exist, raise the replicas. Else stop its etcd, move the data on its volume aside, and get a new pod:",
         STOP,
         MOVE_DATA,

@@ -27,7 +27,7 @@ pub(super) fn check_lost_data(nodes: &[Host], laptop: &Host) {
             let commands: Vec<_> = plan.lines().map(str::trim).filter(is_command).collect();
             assert!(commands.len() >= 5, "{plan}");
             for command in commands {
-                laptop.run(command);
+                laptop.run(&format!("export KUBE_EDITOR='sed -i s/state=new/state=existing/'; {command}"));
             }
         });
         assert_eq!(nodes[2].run(&format!("{etcdctl} get key --print-value-only")), "kept");
