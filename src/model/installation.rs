@@ -190,11 +190,6 @@ impl Installation {
         NextStep::parse(steps).map_texts(|text| self.fill(text, values))
     }
 
-    /// Returns the lines of a guide. See [`Self::fill`].
-    pub fn guide(&self, guide: Guide, values: &[(&str, &str)]) -> Vec<String> {
-        guide.iter().map(|line| self.fill(line, values)).collect()
-    }
-
     /// Returns whether the kubelet of kubeadm starts etcd again after each exit.
     pub fn is_active_static_pod(&self) -> bool {
         self.kind == InstallationKind::Kubeadm && !self.is_manifest_moved

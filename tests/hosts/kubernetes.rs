@@ -67,16 +67,12 @@ fn kubeconfig_is_enough_on_a_laptop() {
 
 #[test]
 #[ignore = "needs Kubernetes: make test-kubernetes"]
-fn pod_that_lost_its_data_is_repaired_as_printed() {
+fn stateful_set_is_repaired_as_printed_after_a_lost_quorum_and_after_lost_data() {
     let control_plane = ControlPlane::start(3);
-    stateful_set::check_lost_data(&control_plane.nodes, &control_plane.start_laptop());
-}
-
-#[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
-fn stateful_set_without_a_quorum_is_restored_as_printed() {
-    let control_plane = ControlPlane::start(3);
-    stateful_set::check_lost_quorum(&control_plane.nodes, &control_plane.start_laptop());
+    let (nodes, laptop) = (&control_plane.nodes, &control_plane.start_laptop());
+    laptop::start_stateful_set(nodes);
+    stateful_set::check_lost_quorum(nodes, laptop);
+    stateful_set::check_lost_data(nodes, laptop);
 }
 
 #[test]

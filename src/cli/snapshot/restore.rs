@@ -72,6 +72,7 @@ impl MemberRestoreArgs {
     fn unguided_flag(&self) -> Option<&'static str> {
         let flags = [
             ("--initial-cluster", !self.initial_cluster.is_empty()),
+            ("--name", self.name.is_some()),
             ("--restore-id", self.restore_id.is_some()),
             ("--static-pods", self.static_pods),
             ("--wal-dir", self.run.wal_dir.is_some()),
@@ -123,8 +124,7 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
     {
         Some(RestoreMethod::Manual(recovery)) => return run_async(method::refuse(settings, &recovery)),
         Some(RestoreMethod::Guided(installation, guide)) => {
-            let (file, name) = (resolve(&args.file), args.name.clone());
-            let request = GuidedRequest { installation: *installation, guide, file, name };
+            let request = GuidedRequest { installation: *installation, guide, file: resolve(&args.file) };
             if let Some(flag) = args.unguided_flag() {
                 let name = request.installation.row().name;
                 return Err(usage_error!(
@@ -290,7 +290,7 @@ fn confirm(args: &RestoreRunArgs, name: &str, checks: &RestoreChecks) -> Result<
 }
 
 fn format_plan(report: &RestoreReport, args: &RestoreRunArgs) -> String {
-    let place = if report.data_dir.is_empty() { "its volume" } else { &report.data_dir };
+    let place = if report.data_dir.is_empty() { "the volumes of its pods" } else { &report.data_dir };
     let mut out = format!("Restore {} into {}\n", printable(&report.member), printable(place));
     let details = report.details.iter().filter(|_| args.explain);
     for line in report.notes.iter().chain(details).flat_map(|note| wrap(&printable(note), WIDTH - 2)) {

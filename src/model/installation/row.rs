@@ -64,7 +64,8 @@ pub enum Repairs {
     /// etcdtop changes the members, and writes the new data directory.
     Etcdtop,
     /// etcdtop changes the members, and cannot reach the files. The user follows this guide for a restore,
-    /// which also ends a lost quorum. `{file}` is the snapshot.
+    /// which also ends a lost quorum. `{file}` is the snapshot, and `{members}` the initial cluster.
+    /// A line with `{name}` and `{peer_urls}` is printed for each member.
     Guided { restore: Guide },
     /// The installation manages its members. Findings name its manual, and the three plans refuse.
     Manual(&'static Manuals),

@@ -1,6 +1,7 @@
 //! Repairs a member of a `StatefulSet` with the printed steps.
 
-use super::laptop::start_stateful_set;
+use serde_json::json;
+
 use crate::host::Host;
 use crate::incidents::{Diagnosis, join};
 use crate::wait_for;
@@ -9,7 +10,6 @@ pub(super) fn check_lost_data(nodes: &[Host], laptop: &Host) {
     let etcdctl = "/opt/etcdctl --endpoints 127.0.0.1:4379";
     let others =
         "kubectl -n db get pods --field-selector spec.nodeName!=cp3 -o jsonpath='{.items[*].metadata.uid}'";
-    start_stateful_set(nodes);
     nodes[0].run(&format!("{etcdctl} put key kept"));
     let before = laptop.run(others);
     // The first repair leaves the state `existing`. Then an empty member writes a WAL with its old id before it exits.
@@ -39,7 +39,6 @@ pub(super) fn check_lost_data(nodes: &[Host], laptop: &Host) {
 pub(super) fn check_lost_quorum(nodes: &[Host], laptop: &Host) {
     let etcdctl = "/opt/etcdctl --endpoints 127.0.0.1:4379";
     let etcdtop = "kubectl etcdtop -n db";
-    start_stateful_set(nodes);
     nodes[0].run(&format!("{etcdctl} put key kept"));
     for node in nodes {
         node.run(&format!("{etcdctl} get key"));
@@ -57,9 +56,7 @@ pub(super) fn check_lost_quorum(nodes: &[Host], laptop: &Host) {
     laptop.run(&format!("{} /root/store.db", save.unwrap()["command"].as_str().unwrap()));
 
     let restore = format!("{etcdtop} snapshot restore /root/store.db");
-    let refusal = laptop.try_run(&format!("{restore} --confirm '?'")).expect_code(3).err;
-    let name = refusal.rsplit('"').nth(1).unwrap_or_else(|| panic!("{refusal}"));
-    laptop.run(&format!("({restore} --confirm {name}; echo $? >done) </dev/null >restore.log 2>&1 &"));
+    laptop.run(&format!("({restore} --confirm store; echo $? >done) </dev/null >restore.log 2>&1 &"));
     wait_for("the steps", || {
         laptop.try_run("grep 'waiting for the new' restore.log || ! cat restore.log").into_result()
     });
@@ -68,9 +65,9 @@ pub(super) fn check_lost_quorum(nodes: &[Host], laptop: &Host) {
     for node in nodes {
         laptop.copy_to(node, "/root/store.db");
         // The volume is a directory of the node.
-        node.run("cd /var/lib/store; mv /root/store.db .; mv member member.old");
-        laptop.run(&restore_in_pod(node));
-        node.run("cd /var/lib/store; mv new/member .");
+        node.run("mv /root/store.db /var/lib/store/snapshot.db");
+        let etcdutl = laptop.run(&format!("grep -e '--name=on-{} ' restore.log", node.name));
+        run_in_pod(laptop, node, &etcdutl, &laptop.run("grep 'cd /data' restore.log"));
     }
     laptop.run("kubectl -n db scale statefulset store --replicas=3");
     let code = wait_for("the end", || laptop.try_run("grep . done").into_result());
@@ -80,31 +77,30 @@ pub(super) fn check_lost_quorum(nodes: &[Host], laptop: &Host) {
     }
 }
 
-/// Returns the commands that run etcdutl in a pod with the volume of this node.
-fn restore_in_pod(node: &Host) -> String {
-    let Host { name, address, .. } = node;
-    format!(
-        r"kubectl -n db create -f - <<END
-apiVersion: v1
-kind: Pod
-metadata: {{name: restore-{name}}}
-spec:
-  nodeName: {name}
-  hostNetwork: true
-  restartPolicy: Never
-  volumes: [{{name: data, hostPath: {{path: /var/lib/store}}}}]
-  containers:
-    - name: etcdutl
-      image: $(kubectl -n db get statefulset store -o jsonpath='{{..image}}')
-      volumeMounts: [{{name: data, mountPath: /data}}]
-      command: [etcdutl, snapshot, restore, /data/store.db]
-      args:
-        - --data-dir=/data/new
-        - --name=on-{name}
-        - --initial-advertise-peer-urls=http://{address}:4380
-        - --initial-cluster=on-cp1=http://10.77.0.1:4380,on-cp2=http://10.77.0.2:4380,on-cp3=http://10.77.0.3:4380
-END
-kubectl -n db wait --for=jsonpath='{{.status.phase}}'=Succeeded pod/restore-{name} --timeout=5m
-kubectl -n db delete pod restore-{name}"
-    )
+/// Runs two printed lines in a pod with the volume of this node. The image of etcd has no shell.
+fn run_in_pod(laptop: &Host, node: &Host, etcdutl: &str, script: &str) {
+    let image = laptop.run("kubectl -n db get statefulset store -o jsonpath='{..image}'");
+    let mounts = json!([{"name": "data", "mountPath": "/data"}]);
+    let etcdutl = shell_words::split(etcdutl).unwrap();
+    let pod = json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "restore"},
+        "spec": {
+            "nodeName": node.name,
+            "hostNetwork": true,
+            "restartPolicy": "Never",
+            "volumes": [{"name": "data", "hostPath": {"path": "/var/lib/store"}}],
+            "initContainers": [{"name": "etcdutl", "image": image, "volumeMounts": mounts, "command": etcdutl}],
+            "containers": [
+                {"name": "shell", "image": "busybox:1.37", "volumeMounts": mounts, "command": ["sh", "-c", script]},
+            ],
+        },
+    });
+    laptop.write("/root/pod.json", pod.to_string());
+    laptop.run(
+        "kubectl -n db create -f pod.json
+         kubectl -n db wait --for=jsonpath='{.status.phase}'=Succeeded pod/restore --timeout=5m
+         kubectl -n db delete pod restore",
+    );
 }

@@ -167,6 +167,8 @@ async fn each_distribution_is_referred_to_its_manual_unless_the_directory_is_new
             }
         } else if kind == StatefulSet {
             member.host.expect(&flags, 0, "--replicas=0");
+            let url = &member.cluster.members()[0].peer_url;
+            member.host.expect(&flags, 0, &format!("--name=m1 --initial-advertise-peer-urls={url} "));
             member.host.expect(&format!("{flags} --static-pods"), 2, "--static-pods does not work");
             let text = recover("--dry-run").all();
             assert!(
@@ -185,7 +187,7 @@ async fn guided_restore_of_a_stateful_set_accepts_only_the_data_of_the_snapshot(
     member.save("prod.db");
     member.put("key", "lost");
     let endpoints = member.cluster.endpoints_text();
-    let flags = format!("--installation=statefulset --endpoints={endpoints} --confirm=m1");
+    let flags = format!("--installation=statefulset --endpoints={endpoints} --confirm=statefulset");
 
     let mut guide = member.host.start(&flags);
     guide.wait("waiting for the new cluster");

@@ -1,4 +1,4 @@
-//! `snapshot restore` and `recover quorum` for a `StatefulSet`.
+//! `snapshot restore` for a `StatefulSet`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,12 +76,6 @@ pub(in crate::cli) async fn run(
     };
     (report.cluster_id, report.revision) = (Some(status.cluster_id), Some(status.revision));
     let revision = format_revision(status.revision);
-    if recovery.expected.revision.is_none() {
-        let reason = format!(
-            "a cluster runs with revision {revision}, and etcdtop has no data to compare. If it is right, finish the steps, and run {diagnose} --accept-change"
-        );
-        return print_report(settings, &report, "", Exit::Unknown, Some(reason.into()));
-    }
     report.next = vec!["Finish the remaining steps. Then check all members:".into(), format!("  {diagnose}")];
     let text =
         format!("The new cluster has a leader, and revision {revision}.\n{}", format_guide(&report.next));
@@ -129,12 +123,10 @@ async fn wait(
             .find_map(|m| poll.connection(m.endpoint.as_ref()?));
         let Some(connection) = connection.filter(|_| view.leader.is_some()) else { continue };
         let Some(status) = expected.check(&view, &connection).await? else { continue };
-        if expected.revision.is_some() {
-            poll.accept_change(Arc::make_mut(&mut view))
-                .await
-                .wrap_err("the new cluster runs, but cannot be remembered")?;
-            known_members::remember(settings, &view);
-        }
+        poll.accept_change(Arc::make_mut(&mut view))
+            .await
+            .wrap_err("the new cluster runs, but cannot be remembered")?;
+        known_members::remember(settings, &view);
         return Ok(status);
     }
 }

@@ -13,6 +13,7 @@ use super::report::RestoreReport;
 use crate::model::installation::{Guide, Installation};
 use crate::model::revisions::format_revision;
 use crate::model::text::quoted_path;
+use crate::model::upgrade::MemberRecord;
 use crate::model::{ClusterView, MemberView, Revision};
 
 pub use result::ExpectedCluster;
@@ -22,8 +23,6 @@ pub struct GuidedRequest {
     pub installation: Installation,
     pub guide: Guide,
     pub file: PathBuf,
-    /// The first member of the new cluster.
-    pub name: Option<String>,
 }
 
 /// A checked request.
@@ -31,13 +30,17 @@ pub struct GuidedRecovery {
     pub checks: RestoreChecks,
     pub expected: ExpectedCluster,
     request: GuidedRequest,
+    /// The members of the old cluster, or else those in the snapshot.
+    members: Vec<MemberRecord>,
 }
 
 impl GuidedRecovery {
     /// Reads the whole snapshot. `view` has no members if the cluster cannot be asked.
-    pub fn new(request: GuidedRequest, view: &ClusterView) -> Self {
+    pub fn new(mut request: GuidedRequest, view: &ClusterView) -> Self {
+        request.installation = Installation { kind: request.installation.kind, ..view.installation() };
+        let members = view.members.iter().filter_map(MemberRecord::from_view).collect();
         let mut recovery =
-            Self { checks: RestoreChecks::default(), expected: ExpectedCluster::new(view), request };
+            Self { checks: RestoreChecks::default(), expected: ExpectedCluster::new(view), request, members };
         let urls = view.members.iter().flat_map(|m| &m.peer_urls).cloned().collect_vec();
         recovery.check_backup(&recovery.request.file.clone(), &urls);
         recovery.check_members(view);
@@ -50,28 +53,11 @@ impl GuidedRecovery {
     fn check_members(&mut self, view: &ClusterView) {
         let revision = |m: &MemberView| m.status.as_ref().map(|status| status.revision);
         let newest = view.responding().max_by_key(|m| (revision(m), !m.learner));
-        let chosen = match &self.request.name {
-            Some(name) => view.members.iter().find(|m| m.name.raw() == name),
-            None => newest,
-        };
-        let kind = self.request.installation.kind;
-        // Commands of kubectl need their context, also if no pod responds.
-        if view.connection.pods.is_some() {
-            let found = view.members.first().map_or_else(|| view.installation(), |m| view.installation_of(m));
-            self.request.installation = Installation { kind, ..found };
-        }
-        if let Some(m) = chosen {
-            self.request.installation = Installation { kind, ..view.installation_of(m) };
-            self.request.name = Some(m.name.raw().into());
-        }
         let Some((newest, highest)) = newest.and_then(|m| Some((m, revision(m)?))) else {
             return self.checks.warn("no member responds to etcdtop, so the cluster may still work, or have newer data. Check that first, and replace the words in capitals in the steps");
         };
-        if chosen.is_none() {
-            self.checks.block("no member has that name", "correct --name, or remove it");
-        }
         let place = format!("{} has revision {}", newest.name, format_revision(highest));
-        self.checks.losses = (self.expected.revision < Some(highest)).then_some(place);
+        self.checks.losses = (self.expected.revision < highest).then_some(place);
         let silent = view.voters().filter(|m| !m.state.is_responding()).map(|m| &m.name).join(", ");
         if !silent.is_empty() {
             self.checks.warn(format!("no response from {silent}, where etcd may have newer data, or still accept writes. Make sure that it is gone for good"));
@@ -80,10 +66,13 @@ impl GuidedRecovery {
 
     /// Describes the plan, without its guide.
     pub fn report(&self) -> RestoreReport {
-        let GuidedRequest { installation, file, name, .. } = &self.request;
+        let GuidedRequest { installation, file, .. } = &self.request;
         let source = quoted_path(file);
-        let describe = |revision: Revision| format!("revision {}", format_revision(revision));
-        let kept = self.expected.revision.map_or_else(|| "the data".into(), describe);
+        // The revision stays 0 if the snapshot is not valid.
+        let kept = match self.expected.revision {
+            Revision(0) => "the data".into(),
+            revision => format!("revision {}", format_revision(revision)),
+        };
         let notes = vec![
             format!("Kept: {kept} of {source}."),
             self.checks.describe_loss(),
@@ -92,14 +81,30 @@ impl GuidedRecovery {
                 installation.row().name
             ),
         ];
-        let member =
-            name.clone().filter(|name| !name.is_empty()).unwrap_or_else(|| installation.kind.to_string());
-        RestoreReport::of_plan(member, Path::new(""), notes, &self.checks)
+        let name = installation.stateful_set.clone().unwrap_or_else(|| installation.kind.to_string());
+        RestoreReport::of_plan(name, Path::new(""), notes, &self.checks)
     }
 
     /// Returns the steps for the user. They must not be shown if a check blocks.
     pub fn guide(&self) -> Vec<String> {
-        let file = self.request.file.to_string_lossy();
-        self.request.installation.guide(self.request.guide, &[("file", &file)])
+        let GuidedRequest { installation, guide, file } = &self.request;
+        let started = self.members.iter().filter(|m| !m.name.is_empty()).collect_vec();
+        let members = started
+            .iter()
+            .flat_map(|m| m.peer_urls.iter().map(move |url| format!("{}={url}", m.name)))
+            .join(",");
+        let mut lines = Vec::new();
+        for line in *guide {
+            if !line.contains("{name}") || started.is_empty() {
+                lines.push(installation.fill(line, &[("file", &file.to_string_lossy())]));
+                continue;
+            }
+            for m in &started {
+                let urls = m.peer_urls.iter().join(",");
+                let values = [("name", m.name.raw()), ("peer_urls", &urls), ("members", &members)];
+                lines.push(installation.fill(line, &values));
+            }
+        }
+        lines
     }
 }

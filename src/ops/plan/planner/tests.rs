@@ -51,8 +51,8 @@ fn each_plan_has_the_words_of_its_kind() {
             texts.extend(lines.chain(plan.consequences).chain(plan.instructions).map(|line| (kind, line)));
         }
         let Repairs::Guided { restore } = kind.row().repairs else { continue };
-        let lines = view.installation_of(&view.members[2]).guide(restore, &[("file", "/last.db")]);
-        texts.extend(lines.into_iter().map(|line| (kind, line)));
+        let installation = view.installation_of(&view.members[2]);
+        texts.extend(restore.iter().map(|line| (kind, installation.fill(line, &[("file", "/last.db")]))));
     }
     assert_fit(texts);
 }

@@ -34,7 +34,7 @@ impl GuidedRecovery {
         }
         self.checks.pass("the snapshot is verified");
         self.check_format(&snapshot);
-        self.expected.revision = Some(report.status.revision);
+        self.expected.revision = report.status.revision;
         self.expected.snapshot_index = applied_index(&snapshot);
         self.expected.writes = sample_writes(&snapshot);
 
@@ -45,8 +45,10 @@ impl GuidedRecovery {
         for line in RestoredState::read(&snapshot).warnings(metadata.map(|metadata| metadata.taken_from)) {
             self.checks.warn(line);
         }
-        let has_url = stored_members(&snapshot).unwrap_or_default().iter().any(|m| m.has_peer_url(peer_urls));
-        if !peer_urls.is_empty() && !has_url {
+        let stored = stored_members(&snapshot).unwrap_or_default();
+        if self.members.is_empty() {
+            self.members = stored;
+        } else if !stored.iter().any(|m| m.has_peer_url(peer_urls)) {
             self.checks.warn("the snapshot may be of another cluster: it has other peer URLs. Check that this is the right file");
         }
         Ok(())

@@ -21,8 +21,7 @@ pub enum WrongResult {
 /// What is known about the old cluster, and about the data of the new one.
 #[derive(Debug, Default)]
 pub struct ExpectedCluster {
-    /// `None` if etcdtop could not read the data.
-    pub revision: Option<Revision>,
+    pub(super) revision: Revision,
     pub(super) writes: Vec<WriteSample>,
     /// The last raft entry in the snapshot of a restore.
     pub(super) snapshot_index: Option<RaftIndex>,
@@ -45,22 +44,17 @@ impl ExpectedCluster {
         }
     }
 
-    /// A reset keeps the cluster id. A restore can keep all ids, but starts the raft index again.
+    /// A restore can keep all ids, but starts the raft index again.
     fn is_new(&self, view: &ClusterView, status: &MemberStatus) -> bool {
         let kept = view.voters().filter(|m| m.id.is_some_and(|id| self.old_voters.contains(&id))).count();
-        let has_new_members = kept <= 1 && self.old_voters.len() > 1;
         // An old cluster that had started empty has a low raft index too. One member of several may only have lagged.
-        let was_behind = self.old_revision.is_some()
-            && self.old_revision < self.revision
+        let was_behind = self.old_revision.is_some_and(|old| old < self.revision)
             && (self.had_quorum || self.old_voters.len() <= 1);
-        // A reset without the snapshot also changes the members, and keeps the writes that a restore must undo.
-        let may_have_later_writes = self.snapshot_index.is_some() && Some(status.revision) > self.revision;
         let index = self.old_index.or(self.snapshot_index);
         self.old_id.is_some_and(|id| id != status.cluster_id)
             || index.map_or(kept <= 1, |index| status.raft_index < index)
-            || has_new_members && !may_have_later_writes
             || Some(status.revision) < self.old_revision
-            || was_behind && self.old_id.is_some() && Some(status.revision) >= self.revision
+            || was_behind && self.old_id.is_some() && status.revision >= self.revision
     }
 
     /// Returns the status of a member of the new cluster, or `None` if that cluster does not run yet.
@@ -75,10 +69,10 @@ impl ExpectedCluster {
             // The steps may not have begun.
             return Ok(None);
         }
-        if let Some(expected) = self.revision.filter(|expected| status.revision < *expected) {
-            return Err(WrongResult::LowRevision { found: status.revision, expected });
+        if status.revision < self.revision {
+            return Err(WrongResult::LowRevision { found: status.revision, expected: self.revision });
         }
-        for write in self.writes.iter().filter(|write| write.revision <= status.revision) {
+        for write in &self.writes {
             match connection.contradicts_write(write, READ_TIMEOUT).await {
                 Ok(false) => {}
                 Ok(true) => return Err(WrongResult::OtherWrites),
@@ -102,7 +96,7 @@ mod tests {
         // A reset without the snapshot, and a plain start of a member whose revision was unknown.
         for (members, old_revision) in [(3, Some(old.revision)), (1, None)] {
             let expected = ExpectedCluster {
-                revision: Some(Revision(10)),
+                revision: Revision(10),
                 snapshot_index: Some(RaftIndex(100)),
                 old_index: None,
                 old_revision,
