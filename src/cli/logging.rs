@@ -43,7 +43,7 @@ impl Write for LogWriter {
 
 /// Starts the log if `--log-file` is set. `RUST_LOG` selects the lines; the default is info and above, of etcdtop only.
 pub(super) fn start(settings: &Settings) {
-    let Some(file) = settings.log_file.as_ref().filter(|_| LOG.get().is_none()) else { return };
+    let (Some(file), None) = (&settings.log_file, LOG.get()) else { return };
     let name = file.value.display().to_string();
     let mut out = match files::append_output(&file.value) {
         Ok(out) => out,

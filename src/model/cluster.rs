@@ -386,7 +386,12 @@ impl ClusterView {
     /// Returns what an empty list of alarms means. Without a quorum, a member may not know the newest alarms.
     pub(crate) fn describe_no_alarms(&self) -> &'static str {
         if self.is_from_prometheus && self.has_responses() {
-            "probably none: Prometheus cannot see alarms"
+            // The member without samples may be the only one above its quota.
+            if self.members.iter().all(|m| m.state.is_responding()) {
+                "probably none: Prometheus cannot see alarms"
+            } else {
+                "unknown: a member has no metrics"
+            }
         } else if self.is_gap() {
             "unknown: no data"
         } else if !self.has_responses() {

@@ -95,6 +95,15 @@ impl LocalOptions {
         Some(etcd)
     }
 
+    /// `--installation` holds for one run, because the user may only try it.
+    fn kind_to_remember(&self, view: &ClusterView) -> InstallationKind {
+        match (self.chosen_kind, self.remembered_kind) {
+            (None, _) => view.installation().kind,
+            (Some(_), Some(known)) if known.applies_to(view) => known.kind,
+            (Some(_), _) => InstallationKind::Unknown,
+        }
+    }
+
     /// The choice of the user comes first, then what this run has found, then earlier runs, and last the names of the members.
     fn kind_of(&self, view: &ClusterView, found: InstallationKind) -> InstallationKind {
         let names = || view.members.iter().map(|m| m.name.raw()).filter(|name| !name.is_empty());
@@ -297,8 +306,10 @@ impl LocalPoller {
         let own_urls = &self.options.peer_urls;
         let own = view.members.iter().find(|m| m.peer_urls.iter().any(|url| own_urls.contains(url)));
         let is_down = view.members.iter().any(|m| !m.listed && !m.state.is_healthy());
-        let mut polled =
-            PolledRecord::from_view(view).filter(|_| own_urls.is_empty() || own.is_some() || !is_down)?;
+        if !own_urls.is_empty() && own.is_none() && is_down {
+            return None;
+        }
+        let mut polled = PolledRecord::from_view(view, self.options.kind_to_remember(view))?;
         polled.is_own_member_down = own.is_some_and(|m| !m.state.is_healthy());
         Some(polled)
     }
@@ -349,7 +360,7 @@ impl LocalPoller {
 
     pub(super) async fn accept_change(&self, view: &ClusterView) -> io::Result<()> {
         let Some(file) = self.options.memory.clone() else { return Ok(()) };
-        let polled = PolledRecord::from_view(view)
+        let polled = PolledRecord::from_view(view, self.options.kind_to_remember(view))
             .ok_or_else(|| io::Error::other("no member with a leader responds; try again when one does"))?;
         let stored = self.memory_access.run(STALL_TIMEOUT, move |()| file.accept(&polled)).await;
         stored.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;

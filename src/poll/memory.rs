@@ -49,7 +49,7 @@ pub(super) struct PolledRecord {
 
 impl PolledRecord {
     /// Returns `None` without a leader: a member that is cut off can have old data.
-    pub(super) fn from_view(view: &ClusterView) -> Option<Self> {
+    pub(super) fn from_view(view: &ClusterView, installation: InstallationKind) -> Option<Self> {
         let members = view.members.iter().filter(|m| m.listed).filter_map(|m| Some((m.id?, m.name.clone())));
         let members = members.collect_vec();
         let leader = view.leader_view().filter(|m| m.state.is_healthy()).and_then(|m| m.status.as_ref());
@@ -60,7 +60,7 @@ impl PolledRecord {
         if view.leader.is_none() || record.members.is_empty() {
             return None;
         }
-        Some(Self { record, max_revision, is_own_member_down: false, installation: view.installation().kind })
+        Some(Self { record, max_revision, is_own_member_down: false, installation })
     }
 
     pub(super) fn contradicts(&self, before: &ClusterRecord) -> bool {

@@ -228,3 +228,12 @@ fn forecast_uses_days_from_prometheus_and_rules_do_not() {
         (Duration::ZERO, 1)
     );
 }
+
+#[test]
+fn alarms_are_unknown_while_a_member_has_no_metrics() {
+    let mut view = crate::testing::healthy(3);
+    view.is_from_prometheus = true;
+    assert!(view.describe_no_alarms().starts_with("probably none"));
+    view.members[2].state = crate::model::MemberState::Unreachable;
+    assert!(view.describe_no_alarms().starts_with("unknown"));
+}

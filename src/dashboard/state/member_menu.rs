@@ -1,7 +1,7 @@
 //! The actions on one member, and their menu.
 
 use super::message::ActionId;
-use crate::model::{ClusterView, MemberId, Role};
+use crate::model::{ClusterView, MemberId, MemberState, Role};
 use crate::ops::operations::member::checks::listed;
 use crate::ops::operations::member::{MemberRequest, NewMember};
 use crate::ops::plan::{DefragOptions, PlanRequest};
@@ -36,7 +36,18 @@ pub fn request(view: &ClusterView, id: ActionId, member: MemberId) -> Result<Pla
         return Ok(add_request());
     }
     let m = view.member(member).ok_or("it has left the cluster")?;
+    let is_down = matches!(
+        m.state,
+        MemberState::Refused
+            | MemberState::Unreachable
+            | MemberState::Hung
+            | MemberState::Restarting
+            | MemberState::Unstarted
+    );
     let change = match id {
+        ActionId::Defragment | ActionId::MoveLeader if is_down => {
+            return Err("it does not respond: repair it first");
+        }
         ActionId::Defragment if m.role == Role::Learner => return Err("etcd does not defragment learners"),
         ActionId::Defragment => {
             return Ok(PlanRequest::Defragment(DefragOptions {

@@ -240,8 +240,11 @@ fn restart_loops(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             .iter()
             .find(|group| matches!(group.cause, Some(Cause::Killed | Cause::StartTimesOut)));
         f.evidence.extend(of_supervisor.map(|group| format!("{}: {}", group.total, group.quote)));
-        let failure = log.report.last_failure.as_ref().filter(|_| runs[0].end == Some(RunEnd::Failed));
-        f.evidence.extend(failure.map(|error| format!("last error: {}", error.quote)));
+        if runs[0].end == Some(RunEnd::Failed)
+            && let Some(error) = &log.report.last_failure
+        {
+            f.evidence.push(format!("last error: {}", error.quote));
+        }
         f.evidence
             .extend(log.pod().iter().flat_map(|pod| &pod.events).map(|event| format!("event: {event}")));
     }

@@ -89,9 +89,10 @@ pub fn foreign_words(kind: InstallationKind, text: &str) -> Vec<&'static str> {
 #[track_caller]
 pub fn assert_fit(texts: impl IntoIterator<Item = (InstallationKind, String)>) {
     let check = |(kind, text): (InstallationKind, String)| {
-        let by_user = BY_USER.iter().filter(|_| kind.is_managed());
-        let on_host = ON_HOST.iter().filter(|_| !kind.row().can_inspect_host);
-        let mut wrong = by_user.chain(on_host).copied().filter(|word| text.contains(word)).collect_vec();
+        let by_user = if kind.is_managed() { BY_USER } else { &[] };
+        let on_host = if kind.row().can_inspect_host { &[] } else { ON_HOST };
+        let mut wrong =
+            by_user.iter().chain(on_host).copied().filter(|word| text.contains(word)).collect_vec();
         wrong.extend(foreign_words(kind, &text));
         wrong.extend(placeholders(&text));
         wrong.extend(incomplete_commands(&text));

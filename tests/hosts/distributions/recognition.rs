@@ -74,7 +74,7 @@ fn openshift() {
 }
 
 #[test]
-fn flag_wins_and_is_remembered_and_another_cluster_does_not_get_the_kind_of_the_host() {
+fn flag_wins_for_one_run_and_another_cluster_does_not_get_the_kind_of_the_host() {
     let cluster = DistributionHosts::start_members(Distribution::K3s, 1);
     let [m1, m2, _] = &cluster.hosts;
     assert_eq!(report(m1, "--installation docker")["installation"], "docker");
@@ -88,6 +88,6 @@ fn flag_wins_and_is_remembered_and_another_cluster_does_not_get_the_kind_of_the_
     let named = report(m2, &format!("{other} --installation rke2"));
     assert!(named["findings"].to_string().contains("--installation=rke2"), "{named:#}");
     m1.run("systemctl stop k3s");
-    assert_eq!(report(m2, &other)["installation"], "rke2");
-    m2.run(&format!("etcdtop config show {other} | grep 'installation *rke2 *remembered'"));
+    assert_eq!(report(m2, &other)["installation"], "unknown");
+    m1.run("mv /var/lib/rancher /root/; etcdtop config show | grep 'installation *k3s *remembered'");
 }

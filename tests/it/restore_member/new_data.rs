@@ -164,6 +164,8 @@ async fn each_distribution_is_referred_to_its_manual_unless_the_directory_is_new
                 let text = refused.all();
                 assert!(refused.code == 3 && text.contains(&manual(Procedure::RecoverQuorum)), "{text}");
                 assert!(text.contains("has not checked the cluster"), "{text}");
+                let has_shell = [K3s, Rke2, K0s, OpenShift].contains(&kind);
+                assert_eq!(text.contains("Only the host of a member"), has_shell, "{text}");
             }
         } else if kind == StatefulSet {
             member.host.expect(&flags, 0, "--replicas=0");

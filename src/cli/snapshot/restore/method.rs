@@ -49,12 +49,12 @@ fn find_installation(
     settings: &Settings,
     data_dir: Option<&Path>,
 ) -> Option<(Installation, Option<EtcdSetup>)> {
-    let setup = HostFiles::this().stored_setups().next().filter(|_| settings.pods.is_none());
+    let setup = if settings.pods.is_none() { HostFiles::this().stored_setups().next() } else { None };
     let local = setup.as_ref().map(|setup| setup.installation().kind);
     let kind = settings
         .chosen_installation()
         .or(Some(settings.installation_kind()).filter(|kind| *kind != InstallationKind::Unknown))
-        .or(local.filter(|_| settings.is_for_this_host()))
+        .or(if settings.is_for_this_host() { local } else { None })
         .or_else(|| Some(remembered_installation(settings)?.kind))
         .or(local)?;
     // Endpoints that the user has chosen can be those of another cluster.

@@ -285,6 +285,20 @@ fn member_menu_says_why_an_entry_is_not_possible() {
 }
 
 #[test]
+fn member_menu_offers_only_repairs_for_a_dead_member() {
+    let mut view = healthy(3);
+    view.members[1].state = crate::model::MemberState::Refused;
+    let mut s = state(&[view]);
+    press(&mut s, "j m");
+    let screen = text(&mut s, 80, 24);
+    assert!(
+        screen.contains("d  it does not respond") && screen.contains("L  it does not respond"),
+        "{screen}"
+    );
+    assert!(screen.contains("remove the selected member for good"), "{screen}");
+}
+
+#[test]
 fn member_menu_opens_no_plan_for_the_successor_of_its_member() {
     let mut s = state(&[healthy(3)]);
     press(&mut s, "j m 5");
