@@ -1,5 +1,6 @@
 //! etcdtop on a kubeadm control plane. `make test-kubernetes` runs these tests.
 
+mod certificates;
 mod laptop;
 mod namespace;
 mod prometheus;

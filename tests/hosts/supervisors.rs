@@ -104,7 +104,7 @@ fn member_of_compose_is_repaired_beside_an_equal_project() {
 
 #[test]
 #[ignore = "needs downloads and cgroup v1: make test-kubernetes"]
-fn member_under_podman_is_repaired() {
+fn member_under_podman_is_repaired_and_gets_new_clusters() {
     let cluster = engine_hosts();
     let host = &cluster.hosts[0];
     host.run("podman import image.tar etcd");
@@ -123,6 +123,11 @@ fn member_under_podman_is_repaired() {
     host.run("podman stop c3");
     join(host, &found.command, |plan| create(3, &printed(plan, "--initial").join(" ")));
     expect_key_in_e3(host);
+
+    wait_until(host, "grep -a storageVersion /srv/e3/member/snap/db");
+    host.run("podman rm --force c1 c2; rm -r /srv/e1 /srv/e2");
+    let etcdctl = "etcdctl --endpoints 127.0.0.1:21003";
+    check_new_clusters(host, "e3", "--data-dir /srv/e3", ["podman stop c3", "podman start c3"], etcdctl);
 }
 
 /// Recovers the quorum from the only member that runs, and then restores an older snapshot.

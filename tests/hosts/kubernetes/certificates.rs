@@ -1,0 +1,41 @@
+//! Real kubeadm renews the certificates of etcd. This needs no kubelet: the test starts etcd with the flags of the manifest.
+
+use crate::etcd_hosts::EtcdHosts;
+use crate::host::downloaded;
+use crate::wait_for;
+
+#[test]
+#[ignore = "needs kubeadm: make test-kubernetes"]
+fn expired_server_and_peer_certificates_are_renewed_as_printed() {
+    let cluster = EtcdHosts::start_on(|host| host.program(downloaded("kubernetes/bin/kubeadm")), "", 0);
+    let host = &cluster.hosts[0];
+    host.run(
+        "cat >kubeadm.yaml <<END
+{apiVersion: kubeadm.k8s.io/v1beta4, kind: InitConfiguration, localAPIEndpoint: {advertiseAddress: 10.77.0.1}}
+---
+{apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, kubernetesVersion: $(kubeadm version -o short)}
+END
+         kubeadm init phase certs all --config kubeadm.yaml
+         kubeadm init phase etcd local --config kubeadm.yaml
+         etcd $(sed -n 's/^ *- --/--/p' /etc/kubernetes/manifests/etcd.yaml) </dev/null >/var/log/etcd.log 2>&1 &",
+    );
+    for (name, url) in [("server", "https://10.77.0.1:2379"), ("peer", "https://10.77.0.1:2380")] {
+        let handshake = format!(
+            "cd /etc/kubernetes/pki/etcd
+             curl -sSf --cacert ca.crt --cert healthcheck-client.crt --key healthcheck-client.key {url}/version"
+        );
+        wait_for("etcd", || host.try_run(&handshake).into_result());
+        host.run(&format!(
+            "cd /etc/kubernetes/pki/etcd
+             OPENSSL_CONF=/dev/null openssl x509 -in {name}.crt -CA ca.crt -CAkey ca.key -days -1 -out expired
+             mv expired {name}.crt"
+        ));
+        host.try_run(&handshake).expect_text("expired");
+        let renewal = format!("kubeadm certs renew etcd-{name}");
+        host.try_run("etcdtop diagnose --for 0s -o json").expect_text(&renewal);
+        host.run(&renewal);
+        host.run(&handshake);
+        let report = host.try_run("etcdtop diagnose --for 0s -o json").json().to_string();
+        assert!(!report.contains("certs renew"), "{report}");
+    }
+}
