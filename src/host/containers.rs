@@ -170,6 +170,11 @@ impl HostFiles {
         Some(own.to_setup(&newest(all.iter().filter(|c| c.is_peer_of(own)))))
     }
 
+    /// Returns the endpoint of the container that has this data directory.
+    pub(crate) fn container_endpoint(&self, data_dir: &Path) -> Option<Endpoint> {
+        self.container_with_data(&resolve(data_dir))?.container?.client_url()
+    }
+
     /// Returns the name and the data directory of each container that has a WAL.
     pub fn container_data(&self) -> Vec<(String, PathBuf)> {
         let data = |c: &Container| Some((c.name().to_owned(), c.installation().data_dir?));

@@ -139,10 +139,12 @@ fn check_new_clusters(host: &Host, name: &str, flags: &str, [stop, start]: [&str
         host.run(start);
         wait_until(host, &format!("{etcdctl} get key | grep kept"));
         let proof = result.lines().find(|line| line.contains("etcdtop ") && line.ends_with(" diagnose"));
-        host.try_run(proof.unwrap_or_else(|| panic!("{result}"))).expect_text("runs with the restored data");
+        let proof = proof.unwrap_or_else(|| panic!("{result}"));
+        host.try_run(proof).expect_text("runs with the restored data");
+        proof.trim_end_matches("diagnose").to_owned()
     };
-    make_cluster("recover quorum");
-    host.run(&format!("etcdtop snapshot save saved.db; {etcdctl} put key later"));
+    let etcdtop = make_cluster("recover quorum");
+    host.run(&format!("{etcdtop} snapshot save saved.db; {etcdctl} put key later"));
     make_cluster("snapshot restore saved.db");
 }
 

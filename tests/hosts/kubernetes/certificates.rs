@@ -11,9 +11,9 @@ fn expired_server_and_peer_certificates_are_renewed_as_printed() {
     let host = &cluster.hosts[0];
     host.run(
         "cat >kubeadm.yaml <<END
-{apiVersion: kubeadm.k8s.io/v1beta4, kind: InitConfiguration, localAPIEndpoint: {advertiseAddress: 10.77.0.1}}
----
-{apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, kubernetesVersion: $(kubeadm version -o short)}
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+kubernetesVersion: $(kubeadm version -o short)
 END
          kubeadm init phase certs all --config kubeadm.yaml
          kubeadm init phase etcd local --config kubeadm.yaml

@@ -9,7 +9,10 @@ use super::checks::RestoreChecks;
 use super::execution::RestoreAction;
 use super::target::MemberRestore;
 use super::wal::WalSetting;
+use crate::host::HostFiles;
 use crate::host::static_pods::API_SERVER;
+use crate::model::installation::InstallationKind;
+use crate::model::next_step::ConnectionFlags;
 use crate::model::revisions::format_revision;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::units::thousands;
@@ -120,7 +123,7 @@ impl RestoreReport {
             |name: &String| RestoreCommand { member: name.clone(), command: restore.command_for(name) };
         let names = restore.members.iter().map(|(name, _)| name);
         self.other_members = names.filter(|name| **name != restore.name).map(command).collect();
-        let flags = &restore.request.connection;
+        let flags = &connection_after(restore);
         let moves_pods = restore.request.moves_pods;
         if restore.wal_setting == WalSetting::Unknown && restore.request.wal_dir.is_none() {
             self.next.push("If etcd runs with --wal-dir, move the old *.wal files out of that directory, and those of member/wal into it.".into());
@@ -165,4 +168,17 @@ impl RestoreReport {
         self.cluster_id = Some(restore.cluster_id());
         (self.restore_id, self.revision) = (Some(id), Some(restore.revision()));
     }
+}
+
+/// Without an endpoint, etcdtop finds the containers of Docker, but not those of Podman.
+fn connection_after(restore: &MemberRestore) -> ConnectionFlags {
+    let given = &restore.request.connection;
+    if restore.installation().kind == InstallationKind::Podman
+        && given.etcdtop.is_empty()
+        && let Some(endpoint) = HostFiles::this().container_endpoint(&restore.data.path)
+        && !endpoint.is_default_client_url()
+    {
+        return ConnectionFlags { is_sudo: given.is_sudo, ..ConnectionFlags::of_endpoints(endpoint.raw()) };
+    }
+    given.clone()
 }
