@@ -5,9 +5,7 @@ use itertools::Itertools;
 use super::FlapPolicy::Immediate;
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::hashes::HashCheck;
-use crate::model::known_defects::{
-    DefectCondition, Release, UPGRADE_TO_3_6, UPGRADE_TO_3_7, defects_of, last_fix_for,
-};
+use crate::model::known_defects::{DefectCondition, Release, UPGRADE_TO_3_6, UPGRADE_TO_3_7, defects_of};
 use crate::model::next_step::{Action, Means, NextStep};
 use crate::model::upgrade::{MinorVersion, describe_order, members_below, release_of};
 use crate::model::{ClusterView, MemberView, Severity};
@@ -94,14 +92,8 @@ fn version_known_bad(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         else {
             continue;
         };
-        let newest = last_fix_for(release).unwrap_or(release);
         let minor = MinorVersion::from(release);
-        let installation = input.view.installation();
-        let update = installation.by_owner(
-            format!("update to the newest {minor} patch release"),
-            installation.fill(installation.row().set_version, &[("version", &newest.to_string())]),
-        );
-        let update = format!("{update}, not to a later minor version");
+        let update = format!("update to the newest {minor} patch release, not to a later minor version");
         let next = if input.hashes.is_some_and(HashCheck::all_same) {
             update.into()
         } else {

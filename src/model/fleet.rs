@@ -99,7 +99,6 @@ pub struct ClusterSummary {
     pub versions: String,
     /// The db size of the member with the highest share of its quota in use, or without a known quota the largest.
     pub db: Option<Bytes>,
-    pub in_use: Option<Bytes>,
     pub quota: Option<Bytes>,
     pub revision: Option<Revision>,
     /// Revisions per second, measured over the last polls.
@@ -136,7 +135,6 @@ impl ClusterSummary {
             leader: view.leader.map(|id| view.name_of(id)),
             versions: view.versions().iter().join(", "),
             db: fullest.and_then(super::MemberView::db_size),
-            in_use: fullest.and_then(MemberView::in_use),
             quota: fullest.and_then(|m| m.quota().bytes()),
             revision: view.revision,
             rate: None,

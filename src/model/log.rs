@@ -110,11 +110,6 @@ impl WarningGroup {
     /// An event also ends a period.
     pub const PERIOD: Duration = Duration::from_secs(10);
     pub const MAX_PERIODS: usize = 90;
-
-    /// Sums the periods that end at `start` or later. In a log without times, all lines count.
-    pub fn since(&self, start: Timestamp) -> Tally {
-        self.periods.iter().filter(|period| period.last_at.is_none_or(|at| at >= start)).copied().sum()
-    }
 }
 
 impl std::ops::Add for Tally {

@@ -93,20 +93,15 @@ fn remove(directory: &Path) -> io::Result<()> {
     fs::remove_dir_all(directory)
 }
 
-/// Returns the sandbox directories of this user, with the processes in their marks.
-fn list_directories(below: &Path) -> Vec<(SandboxOwner, PathBuf)> {
-    let Ok(entries) = fs::read_dir(below) else { return Vec::new() };
-    let directories =
-        entries.flatten().map(|entry| entry.path()).filter(|directory| is_sandbox_directory(directory));
-    // No mark: the directory is being created.
-    directories.filter_map(|directory| Some((SandboxOwner::read_mark(&directory)?, directory))).collect()
-}
-
 /// Removes the directories of sandboxes that were killed.
 fn remove_stale(below: &Path) {
-    for (_, directory) in list_directories(below).iter().filter(|(process, _)| !process.is_running()) {
-        // The next sandbox tries again.
-        let _ = remove(directory);
+    let Ok(entries) = fs::read_dir(below) else { return };
+    for directory in entries.flatten().map(|entry| entry.path()).filter(|path| is_sandbox_directory(path)) {
+        // No mark: the directory is being created.
+        if SandboxOwner::read_mark(&directory).is_some_and(|owner| !owner.is_running()) {
+            // The next sandbox tries again.
+            let _ = remove(&directory);
+        }
     }
 }
 
@@ -232,7 +227,8 @@ mod tests {
         // Opening a pipe for reading would block.
         rustix::fs::mknodat(rustix::fs::CWD, &mark, rustix::fs::FileType::Fifo, 0o600.into(), 0).unwrap();
         assert_eq!(SandboxOwner::read_mark(&directory), None, "a pipe");
-        assert_eq!(list_directories(below.path()), []);
+        remove_stale(below.path());
+        assert!(directory.exists());
     }
 
     #[test]

@@ -196,8 +196,9 @@ fn flood_is_limited_and_hides_no_cause() {
     let report = read(&("x".repeat(1 << 20) + "\n" + &slow.chain(flood).join("")));
     let group = report.warnings.last().unwrap();
     assert_eq!((report.warnings.len(), group.periods.len()), (MAX_GROUPS, WarningGroup::MAX_PERIODS));
-    let recent = group.since(TIME.parse::<Timestamp>().unwrap() + Duration::from_secs(1_970));
-    assert_eq!((group.total.count, recent.count), (200, 3));
+    let start = TIME.parse::<Timestamp>().unwrap() + Duration::from_secs(1_970);
+    let recent = group.periods.iter().filter(|period| period.last_at >= Some(start));
+    assert_eq!((group.total.count, recent.map(|period| period.count).collect_vec()), (200, vec![1, 1, 1]));
 }
 
 proptest! {

@@ -15,7 +15,6 @@ pub(super) const UNKNOWN: InstallationRow = InstallationRow {
     start: "start it",
     check_kubelet: None,
     set_flag: "set --{flag}={value}",
-    set_version: "install etcd {version}",
     rejoin: &["For the exact commands, use --installation KIND."],
     rejoin_variables: Some("Or set these variables, without the flags:"),
     may_start_empty: true,
@@ -67,7 +66,6 @@ pub(super) const KUBEADM: InstallationRow = InstallationRow {
     start: "start it $ mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/",
     check_kubelet: Some("check that the kubelet runs $ systemctl status kubelet"),
     set_flag: "set --{flag}={value} in etcd.yaml and in the ConfigMap kubeadm-config",
-    set_version: "set the image to etcd {version}",
     rejoin: &[
         "Move /etc/kubernetes/manifests/etcd.yaml out of its directory to stop etcd. Set the flags under command, and move the file back.",
         "kubeadm join adds its own member: to use it, stop any running plan and remove this member.",
@@ -85,7 +83,6 @@ pub(super) const DOCKER: InstallationRow = InstallationRow {
     stop: "stop etcd $ {kind} stop {container}",
     start: "start it $ {kind} start {container}",
     set_flag: "set --{flag}={value} in the command of the container",
-    set_version: "set the image to etcd {version}",
     rejoin: &[
         "On the host, its data is in {data_dir}/member.",
         "Create the container again with these flags. A restart does not change its flags.",

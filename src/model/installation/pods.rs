@@ -21,7 +21,6 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
     start: "find out why its pod does not start $ {kubectl} describe pod {pod}",
     check_kubelet: None,
     set_flag: "set --{flag}={value} in the StatefulSet",
-    set_version: "set the image to etcd {version}",
     rejoin: &[
         "Keep Kubernetes from restarting the other pods:",
         ON_DELETE,
@@ -62,7 +61,6 @@ pub(super) const BITNAMI: InstallationRow = InstallationRow {
     name: "Bitnami's chart",
     repairs: Repairs::Manual(&manuals::BITNAMI),
     set_flag: "set {variable}={value} in extraEnvVars of the Helm values",
-    set_version: "set image.tag to etcd {version} in the Helm values",
     rejoin: &[],
     remove_member: Some(
         "lower replicaCount with helm upgrade. Otherwise its pod deletes its data, and joins again",
@@ -79,7 +77,6 @@ pub(super) const OPERATOR: InstallationRow = InstallationRow {
     remove_member: Some("lower the size in the resource of the operator"),
     stop: "stop it through the resource of the operator",
     set_flag: "set {flag} to {value} in the resource of the operator",
-    set_version: "set etcd {version} in the resource of the operator",
     rejoin: &[],
     renew_certificates: "renew it in the Secret that the resource of the operator names",
     ..STATEFUL_SET

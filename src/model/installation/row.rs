@@ -34,8 +34,6 @@ pub struct InstallationRow {
     pub check_kubelet: Option<Steps>,
     /// Sets etcd's flag `{flag}`, whose variable is `{variable}`, to `{value}`.
     pub set_flag: &'static str,
-    /// Installs etcd `{version}`.
-    pub set_version: &'static str,
     /// Starts a member without data, after its old entry was removed. It follows the list of flags. Empty with [`Repairs::Manual`].
     pub rejoin: Guide,
     /// The sentence before the variables that can replace these flags.

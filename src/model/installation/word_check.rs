@@ -131,7 +131,6 @@ fn each_cell_is_filled_with_words_of_its_own_kind() {
         for (column, cell) in row.lines().filter_map(|line| line.trim().split_once(": ")) {
             let own: &[&str] = match column {
                 "set_flag" => &["flag", "variable", "value"],
-                "set_version" => &["version"],
                 "repairs" => &["file", "members", "name", "peer_urls"],
                 "renew_certificates" => &["certificate"],
                 _ => &[],
