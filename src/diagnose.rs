@@ -284,12 +284,6 @@ impl RuleId {
 #[derive(Debug)]
 pub struct Rule {
     pub id: RuleId,
-    /// The condition, and the severities.
-    pub when: &'static str,
-    /// The origin of the threshold, such as `etcd FAQ`. Empty if etcdtop has chosen it, or if there is none.
-    pub source: &'static str,
-    /// The RPC or metric that the rule uses.
-    pub from: &'static str,
     /// What it means, and what etcd does internally.
     pub meaning: &'static str,
     pub flap_policy: FlapPolicy,

@@ -12,9 +12,6 @@ use crate::model::units::age;
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::NoBackup,
-        when: "the newest known snapshot of this cluster is older than 24 h, was never verified, or there is none: note",
-        source: "backup practice: every 1 to 24 h",
-        from: "the snapshot directory (--snapshot-dir) and the journal of etcdtop on this host",
         meaning: "You need a snapshot if all members lose their data, or if a client overwrites or deletes data by mistake. \
         A restore loses all writes after the snapshot. A snapshot that was never verified may be damaged. etcdtop looks \
         in the snapshot directory and in that of the distribution. It also finds the last snapshot that it saved from this host into \
@@ -25,9 +22,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::NeverRestored,
-        when: "the cluster has a current snapshot, but none has passed a restore drill in the last 30 days: note",
-        source: "backup practice: a weekly drill, of which a few may be missed",
-        from: "the metadata files of the snapshots on this host",
         meaning: "Only a restore proves that etcd starts from a snapshot. `etcdtop snapshot drill` restores the newest one into a \
         temporary directory, starts etcd from it, and compares the data. It does not touch the cluster. The timer \
         etcdtop-drill does that every week. etcdtop does not know of drills on other hosts.",

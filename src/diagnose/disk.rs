@@ -21,14 +21,6 @@ use crate::poll::scrapes::{MIXIN_WINDOW, SCRAPES_SPAN, ScrapeWindow};
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::FsyncSlow,
-        when: "p99 over 5 min above 10 ms: note; 500 ms: warning; 1 s: critical. Also a warning: a median above \
-            100 ms; or three fsyncs and commits or more above 250 ms that together take 5 s, a fifth of the observed \
-            time, or 2 s with slow requests, late heartbeats or an election; or, in a short run without writes, a \
-            quarter of all since the start; or a few that take over 1 s while a member hangs or has no leader, or after \
-            three such fsyncs; or a new one, with three or more since the start and two a minute. \
-            A note after 2 min of fast writes",
-        source: "10 ms: etcd docs; 500 ms and 1 s: etcd's alert etcdHighFsyncDurations",
-        from: "etcd_disk_wal_fsync_duration_seconds",
         meaning: "Every write waits until a majority has it in its log on disk. A slow leader delays all writes. A \
             slow follower delays them if the other members are not a majority without it. Above the election timeout \
             (1 s by default) the cluster loses its leader.",
@@ -38,9 +30,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::CommitSlow,
-        when: "p99 over 5 min above 25 ms: note; 250 ms: warning; stalls and their end count as for fsync_slow",
-        source: "25 ms: etcd docs; 250 ms: etcd's alert etcdHighCommitDurations",
-        from: "etcd_disk_backend_commit_duration_seconds",
         meaning: "Ten times a second (or every 10,000 changes) etcd writes the applied changes into its database \
             file. Meanwhile it applies nothing.",
         flap_policy: DelayShowAndHide,

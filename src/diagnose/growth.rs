@@ -15,11 +15,6 @@ use crate::model::units::{age, bytes, thousands, time_between};
 
 pub(super) const RULES: &[Rule] = &[Rule {
     id: RuleId::Growth,
-    when: "watchers, unsent events, leases, keys, the db, open files, goroutines, memory or the traffic to clients \
-        have grown steadily by half, and by a large amount, to their highest value of a week: note; by 50,000 \
-        watchers, 100,000 leases or goroutines, or 10,000 open files, seen over an hour or more: warning",
-    source: "",
-    from: "/metrics, and their values at earlier runs",
     meaning: "A client that opens watches, leases or connections and never closes them makes etcd slower, until \
         its memory is full. More work has the same signs, so a leak is only a guess.",
     flap_policy: DelayShowAndHide,

@@ -8,10 +8,6 @@ use crate::model::next_step::{Action, NextStep};
 
 pub(super) const RULES: &[Rule] = &[Rule {
     id: RuleId::HashDiffers,
-    when: "HashKV of members differs at the same revision and compact revision: critical; with a majority, the \
-        finding names the member with different data",
-    source: "etcd's own corruption check: a majority of all members",
-    from: "Maintenance.HashKV of each member, when you run a hash check",
     meaning: "Members that applied the same entries must have the same data. If they do not, a read depends on the \
         member that answers it. etcd does not repair this. Replace the member with different data: remove it, delete \
         its data, and add it again.",

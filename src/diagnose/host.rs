@@ -10,10 +10,6 @@ use crate::model::{Bytes, Severity};
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::DiskNearlyFull,
-        when: "the data disk has less than 256 MiB free, or too little for a defragmentation: warning; less than \
-            64 MiB: critical",
-        source: "",
-        from: "the file system of the database file, Status.dbSizeInUse",
         meaning: "The quota does not protect the disk. etcd needs 64 MB for each new segment of its log, and exits \
             when it cannot write. A defragmentation first copies what is in use into a second file.",
         flap_policy: Immediate,
@@ -22,10 +18,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::MemoryNearLimit,
-        when: "etcd uses more than 80% of its memory limit or of the memory of the host, without its mapped \
-            database file: warning",
-        source: "",
-        from: "RssAnon in /proc/PID/status, the cgroup of the process, /proc/meminfo",
         meaning: "Near the limit the kernel drops the database file from memory, so reads wait for the disk. At the \
             limit it kills etcd. One large range can be enough.",
         flap_policy: DelayShowAndHide,
@@ -34,9 +26,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::CompactionOff,
-        when: "the API server has a compaction interval of 0, and the member has no auto-compaction: note",
-        source: "",
-        from: "the flags of both processes",
         meaning: "Without compactions the db grows with every write until it reaches the quota. An API server on \
             another host or a job may still compact.",
         flap_policy: Immediate,

@@ -11,15 +11,9 @@ use crate::model::next_step::{Action, Means, NextStep};
 use crate::model::units::{age, percent, thousands, time_between};
 use crate::model::{Bytes, Severity};
 
-pub(super) const FROM_WATCH: &str = "the watch of the Keys screen or of etcdtop writers";
-const FROM_SIZES: &str = "the sizes on the Keys screen, or etcdtop keys --sizes";
-
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::ManyEvents,
-        when: "Kubernetes events are more than 40% of the writes (at least 20 a second) or of the data (at least 10 MiB): note",
-        source: "",
-        from: "the Keys screen, etcdtop writers, or etcdtop keys --sizes",
         meaning: "Many events mean that something fails again and again. The API server keeps them for an hour \
             (--event-ttl). Large clusters store them in a separate etcd (--etcd-servers-overrides).",
         flap_policy: Immediate,
@@ -28,9 +22,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::LargeResource,
-        when: "the live objects of one Kubernetes resource have more than 100 MiB: note; more than 1 GiB: warning",
-        source: "",
-        from: FROM_SIZES,
         meaning: "For a list without pages, etcd and the API server hold all objects in memory, several times. A few such \
             lists at the same time can use all memory of a host. etcd cannot send a response above 2 GiB.",
         flap_policy: Immediate,
@@ -39,9 +30,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::LeasesWithoutKeys,
-        when: "at least 1,000 etcd leases have no key: note",
-        source: "",
-        from: FROM_SIZES,
         meaning: "A client grants leases and does not revoke them. Each one needs memory, and a Raft proposal when it \
             expires. These are not the Lease objects of Kubernetes.",
         flap_policy: Immediate,
@@ -50,9 +38,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::ManyWrites,
-        when: "more than 150 writes a second for a minute, and no watch runs: note",
-        source: "",
-        from: "the revision in Status",
         meaning: "A Kubernetes node renews its lease every 10 s, so this rate is normal with about a thousand nodes. In a \
             smaller cluster, one client may be in a hot loop.",
         flap_policy: DelayShowAndHide,

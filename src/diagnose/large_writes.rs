@@ -9,10 +9,6 @@ use crate::model::{Bytes, MemberView, Severity};
 
 pub(super) const RULES: &[Rule] = &[Rule {
     id: RuleId::LargeWrites,
-    when: "in the last 30 s clients wrote 256 KiB a second or more, in at least three writes of 100 KiB on average; or \
-        10 MiB a second through one member: note",
-    source: "",
-    from: "etcd_network_client_grpc_received_bytes_total, grpc_server_handled_total",
     meaning: "The leader sends each write to all members, and each member stores it in its WAL and its db. Other \
         requests wait behind a large one, so disks and network can look slow. Old values stay until a compaction.",
     flap_policy: FlapPolicy::DelayShow,

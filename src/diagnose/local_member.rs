@@ -29,9 +29,6 @@ use crate::model::{MemberState, MemberView, Revision, Severity};
 
 pub(super) const RULES: &[Rule] = &[Rule {
     id: RuleId::LocalMemberDown,
-    when: "the member of this host is not healthy, and its log, its data, its peer certificate or a peer port shows why: critical",
-    source: "the errors in etcd's source; docs/reference/messages.md lists them",
-    from: "the settings, log, WAL, db and certificates on this host; the log of the kernel; the replies of the other members; the snapshots",
     meaning: "A member that exits at its start cannot say why to a client. etcdtop reads the evidence on its host, and \
             changes nothing. Errors of the host or of the settings leave the data intact. A member with damaged or lost \
             data needs new data: from the other members if they have a quorum, else from the newest copy that this host knows.",

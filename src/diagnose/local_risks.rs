@@ -13,9 +13,6 @@ use crate::model::local_etcd::CertificateRole;
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::UnsafeSetting,
-        when: "the settings of this host have --force-new-cluster: critical, or a warning for an only member. A container has no volume for its data: note",
-        source: "",
-        from: "the settings of etcd on this host; MemberList",
         meaning: "With --force-new-cluster, each start removes all other members, and \
             loses the writes that this member has missed.",
         flap_policy: Immediate,
@@ -24,10 +21,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::CertificateFileExpires,
-        when: "the peer certificate of this host, or the certificate with which its API server connects to etcd, expires \
-            in less than 30 days: warning; 7 days: critical",
-        source: "",
-        from: "the files that etcd and the static pod of the API server name",
         meaning: "A client sees only the server certificate. With an expired peer certificate, the member cannot connect \
             to the others again. With an expired client certificate, the API server is down although etcd is healthy.",
         flap_policy: Immediate,

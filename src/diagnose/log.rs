@@ -27,10 +27,6 @@ pub(super) use self::restarts::RULES as RESTART_RULES;
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::LogWarning,
-        when: "the last 15 min of a log have enough lines with one cause: the severity of that cause, but at most a warning \
-               for a healthy member; a short burst, or one that has ended: note",
-        source: "the messages in etcd's source",
-        from: "the log of a member on this host or in a pod; --log",
         meaning: "etcd logs most problems itself. Lines from a start, a stop or a defragmentation do not count, and neither do \
                   those about a peer, a leader or free space that is back.",
         flap_policy: Immediate,
@@ -39,9 +35,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::LogUnknown,
-        when: "the last 15 min of a log have warnings without a known cause: note",
-        source: "",
-        from: "the log of a member on this host or in a pod; --log",
         meaning: "They may be harmless. If the cluster has a problem, put them into your report.",
         flap_policy: Immediate,
         chart: Chart::None,

@@ -22,10 +22,6 @@ use crate::model::{ClusterView, Conflict, MemberState, MemberView, Severity};
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::ClusterChanged,
-        when: "the revision is lower than at an earlier time, or the cluster has another id: critical for this host and for a \
-            context; note for typed endpoints",
-        source: "",
-        from: "Status of the leader; the directory clusters in the state directory of etcdtop",
         meaning: "An etcd that finds no data starts as a new, empty cluster, and is healthy. Its clients then lose their \
             objects, and new snapshots are empty. First check that the disk with the data directory is mounted. If the \
             change is intended, run `etcdtop diagnose --accept-change`. A restore by etcdtop does that on its host.",
@@ -35,9 +31,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::DataDeleted,
-        when: "the db of the member of this host was deleted, and etcd still runs: critical",
-        source: "",
-        from: "the open files of the process",
         meaning: "etcd keeps its files open, so it works for some time. The data is lost when the process ends.",
         flap_policy: Immediate,
         chart: Chart::None,
@@ -45,10 +38,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::SeparateCluster,
-        when: "the etcd at the URLs of a member belongs to another cluster, and no member is connected to it: critical; \
-            after a restore on this host, the old cluster has a quorum: critical; an old member runs: warning",
-        source: "etcd#12227",
-        from: "Status and MemberList at the advertised URL; etcd_network_active_peers; the peer URLs in the old data",
         meaning: "A member that has lost its data starts a cluster of its own if its --initial-cluster names only itself. \
             After `recover quorum`, old members that return can have a quorum too. The clients of each cluster \
             then read and write other data, and the writes of one cluster are lost when the two become one.",
@@ -58,9 +47,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::NotRestored,
-        when: "some members were restored from a snapshot, and others were not; or etcd runs without its restored data: critical",
-        source: "",
-        from: "the member lists of both clusters; the data directory of this host",
         meaning: "A restore makes a new cluster. A member with the old data cannot join it.",
         flap_policy: Immediate,
         chart: Chart::MemberScreen,
@@ -68,9 +54,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::Restored,
-        when: "etcdtop has restored the member of this host in the last three days, and it runs with that data: note",
-        source: "",
-        from: "the cluster id in Status, and in the journal of the restore",
         meaning: "A restore gives the cluster a new id. So this note proves that etcd uses the restored data. It ends \
             when you delete the directory with the old data.",
         flap_policy: Immediate,
@@ -79,9 +62,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::RevisionsDiffer,
-        when: "members have applied the same entries and have different revisions, in three polls in a row: critical",
-        source: "etcd#13654",
-        from: "header.revision, Status.raftAppliedIndex, Status.raftIndex",
         meaning: "A member has skipped or repeated entries. A read depends on the member that answers it, and etcd does \
             not repair this. etcdtop saves snapshots from another member.",
         flap_policy: Immediate,

@@ -12,10 +12,6 @@ use crate::model::{Role, Severity};
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::CertificateExpires,
-        when: "a member's certificate, or an authority behind it, expires in less than 30 days: warning; 7 days: \
-            critical",
-        source: "",
-        from: "the certificates in the TLS handshake, and those in --cacert",
         meaning: "Clients refuse a member if its certificate or its authority has expired. etcd reads its \
             certificate and key for each connection, so a renewed certificate needs no restart. It reads \
             --trusted-ca-file only at its start, so a new authority needs a restart. etcdtop sees a peer \
@@ -26,9 +22,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::HandshakeFails,
-        when: "the open connection to a member works, but a new TLS handshake fails: critical",
-        source: "",
-        from: "a TLS handshake every 30 s",
         meaning: "etcd reads its certificate for each new connection. After a wrong certificate was installed, open \
             connections keep working, and each client fails when it connects again.",
         flap_policy: Immediate,
@@ -37,9 +30,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::EvenVoters,
-        when: "the number of voters is even: note",
-        source: "etcd FAQ",
-        from: "MemberList",
         meaning: "Four voters tolerate one failure, like three voters do, and there is one more member that can fail.",
         flap_policy: Immediate,
         chart: Chart::MemberScreen,
@@ -47,9 +37,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::SingleVoter,
-        when: "there is one voter: note",
-        source: "etcd FAQ",
-        from: "MemberList",
         meaning: "If the only voter fails, the cluster fails.",
         flap_policy: Immediate,
         chart: Chart::MemberScreen,
@@ -57,9 +44,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::Learner,
-        when: "a member is a learner: note",
-        source: "etcd's design of learners",
-        from: "MemberList, Status.isLearner",
         meaning: "A learner receives the log, but it does not vote and does not serve linearizable reads. It is promoted \
             when it has caught up. etcd accepts the promotion from 90% of the leader's index on, which can be a \
             million entries too early. So check its lag.",

@@ -7,9 +7,6 @@ use crate::model::{Quota, Severity};
 
 pub(super) const RULES: &[Rule] = &[Rule {
     id: RuleId::MetricsMissing,
-    when: "a responding member has no usable /metrics: note",
-    source: "",
-    from: "GET /metrics on the client URL, or on --metrics-url",
     meaning: "Only /metrics contain fsync, commit, proposals, round trips, requests, the compact revision, and \
         before 3.6 the quota. The rules that need them find nothing.",
     flap_policy: DelayShow,

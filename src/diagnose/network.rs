@@ -17,10 +17,6 @@ use crate::poll::scrapes::MIXIN_WINDOW;
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::GrpcProxy,
-        when: "an endpoint is etcd's gRPC proxy, or a load balancer that sends each call to another member: warning \
-            if no member can be reached directly, otherwise note; at once",
-        source: "",
-        from: "MemberList without ids; Status of several members over one connection",
         meaning: "A proxy sends each call to any member. Reads work, but etcdtop cannot tell which member responds. \
             So it shows no single members, and it changes nothing through a proxy.",
         flap_policy: Immediate,
@@ -29,10 +25,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::MemberOutOfReach,
-        when: "a member has never responded to this host, or kubectl cannot connect to its pod, but other members \
-            follow it or are connected to it: note; its advertised URL fails, and no member reports a connection: warning; at once",
-        source: "",
-        from: "Status.leader, etcd_network_active_peers",
         meaning: "A member that this host cannot reach may still work: there may be a tunnel, a load balancer or a \
             firewall. Its size, lag and latencies are unknown here.",
         flap_policy: Immediate,
@@ -41,10 +33,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::PeerCut,
-        when: "messages from a member to a peer fail or are dropped, although both have responded to this host for \
-            45 s: warning",
-        source: "etcd's alert etcdMembersDown (its rate of failures, without its 20 min)",
-        from: "etcd_network_peer_sent_failures_total",
         meaning: "Both members run, but messages do not reach the peer URL, or not fast enough: a network partition, \
             a firewall, a peer certificate, or a slow peer. Raft works while a majority is connected, and the other \
             member gets a lag. Without --pre-vote (on by default since 3.5), it also causes elections when it returns.",
@@ -54,10 +42,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::RttSlow,
-        when: "p99 over 5 min above 10 ms: note; 150 ms: warning; not for 10 min after one of the two did not respond; \
-            without a new sample, a median above 150 ms since the start of etcd",
-        source: "10 ms: etcd docs; 150 ms: etcd's alert etcdMemberCommunicationSlow",
-        from: "etcd_network_peer_round_trip_time_seconds (observed every 30 s)",
         meaning: "Every write waits for the round trip from the leader to the fastest majority, and so do \
             heartbeats. etcd measures a smoothed value every 30 s, so an outage of a member stays in it for minutes. \
             The election timeout should be ten times the round trip.",
@@ -67,9 +51,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::ClocksDiffer,
-        when: "the clocks of two members are more than a second apart: warning",
-        source: "etcd logs a difference above 1 s; runbooks",
-        from: "the Date header of HTTP responses",
         meaning: "Raft and leases work with different clocks, because members measure only durations. But each host \
             checks certificates and login tokens with its own clock, and logs with different clocks are hard to \
             compare.",

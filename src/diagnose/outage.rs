@@ -20,9 +20,6 @@ use crate::model::{ClusterView, Conflict, MemberState, MemberView, Outage, Sever
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::Unreachable,
-        when: "no member responds: critical, at once",
-        source: "",
-        from: "every call",
         meaning: "This host cannot reach the cluster. The cluster may still work for other clients.",
         flap_policy: Immediate,
         chart: Chart::MemberStates,
@@ -30,9 +27,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::QuorumLost,
-        when: "no responding voter has a leader, and too few of the other voters can be healthy: critical, at once",
-        source: "etcd's alert etcdInsufficientMembers, without its 3 min",
-        from: "Status of each member",
         meaning: "Without a majority of the voters etcd can commit nothing: no writes, no linearizable reads. \
             Serializable reads and snapshots of a responding member still work. If a majority is lost permanently, \
             `etcdtop recover quorum` leads to a new cluster with the data of a member that is left.",
@@ -43,9 +37,6 @@ pub(super) const RULES: &[Rule] = &[
     quorum_recovery::RULE,
     Rule {
         id: RuleId::NoLeader,
-        when: "no responding voter has a leader: critical, at once",
-        source: "etcd's alert etcdNoLeader, without its minute",
-        from: "Status.leader",
         meaning: "An election takes about a second. If it does not end, the voters cannot reach each other on their \
             peer URLs, or their disks are too slow for the election timeout.",
         flap_policy: Immediate,
@@ -54,10 +45,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::MemberNotServing,
-        when: "a member is hung, restarting, refused, unreachable, without a leader, or rejects TLS or the user: \
-            critical; never started: warning; starting: note; at once",
-        source: "etcd's alert etcdMembersDown, which waits for 20 min",
-        from: "TCP, TLS, Status",
         meaning: "An unhealthy voter still counts for the quorum. The cluster works only while a majority of the \
             voters is healthy.",
         flap_policy: Immediate,
@@ -66,9 +53,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::MemberDefragmented,
-        when: "another client defragments a member, so it does not respond: warning, at once",
-        source: "",
-        from: "etcd_disk_defrag_inflight, while Status gets no response",
         meaning: "A member responds to no client while it is being defragmented, but it still votes. Its clients \
             wait or use another member, and the cluster tolerates one failure less until it ends.",
         flap_policy: Immediate,
@@ -78,9 +62,6 @@ pub(super) const RULES: &[Rule] = &[
     super::slowness::RULE,
     Rule {
         id: RuleId::OtherCluster,
-        when: "an endpoint belongs to another cluster: critical, at once",
-        source: "",
-        from: "header.cluster_id; a read through each member, for two clusters with one id",
         meaning: "The endpoints belong to two clusters. etcdtop ignores the second one, because it never mixes \
             clusters.",
         flap_policy: Immediate,
@@ -89,9 +70,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::MemberListsDiffer,
-        when: "a member has a different member list than the most up-to-date member for more than 12 s: critical",
-        source: "Rancher's runbook",
-        from: "MemberList of each member",
         meaning: "All members of a cluster have the same member list. A member with a different list was removed, \
             was restored alone, or is cut off from the others.",
         flap_policy: Immediate,
@@ -100,9 +78,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::LeadersDiffer,
-        when: "members report different leaders in the same term for more than 3 s: warning",
-        source: "",
-        from: "Status.leader, Status.raftTerm",
         meaning: "A term has only one leader. During an election members may report two. If that lasts, one of them \
             is cut off.",
         flap_policy: Immediate,
@@ -111,9 +86,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::StrayEndpoint,
-        when: "an endpoint from the command line belongs to no member, or its member was removed and still runs: warning",
-        source: "",
-        from: "MemberList",
         meaning: "etcdtop reaches every member of the member list through other endpoints. This one is not needed.",
         flap_policy: Immediate,
         chart: Chart::MemberScreen,

@@ -15,10 +15,6 @@ use crate::model::{ClusterView, MemberView, Severity};
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::PeerCertificateWrong,
-        when: "a member waits for its peers, and a peer certificate has expired or lacks the address of its member: critical; \
-            if that cuts off no member yet: warning",
-        source: "",
-        from: "the certificate at each peer port",
         meaning: "Members check the certificate of a peer against its address. A certificate that was copied from another \
             host does not have it. etcd reads the file for each connection, so a new certificate needs no restart.",
         flap_policy: Immediate,
@@ -27,10 +23,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::PeerPortClosed,
-        when: "a member accepts clients, and this host cannot connect to its peer port: critical if a member waits for its \
-            peers; otherwise a warning, and only on the host of a member",
-        source: "",
-        from: "a connection to each peer URL; without a member list, to port 2380",
         meaning: "Members need connections in both directions. With only one, they still work, but a member that needs a \
             snapshot may not get it. A firewall may shut out all other hosts on purpose, so only the host of a member can be sure.",
         flap_policy: DelayShow,

@@ -9,9 +9,6 @@ use crate::model::{Bytes, Severity};
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::OpenFiles,
-        when: "more than 80% of the file descriptors are open, or all but the 150 that etcd keeps for itself: warning",
-        source: "etcd's old alert FileDescriptorsExhaustedSoon; runbooks",
-        from: "process_open_fds, process_max_fds",
         meaning: "Each client connection needs one. Without a free one, etcd accepts no connection and cannot open a \
             file of its log: it ends with a panic.",
         flap_policy: DelayShowAndHide,
@@ -20,9 +17,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::Memory,
-        when: "resident memory above 1 GiB and above three times the db size: warning",
-        source: "runbooks",
-        from: "process_resident_memory_bytes, Status.dbSize",
         meaning: "etcd maps its database file and has an index of all keys in memory, so a little more than the file \
             size is normal. Several times the file size comes from slow watchers, large ranges without a limit, or \
             snapshot streams that no client reads.",
@@ -32,9 +26,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::SlowWatchers,
-        when: "at least 100 watchers of a member, and a quarter of all, are slow: warning",
-        source: "",
-        from: "etcd_debugging_mvcc_slow_watcher_total, etcd_debugging_mvcc_watcher_total",
         meaning: "A slow watcher has not received all events yet. etcd reads its events from the db again and again, and \
             writes wait meanwhile. After the next compaction, its client must read all keys again.",
         flap_policy: DelayShowAndHide,

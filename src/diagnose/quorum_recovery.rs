@@ -12,9 +12,6 @@ use crate::model::{ClusterView, MemberState, Outage, Severity};
 
 pub(super) const RULE: Rule = Rule {
     id: RuleId::QuorumRecovery,
-    when: "the quorum is lost, or the user must choose between two copies of the data: note; the quorum needs a voter that was never started or has no data, or only a learner responds: critical; at once",
-    source: "etcd#6420",
-    from: "MemberList; on the host of a member also its data, the replies of the other members, and the snapshots",
     meaning: "A voter counts for the quorum from the moment when it is added. Without a quorum it cannot be removed, \
         and its URL cannot be changed. `etcdtop recover quorum` makes a new cluster from the data of one member, \
         which can be a learner.",

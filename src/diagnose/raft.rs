@@ -16,10 +16,6 @@ use crate::poll::scrapes::{MIXIN_WINDOW, SCRAPES_SPAN};
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::Lag,
-        when: "the lag of a voter is above 1,000 entries: warning; above 10,000: critical; above 100 and growing for \
-            30 s: warning",
-        source: "etcd itself calls an apply gap of 5,000 slow, and then refuses writes",
-        from: "Status.raftIndex of the leader, Status.raftAppliedIndex",
         meaning: "The member has not applied all entries that the leader has committed. Serializable reads through \
             it return old data, and linearizable reads wait. Its disk, its CPU or its network is too slow.",
         flap_policy: DelayShowAndHide,
@@ -28,9 +24,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::LeaderChanges,
-        when: "four leader changes or more within 15 min: warning; note if they have ended with the stalls of a disk",
-        source: "etcd's alert etcdHighNumberOfLeaderChanges",
-        from: "Status.leader; etcd_server_leader_changes_seen_total",
         meaning: "Each election stops writes for about a second. The cluster loses its leader when heartbeats come \
             too late: slow disks, a bad network, or too little CPU.",
         flap_policy: Immediate,
@@ -39,10 +32,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::ProposalsFailed,
-        when: "more than 5 failed proposals a second over the observed time (up to 15 min), and some in the last 30 \
-            s: warning; observed for less than a minute: note",
-        source: "etcd's alert etcdHighNumberOfFailedProposals",
-        from: "etcd_server_proposals_failed_total",
         meaning: "A proposal fails when it is not committed and applied in time: the leader was lost meanwhile, or \
             there is no quorum. The client gets an error and cannot know whether the change was applied.",
         flap_policy: DelayShowAndHide,
@@ -51,9 +40,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::ProposalsPending,
-        when: "more than 100 proposals wait to be committed or applied: note",
-        source: "etcd docs: a rising number means that the member cannot commit as fast as clients write",
-        from: "etcd_server_proposals_pending",
         meaning: "Writes wait until a majority has them on disk and the member has applied them. Clients notice \
             higher latency before anything fails.",
         flap_policy: DelayShowAndHide,
@@ -62,9 +48,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::SlowApplies,
-        when: "20 requests or more took longer than 100 ms to apply within 5 min: note",
-        source: "etcd's own warning (apply request took too long)",
-        from: "etcd_server_slow_apply_total",
         meaning: "A member applies a write after its commit. A slow disk, large transactions or a busy CPU make that \
             slow. etcd also counts slow reads here, such as large ranges. It logs each slow request.",
         flap_policy: DelayShowAndHide,

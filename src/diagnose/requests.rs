@@ -13,12 +13,6 @@ use crate::poll::scrapes::{MIXIN_WINDOW, ScrapeWindow};
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::RequestsFailed,
-        when: "more than 1% of the calls of a method fail over 5 min: warning; more than 5%: critical; fewer than 10 \
-            failures, none in the last 30 s or since a NOSPACE alarm, or a stream (Watch, LeaseKeepAlive): note; from 5 \
-            failures on; not for KV/Txn and Lease/LeaseGrant under NOSPACE, and not for MemberAdd and MemberPromote; \
-            failures that an operation of etcdtop may cause are ignored (at most one a second)",
-        source: "etcd's alert etcdHighNumberOfFailedGRPCRequests",
-        from: "grpc_server_handled_total",
         meaning: "These codes count: Unknown, FailedPrecondition, ResourceExhausted, Internal, Unavailable, \
             DataLoss, DeadlineExceeded. ResourceExhausted means the quota (NOSPACE) or too many requests. The cluster \
             lock of etcdtop also calls KV/Txn and Lease/LeaseGrant, which fail under NOSPACE. \
@@ -29,10 +23,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::RequestsSlow,
-        when: "p99 of a unary method over 5 min is above 150 ms: note; 1 s: warning; 3 s for KV/Range and 5 s for the \
-            others: critical (at least 20 calls; Defragment is ignored); a note after 2 min below 1 s",
-        source: "150 ms: etcd's alert etcdGRPCRequestsSlow; 3 s and 5 s: the alerts of OpenShift",
-        from: "grpc_server_handling_seconds (etcd --metrics=extensive only)",
         meaning: "How long clients wait for a response, without the network. Writes wait for disks and round trips, \
             linearizable reads for the leader, large ranges for CPU and memory.",
         flap_policy: DelayShowAndHide,

@@ -10,10 +10,6 @@ use crate::model::{MemberView, MetricsSample, Severity};
 
 pub(super) const RULE: Rule = Rule {
     id: RuleId::RetentionTooLong,
-    when: "old revisions use a quarter of the quota, and will fill it before the auto-compaction removes them: note; half of \
-        the quota: warning; from 80% on, the finding about the quota says it",
-    source: "",
-    from: "--auto-compaction-mode and --auto-compaction-retention on this host; elsewhere the compactions in /metrics",
     meaning: "The auto-compaction keeps all revisions of its retention, whatever their size. In periodic mode, the first \
         compaction comes a whole retention after the start. Set the same retention on all members, and restart one at a time.",
     flap_policy: Immediate,

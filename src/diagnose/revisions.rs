@@ -14,13 +14,6 @@ pub(super) const RULES: &[Rule] = &[retention::RULE, PILE_UP];
 
 const PILE_UP: Rule = Rule {
     id: RuleId::RevisionsPileUp,
-    when: "more than 100,000 revisions are kept, and nothing was compacted for 75 min (after a restart of all members: \
-        25 h): warning; if the time of the last compaction is unknown, or fewer revisions fill the quota: note; not within the \
-        retention of a member on this host",
-    source: "runbooks; the Kubernetes API server compacts every 5 min, etcd every hour with a retention of 1 h and \
-        more",
-    from: "header.revision, etcd_debugging_mvcc_compact_revision, etcd_debugging_mvcc_db_compaction_last (3.5 and \
-        later)",
     meaning: "etcd keeps every version of a key until a compaction removes it. The db grows with every write, and a \
         start takes longer. On Kubernetes the API server compacts: if it stopped, read its log (it cannot compact \
         under a NOSPACE alarm). Otherwise etcd compacts with --auto-compaction-retention. After a start, the first \

@@ -24,10 +24,6 @@ use crate::model::{Bytes, ClusterView, Endpoint, MemberView, Severity, Untrusted
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::StartedAlone,
-        when: "an only member has other members in --initial-cluster, and its cluster id shows that it has started without \
-            them: critical if one of them runs; else a warning while it has etcd's default peer URL; else a note",
-        source: "",
-        from: "the settings of etcd on this host; the cluster id; the peer URLs in --initial-cluster",
         meaning: "etcd reads --initial-cluster only if it has no data. A package that starts etcd before it is configured, \
             or a restore without flags, leaves a cluster of one member on each host. They have the same ids and different \
             keys. etcd cannot merge them: `etcdtop snapshot diff` shows the keys that you must copy.",
@@ -37,9 +33,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::PeerUrlDiffers,
-        when: "the member list has another peer URL than the settings: warning; note if the member may still be reached there",
-        source: "",
-        from: "the settings of etcd and the addresses of this host; MemberList",
         meaning: "etcd reads --initial-advertise-peer-urls only if it has no data. The other members use the URL in the \
             member list. A member with a wrong one can seem healthy, but it gets no snapshot, and new members cannot reach it.",
         flap_policy: Immediate,
@@ -48,10 +41,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::UrlUnusable,
-        when: "etcd listens at an address that its host has lost, or not at its peer URL: warning; an advertised URL \
-            seems not to lead to it: note",
-        source: "",
-        from: "the settings of etcd, the addresses and the DNS of this host; MemberList",
         meaning: "Peers and many clients connect to the URLs in the member list. Open connections hide a wrong URL until \
             they break. Behind NAT or a proxy, a note can be normal.",
         flap_policy: DelayShow,
@@ -60,10 +49,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::TlsSetting,
-        when: "a certificate does not fit its key, its use, its URL or the CA file, or a file is missing: warning; note if \
-            no connection may need it; a listener without TLS beside --client-cert-auth: note",
-        source: "",
-        from: "the files that the settings of etcd name; MemberList",
         meaning: "etcd checks a certificate only for a new connection, so a cluster can work until the next restart. \
             etcdtop assumes that all members trust the same authorities.",
         flap_policy: DelayShow,
@@ -72,10 +57,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::ApiServerSetting,
-        when: "the address, the scheme or the certificates with which the API server of this host connects do not fit \
-            etcd: warning; note if another of its URLs may work",
-        source: "",
-        from: "the manifest or the process of the API server; the settings of etcd and the sockets of this host",
         meaning: "Kubernetes is down although etcd is healthy, at the latest after the next start of the API server. \
             etcdtop compares only those URLs in --etcd-servers that have an address of this host.",
         flap_policy: DelayShow,
@@ -84,10 +65,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::SettingUnused,
-        when: "etcd ignores a setting, or it has changed since the start: note; warning for the directories, and if etcd \
-            runs without any URL",
-        source: "",
-        from: "the flags and variables of the process; its unit, manifest and config file; Status; MemberList",
         meaning: "etcd reads its settings only at its start. With --config-file it ignores all other flags and variables. \
             It reports no unknown key in that file.",
         flap_policy: DelayShow,
@@ -96,10 +73,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::SettingUnfit,
-        when: "the election timeout is below 10 round trips, or the heartbeat interval below half of one; the quota is \
-            larger than the disk; two members have one name: note",
-        source: "etcd's tuning guide",
-        from: "the settings of etcd on this host; etcd_network_peer_round_trip_time_seconds; MemberList",
         meaning: "Short timers cause elections on a slow network. With a quota above the size of the disk, etcd exits \
             before it raises NOSPACE. --initial-cluster cannot list two members with one name.",
         flap_policy: DelayShow,

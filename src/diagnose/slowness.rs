@@ -16,13 +16,6 @@ use crate::poll::scrapes::{MIXIN_WINDOW, ScrapeWindow};
 
 pub(super) const RULE: Rule = Rule {
     id: RuleId::MemberSlow,
-    when: "two Status calls or more of the last 30 s took longer than 500 ms, or the only one longer than 1 s; or in \
-        that time 10 late heartbeats and slow read indexes, or 10 slow requests that are a tenth of all or come with \
-        a CPU limit or steal; or one slow request a second while clients read 10 MiB a second: warning; one \
-        burst of slow requests does not count",
-    source: "half of etcd's default election timeout, and all of it",
-    from: "the duration of Status, etcd_server_slow_apply_total, etcd_server_slow_read_indexes_total, \
-        etcd_server_heartbeat_send_failures_total",
     meaning: "The member still works, but its clients wait, and a slow leader delays every write. The finding names \
         the likely cause: a CPU limit, swap, the disk, the network, large reads, many writes, slow watchers or a busy \
         host. CPU limits and swap are visible only on the host of the member.",
@@ -33,9 +26,6 @@ pub(super) const RULE: Rule = Rule {
 
 pub(super) const LARGE_READS: Rule = Rule {
     id: RuleId::LargeReads,
-    when: "a member sends 10 MiB a second or more to its clients: note",
-    source: "",
-    from: "etcd_network_client_grpc_sent_bytes_total",
     meaning: "Large responses cost CPU, memory and network. etcd does not count the time for sending them, so \
         clients can wait although it reports no slow request.",
     flap_policy: FlapPolicy::DelayShow,

@@ -23,9 +23,6 @@ const MAX_HASH_AGE: Duration = Duration::from_secs(60);
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::AlarmCorrupt,
-        when: "a CORRUPT alarm is raised: critical, at once",
-        source: "",
-        from: "Status.errors",
         meaning: "Members have different data at the same revision. etcd refuses writes until the alarm is disarmed, \
             which does not repair the data. Find the member with different data (hash check) and replace it.",
         flap_policy: Immediate,
@@ -34,9 +31,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::AlarmNospace,
-        when: "a NOSPACE alarm is raised: critical, at once",
-        source: "",
-        from: "Status.errors",
         meaning: "The db size of a member is above its quota. Every member refuses puts until the alarm is disarmed. \
             If the db is still above the quota, the alarm returns. On Kubernetes the API server can neither delete \
             pods nor compact meanwhile, because both write a key first. So compact by hand.",
@@ -46,9 +40,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::QuotaNearlyFull,
-        when: "db size above 80% of the quota: warning; above 95%: critical; not under a NOSPACE alarm",
-        source: "95%: etcd's alert etcdDatabaseQuotaLowSpace; 80%: etcd-defrag",
-        from: "Status.dbSize; Status.dbSizeQuota (3.6), etcd_server_quota_backend_bytes before",
         meaning: "At the quota etcd raises NOSPACE and refuses puts. A compaction removes old revisions and frees \
             pages inside the file. A defragmentation then makes the file smaller. Neither removes live keys: then \
             delete keys, or raise the quota (etcd suggests at most 8 GiB). Raise it where your installation keeps its \
@@ -59,9 +50,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::QuotasDiffer,
-        when: "members have different quotas: warning",
-        source: "",
-        from: "Status.dbSizeQuota (3.6), etcd_server_quota_backend_bytes before",
         meaning: "Each member compares its db size with its own --quota-backend-bytes, and the alarm of one member \
             stops all writes. So the smallest quota counts for the cluster. etcd reads the flag at its start. \
             An upgrade that writes the settings again can revert it, one host at a time.",
@@ -71,9 +59,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::QuotaLarge,
-        when: "a quota above 8 GiB, or none (a negative --quota-backend-bytes): note",
-        source: "8 GiB: the maximum that etcd suggests, in its log at the start",
-        from: "Status.dbSizeQuota (3.6), etcd_server_quota_backend_bytes before",
         meaning: "With a larger db, everything takes longer: start, new members, snapshots, restore and \
             defragmentation. Without a quota the db grows until the disk is full, and then the member stops.",
         flap_policy: Immediate,
@@ -82,10 +67,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::QuotaSoon,
-        when: "at the growth of the last 10 min to 4 h, the db reaches its quota within 4 h, or at that of the \
-            last 20 to 60 s within 10 min: warning",
-        source: "etcd's alert etcdExcessiveDatabaseGrowth",
-        from: "Status.dbSize over time",
         meaning: "A linear forecast with one size per minute. After a defragmentation the file takes some pages \
             back, which does not count as growth. The confidence is low if the growth comes in bursts or was \
             observed for minutes only.",
@@ -95,11 +76,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::Fragmented,
-        when: "less than half of the file is in use, and the file is above 200 MiB or half of the quota: warning; more than \
-            200 MiB and a quarter of the file are free, or 5% of the quota in a nearly full db, or only a learner is fragmented: note; no finding if the \
-            finding about the quota already advises a defragmentation",
-        source: "etcd's alert etcdDatabaseHighFragmentationRatio, which ignores a file with less than 100 MiB in use",
-        from: "Status.dbSizeInUse, Status.dbSize: their largest difference within 15 min",
         meaning: "A compaction frees pages inside the file. Only a defragmentation makes the file smaller. etcd uses \
             free pages first, so a half empty file does not grow. It costs disk space, memory and time for copies. \
             etcd does not defragment learners.",
@@ -109,10 +85,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::SizesDiffer,
-        when: "the db of one member is more than twice as large as another and above 100 MiB: note; not if \
-            another finding reports the free pages of this member, and not during an operation",
-        source: "runbooks",
-        from: "Status.dbSize",
         meaning: "All members have the same data. A db that is twice as large was not defragmented.",
         flap_policy: Immediate,
         chart: Chart::Sizes(SizeThreshold::None),
@@ -120,9 +92,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::SizesContradict,
-        when: "more is in use than allocated: warning",
-        source: "",
-        from: "Status.dbSizeInUse, Status.dbSize",
         meaning: "dbSizeInUse is the file size without free pages, so it cannot be larger than dbSize.",
         flap_policy: Immediate,
         chart: Chart::Sizes(SizeThreshold::None),

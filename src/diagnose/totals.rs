@@ -16,12 +16,6 @@ use crate::model::{MemberView, Severity};
 
 pub(super) const RULES: &[Rule] = &[Rule {
     id: RuleId::PastTrouble,
-    when: "a counter of stalls or failures is high for the time since the start of etcd, or since an earlier run: \
-        note; 10 fsyncs or 20 commits above 1 s, 500 late heartbeats, 6 leader changes, or 10 snapshot transfers a \
-        day: warning, unless it is known that they came within one hour, or have ended; in a replay, events \
-        before the recording are a note",
-    source: "",
-    from: "the counters in /metrics, and their values at earlier runs",
     meaning: "etcd counts its stalls and failures since its start, but not when they happened. So etcdtop keeps the \
         counters between runs. A warning becomes a note when the trouble has been over for as long as it lasted, \
         or for a day. What restarts, moves of the leader and defragmentations usually cause does not count.",

@@ -13,9 +13,6 @@ use crate::model::{ClusterView, MemberView, Severity};
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::VersionsDiffer,
-        when: "members run different versions: warning",
-        source: "etcd's upgrade guides",
-        from: "Status.version",
         meaning: "Different versions are only for the time of a rolling upgrade or downgrade. The cluster uses the \
             features of the oldest version. Upgrade one member at a time, the leader last, and only while all voters are \
             healthy.",
@@ -25,9 +22,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::VersionKnownBad,
-        when: "a member runs a release that can corrupt data (3.5.0 to 3.5.5): warning",
-        source: "etcd's changelogs, see the table at the end",
-        from: "Status.version",
         meaning: "With this release, members can have different data after a crash. A patch release does not change \
             the data format: update one member at a time. The command upgrade-check lists the other known defects.",
         flap_policy: Immediate,
@@ -36,9 +30,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::Downgrade,
-        when: "a downgrade is enabled: warning",
-        source: "",
-        from: "Status.downgradeInfo (3.6 and later)",
         meaning: "While a downgrade is enabled, etcd keeps the cluster and its data compatible with the older \
             release, so that you can replace one member at a time. The downgrade ends when all members run the older \
             release.",

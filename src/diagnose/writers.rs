@@ -3,7 +3,7 @@
 use itertools::Itertools;
 
 use super::FlapPolicy::Immediate;
-use super::keys::{FROM_WATCH, current_sizes, current_writes, describe_share, is_resource, measured};
+use super::keys::{current_sizes, current_writes, describe_share, is_resource, measured};
 use super::space::describe_free_pages;
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::keys::{KeyGroup, KeyLevel, Summable, WriteCounts, WriteReport, WriterName, share};
@@ -14,9 +14,6 @@ use crate::model::{Severity, UntrustedText};
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::FilledByWriter,
-        when: "NOSPACE is raised, and one writer or resource has more than half of the bytes of the kept revisions: note",
-        source: "",
-        from: "a snapshot: etcdtop writers, or the sizes on the Keys screen",
         meaning: "Under NOSPACE no put succeeds, so a watch sees no writer. The revisions since the last compaction still \
             show who filled the db. That client can fill it again when the alarm is disarmed.",
         flap_policy: Immediate,
@@ -25,10 +22,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::DominantWriter,
-        when: "one writer or resource makes more than half of the writes (at least 20 a second) or of the bytes (at least \
-            100 KiB a second); leases of kubelet do not count: note",
-        source: "",
-        from: FROM_WATCH,
         meaning: "A controller in a hot loop writes the same objects again and again. etcd keeps each write until the next \
             compaction, so the db grows quickly. etcdtop names a writer only if the write itself shows it in managedFields.",
         flap_policy: Immediate,
@@ -37,9 +30,6 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::WritersFight,
-        when: "two writers each take fields of one key from another writer, at least 3 times: note",
-        source: "",
-        from: FROM_WATCH,
         meaning: "Two controllers want different values in the same field, and each undoes the write of the other. An example \
             is an autoscaler and a deployment tool that both set the replicas.",
         flap_policy: Immediate,

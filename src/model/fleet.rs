@@ -9,7 +9,6 @@ use jiff::Timestamp;
 use super::cluster::ClusterView;
 
 use super::ids::{Bytes, Revision};
-use super::member::MemberView;
 use super::units::time_between;
 use super::verdict::{NO_DATA, Verdict, VerdictKind, assess_cluster};
 

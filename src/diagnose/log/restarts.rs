@@ -18,10 +18,6 @@ use crate::model::{MemberState, Severity};
 
 pub(in crate::diagnose) const RULES: &[Rule] = &[Rule {
     id: RuleId::RestartLoop,
-    when: "three times in a row, etcd was stopped within 10 min after its start, or has crashed or was killed within an hour: \
-           warning, and critical while it is down. Up to five stops that no supervisor has counted: note",
-    source: "the kubelet, which ends a crash loop after 10 min",
-    from: "the starts and stops in the log of a member; the restart count of its pod; the log of the kernel",
     meaning: "The member looks healthy between the stops, but its clients lose their connections each time. The finding ends \
               when etcd has run three times as long as before.",
     flap_policy: Immediate,

@@ -10,10 +10,6 @@ use crate::model::{MemberView, Severity};
 
 pub(super) const RULE: Rule = Rule {
     id: RuleId::ClientLimit,
-    when: "the open streams are at --max-concurrent-streams, or at most 5% above: warning; other numbers from 80% on, or \
-        from 250 on with TLS before 3.4.20 and 3.5.5: note; three invalid writes or more: note",
-    source: "etcd#14185",
-    from: "the settings of etcd on this host; grpc_server_started_total, grpc_server_handled_total",
     meaning: "A connection without a free stream makes its requests wait. All HTTP clients share one connection inside \
         etcd, and each of their watches holds a stream. etcd reports only the sum of all connections, so the finding \
         is a guess. A write is invalid if it is too large, or has too many operations, a wrong key or no user.",

@@ -57,8 +57,6 @@ fn each_rule_is_triggered_by_a_test() {
             "no test triggers {:?}: add one below src/diagnose",
             rule.id
         );
-        for (what, text) in [("when", rule.when), ("from", rule.from), ("meaning", rule.meaning)] {
-            assert!(!text.is_empty(), "{:?}: `{what}` is empty", rule.id);
-        }
+        assert!(!rule.meaning.is_empty(), "{:?} has no meaning", rule.id);
     }
 }

@@ -1,6 +1,6 @@
 //! Generates the sections of three pages from the tables of rules and values. The dashboard shows the same texts with `e`.
 
-use etcdtop::diagnose::{FlapPolicy, RULE_GROUPS, Rule};
+use etcdtop::diagnose::{FlapPolicy, RULE_GROUPS};
 use etcdtop::glossary::GLOSSARY;
 use etcdtop::model::installation::InstallationKind;
 use etcdtop::model::known_defects::{DEFECTS, Defect};
@@ -10,8 +10,10 @@ use etcdtop::ops::table::StepKind;
 use itertools::Itertools;
 use strum::IntoEnumIterator;
 
-/// Lists every rule and the known defects of etcd, for `docs/reference/findings.md`.
+/// Lists every rule and the known defects of etcd, for `docs/reference/findings.md`. The list below each rule is written by hand.
 pub fn findings() -> String {
+    let page =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/findings.md")).unwrap();
     let mut out = String::new();
     for groups in RULE_GROUPS.chunk_by(|a, b| a.title == b.title) {
         out.push_str(&format!("\n## {}\n", groups[0].title));
@@ -22,12 +24,13 @@ pub fn findings() -> String {
                 FlapPolicy::DelayShowAndHide => " (settles slowly)",
             };
             let name = rule.id.as_str();
-            let Rule { meaning, when, .. } = rule;
-            out.push_str(&format!("\n### `{name}`{delay}\n\n{meaning}\n\n- when: {when}\n"));
-            if !rule.source.is_empty() {
-                out.push_str(&format!("- threshold: {}\n", rule.source));
-            }
-            out.push_str(&format!("- from: {}\n", rule.from));
+            let section = page.split("\n##").find(|section| section.starts_with(&format!("# `{name}`")));
+            let list = section.unwrap_or_default().lines().filter(|line| line.starts_with("- ")).join("\n");
+            assert!(
+                list.starts_with("- when: ") && list.contains("\n- from: "),
+                "findings.md needs the section ### `{name}` with the lines \"- when:\" and \"- from:\""
+            );
+            out.push_str(&format!("\n### `{name}`{delay}\n\n{}\n\n{list}\n", rule.meaning));
         }
     }
     out.push_str(
