@@ -26,7 +26,9 @@ impl<'a> PlanBuilder<'a> {
     /// A member whose quota is smaller than that of the others is soon full again.
     fn small_quota_check(&mut self) {
         for (m, size, quota) in self.sizes(MemberView::db_size) {
-            if let Some(advice) = self.input.view.advise_larger_quota(size).filter(|_| size >= quota) {
+            if size >= quota
+                && let Some(advice) = self.input.view.advise_larger_quota(size)
+            {
                 let label = m.label();
                 self.warn(format!(
                     "the quota of {label} is {quota}, so its db will soon be full again. Instead of this recovery, {advice}; then disarm the alarm"

@@ -28,19 +28,15 @@ impl ManualRecovery {
         let mut checks = RestoreChecks::default();
         checks.block(format!("etcdtop does not replace the data of {}", row.name), self.manual);
         let evidence = self.collect_evidence().await;
-        let notes = match &evidence {
-            Some(evidence) => self.describe_repairs(evidence),
-            None => {
-                let next = if row.can_inspect_host {
-                    "Only the host of a member shows its copies of the data. On each of these hosts, run: sudo etcdtop diagnose".into()
-                } else {
-                    format!("To check the cluster, run: {}", self.connection.etcdtop("diagnose"))
-                };
-                vec![
-                    "etcdtop has not checked the cluster: it may work, and need no such repair.".into(),
-                    next,
-                ]
-            }
+        let notes = if let Some(evidence) = &evidence {
+            self.describe_repairs(evidence)
+        } else {
+            let next = if row.can_inspect_host {
+                "Only the host of a member shows its copies of the data. On each of these hosts, run: sudo etcdtop diagnose".into()
+            } else {
+                format!("To check the cluster, run: {}", self.connection.etcdtop("diagnose"))
+            };
+            vec!["etcdtop has not checked the cluster: it may work, and need no such repair.".into(), next]
         };
         let member = evidence.map(|evidence| evidence.own.name.raw().to_owned()).unwrap_or_default();
         let data_dir = self.installation.data_dir.as_deref().or(row.data_dir.map(Path::new));
