@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::etcd::EtcdError;
-use crate::model::next_step::NextStep;
+use crate::model::next_step::{NextStep, Reader};
 use crate::model::text::shell_quoted;
 use crate::model::units::{percent, thousands};
 use crate::model::{Bytes, ClusterView, MemberView};
@@ -125,10 +125,11 @@ impl<'a> PlanBuilder<'a> {
         }
         // The kept revisions may be old ones too.
         let command = if keep > 0 { recovery_command(&self.input.view) } else { None };
-        let advice = advise_on_full_quota(
+        let next = advise_on_full_quota(
             &self.input.view,
             command.map(|command| NextStep::shell("keep no old revision", command)),
         );
+        let advice = next.print(Reader::Shell, &self.input.view.connection);
         let reason = match keep {
             0 => "there are no old revisions".into(),
             _ => format!("the plan keeps all revisions (up to {})", thousands(keep)),
@@ -136,7 +137,7 @@ impl<'a> PlanBuilder<'a> {
         if may_be_in_use_stale(m) {
             self.warn(format!("{line}. That value may be from before the last compaction, so the defragmentation may free enough. If not: {advice}"));
         } else if is_full {
-            self.block(format!("{line}, and {reason}, so it would free nothing"), advice);
+            self.block(format!("{line}, and {reason}, so it would free nothing"), next);
         } else {
             self.warn(format!("the db will soon be full again: {line}, and {reason}; {advice}"));
         }
@@ -214,7 +215,7 @@ mod tests {
         assert_eq!((alarms, disarm.blocking_checks().count()), (vec!["disarm CORRUPT of m1"], 0));
         assert!(disarm.skipped.iter().any(|s| s.starts_with("NOSPACE")), "{:?}", disarm.skipped);
         let refused = plan_for(&RECOVER, &both);
-        assert!(refused.blocking_checks().any(|b| b.contains("then disarm CORRUPT")), "{:?}", refused.checks);
+        assert!(refused.blocking_checks().any(|b| b.contains("; disarm CORRUPT")), "{:?}", refused.checks);
         assert_eq!(
             plan_for(&RECOVER, &with_alarms(healthy(3), &[AlarmKind::NoSpace])).blocking_checks().next(),
             None
@@ -322,7 +323,9 @@ mod tests {
             view.members[0].metrics_mut().compactions = compactions;
             let plan = plan_for(&RECOVER, &view);
             assert_eq!(plan.blocking_checks().count(), blocks, "{compactions:?}");
-            assert!(plan.checks.iter().any(|check| check.line.contains("run: etcdtop recover nospace.")));
+            assert!(
+                plan.checks.iter().any(|check| check.line.contains("revision: etcdtop recover nospace;"))
+            );
         }
     }
 

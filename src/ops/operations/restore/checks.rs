@@ -266,7 +266,8 @@ impl RestoreChecks {
                 );
             } else if !is_named && !is_certain && data.member().join("snap").exists() && !used.exists() {
                 let default = format!("use --wal-dir={} if etcd has no such setting", quoted_path(&used));
-                self.block("the old data has no WAL, so etcd may run with --wal-dir, and would start with its old WAL", NextStep::from("name that directory with --wal-dir").then(default));
+                let reason = "the old data has no WAL, so etcd may run with --wal-dir, and would start with its old WAL";
+                self.block(reason, NextStep::from("name that directory with --wal-dir").then(default));
             }
         } else if used.starts_with(data.member()) {
             self.block(
