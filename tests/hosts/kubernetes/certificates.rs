@@ -17,17 +17,20 @@ kubernetesVersion: $(kubeadm version -o short)
 END
          kubeadm init phase certs all --config kubeadm.yaml
          kubeadm init phase etcd local --config kubeadm.yaml
+         cp /etc/kubernetes/pki/etcd/peer.* /root/
          etcd $(sed -n 's/^ *- --/--/p' /etc/kubernetes/manifests/etcd.yaml) </dev/null >/var/log/etcd.log 2>&1 &",
     );
     for (name, url) in [("server", "https://10.77.0.1:2379"), ("peer", "https://10.77.0.1:2380")] {
         let handshake = format!(
             "cd /etc/kubernetes/pki/etcd
-             curl -sSf --cacert ca.crt --cert healthcheck-client.crt --key healthcheck-client.key {url}/version"
+             curl -sSf --http1.1 --cacert ca.crt --cert /root/peer.crt --key /root/peer.key {url}/version"
         );
         wait_for("etcd", || host.try_run(&handshake).into_result());
         host.run(&format!(
             "cd /etc/kubernetes/pki/etcd
-             OPENSSL_CONF=/dev/null openssl x509 -in {name}.crt -CA ca.crt -CAkey ca.key -days -1 -out expired
+             export OPENSSL_CONF=/dev/null
+             openssl x509 -x509toreq -in {name}.crt -key {name}.key -copy_extensions copy |
+               openssl x509 -req -CA ca.crt -CAkey ca.key -copy_extensions copy -days -1 -out expired
              mv expired {name}.crt"
         ));
         host.try_run(&handshake).expect_text("expired");
