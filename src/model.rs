@@ -3,6 +3,7 @@
 pub(crate) mod cluster;
 pub(crate) mod cluster_change;
 pub mod coach;
+pub mod copy_table;
 pub mod cpu;
 pub mod diagram;
 pub(crate) mod endpoint;

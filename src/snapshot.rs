@@ -1,6 +1,7 @@
 //! Reads snapshot files without etcd: status, verification, contents, and the snapshot directory with its retention. It
 //! uses a fixed amount of memory, and a few bytes for each distinct key.
 
+mod archive;
 mod bbolt;
 mod changes;
 mod compression;
@@ -36,11 +37,12 @@ mod verify;
 mod wal;
 
 pub use crate::model::text::hex;
+pub use archive::Archive;
 pub use changes::{StoredChange, ValueReader, visit_changes};
 pub use compression::is_compressed;
 pub use damage::{Damage, IntegrityCheck, SnapshotError};
 pub use directory::{
-    DirectoryListing, FileStamp, SavedSnapshot, last_drill, list, newest, read_snapshot,
+    DirectoryListing, FileStamp, SavedSnapshot, last_drill, list, newest, read_snapshot, regular_files,
     warn_of_lower_revision,
 };
 pub use file::{Snapshot, TRAILER_SIZE, unpacked_size};
@@ -56,7 +58,7 @@ pub use inspect::{KeyStats, PrefixStats, SnapshotContents, inspect};
 pub use key_groups::{diff, inspect_groups, visit_history};
 pub use leaf_summaries::{LeafScanner, LeafSummaries};
 pub use lookup::{applied_index, compact_revision, needed_release};
-pub use members::stored_members;
+pub use members::{members_in_raft_snapshot, stored_members};
 pub use metadata::{
     MetadataMember, SnapshotMetadata, Verification, check_trailer_and_metadata, cluster_in_name,
 };

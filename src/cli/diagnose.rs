@@ -32,6 +32,7 @@ use crate::dashboard::state::Keymap;
 use crate::diagnose::{self, DiagnosisInput, Finding};
 use crate::etcd::ConnectionOptions;
 use crate::keys::{KeyReader, estimate_sizes};
+use crate::model::copy_table::{CopyRow, format_copies};
 use crate::model::hashes::HashCheck;
 use crate::model::installation::InstallationKind;
 use crate::model::member::join_labels;
@@ -105,6 +106,7 @@ pub(super) struct FindingJson<'a> {
     /// The command for the next step, with the connection flags of this run.
     command: Option<String>,
     steps: Vec<InstructionJson<'a>>,
+    copies: &'a [CopyRow],
 }
 
 #[derive(Serialize)]
@@ -354,11 +356,14 @@ impl<'k> Diagnosis<'k> {
 
 fn format_findings(view: &ClusterView, findings: &[Finding], keys: &Keymap, explain: bool) -> String {
     let mut out = String::new();
+    let mut has_table = false;
     let mut printed_clues = BTreeSet::new();
     for f in findings {
         out.push_str(&format!("\n{:<8}  {}\n", f.severity.as_str(), f.line));
-        if !f.copies.is_empty() {
-            out += &format!("\n{}\n\n", f.copies.join("\n"));
+        // All repairs of a host have the same table.
+        if !f.next.copies().is_empty() && !has_table {
+            has_table = true;
+            out += &format!("\n{}\n\n", format_copies(f.next.copies(), explain).join("\n"));
         }
         out += &format_steps(view, &f.next, keys);
         // Problems without a known cause often have the same clues.
@@ -401,6 +406,7 @@ impl<'a> FindingJson<'a> {
             explains: f.merged.iter().skip(1).map(|effect| effect.key.rule.as_str()).collect(),
             clues: &f.clues,
             meaning: f.meaning,
+            copies: f.next.copies(),
             next: f.next.to_string(),
             key: keys.of_step(&f.next),
             command: f.next.command(&view.connection),

@@ -64,8 +64,6 @@ pub struct Finding {
     pub severity: Severity,
     /// The problem with its values, in one line.
     pub line: String,
-    /// The lines of a table with the known copies of the data. Empty unless the repair can lose data.
-    pub copies: Vec<String>,
     pub next: NextStep,
     pub chart: Chart,
     /// Values and thresholds, one line each.
@@ -102,7 +100,6 @@ impl Finding {
             key,
             severity,
             line,
-            copies: Vec::new(),
             next,
             chart: Chart::None,
             evidence: Vec::new(),

@@ -9,7 +9,7 @@ use super::finding::MemberKey;
 use super::peer_ports::{has_certificate_cause, has_unknown_name};
 use super::repair::{
     ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise, check_new_cluster,
-    choose_repair, describe_cause, repair_evidence, started_members,
+    choose_repair, copy_first, describe_cause, repair_evidence, started_members,
 };
 use super::start_advice::{
     DIAGNOSE_AGAIN, ask_other_hosts, describe_denied_file, describe_unmounted_file, fit_to_host,
@@ -64,6 +64,11 @@ fn member_down(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         return;
     };
     let row = input.view.row_of(etcd);
+    // The repair of any cause ends with a start.
+    let next = match choose(input) {
+        Some((evidence, choice)) => copy_first(&evidence, &choice.repair, next),
+        None => next,
+    };
     let f = found.add(Severity::Critical, row.and_then(|m| m.id), format!("{} {text}", etcd.name), next);
     f.members = vec![row.map_or_else(|| MemberKey::Label(etcd.name.to_string()), MemberKey::of)];
     f.evidence.extend(row.map(MemberView::state_with_detail));
@@ -96,7 +101,7 @@ fn find_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
     // Files that the user has named have no row.
     let state = input.view.row_of(etcd).map(|m| m.state);
     if state.is_some_and(|state| !state.has_problem() || state.is_healthy()) {
-        return None;
+        return blockage(etcd);
     }
     let is_down = !state.is_some_and(MemberState::is_responding);
     let cause = if is_down {
@@ -108,7 +113,7 @@ fn find_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
             .or_else(|| exit_cause(input, etcd))
             .or_else(|| oom_kill(input, etcd))
     } else {
-        displacement(input, etcd)
+        blockage(etcd).or_else(|| displacement(input, etcd))
     };
     if cause.is_some() {
         return cause;

@@ -4,7 +4,7 @@ use itertools::Itertools;
 
 use super::FlapPolicy::Immediate;
 use super::repair::{
-    Repair, TWO_CLUSTERS, advise, advise_remote_restore, advise_restore_of, choose_repair, host_of,
+    Repair, advise, advise_on_two_clusters, advise_remote_restore, advise_restore_of, choose_repair, host_of,
     old_members, repair_evidence,
 };
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
@@ -103,6 +103,10 @@ fn waits_for_restore(view: &ClusterView, m: &MemberView) -> bool {
 
 fn changed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let Some(change) = &input.view.change else { return };
+    // The responses come from another etcd.
+    if input.view.holder().is_some_and(|holder| holder.port.is_some()) {
+        return;
+    }
     // The old data may be back, or the user may have added members to the new cluster.
     let is_still_empty = change.is_emptied() && input.view.revision < Some(change.before.revision);
     let repair = repair_evidence(input.view).map(|evidence| (choose_repair(&evidence), evidence));
@@ -204,6 +208,13 @@ fn separate(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let ours = format!("{} at revision {our_revision}", join_labels(view.responding()));
     for m in view.members.iter().filter(|_| !is_left_behind(view)) {
         let Some(other) = m.separate else { continue };
+        if view
+            .local_etcd
+            .as_deref()
+            .is_some_and(|etcd| etcd.holder.is_some() && view.row_of(etcd) == Some(m))
+        {
+            continue;
+        }
         let name = m.label();
         let revision = format_revision(other.revision);
         let stop = format!("stop etcd on {}", host_of(m).map_or_else(|| m.label(), |host| host.to_string()));
@@ -221,7 +232,7 @@ fn separate(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             }
             (false, None) => (
                 format!("two clusters accept writes: {name} at revision {revision}, and {ours}"),
-                TWO_CLUSTERS.into(),
+                advise_on_two_clusters(),
             ),
             (false, Some(_)) => (
                 format!("{name} is a separate cluster at revision {revision}, without {ours}"),
@@ -247,7 +258,10 @@ fn old_cluster(evidence: &RepairEvidence, ours: &str, found: &mut FindingCollect
         let common = common.map(|copy| {
             format!("this host left the old cluster at revision {}", format_revision(copy.revision))
         });
-        found.add(Severity::Critical, None, line, TWO_CLUSTERS).evidence.extend(common);
+        found
+            .add(Severity::Critical, None, line, advise(evidence, &choose_repair(evidence)))
+            .evidence
+            .extend(common);
     } else if evidence.own.is_restored() && !old.is_empty() {
         let line = format!("etcd on {old} runs with the data from before the restore");
         let next = NextStep::from(format!("stop etcd on {old} before the old cluster has a quorum"))

@@ -195,7 +195,8 @@ fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         return;
     }
     let responding = join_labels(input.view.responding().filter(|m| m.is_voter()));
-    let line = format!("quorum lost: {outage}");
+    let cut_off = input.view.describe_cut_off();
+    let line = cut_off.clone().unwrap_or_else(|| format!("quorum lost: {outage}"));
     if responding.is_empty() {
         let next = "start the voters: without a quorum no learner can be promoted";
         found.add(Severity::Critical, None, line, next);
@@ -206,10 +207,14 @@ fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let next = if input.backup_revision.is_some() && input.backup_revision == input.view.revision {
         repair.into()
     } else {
-        NextStep::with_action(
-            format!("save a snapshot now: it needs no quorum; then {repair}"),
-            Action::SaveSnapshot,
-        )
+        NextStep::with_action("save a snapshot now: it needs no quorum", Action::SaveSnapshot).then(repair)
+    };
+    let next = match cut_off {
+        Some(_) => NextStep::shell("check whether the cluster works", "etcdtop diagnose")
+            .on("another member's host")
+            .then(format!("if it does, repair only the network of {responding}"))
+            .then(next.only_if("if not")),
+        None => next,
     };
     let f = found.add(Severity::Critical, None, line, next);
     f.members = unhealthy(input.view);

@@ -91,7 +91,7 @@ fn advise_from_afar(view: &ClusterView, has_wrong_url: bool) -> Option<NextStep>
     let installation = view.installation();
     match (installation.manual(Procedure::RecoverQuorum), view.describe_newest_member()) {
         (Some(manual), Some(newest)) if !installation.row().can_inspect_host => {
-            Some(format!("{condition}, make a new cluster: {newest}. {manual}").into())
+            Some(NextStep::from(newest).then(format!("{condition}, make a new cluster")).then(manual))
         }
         _ => Some(installation.new_cluster_step(condition, place)),
     }

@@ -5,7 +5,7 @@
 
 mod advice;
 mod choice;
-mod peer_checks;
+mod copies;
 mod request;
 mod sides;
 mod stop_order;
@@ -13,8 +13,9 @@ mod stop_order;
 mod tests;
 
 pub(super) use advice::{REMOVE_FORCE_FLAG, describe_cause};
-pub use advice::{TWO_CLUSTERS, advise, alternatives, describe_losses};
-pub use choice::{Repair, RepairChoice, choose_repair, losses};
+pub use advice::{advise, advise_on_two_clusters, alternatives};
+pub use choice::{Repair, RepairChoice, choose_repair};
+pub use copies::{copy_first, list_copies, needs_private_copy};
 pub use request::{ClusterRequest, Objection, ObjectionKind, check_new_cluster};
 pub(super) use sides::{old_members, started_members};
 
@@ -31,7 +32,7 @@ use crate::model::{ClusterView, Endpoint, MemberView, UntrustedText};
 pub fn repair_evidence(view: &ClusterView) -> Option<RepairEvidence> {
     let etcd = view.local_etcd.as_deref()?;
     let mut evidence = etcd.repair.clone()?;
-    evidence.merge_view(view, view.row_of(etcd));
+    evidence.merge_view(view, etcd);
     Some(evidence)
 }
 
@@ -43,8 +44,9 @@ pub(super) fn advise_remote_restore(input: &DiagnosisInput<'_>) -> NextStep {
         && (input.backup_file.is_some() || !installation.row().can_inspect_host)
     {
         let file = input.backup_file.map(|file| format!(", {}", quoted_path(file))).unwrap_or_default();
-        return format!("restore the last good snapshot{file}. {manual}").into();
+        return NextStep::from(format!("restore the last good snapshot{file}")).then(manual);
     }
+    let compare = copies::diagnose_on("the host of a member", "compare the copies of the data");
     match input.backup_file {
         file if !installation.row().can_inspect_host => NextStep::new(
             "get the steps to restore the last good snapshot",
@@ -53,26 +55,23 @@ pub(super) fn advise_remote_restore(input: &DiagnosisInput<'_>) -> NextStep {
                 file.map_or_else(|| "FILE".into(), quoted_path)
             )),
         ),
-        Some(file) => NextStep::new(
-            "restore the last good snapshot: copy it to the host of a member, and read the plan there",
+        Some(file) => compare.then(NextStep::new(
+            "if it finds no newer data, copy the last good snapshot there, and read the plan",
             Means::Offline(format!("snapshot restore --dry-run {}", quoted_path(file))),
-        ),
-        None => "run etcdtop diagnose on the host of a member: it compares the copies of the data".into(),
+        )),
+        None => compare,
     }
 }
 
 /// `etcd` has been restored, and the member `name` must get the same snapshot.
 pub(super) fn advise_restore_of(etcd: &LocalEtcd, name: &UntrustedText) -> NextStep {
     let Some(restore) = &etcd.restore else { return "restore the same snapshot".into() };
-    let stop = if etcd.installation.is_active_static_pod() { "" } else { ", stop etcd" };
-    match restore.other_members.iter().find(|(member, _)| member == name) {
-        Some((_, arguments)) => NextStep::new(
-            format!("on the host of {name}, get a copy of the snapshot{stop}, and restore it"),
-            Means::Offline(arguments.to_string()),
-        ),
-        None => format!("on the host of {name}, restore the same snapshot with --restore-id={}", restore.id)
-            .into(),
-    }
+    let stop = if etcd.installation.is_active_static_pod() { "" } else { ", and stop etcd" };
+    let restore = match restore.other_members.iter().find(|(member, _)| member == name) {
+        Some((_, arguments)) => NextStep::new("restore it", Means::Offline(arguments.to_string())),
+        None => format!("restore it with --restore-id={}", restore.id).into(),
+    };
+    restore.after(format!("get a copy of the same snapshot{stop}")).on(name)
 }
 
 /// The advertised URLs come first, because the endpoint may be a tunnel. A loopback address comes last.

@@ -26,22 +26,22 @@ const MAX_VALUE: usize = 60;
 
 impl Connection {
     /// Returns whether the history of this member contradicts a write. The member must have reached the revision of that write.
+    /// The result is `None` if a compaction has removed the proof.
     pub(crate) async fn contradicts_write(
         &self,
         write: &WriteSample,
         limit: Duration,
-    ) -> Result<bool, EtcdError> {
+    ) -> Result<Option<bool>, EtcdError> {
         let reader = PastReader { connection: self, key: &write.key, limit };
         let found = match reader.read(write.revision.0).await {
-            Ok(None) => return Ok(write.put.is_some()),
+            Ok(None) => return Ok(Some(write.put.is_some())),
             Err(error) if error.is_compacted() => reader.read(0).await?,
             other => other?,
         };
-        Ok(found.is_some_and(|kv| {
-            let put = Some(PutSample::new(Revision(kv.create_revision()), kv.value()));
-            let revision = Revision(kv.mod_revision());
-            write.contradicts(&WriteSample { key: kv.key().into(), revision, put })
-        }))
+        let Some(kv) = found else { return Ok(None) };
+        let put = Some(PutSample::new(Revision(kv.create_revision()), kv.value()));
+        let theirs = WriteSample { key: kv.key().into(), revision: Revision(kv.mod_revision()), put };
+        Ok(if theirs == *write { Some(false) } else { write.contradicts(&theirs).then_some(true) })
     }
 
     /// `limit` applies to each call.

@@ -6,15 +6,19 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::data_files::DataReader;
-use super::files::modified_at;
+use super::data_dir::resolve;
+use super::data_files::{DataReader, FileContents};
+use super::files::{entries, modified_at};
 use crate::model::cluster_change::ClusterRecord;
-use crate::model::repair::{CopyKind, DataCopy, OwnMember, RepairEvidence};
-use crate::model::{ClusterId, Revision};
+use crate::model::repair::{CopyKind, DataCopy, OwnMember, RepairEvidence, UnreadCopy};
+use crate::model::{Bytes, ClusterId, Revision};
 use crate::snapshot::{
-    HistoryComparison, SavedSnapshot, Snapshot, compare_history, is_compressed, list, newest_revision,
-    read_wal_ids, stored_members,
+    HistoryComparison, SavedSnapshot, Snapshot, check_directory, compare_history, is_compressed,
+    is_in_memory, list, newest_revision, read_wal_ids, regular_files, stored_members, unpacked_size,
 };
+
+/// Unpacking this many bytes takes a few seconds.
+pub(super) const MAX_UNPACKED_SIZE: u64 = 512 << 20;
 
 /// The cluster to which a copy is compared.
 pub(super) struct ClusterIdentity<'a> {
@@ -22,26 +26,67 @@ pub(super) struct ClusterIdentity<'a> {
     pub(super) db: Option<&'a Snapshot>,
     pub(super) own: &'a OwnMember,
     pub(super) remembered: Option<&'a ClusterRecord>,
+    /// Compressed snapshots are read up to this sum of bytes.
+    pub(super) max_unpacked_size: u64,
+}
+
+/// The files that [`ClusterIdentity::find_copies`] has found. The newest of each list is first.
+#[derive(Default)]
+pub(super) struct FoundCopies {
+    /// Snapshots from after a change that was not accepted are last.
+    pub(super) usable: Vec<DataCopy>,
+    pub(super) damaged: Vec<DataCopy>,
+    pub(super) unread: Vec<UnreadCopy>,
 }
 
 impl ClusterIdentity<'_> {
-    /// Returns the newest file first, and snapshots from after a change that was not accepted last.
     /// `replaced` are the db files that restores have moved aside, and `unused` are other db files.
     pub(super) fn find_copies(
         &self,
         snapshot_directories: &[PathBuf],
         replaced: &[PathBuf],
         unused: &[PathBuf],
-    ) -> Vec<DataCopy> {
-        let directories = snapshot_directories.iter().unique_by(|path| path.canonicalize().ok());
-        let saved = directories.filter_map(|path| list(path).ok()).flat_map(|l| l.snapshots).collect_vec();
-        let mut copies = saved.iter().filter_map(|saved| self.snapshot_copy(saved)).collect_vec();
-        copies.extend(replaced.iter().filter_map(|db| read_old_data(db)));
-        copies.extend(unused.iter().filter_map(|db| self.database_copy(db)));
-        copies.retain(|copy| copy.revision.0 > 1);
+        reader: &mut DataReader,
+    ) -> FoundCopies {
+        let mut found = FoundCopies::default();
+        let (mut saved, mut unread) = (Vec::new(), Vec::new());
+        for directory in snapshot_directories.iter().unique_by(|path| resolve(path)) {
+            let (Ok(listing), Ok(files)) = (list(directory), regular_files(directory)) else {
+                unread.push(directory.clone());
+                continue;
+            };
+            let others = files
+                .into_iter()
+                .map(|(path, _)| path)
+                .filter(|path| listing.snapshots.iter().all(|s| s.path != *path));
+            unread.extend(others.filter(|path| reader.read_archive(path).is_some()));
+            saved.extend(listing.snapshots);
+        }
+        saved.sort_by_key(|snapshot| Reverse(snapshot.taken_at));
+        let mut unpacked = 0_u64;
+        for snapshot in &saved {
+            let mut contents = None;
+            if snapshot.metadata.is_none() {
+                let size = unpacked_size(&snapshot.path).unwrap_or_default().0;
+                if size <= self.max_unpacked_size - unpacked {
+                    unpacked += size;
+                    contents = reader.read_contents(&snapshot.path);
+                }
+                if contents.is_none() {
+                    unread.push(snapshot.path.clone());
+                }
+            }
+            let list = if snapshot.is_damaged { &mut found.damaged } else { &mut found.usable };
+            list.extend(self.snapshot_copy(snapshot, contents));
+        }
+        found.usable.extend(replaced.iter().filter_map(|db| read_old_data(db)));
+        found.usable.extend(unused.iter().filter_map(|db| self.database_copy(db)));
+        found.usable.retain(|copy| copy.revision.0 > 1);
         let doubtful = saved.iter().filter(|s| !self.is_accepted(s)).map(|s| &s.path).collect_vec();
-        copies.sort_by_key(|copy| (doubtful.contains(&&copy.path), Reverse(copy.written_at)));
-        copies
+        found.usable.sort_by_key(|copy| (doubtful.contains(&&copy.path), Reverse(copy.written_at)));
+        found.unread.extend(unread.into_iter().filter_map(|path| unread_copy(path, reader)));
+        found.unread.sort_by_key(|copy| Reverse(copy.written_at));
+        found
     }
 
     /// The remembered time stands still until the user accepts a change.
@@ -74,11 +119,8 @@ impl ClusterIdentity<'_> {
         !is_of_earlier_history && !matches!(comparison, Some(HistoryComparison::DiffersAt(_)))
     }
 
-    /// Returns `None` for a snapshot that is damaged, or whose cluster never had this host.
-    fn snapshot_copy(&self, saved: &SavedSnapshot) -> Option<DataCopy> {
-        if saved.is_damaged {
-            return None;
-        }
+    /// Returns `None` for a snapshot whose cluster never had this host. A file without metadata needs `contents`.
+    fn snapshot_copy(&self, saved: &SavedSnapshot, contents: Option<FileContents>) -> Option<DataCopy> {
         // Unpacking takes as long as reading the whole file.
         let file = if is_compressed(&saved.path) { None } else { Snapshot::open(&saved.path).ok() };
         let is_own_url = |url: &str| self.own.peer_urls.iter().any(|own| own.raw() == url);
@@ -89,11 +131,17 @@ impl ClusterIdentity<'_> {
             let has_id = self.cluster_id.map(|id| metadata.cluster_id == Some(id));
             (metadata.revision, has_id, own.is_some(), kind)
         } else {
-            let file = file.as_ref().filter(|file| file.trailer().is_some())?;
-            let members = stored_members(file).ok()?;
-            let has_id = self.own.id.map(|id| members.iter().any(|m| m.id == id));
+            let FileContents { revision, members, has_trailer } = contents?;
+            let remembered = self.remembered.iter().flat_map(|cluster| &cluster.members);
+            let ids = remembered.map(|(id, _)| *id).chain(self.own.id).collect_vec();
+            let has_id = members.iter().any(|m| ids.contains(&m.id));
             let has_url = members.iter().any(|m| m.has_peer_url(&self.own.peer_urls));
-            (newest_revision(file).ok()?, has_id, has_url, CopyKind::Snapshot)
+            (
+                revision,
+                Some(has_id),
+                has_url,
+                if has_trailer { CopyKind::Snapshot } else { CopyKind::OldData },
+            )
         };
         let is_current = self.is_accepted(saved)
             && has_ids == Some(true)
@@ -104,8 +152,35 @@ impl ClusterIdentity<'_> {
             revision,
             kind,
             is_current,
+            is_verified: saved.warning().is_none(),
         })
     }
+}
+
+/// Returns `None` if the user has unpacked the file with the printed command.
+fn unread_copy(path: PathBuf, reader: &mut DataReader) -> Option<UnreadCopy> {
+    let written_at = modified_at(&path);
+    let Some(archive) = reader.read_archive(&path) else {
+        let reason = if written_at.is_some() { "not readable" } else { "missing, or not mounted" };
+        return Some(UnreadCopy { path, written_at, reason: reason.into(), unpack_command: None });
+    };
+    if modified_at(Path::new(&format!("{}.db", path.display()))) == written_at {
+        return None;
+    }
+    Some(UnreadCopy { path, written_at, reason: archive.description, unpack_command: archive.unpack_command })
+}
+
+/// Returns the first of `candidates` that is on a disk with space for the files in `sources`.
+pub(super) fn directory_with_space(
+    sources: &[&Path],
+    mut candidates: impl Iterator<Item = PathBuf>,
+) -> Option<PathBuf> {
+    let files = sources.iter().flat_map(|path| entries(path)).filter_map(|file| file.metadata().ok());
+    let size = Bytes(files.map(|stat| stat.len()).fold(0, u64::saturating_add));
+    candidates.find(|path| {
+        let space = check_directory(path).and_then(|space| space.check(path, size, "the copy"));
+        path.is_dir() && space.is_ok() && !is_in_memory(path)
+    })
 }
 
 fn read_old_data(db: &Path) -> Option<DataCopy> {
@@ -115,6 +190,7 @@ fn read_old_data(db: &Path) -> Option<DataCopy> {
         written_at: modified_at(db)?,
         kind: CopyKind::OldData,
         is_current: false,
+        is_verified: false,
     })
 }
 
@@ -127,11 +203,16 @@ pub(super) fn remove_damaged_copies(
     while let Some(best) = evidence.best_copy() {
         let is_needed = own_revision.is_none_or(|own| best.is_current && best.revision > own);
         // Unpacking can take minutes.
-        if !is_needed || is_compressed(&best.path) || !reader.is_damaged(&best.path) {
+        if !is_needed || unpacked_size(&best.path).is_some_and(|size| size.0 > MAX_UNPACKED_SIZE) {
             return;
         }
-        let damaged = best.clone();
-        evidence.copies.retain(|copy| *copy != damaged);
-        evidence.damaged_copies.push(damaged);
+        let Some(at) = evidence.copies.iter().position(|copy| copy == best) else { return };
+        match reader.read_db(&best.path) {
+            Err(Some(_)) => evidence.damaged_copies.push(evidence.copies.remove(at)),
+            reading => {
+                evidence.copies[at].is_verified = reading.is_ok();
+                return;
+            }
+        }
     }
 }

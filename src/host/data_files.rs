@@ -7,10 +7,12 @@ use std::time::SystemTime;
 use itertools::Itertools;
 
 use super::files::{entries, has_extension};
-use crate::model::UntrustedText;
 use crate::model::local_etcd::{DataReport, DbPosition, WalPosition};
+use crate::model::upgrade::MemberRecord;
+use crate::model::{Revision, UntrustedText};
 use crate::snapshot::{
-    IntegrityCheck, Snapshot, SnapshotError, VerifyDepth, WalError, applied_index, read_wal, verify_file,
+    Archive, IntegrityCheck, Snapshot, SnapshotError, VerifyDepth, WalError, applied_index, newest_revision,
+    read_wal, stored_members, verify_file,
 };
 
 /// Each file has its path, its size and the time of its last change.
@@ -24,15 +26,32 @@ type Cache<T> = Option<(FileStates, Reading<T>)>;
 pub struct DataReader {
     wal: BTreeMap<PathBuf, Cache<WalPosition>>,
     db: BTreeMap<PathBuf, Cache<DbPosition>>,
+    archives: BTreeMap<PathBuf, Cache<Archive>>,
+    contents: BTreeMap<PathBuf, Cache<FileContents>>,
+}
+
+/// What identifies a snapshot without a metadata file.
+#[derive(Clone, Debug)]
+pub(super) struct FileContents {
+    pub(super) revision: Revision,
+    pub(super) members: Vec<MemberRecord>,
+    pub(super) has_trailer: bool,
 }
 
 impl DataReader {
-    /// Returns whether a full verification finds damage in a snapshot or a db.
-    pub(super) fn is_damaged(&mut self, file: &Path) -> bool {
-        matches!(self.read_db(file), Err(Some(_)))
+    pub(super) fn read_archive(&mut self, file: &Path) -> Option<Archive> {
+        let cache = self.archives.entry(file.into()).or_default();
+        read_unchanged(cache, || vec![file.into()], || Archive::detect(file).ok_or(None)).ok()
     }
 
-    fn read_db(&mut self, file: &Path) -> Reading<DbPosition> {
+    /// Unpacks a compressed file.
+    pub(super) fn read_contents(&mut self, file: &Path) -> Option<FileContents> {
+        let cache = self.contents.entry(file.into()).or_default();
+        read_unchanged(cache, || vec![file.into()], || read_contents(file).ok_or(None)).ok()
+    }
+
+    /// Verifies every page of a snapshot or a db.
+    pub(super) fn read_db(&mut self, file: &Path) -> Reading<DbPosition> {
         read_unchanged(self.db.entry(file.into()).or_default(), || vec![file.into()], || read_db(file))
     }
 
@@ -75,6 +94,12 @@ fn read_unchanged<T: Clone>(
         return Err(None);
     }
     cache.insert((before, reading)).1.clone()
+}
+
+fn read_contents(file: &Path) -> Option<FileContents> {
+    let db = Snapshot::open(file).ok()?;
+    let (revision, members) = (newest_revision(&db).ok()?, stored_members(&db).ok()?);
+    Some(FileContents { revision, members, has_trailer: db.trailer().is_some() })
 }
 
 fn read_db(file: &Path) -> Reading<DbPosition> {

@@ -44,13 +44,25 @@ impl HostFiles {
             let failure = log.events.iter().rfind(|(_, event)| *event == LogEvent::Failed);
             failure.is_some_and(|(at, _)| process.age() > time_between(*at, Timestamp::now()) + AGE_MARGIN)
         };
-        (is_other || !is_server_name(&process.name)).then(|| Holder {
-            pid: process.pid,
-            name: process.name.as_str().into(),
-            state: state_of(process),
-            port,
-            cause,
-        })
+        (is_other || !is_server_name(&process.name)).then(|| holder(process, port, cause))
+    }
+
+    /// Returns the process at a port of `setup`, if no etcd uses the data of `setup`. Its responses say nothing about that data.
+    pub(super) fn find_other_etcd(&self, setup: &EtcdSetup, has_cluster_changed: bool) -> Option<Holder> {
+        let data = DataDir { path: self.path(setup.path("data-dir")?) };
+        if !data.database().exists() || data.is_database_open().ok()? {
+            return None;
+        }
+        // Without one of these signs, the settings may be those of a package that is not in use.
+        if !has_cluster_changed && self.log_of(setup)?.cause() != Some(Cause::PortInUse) {
+            return None;
+        }
+        let mut processes = HostProcess::find_in(&self.path("/proc"), |_| true);
+        // In a crash loop, the member itself has its peer port for a moment.
+        let own = self.process_of(setup, self.etcd_processes());
+        processes.retain(|p| Some(p) != own.as_ref());
+        let (process, port) = self.find_listener(setup, &processes)?;
+        Some(holder(process, Some(port), Cause::PortInUse))
     }
 
     fn locked_paths(&self, setup: &EtcdSetup) -> Vec<PathBuf> {
@@ -83,6 +95,10 @@ impl HostFiles {
             Some((processes.iter().find(|p| p.sockets().contains(&socket.inode))?, socket.local.port()))
         })
     }
+}
+
+fn holder(process: &HostProcess, port: Option<u16>, cause: Cause) -> Holder {
+    Holder { pid: process.pid, name: process.name.as_str().into(), state: state_of(process), port, cause }
 }
 
 /// etcd accepts no other name than `localhost` in a URL at which it listens.

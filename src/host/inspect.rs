@@ -221,6 +221,9 @@ impl HostFiles {
                 setup.container.as_ref().map_or_else(|| self.oom_kills(), Container::oom_kills)
             };
         }
+        if etcd.holder.is_none() && (row.state.is_responding() || row.separate.is_some()) {
+            etcd.holder = self.find_other_etcd(&setup, view.alarming_change().is_some());
+        }
         let Some((data, file_times)) = data.zip(file_times) else { return Some(etcd) };
         let wal = self.wal_of(&setup, &data);
         etcd.disk_free = [&data.path, &wal].into_iter().filter_map(|path| free_space(path)).min();
@@ -415,6 +418,7 @@ fn forget_old_error(
 
 /// etcd finds problems that valid files do not show.
 fn apply_exit_error(log: &LogReport, evidence: &mut RepairEvidence) {
+    evidence.own.is_running &= log.exit_error.is_none();
     let known = log.exit_error.as_ref().and_then(|error| error.known);
     let Some(remedy) = known.map(|known| known.row().remedy).filter(|remedy| remedy.needs_new_data()) else {
         return;

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
 
-use super::copies::{ClusterIdentity, remove_damaged_copies};
+use super::copies::{ClusterIdentity, MAX_UNPACKED_SIZE, directory_with_space, remove_damaged_copies};
 use super::data_dir::{DataDir, wal_files};
 use super::data_files::DataReader;
-use super::files::HostFiles;
+use super::files::{HostFiles, entries, has_extension, modified_at};
 use super::inspect::EtcdSetup;
 use super::other_data::{DirectoryStamp, has_unique_writes, renamed_databases};
 use crate::model::cluster_change::{ClusterRecord, is_emptied};
@@ -21,8 +21,8 @@ use crate::model::upgrade::MemberRecord;
 use crate::model::{ClusterId, MemberId, Revision, UntrustedText, WriteSample};
 use crate::os::files;
 use crate::snapshot::{
-    Snapshot, applied_index, is_compressed, newest_revision, read_wal_ids, restored_cluster_id,
-    sample_writes, stored_members,
+    Snapshot, applied_index, is_compressed, members_in_raft_snapshot, newest_revision, read_wal_ids,
+    restored_cluster_id, sample_writes, stored_members,
 };
 
 /// The files of one member.
@@ -44,6 +44,8 @@ pub struct RememberedState {
     pub cluster: Option<ClusterRecord>,
     /// Whether another cluster has responded since, and the user has not accepted that.
     pub has_cluster_changed: bool,
+    /// The directory `member` and the revision with which that change was noticed.
+    pub changed_data: Option<(DirectoryStamp, Revision)>,
     /// The `--data-dir` with which the member last ran.
     pub data_dir: Option<PathBuf>,
     pub member_directory: Option<DirectoryStamp>,
@@ -62,8 +64,17 @@ impl HostFiles {
         let db = Snapshot::open(&files.data.database()).ok();
         let members = db.as_ref().and_then(|db| stored_members(db).ok()).unwrap_or_default();
         let own = read_own_member(files, db.as_ref(), &members);
-        let remembered = memory.cluster.as_ref().filter(|record| is_about(record, &own));
+        let stamp = DirectoryStamp::read(&files.data.member());
+        let changed_data =
+            memory.changed_data.filter(|(changed, _)| Some(*changed) == stamp && !own.is_restored());
+        let remembered = memory
+            .cluster
+            .as_ref()
+            .filter(|record| is_about(record, &own, changed_data.map(|(_, revision)| revision)));
         let mut evidence = RepairEvidence {
+            read_at: jiff::Timestamp::now(),
+            is_member_list_unknown: members.is_empty() && remembered.is_none(),
+            revision_after_loss: remembered.and(changed_data).map(|(_, revision)| revision),
             remembered_revision: remembered.map(|record| record.revision),
             remembered_names: remembered
                 .iter()
@@ -83,7 +94,8 @@ impl HostFiles {
         let old_db = old_data.first().and_then(|path| Snapshot::open(path).ok());
         let old_members = old_db.and_then(|db| stored_members(&db).ok()).unwrap_or_default();
         let of_settings = files.setup.into_iter().flat_map(initial_members);
-        for member in memory.members.iter().cloned().chain(old_members).chain(of_settings) {
+        let of_raft = if has_list { Vec::new() } else { raft_members(files.data).unwrap_or_default() };
+        for member in memory.members.iter().cloned().chain(of_raft).chain(old_members).chain(of_settings) {
             // The memory is newer than the old data, and than `--initial-cluster`, which only counts at the first start.
             let was_member = remembered.is_none() || evidence.remembered_names.contains(&member.name);
             // The member of this host may have had another URL.
@@ -124,12 +136,21 @@ impl HostFiles {
             db: own_db,
             own: &evidence.own,
             remembered,
+            max_unpacked_size: if files.is_copy_needed { MAX_UNPACKED_SIZE } else { 0 },
         };
         let directories = self.other_member_directories(files.data, memory.data_dir.as_deref());
         let databases =
             directories.iter().map(|member| member.join("snap/db")).chain(renamed_databases(files.data));
-        evidence.copies =
-            identity.find_copies(&memory.snapshot_directories, &old_data, &databases.collect_vec());
+        let found =
+            identity.find_copies(&memory.snapshot_directories, &old_data, &databases.collect_vec(), reader);
+        (evidence.copies, evidence.damaged_copies, evidence.unread_copies) =
+            (found.usable, found.damaged, found.unread);
+        // Later runs find a copy in /var/lib, because it is next to the usual data directory.
+        let places = [self.path("/var/lib"), self.path("/var/tmp")]
+            .into_iter()
+            .chain(memory.snapshot_directories.clone());
+        evidence.own.setup.copy_directory =
+            directory_with_space(&[&files.data.member().join("snap"), files.wal], places);
         if files.is_copy_needed {
             remove_damaged_copies(&mut evidence, own_db.and_then(|db| newest_revision(db).ok()), reader);
         }
@@ -145,6 +166,11 @@ impl HostFiles {
     }
 }
 
+fn raft_members(data: &DataDir) -> Option<Vec<MemberRecord>> {
+    let snapshots = entries(&data.member().join("snap")).filter(|file| has_extension(file, "snap")).sorted();
+    snapshots.rev().find_map(|file| members_in_raft_snapshot(&files::read(file).ok()?))
+}
+
 /// Returns whether etcd has made the data from `--initial-cluster`, after an earlier run has seen other data.
 fn is_empty_start(evidence: &RepairEvidence, data: &DataDir, memory: &RememberedState) -> bool {
     let own = &evidence.own;
@@ -157,7 +183,7 @@ fn is_empty_start(evidence: &RepairEvidence, data: &DataDir, memory: &Remembered
         && own.cluster_id.is_some_and(|id| evidence.first_start_ids.contains(&id));
     own.origin == DataOrigin::Cluster
         && own.role == OwnRole::Voter
-        && is_emptied(revision, before)
+        && is_emptied(evidence.revision_after_loss.unwrap_or(revision), before)
         && (has_never_joined || is_replaced)
 }
 
@@ -223,8 +249,9 @@ fn read_unused_data(
 }
 
 /// Returns whether the memory is about the present data, or about the data that it has replaced by accident.
-fn is_about(record: &ClusterRecord, own: &OwnMember) -> bool {
-    let is_lost = own.data.revision().is_none_or(|revision| is_emptied(revision, record.revision));
+fn is_about(record: &ClusterRecord, own: &OwnMember, after_change: Option<Revision>) -> bool {
+    let is_lost =
+        after_change.or(own.data.revision()).is_none_or(|revision| is_emptied(revision, record.revision));
     own.cluster_id.is_none_or(|id| id == record.cluster_id) || is_lost && !own.is_restored()
 }
 
@@ -273,6 +300,8 @@ fn read_own_member(files: MemberFiles<'_>, db: Option<&Snapshot>, members: &[Mem
         data: if original.is_some() { data.rejected() } else { data },
         unapplied_entries: wal.map_or(0, |(wal, applied)| wal.unapplied_entries(applied)),
         is_db_absent,
+        written_at: modified_at(&files.data.database()),
+        is_running: files.data.is_database_open().unwrap_or(false),
         can_rebuild_db: files.report.is_some_and(|report| {
             (is_db_absent || report.db_damage.is_some()) && report.wal.is_some_and(|wal| wal.is_complete)
         }),
@@ -288,6 +317,7 @@ fn read_own_member(files: MemberFiles<'_>, db: Option<&Snapshot>, members: &[Mem
             has_force_new_cluster: files.setup.is_some_and(EtcdSetup::has_force_new_cluster),
             wal_dir: files.setup.and_then(|setup| setup.path("wal-dir")),
             is_default: false,
+            copy_directory: None,
             missing_wal: Some(files.data.wal()).filter(|wal| {
                 files.setup.is_some_and(|setup| setup.settings.get("wal-dir").is_none()) && !wal.exists()
             }),

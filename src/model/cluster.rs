@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster_change::ClusterChange;
 use super::endpoint::Endpoint;
+use super::holder::Holder;
 use super::ids::{Bytes, ClusterId, MemberId, RaftIndex, Revision, Term};
 use super::local_etcd::LocalEtcd;
 use super::member::{MemberState, MemberView, Quota, Role, join_labels};
@@ -168,6 +169,27 @@ impl ClusterView {
             Some(quorum) if possible < quorum => Outage::QuorumLost { responding, voters, quorum },
             _ => Outage::NoLeader { responding, voters },
         })
+    }
+
+    /// Returns a sentence if the voters without any response are enough for a quorum. They may then still accept writes.
+    pub(crate) fn describe_cut_off(&self) -> Option<String> {
+        let Some(Outage::QuorumLost { responding: 1.., quorum, .. }) = self.outage() else { return None };
+        let unseen = self.voters().filter(|m| m.state == MemberState::Unreachable || m.may_be_healthy());
+        let unseen: Vec<_> = unseen.filter(|m| !m.state.is_responding() && !m.is_in_pod()).collect();
+        if unseen.len() < quorum || self.is_from_prometheus {
+            return None;
+        }
+        let verb = if self.responding().count() == 1 { "is" } else { "are" };
+        Some(format!(
+            "{} {verb} cut off, or {} are down",
+            join_labels(self.responding()),
+            join_labels(unseen)
+        ))
+    }
+
+    /// Returns the process that keeps the etcd of this host from starting. It can be another etcd, which responds in its place.
+    pub(crate) fn holder(&self) -> Option<&Holder> {
+        self.local_etcd.as_ref()?.holder.as_ref()
     }
 
     /// Returns whether a member is being defragmented, and a quorum is possible when it responds again.

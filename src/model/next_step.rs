@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use itertools::Itertools;
 
+use super::copy_table::CopyRow;
 use super::installation::InstallationKind;
 use super::pods::PodCluster;
 use super::text::shell_quoted;
@@ -274,12 +275,15 @@ impl Instruction {
 ///
 /// [`Display`](fmt::Display) joins them in one line, without the commands that need connection flags.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NextStep(Vec<Instruction>);
+pub struct NextStep {
+    steps: Vec<Instruction>,
+    copies: Vec<CopyRow>,
+}
 
 impl NextStep {
     /// Returns one step. See [`Instruction::text`].
     pub fn new(text: impl Into<String>, means: Means) -> Self {
-        Self(vec![Instruction { host: None, text: text.into(), means }])
+        Self { steps: vec![Instruction { host: None, text: text.into(), means }], copies: Vec::new() }
     }
 
     /// Returns a step that etcdtop can do. `text` must start with what the action does, because a key is printed before it.
@@ -297,13 +301,13 @@ impl NextStep {
     /// A command of etcdtop for this host gets the connection flags. A name or a path could contain the separators, so add those
     /// afterwards, with [`Self::map_texts`].
     pub fn parse(steps: &str) -> Self {
-        Self(steps.split("; ").map(Instruction::parse).collect())
+        Self { steps: steps.split("; ").map(Instruction::parse).collect(), copies: Vec::new() }
     }
 
     /// Changes each text, and each command of another program.
     #[must_use]
     pub(crate) fn map_texts(mut self, mut change: impl FnMut(&str) -> String) -> Self {
-        for step in &mut self.0 {
+        for step in &mut self.steps {
             step.text = change(&step.text);
             if let Means::Shell(command) = &mut step.means {
                 *command = change(command);
@@ -316,7 +320,7 @@ impl NextStep {
     #[cfg(test)]
     #[track_caller]
     pub(crate) fn assert_short_steps(&self) {
-        for text in self.0.iter().map(Instruction::sentence) {
+        for text in self.steps.iter().map(Instruction::sentence) {
             assert!(text.split_whitespace().count() <= 20, "more than 20 words: {text}");
             let has_separator = ["; ", ". ", " $ "].iter().any(|separator| text.contains(separator));
             assert!(!has_separator && !text.ends_with('.'), "not one sentence: {text}");
@@ -324,13 +328,27 @@ impl NextStep {
     }
 
     pub fn steps(&self) -> &[Instruction] {
-        &self.0
+        &self.steps
+    }
+
+    /// Returns the copies of the data that the user must see first. Empty unless the steps can lose data.
+    pub fn copies(&self) -> &[CopyRow] {
+        &self.copies
+    }
+
+    #[must_use]
+    pub fn with_copies(self, copies: Vec<CopyRow>) -> Self {
+        Self { copies, ..self }
     }
 
     /// Adds steps at the end.
     #[must_use]
     pub fn then(mut self, later: impl Into<Self>) -> Self {
-        self.0.extend(later.into().0);
+        let later = later.into();
+        self.steps.extend(later.steps);
+        if self.copies.is_empty() {
+            self.copies = later.copies;
+        }
         self
     }
 
@@ -343,7 +361,7 @@ impl NextStep {
     /// Sets the host of the steps that have none.
     #[must_use]
     pub fn on(mut self, host: impl fmt::Display) -> Self {
-        for step in &mut self.0 {
+        for step in &mut self.steps {
             step.host.get_or_insert_with(|| host.to_string());
         }
         self
@@ -352,7 +370,7 @@ impl NextStep {
     /// Puts a condition such as `if it exits` before the first step, unless the condition is empty.
     #[must_use]
     pub(crate) fn only_if(mut self, condition: &str) -> Self {
-        if let Some(first) = self.0.first_mut()
+        if let Some(first) = self.steps.first_mut()
             && !condition.is_empty()
         {
             first.text = format!("{condition}, {}", first.text);
@@ -363,7 +381,7 @@ impl NextStep {
     /// Writes `flags` into the commands, for code that prints the steps and does not know the cluster.
     #[must_use]
     pub fn with_flags(mut self, flags: &ConnectionFlags) -> Self {
-        for step in &mut self.0 {
+        for step in &mut self.steps {
             step.means = step.command(flags).map_or(Means::Advice, Means::Shell);
         }
         self
@@ -371,24 +389,24 @@ impl NextStep {
 
     /// Returns the first action that has a key on the dashboard.
     pub fn action(&self) -> Option<&Action> {
-        self.0.iter().find_map(Instruction::action)
+        self.steps.iter().find_map(Instruction::action)
     }
 
     /// Returns the last command of etcdtop or etcdctl. The steps before it prepare for it.
     pub fn command(&self, flags: &ConnectionFlags) -> Option<String> {
-        let own = self.0.iter().filter(|step| !matches!(step.means, Means::Shell(_)));
+        let own = self.steps.iter().filter(|step| !matches!(step.means, Means::Shell(_)));
         own.rev().find_map(|step| step.command(flags))
     }
 
     /// Returns all steps in one line.
     pub fn print(&self, reader: Reader<'_>, flags: &ConnectionFlags) -> String {
-        self.0.iter().map(|step| step.print(reader, flags)).join("; ")
+        self.steps.iter().map(|step| step.print(reader, flags)).join("; ")
     }
 
     /// Returns the numbered steps for a shell. Each command has a line of its own.
     pub fn lines(&self, flags: &ConnectionFlags) -> Vec<String> {
         let mut lines = Vec::new();
-        for (number, step) in (1..).zip(&self.0) {
+        for (number, step) in (1..).zip(&self.steps) {
             let sentence = start_sentence(step.sentence());
             match step.command(flags) {
                 Some(command) => {
@@ -413,7 +431,7 @@ fn start_sentence(mut text: String) -> String {
 
 impl fmt::Display for NextStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let steps = self.0.iter().map(|step| match &step.means {
+        let steps = self.steps.iter().map(|step| match &step.means {
             Means::Shell(command) => format!("{} ({command})", step.sentence()),
             _ => step.sentence(),
         });

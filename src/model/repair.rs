@@ -8,23 +8,27 @@ use super::cluster::ClusterView;
 use super::cluster_change::is_emptied;
 use super::ids::{ClusterId, MemberId, Revision};
 use super::installation::Installation;
-use super::local_etcd::LocalContainer;
-use super::member::MemberView;
+use super::local_etcd::{LocalContainer, LocalEtcd};
 use super::record::WriteSample;
-use super::text::UntrustedText;
+use super::text::{UntrustedText, quoted_path};
 use super::upgrade::MemberRecord;
 
 /// Everything that the choice of a repair depends on, as one host sees it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RepairEvidence {
+    pub read_at: Timestamp,
     pub own: OwnMember,
     pub peers: Vec<Peer>,
+    /// Whether neither the db nor an earlier run names the members. The cluster may then have more than `peers`.
+    pub is_member_list_unknown: bool,
     /// The containers of members on this host.
     pub containers: Vec<LocalContainer>,
     /// Snapshots and old data directories. The newest file is first.
     pub copies: Vec<DataCopy>,
     /// The copies that a repair would choose if they were valid.
     pub damaged_copies: Vec<DataCopy>,
+    /// The newest file is first.
+    pub unread_copies: Vec<UnreadCopy>,
     /// Some writes of the newest copy of the data on this host, the newest first.
     pub writes: Vec<WriteSample>,
     pub unused_data: Option<UnusedData>,
@@ -34,6 +38,8 @@ pub struct RepairEvidence {
     pub remembered_names: Vec<UntrustedText>,
     /// Whether a run since that time has seen a lower revision or another id.
     pub has_cluster_changed: bool,
+    /// The revision at that run, if the data directory still has the data that caused the change.
+    pub revision_after_loss: Option<Revision>,
     /// The ids of the clusters that members make when they start without data: each one alone, or all of `--initial-cluster`.
     pub first_start_ids: Vec<ClusterId>,
     /// A mount point of the data directory or of the WAL whose disk is not mounted.
@@ -52,6 +58,7 @@ pub struct UnusedData {
 
 /// The member of this host.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[allow(clippy::struct_excessive_bools)] // independent facts
 pub struct OwnMember {
     /// Empty if neither the settings nor the data have it.
     pub name: UntrustedText,
@@ -61,6 +68,10 @@ pub struct OwnMember {
     pub cluster_id: Option<ClusterId>,
     pub role: OwnRole,
     pub data: OwnData,
+    /// The time of the last change of the db.
+    pub written_at: Option<Timestamp>,
+    /// `false` in a crash loop.
+    pub is_running: bool,
     /// The number of committed entries of the WAL that the db lacks, up to the last write. Without a db, those that the best copy lacks.
     pub unapplied_entries: u64,
     /// Whether the db is damaged or absent, and etcd can build it again from the WAL.
@@ -114,6 +125,16 @@ pub struct OwnSetup {
     pub missing_wal: Option<PathBuf>,
     /// Whether these are the first settings on this host, which `recover quorum` finds without a flag.
     pub is_default: bool,
+    /// A directory on a disk with space for a copy of the data.
+    pub copy_directory: Option<PathBuf>,
+}
+
+impl OwnSetup {
+    /// Returns the directory `member` and a separate WAL directory, quoted for a shell.
+    pub fn data_paths(&self) -> Vec<String> {
+        let member = self.data_dir.as_ref().map(|path| path.join("member"));
+        member.iter().chain(&self.wal_dir).map(|path| quoted_path(path)).collect()
+    }
 }
 
 /// Membership of the member of this host.
@@ -189,7 +210,8 @@ pub struct RunningEtcd {
     pub has_leader: Option<bool>,
     pub revision: Option<Revision>,
     pub members: Vec<MemberRecord>,
-    /// Whether its history contradicts [`RepairEvidence::writes`]. A lag does not count. `None` if a read has failed.
+    /// Whether its history contradicts [`RepairEvidence::writes`]. A lag does not count. `None` if a read has failed, or if a
+    /// compaction has removed the proof.
     pub has_lost_writes: Option<bool>,
     pub is_peer_port_closed: bool,
     /// Whether the connection flags of this run reach it.
@@ -205,6 +227,17 @@ pub struct DataCopy {
     pub kind: CopyKind,
     /// Whether it has the history of the present cluster. Revisions from before a restore cannot be compared with later ones.
     pub is_current: bool,
+    pub is_verified: bool,
+}
+
+/// A file or a snapshot directory whose revision is unknown. It may have the newest data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnreadCopy {
+    pub path: PathBuf,
+    pub written_at: Option<Timestamp>,
+    /// Text such as `compressed`. Safe to print.
+    pub reason: String,
+    pub unpack_command: Option<String>,
 }
 
 /// Origin of a [`DataCopy`], which decides the flags of its restore.
@@ -244,7 +277,10 @@ impl RepairEvidence {
         };
         let is_waiting = self.own.origin == DataOrigin::EmptyStart && !self.own.has_quorum;
         let is_alone = self.is_alone() && matches!(self.own.data, OwnData::Good(_));
-        is_emptied(revision, before) && (is_alone || is_waiting)
+        // New writes raise the revision again.
+        let was_emptied =
+            !self.own.has_quorum && self.revision_after_loss.is_some_and(|r| is_emptied(r, before));
+        (is_emptied(revision, before) || was_emptied) && (is_alone || is_waiting)
     }
 
     /// Returns the copy with the highest revision that has the history of the present cluster.
@@ -293,8 +329,13 @@ impl RepairEvidence {
         }
     }
 
-    /// Adds what the poller knows, which is newer than the files. `own_row` is the row of the member of this host.
-    pub fn merge_view(&mut self, view: &ClusterView, own_row: Option<&MemberView>) {
+    /// Adds what the poller knows, which is newer than the files.
+    pub fn merge_view(&mut self, view: &ClusterView, etcd: &LocalEtcd) {
+        let own_row = view.row_of(etcd);
+        // Another etcd responds at the endpoint of this member.
+        if etcd.holder.is_some() && own_row.is_some_and(|m| m.state.is_responding()) {
+            return;
+        }
         let members: Vec<_> = view.members.iter().filter_map(MemberRecord::from_view).collect();
         let is_own_cluster = self.own.cluster_id.zip(view.cluster_id).is_none_or(|(own, shown)| own == shown);
         for m in &view.members {
@@ -302,6 +343,7 @@ impl RepairEvidence {
             if own_row.is_some_and(|own| std::ptr::eq(own, m)) {
                 self.own.has_quorum = m.state.is_healthy() && !m.learner;
                 if let Some(status) = status {
+                    self.own.is_running = true;
                     self.own.id = Some(status.member_id);
                     self.own.cluster_id = Some(status.cluster_id);
                     self.own.data = OwnData::Good(status.revision);

@@ -27,7 +27,7 @@ pub enum VerdictKind {
     #[strum(to_string = "READ-ONLY (NOSPACE)")]
     ReadOnly,
     Corrupt,
-    /// Enough voters respond for a quorum, but none of them has a leader.
+    /// No responding voter has a leader, but enough voters may run for a quorum.
     #[strum(to_string = "NO LEADER")]
     NoLeader,
     /// Too few voters are healthy, so the cluster can commit nothing.
@@ -87,6 +87,9 @@ pub fn assess_cluster(view: &ClusterView, warning: Option<&str>) -> Verdict {
         let reason = "Prometheus has no current samples of this cluster".into();
         return Verdict { kind: VerdictKind::Connecting, headline: NO_DATA.into(), reason };
     }
+    if let Some(reason) = view.describe_cut_off() {
+        return Verdict::new(VerdictKind::NoLeader, reason);
+    }
     if let Some(outage) = view.outage() {
         let kind = match outage {
             Outage::Unreachable => VerdictKind::Unreachable,
@@ -106,7 +109,10 @@ pub fn assess_cluster(view: &ClusterView, warning: Option<&str>) -> Verdict {
     if !nospace.is_empty() {
         return Verdict::new(VerdictKind::ReadOnly, no_space_reason(view, &nospace));
     }
-    let mut parts = Vec::from_iter(view.alarming_change().map(ClusterChange::describe));
+    let mut parts = match view.holder() {
+        Some(holder) => vec![format!("the etcd of this host does not start: {holder}")],
+        None => Vec::from_iter(view.alarming_change().map(ClusterChange::describe)),
+    };
     parts.extend(problems(view));
     // A gRPC proxy beside the members is harmless.
     let conflicts = view.conflicts.iter().filter(|c| !matches!(c, Conflict::Proxy { .. }));

@@ -253,7 +253,7 @@ impl LocalPoller {
                 let survey = async {
                     let Some(evidence) = &mut repair else { return };
                     evidence.own.setup.installation.kind = etcd.installation.kind;
-                    evidence.merge_view(&view, view.row_of(etcd));
+                    evidence.merge_view(&view, etcd);
                     self.options.survey.ask_peers(evidence, etcd.peer_credentials.as_ref()).await;
                     if let Some(dialer) = self.dialer.as_ref().filter(|_| !evidence.own.has_quorum) {
                         compare_polled_members(evidence, &view, dialer).await;

@@ -26,6 +26,8 @@ struct Memory {
     record: ClusterRecord,
     /// The cluster has changed into this one. The change stays when new writes reach the old revision.
     changed_into: Option<ClusterRecord>,
+    /// The directory `member` with which the etcd of this host ran when the change was noticed.
+    changed_data: Option<DirectoryStamp>,
     /// etcdtop has restored the member of this host, so a new cluster with at least this revision is intended.
     restored_revision: Option<Revision>,
     /// The directory `member` with which the etcd of this host last ran. After a change, it is kept only if that data was not in place any more.
@@ -132,6 +134,7 @@ impl MemoryFile {
         Memory {
             record: now.record.clone(),
             changed_into: None,
+            changed_data: None,
             restored_revision: None,
             data,
             data_dir,
@@ -186,6 +189,9 @@ impl MemoryFile {
         let after = after.filter(|after| after.cluster_id == now.record.cluster_id);
         if after.is_none() && round == PollRound::First {
             return Comparison::Unconfirmed;
+        }
+        if after.is_none() {
+            memory.changed_data = accepted.data;
         }
         let after = after.unwrap_or_else(|| now.record.clone());
         memory.changed_into = Some(after.clone());
@@ -244,6 +250,7 @@ pub fn state_of_this_host() -> RememberedState {
     memory.map_or_else(RememberedState::default, |memory| RememberedState {
         cluster: Some(memory.record),
         has_cluster_changed: memory.changed_into.is_some(),
+        changed_data: memory.changed_data.zip(memory.changed_into.map(|after| after.revision)),
         data_dir: memory.data_dir,
         member_directory: memory.data,
         ..RememberedState::default()

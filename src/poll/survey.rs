@@ -56,7 +56,8 @@ impl SurveyOptions {
     pub fn memory(&self, is_first: bool) -> RememberedState {
         let mut snapshot_directories =
             state_directory().map(|state| saved_directories(&state)).unwrap_or_default();
-        snapshot_directories.extend(self.snapshot_directory.clone());
+        // The default directory exists only after the first snapshot.
+        snapshot_directories.extend(self.snapshot_directory.clone().filter(|path| path.exists()));
         if !is_first {
             return RememberedState { snapshot_directories, ..RememberedState::default() };
         }
@@ -253,19 +254,22 @@ async fn compare_history(connection: &Connection, writes: &[WriteSample]) -> Opt
     let newest = writes.first()?.revision;
     let mut status = connection.status(REPLY_TIMEOUT).await.ok()?;
     // A lower revision can be a lag. After a linearizable read, the member has all writes of its cluster.
-    if status.revision < newest
-        && status.leader.is_some()
-        && let Ok(after_read) = connection.status_after_read(REPLY_TIMEOUT).await
-    {
-        status = after_read;
-        if status.revision < newest {
-            return Some(true);
+    if status.revision < newest && status.leader.is_some() {
+        match connection.status_after_read(REPLY_TIMEOUT).await {
+            Ok(after_read) if after_read.revision < newest => return Some(true),
+            Ok(after_read) => status = after_read,
+            Err(_) => {}
         }
     }
     let reached = writes.iter().filter(|write| write.revision <= status.revision);
     let results = join_all(reached.map(|write| connection.contradicts_write(write, REPLY_TIMEOUT))).await;
-    let is_contradicted = results.contains(&Ok(true));
-    (is_contradicted || results.iter().all(Result::is_ok)).then_some(is_contradicted)
+    if results.contains(&Ok(Some(true))) {
+        return Some(true);
+    }
+    // An old disk image has the older writes too. A missing key does not prove a delete.
+    let newest_put = writes.iter().position(|write| write.put.is_some())?;
+    let is_proven = status.revision >= newest && results[..=newest_put].iter().all(|r| *r == Ok(Some(false)));
+    is_proven.then_some(false)
 }
 
 /// A URL without TLS needs no certificates, so files that cannot be read do not matter for it.

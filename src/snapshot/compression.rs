@@ -132,15 +132,19 @@ impl Compression {
 
     /// Returns a shell command that unpacks the file into `FILE.db`.
     fn command(&self, path: &Path) -> String {
-        let from = shell_quoted(&path.display().to_string());
         let to = shell_quoted(&format!("{}.db", path.display()));
-        let unpack = match self {
+        format!("(umask 077 && {} > {to})", self.print_command(path))
+    }
+
+    /// Returns a shell command that writes the unpacked bytes to its standard output.
+    pub(super) fn print_command(&self, path: &Path) -> String {
+        let from = shell_quoted(&path.display().to_string());
+        match self {
             Self::Gzip => format!("gzip -dc < {from}"),
             Self::Zstd => format!("zstd -dc < {from}"),
             Self::Zip { entry } => format!("unzip -p {from} {}", shell_quoted(entry)),
             Self::CutZip => format!("unzip -p {from}"),
-        };
-        format!("(umask 077 && {unpack} > {to})")
+        }
     }
 
     /// Writes the unpacked bytes, also those before an error. Stops soon after `limit` bytes.
@@ -214,7 +218,7 @@ fn create_temporary_file(snapshot: &Path, size: Bytes) -> io::Result<File> {
     )))
 }
 
-fn has_bbolt_magic(start: &[u8]) -> bool {
+pub(super) fn has_bbolt_magic(start: &[u8]) -> bool {
     !matches!(MetaPage::read(start), Err(MetaPageError::Magic | MetaPageError::Missing))
 }
 

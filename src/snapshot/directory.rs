@@ -80,6 +80,25 @@ fn has_extension(path: &Path, extension: &str) -> bool {
 /// size and the checksum have not changed, the metadata file is trusted.
 pub fn list(directory: &Path) -> io::Result<DirectoryListing> {
     let mut listing = DirectoryListing::default();
+    for (path, stat) in regular_files(directory)? {
+        // Browsers and other programs also write `.part` files.
+        if has_extension(&path, "part") && has_extension(&path.with_extension(""), "db") {
+            listing.partial_files.push(path);
+        } else if has_extension(&path, "db")
+            || SnapshotMetadata::read_valid(&path).is_some()
+            || !has_extension(&path, "part") && has_snapshot_header(&path)
+        {
+            listing.snapshots.push(read_saved(path, &stat));
+        }
+    }
+    listing.snapshots.sort_by(|a, b| (b.taken_at, &b.path).cmp(&(a.taken_at, &a.path)));
+    listing.partial_files.sort();
+    Ok(listing)
+}
+
+/// Returns each regular file once, except those that another user may have planted.
+pub fn regular_files(directory: &Path) -> io::Result<Vec<(PathBuf, fs::Metadata)>> {
+    let mut files = Vec::new();
     PathRule::Named.check_existing(directory)?;
     let real_directory = directory.canonicalize()?;
     let directory_stat = directory.metadata()?;
@@ -97,19 +116,9 @@ pub fn list(directory: &Path) -> io::Result<DirectoryListing> {
             continue;
         }
         let Some(stat) = fs::metadata(&path).ok().filter(fs::Metadata::is_file) else { continue };
-        // Browsers and other programs also write `.part` files.
-        if has_extension(&path, "part") && has_extension(&path.with_extension(""), "db") {
-            listing.partial_files.push(path);
-        } else if has_extension(&path, "db")
-            || SnapshotMetadata::read_valid(&path).is_some()
-            || !has_extension(&path, "part") && has_snapshot_header(&path)
-        {
-            listing.snapshots.push(read_saved(path, &stat));
-        }
+        files.push((path, stat));
     }
-    listing.snapshots.sort_by(|a, b| (b.taken_at, &b.path).cmp(&(a.taken_at, &a.path)));
-    listing.partial_files.sort();
-    Ok(listing)
+    Ok(files)
 }
 
 /// Returns whether NFS may have given a file of root to the user `nobody` (`root_squash` in `exports(5)`).

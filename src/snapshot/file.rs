@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 
+use super::archive::Archive;
 use super::bbolt::{HEADER_SIZE, MetaPage, MetaPageError, PageId};
-use super::compression::{Compression, START_SIZE, UnpackedFile};
+use super::compression::{Compression, START_SIZE, UnpackedFile, has_snapshot_header};
 use super::damage::{Damage, IntegrityCheck, SnapshotError};
 use crate::model::Bytes;
 use crate::os::files;
@@ -189,7 +190,16 @@ fn open_file(path: &Path) -> Result<File, SnapshotError> {
 
 fn unpack(file: &File, path: &Path) -> Result<Option<UnpackedFile>, SnapshotError> {
     let io = |reason| SnapshotError::Io { path: path.to_owned(), reason };
-    let Some(compression) = Compression::detect(file).map_err(io)? else { return Ok(None) };
+    let compression = Compression::detect(file).map_err(io)?;
+    if !has_snapshot_header(path)
+        && let Some(Archive { description, unpack_command }) = Archive::detect(path)
+    {
+        let command = unpack_command.map(|command| format!(": {command}")).unwrap_or_default();
+        return Err(io(io::Error::other(format!(
+            "the file is {description}. First unpack the snapshot{command}"
+        ))));
+    }
+    let Some(compression) = compression else { return Ok(None) };
     let size = announced_size(file, &compression)
         .map_err(|damage| SnapshotError::Damaged { path: path.to_owned(), damage })?;
     let unpacked = compression.unpack(file, path, size).map_err(io)?;

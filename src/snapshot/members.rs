@@ -1,8 +1,11 @@
-//! Reads the `members` bucket. A key is a member id in hex, and its value is JSON.
+//! Reads the member list from a db, or from a raft snapshot.
+
+use serde_json::{Map, Value};
 
 use super::damage::{Damage, IntegrityCheck};
 use super::file::Snapshot;
 use super::lookup::entries_from_end;
+use crate::model::protobuf::{WireValue, fields};
 use crate::model::upgrade::MemberRecord;
 
 /// Returns the member list that etcd 3.6 would start with.
@@ -14,4 +17,27 @@ pub fn stored_members(snapshot: &Snapshot) -> Result<Vec<MemberRecord>, Damage> 
     }
     members.reverse();
     Ok(members)
+}
+
+/// Returns the members in the contents of a file `member/snap/*.snap`. Later changes are only in the WAL.
+///
+/// The file is a `snappb.Snapshot` around a `raftpb.Snapshot`, whose data is the v2 store as JSON.
+pub fn members_in_raft_snapshot(file: &[u8]) -> Option<Vec<MemberRecord>> {
+    let store: Value = serde_json::from_slice(bytes_of(bytes_of(file, 2)?, 1)?).ok()?;
+    let mut members = Vec::new();
+    for (id, node) in store.pointer("/Root/Children/0/Children/members/Children")?.as_object()? {
+        let mut member = Map::from_iter([("id".into(), u64::from_str_radix(id, 16).ok()?.into())]);
+        for attributes in node["Children"].as_object()?.values() {
+            member.append(&mut serde_json::from_str(attributes["Value"].as_str()?).ok()?);
+        }
+        members.push(serde_json::from_value(member.into()).ok()?);
+    }
+    Some(members)
+}
+
+fn bytes_of(message: &[u8], field: u64) -> Option<&[u8]> {
+    fields(message).find_map(|found| match found? {
+        (number, WireValue::Bytes(bytes)) if number == field => Some(bytes),
+        _ => None,
+    })
 }

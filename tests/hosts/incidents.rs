@@ -1,6 +1,7 @@
 //! Incidents that users of etcd have reported. Each test causes one, and follows the next steps that etcdtop prints.
 
 mod by_hand;
+mod copies;
 mod lost_data;
 mod member_down;
 mod one_cause;
@@ -24,6 +25,8 @@ pub struct Diagnosis {
     pub line: String,
     pub next: String,
     pub command: String,
+    pub steps: Vec<Value>,
+    copies: Vec<Value>,
 }
 
 /// Returns the first finding, which must be critical.
@@ -39,7 +42,36 @@ impl Diagnosis {
 
     fn at(report: Value, index: usize) -> Self {
         let text = |field: &str| report["findings"][index][field].as_str().unwrap_or_default().to_owned();
-        Self { line: text("line"), next: text("next"), command: text("command"), report }
+        let [steps, copies] = ["steps", "copies"]
+            .map(|field| report["findings"][index][field].as_array().cloned().unwrap_or_default());
+        Self { line: text("line"), next: text("next"), command: text("command"), steps, copies, report }
+    }
+
+    /// Returns the command of the first step that contains `text`.
+    #[track_caller]
+    pub fn command_of(&self, text: &str) -> String {
+        let step = self.steps.iter().find(|step| step["text"].to_string().contains(text));
+        step.and_then(|step| step["command"].as_str())
+            .unwrap_or_else(|| panic!("{text:?}: {:#}", self.report))
+            .into()
+    }
+
+    #[track_caller]
+    fn copy(&self, place: &str) -> &Value {
+        let row = self.copies.iter().find(|row| row["place"].as_str().unwrap().ends_with(place));
+        row.unwrap_or_else(|| panic!("no copy {place:?} in {:#}", self.report))
+    }
+
+    #[track_caller]
+    fn expect_copy(self, place: &str, revision: Option<i64>) -> Self {
+        assert_eq!(self.copy(place)["revision"].as_i64(), revision, "{:#}", self.report);
+        self
+    }
+
+    #[track_caller]
+    fn expect_state(self, place: &str, state: &str) -> Self {
+        assert!(self.copy(place)["state"].to_string().contains(state), "{:#}", self.report);
+        self
     }
 
     /// Returns the finding of the same report whose line contains `text`.

@@ -262,7 +262,7 @@ const ALONE: &str = "--data-dir=@/data --initial-cluster=m1=http://127.0.0.1:1";
 fn refused_restore_changes_nothing() {
     let host = RestoreHost::without_cluster();
     for (flags, code, text) in [
-        ("--dry-run --read-only", 0, "move the old data aside"),
+        ("--dry-run --read-only", 0, "swap old and new data"),
         ("", 3, "not confirmed"),
         ("--confirm=m2", 3, "not \"m1\""),
         ("--yes --read-only", 3, "read-only"),

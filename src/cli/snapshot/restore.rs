@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueHint};
 use color_eyre::Result;
 use color_eyre::eyre::{bail, ensure};
+use itertools::Itertools;
 use serde::Serialize;
 
 use self::method::RestoreMethod;
@@ -23,6 +24,7 @@ use crate::config::{Settings, load, load_for_pods};
 use crate::host::binaries::cache_directory;
 use crate::host::data_dir::resolve;
 use crate::host::static_pods::{MANIFEST_DIRECTORY, StaticPods};
+use crate::model::copy_table::format_copies;
 use crate::model::installation::Procedure;
 use crate::model::text::{printable, shell_quoted, wrap};
 use crate::ops::operations::restore::{
@@ -292,6 +294,7 @@ fn confirm(args: &RestoreRunArgs, name: &str, checks: &RestoreChecks) -> Result<
 fn format_plan(report: &RestoreReport, args: &RestoreRunArgs) -> String {
     let place = if report.data_dir.is_empty() { "the volumes of its pods" } else { &report.data_dir };
     let mut out = format!("Restore {} into {}\n", printable(&report.member), printable(place));
+    out += &(format_copies(&report.copies, args.explain).iter().map(|line| format!("  {line}\n")).join(""));
     let details = report.details.iter().filter(|_| args.explain);
     for line in report.notes.iter().chain(details).flat_map(|note| wrap(&printable(note), WIDTH - 2)) {
         out += &format!("  {line}\n");

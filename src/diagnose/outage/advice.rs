@@ -133,12 +133,12 @@ pub(super) fn advise_on_waiting(view: &ClusterView) -> String {
 
 fn advise_on_refusal(view: &ClusterView, m: &MemberView) -> NextStep {
     let find_cause = view.cause_advice(m);
+    // A member without its data can start an empty cluster, and the leader can overwrite the only copy of a write.
+    let check_first = NextStep::parse(
+        "on that host, check the data $ etcdtop diagnose; start etcd there if its data is good",
+    );
     match (view.outage(), view.can_host_tell_more(m)) {
         _ if !view.installation().row().can_inspect_host => find_cause,
-        // Members that start without their data can make an empty cluster with the old ids.
-        (Some(_), true) => NextStep::parse(
-            "on that host, check the data $ etcdtop diagnose; start etcd there if its data is good",
-        ),
         (Some(_), false) => find_cause.only_if("if it exits").after("start etcd there if it has its data"),
         // `kubeadm reset` leaves the member in the list if it cannot reach the cluster.
         (None, true) if m.listed && view.installation().by_owner(true, !m.learner) => {
@@ -146,9 +146,10 @@ fn advise_on_refusal(view: &ClusterView, m: &MemberView) -> NextStep {
                 "if the host was reset, see how to remove it",
                 "etcdtop member remove --help",
             );
-            find_cause.only_if("if it exits").after("start etcd there").then(remove)
+            check_first.then(remove)
         }
-        (None, _) => find_cause.only_if("if it exits").after("start etcd there"),
+        (_, true) => check_first,
+        (None, false) => find_cause.only_if("if it exits").after("start etcd there"),
     }
 }
 

@@ -16,11 +16,8 @@ type Names = Vec<UntrustedText>;
 #[derive(Clone, Debug, PartialEq)]
 pub struct RepairChoice {
     pub repair: Repair,
-    /// The writes that the repair gives up. For [`Repair::StartOthers`], those of its last resort. For
-    /// [`Repair::ChooseData`], those of this host.
-    pub losses: Vec<Loss>,
-    /// Members that may have newer data, and do not say so.
-    pub unknown: Names,
+    /// Whether the member gets other data, which may lack writes that this host has.
+    pub loses_own_writes: bool,
 }
 
 /// What the member of this host needs next.
@@ -42,10 +39,7 @@ pub enum Repair {
     /// No trace of data exists. Only the user knows whether the cluster is new.
     FindDataOrStart,
     /// The quorum returns with these members. `last_resort` is for the case that they are gone for good.
-    StartOthers {
-        members: Names,
-        last_resort: NewCluster,
-    },
+    StartOthers { members: Names, last_resort: RepairSource },
     /// Members that run and are enough for a quorum, but have no leader.
     DiagnoseOthers(Names),
     /// A member that has a quorum. Its cluster gives the member of this host new data.
@@ -63,26 +57,16 @@ pub enum Repair {
     /// Members of the new cluster that have not joined this host after its restore.
     RestoreOthers(Names),
     /// Members that have a quorum of their own. Only the user knows which writes matter.
-    KeepOneCluster {
-        others: Names,
-        revision: Option<Revision>,
-    },
+    KeepOneCluster { others: Names, revision: Option<Revision> },
     /// Members that lack writes that this host has. If this member joins them, etcd exits or overwrites those writes.
     ChooseData {
         others: Vec<Peer>,
-        keep_own: NewCluster,
+        keep_own: RepairSource,
         /// `None` if they have no quorum.
         keep_theirs: Option<Box<Repair>>,
     },
-    NewCluster(NewCluster),
-}
-
-/// A cluster of one member, which the others join later.
-#[derive(Clone, Debug, PartialEq)]
-pub struct NewCluster {
-    pub source: RepairSource,
-    /// Other members that run, and must stop first.
-    pub running: Names,
+    /// A cluster of one member, which the others join later.
+    NewCluster(RepairSource),
 }
 
 /// The data with which a new cluster starts.
@@ -93,18 +77,6 @@ pub enum RepairSource {
     File(DataCopy),
     /// No copy of the data is known.
     Unknown,
-}
-
-/// Writes that a repair gives up, and their place.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Loss {
-    OwnDb(Revision),
-    WalEntries(u64),
-    Member(UntrustedText, Revision),
-    File(DataCopy),
-    DamagedFile(DataCopy),
-    /// The cluster had this revision, and no known copy has it.
-    Remembered(Revision),
 }
 
 impl Repair {
@@ -142,56 +114,35 @@ pub fn choose_repair(evidence: &RepairEvidence) -> RepairChoice {
             .or_else(|| repair_in_other_cluster(evidence, &running))
             .unwrap_or_else(|| repair_without_quorum(evidence, &running)),
     };
-    let unknown = match repair {
-        Repair::NewCluster(_) | Repair::StartOthers { .. } | Repair::ChooseData { .. } => {
-            members_with_unknown_data(evidence)
-        }
-        _ => Vec::new(),
-    };
-    RepairChoice { losses: losses_of(&repair, evidence, &running), repair, unknown }
+    RepairChoice { loses_own_writes: loses_own_writes(&repair, evidence, &running), repair }
 }
 
-fn losses_of(repair: &Repair, evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Vec<Loss> {
+fn loses_own_writes(repair: &Repair, evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> bool {
+    let has_writes = written_revision(evidence).is_some();
     // The cluster of this host has all its committed writes. Another cluster may lack them.
     let stays_in_cluster =
         !evidence.has_lost_data() && running.iter().any(|p| p.side == Side::Own && p.has_quorum);
     match repair {
-        Repair::NewCluster(new) | Repair::StartOthers { last_resort: new, .. } => {
-            new.source.revision().map(|kept| losses(evidence, kept)).unwrap_or_default()
+        Repair::Replace(_) | Repair::Join(_) | Repair::RestoreHere(_) | Repair::StartAsNew(_) => {
+            !stays_in_cluster && (has_writes || evidence.own.unapplied_entries > 0)
+                || has_unique_file(evidence, running)
         }
-        Repair::Replace(_) | Repair::Join(_) | Repair::RestoreHere(_) | Repair::StartAsNew(_)
-            if !stays_in_cluster =>
-        {
-            own_writes(evidence, running)
-        }
-        Repair::Replace(_) => Vec::from_iter(unique_file(evidence, running)),
-        Repair::ChooseData { .. } => own_writes(evidence, running),
-        Repair::PutBack(_) => Vec::from_iter(written_revision(evidence).map(Loss::OwnDb)),
-        _ => Vec::new(),
+        Repair::ChooseData { .. } => true,
+        Repair::PutBack(_) => has_writes,
+        _ => false,
     }
 }
 
-/// Returns the copies on this host whose writes another cluster may lack.
-fn own_writes(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Vec<Loss> {
-    let mut losses = Vec::from_iter(written_revision(evidence).map(Loss::OwnDb));
-    if evidence.own.unapplied_entries > 0 {
-        losses.push(Loss::WalEntries(evidence.own.unapplied_entries));
-    }
-    losses.extend(unique_file(evidence, running));
-    losses
-}
-
-/// Returns a file with writes that neither the db of this host nor the running members have.
-fn unique_file(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Option<Loss> {
-    let copy =
-        evidence.best_current_copy().filter(|copy| Some(copy.revision) > evidence.own.data.revision())?;
+/// Returns whether a file has writes that neither the db of this host nor the running members have.
+fn has_unique_file(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> bool {
+    let file = evidence.best_current_copy().map(|copy| copy.revision);
     let is_newer =
-        running.iter().filter_map(|p| p.etcd.revision).max().is_some_and(|newest| newest < copy.revision);
+        running.iter().filter_map(|p| p.etcd.revision).max().is_some_and(|newest| Some(newest) < file);
     // Without a comparison, only a member of the same cluster can have these writes.
     let is_different = running
         .iter()
         .any(|p| p.side != Side::Emptied && p.etcd.has_lost_writes.unwrap_or(!is_member(evidence, p.peer)));
-    (is_newer || is_different).then(|| Loss::File(copy.clone()))
+    file > evidence.own.data.revision() && (is_newer || is_different)
 }
 
 /// Returns `None` unless the data of this member is on this host, and etcd does not see it.
@@ -219,26 +170,23 @@ fn choose_data(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Option
     let member = diverged.iter().max_by_key(|p| (p.has_quorum, p.etcd.is_polled))?;
     // A member that was not compared probably has the data of the others in its quorum.
     let has_better_quorum = running.iter().filter(|p| p.has_quorum).any(|p| match p.side {
-        Side::Own => {
-            !member.has_quorum
-                || p.etcd.has_lost_writes == Some(false) && p.etcd.revision >= evidence.own.data.revision()
-        }
+        Side::Own => !member.has_quorum || p.etcd.has_lost_writes == Some(false),
         Side::Other => true,
         Side::Emptied | Side::Diverged => false,
     });
     (!has_better_quorum).then(|| Repair::ChooseData {
         others: diverged.iter().map(|p| p.peer.clone()).collect(),
-        keep_own: new_cluster(evidence, running),
+        keep_own: best_source(evidence, running),
         keep_theirs: member.has_quorum.then(|| rejoin(member).into()),
     })
 }
 
 /// An etcd without writes has revision 1.
-fn written_revision(evidence: &RepairEvidence) -> Option<Revision> {
+pub(super) fn written_revision(evidence: &RepairEvidence) -> Option<Revision> {
     evidence.own.data.revision().filter(|revision| revision.0 > 1)
 }
 
-pub(super) fn names<'a>(peers: impl IntoIterator<Item = &'a RunningPeer<'a>>) -> Names {
+fn names<'a>(peers: impl IntoIterator<Item = &'a RunningPeer<'a>>) -> Names {
     peers.into_iter().map(RunningPeer::name).collect()
 }
 
@@ -313,6 +261,7 @@ fn has_no_trace_of_data(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) 
     evidence.own.data == OwnData::Missing
         && evidence.remembered_revision.is_none()
         && evidence.copies.is_empty()
+        && evidence.unread_copies.is_empty()
         && running
             .iter()
             .all(|p| p.etcd.revision.is_none() && p.entry.is_none_or(|m| m.client_urls.is_empty()))
@@ -351,7 +300,7 @@ fn repair_without_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
     if can_start && own.is_restored() && awaits_all && !members.is_empty() {
         return Repair::RestoreOthers(members);
     }
-    let last_resort = new_cluster(evidence, running);
+    let last_resort = best_source(evidence, running);
     if with_own_vote + members.len() >= quorum {
         Repair::StartOthers { members, last_resort }
     } else {
@@ -360,7 +309,7 @@ fn repair_without_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
 }
 
 /// Of equal copies, the db of this host needs the fewest steps.
-pub(super) fn new_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> NewCluster {
+pub(super) fn best_source(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> RepairSource {
     let file = evidence.best_current_copy().cloned().map(RepairSource::File);
     // Beside a member with another history, only a comparison shows which history a member has.
     let needs_proof = running.iter().any(|p| p.side == Side::Diverged);
@@ -371,38 +320,5 @@ pub(super) fn new_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>]
     let own = evidence.own.data.revision().filter(|_| !evidence.has_lost_data()).map(RepairSource::OwnDb);
     let newest = members.chain(file).chain(own).max_by_key(RepairSource::revision);
     let source = newest.or_else(|| evidence.best_copy().cloned().map(RepairSource::File));
-    NewCluster { source: source.unwrap_or(RepairSource::Unknown), running: names(running) }
-}
-
-/// Returns the writes that a new cluster with the revision `kept` lacks. A member of another cluster counts whatever its revision is.
-pub fn losses(evidence: &RepairEvidence, kept: Revision) -> Vec<Loss> {
-    let mut losses = Vec::new();
-    let own = written_revision(evidence).filter(|own| *own > kept || evidence.has_lost_data());
-    losses.extend(own.map(Loss::OwnDb));
-    let entries = evidence.own.unapplied_entries;
-    let applied = evidence.own.data.revision().or(evidence.best_copy().map(|copy| copy.revision));
-    let last_in_wal = applied.map(|db| db.0.saturating_add_unsigned(entries));
-    if entries > 0 && last_in_wal > Some(kept.0) {
-        losses.push(Loss::WalEntries(entries));
-    }
-    for p in running_peers(evidence) {
-        let revision = p.etcd.revision.filter(|r| *r > kept || p.side != Side::Own && r.0 > 1);
-        losses.extend(revision.map(|revision| Loss::Member(p.name(), revision)));
-    }
-    for is_current in [true, false] {
-        let newer = evidence.copies.iter().filter(|c| c.is_current == is_current && c.revision > kept);
-        losses.extend(newer.rev().max_by_key(|copy| copy.revision).cloned().map(Loss::File));
-    }
-    let damaged = evidence.damaged_copies.iter().find(|copy| copy.revision > kept);
-    losses.extend(damaged.cloned().map(Loss::DamagedFile));
-    let newest_copy = evidence.best_current_copy().map(|copy| copy.revision);
-    let newest = newest_copy.max(evidence.own.data.revision()).max(Some(kept));
-    losses.extend(evidence.remembered_revision.filter(|r| Some(*r) > newest).map(Loss::Remembered));
-    losses
-}
-
-fn members_with_unknown_data(evidence: &RepairEvidence) -> Names {
-    let unknown =
-        started_members(evidence).filter(|peer| peer.running().is_none_or(|etcd| etcd.revision.is_none()));
-    unknown.map(|peer| peer.label().clone()).collect()
+    source.unwrap_or(RepairSource::Unknown)
 }

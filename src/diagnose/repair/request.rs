@@ -2,13 +2,15 @@
 
 use itertools::Itertools;
 
-use super::advice::{advise, advise_new_cluster, describe_copy};
-use super::choice::{Loss, NewCluster, Repair, RepairSource, choose_repair, losses, names};
+use super::advice::{advise, advise_new_cluster};
+use super::choice::{Repair, RepairSource, choose_repair};
+use super::copies::{describe_newer, diagnose_on, labels};
 use super::sides::{RunningPeer, Side, running_peers, started_members};
 use super::stop_order::stop_silent_members;
 use crate::model::next_step::{Means, NextStep};
 use crate::model::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence};
 use crate::model::revisions::format_revision;
+use crate::model::text::quoted_path;
 use crate::model::{Revision, UntrustedText};
 
 /// A restore or a `recover quorum` on this host.
@@ -90,7 +92,7 @@ pub fn check_new_cluster(evidence: &RepairEvidence, request: &ClusterRequest<'_>
         return vec![objection];
     }
     let mut objections = Vec::from_iter(check_wal(evidence, request));
-    objections.extend(check_source(evidence, request));
+    objections.extend(check_source(evidence, request).or_else(|| check_newer_copies(evidence, request)));
     objections.extend(check_running(evidence, request));
     objections.extend(check_left_out(evidence, request));
     objections
@@ -128,8 +130,8 @@ fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
         }
         Repair::Reconnect(_) if !quorum.is_empty() && is_unproven => format!("etcd runs on {quorum}"),
         Repair::Start if !quorum.is_empty() && is_unproven => {
-            next = "run etcdtop diagnose there. Restart etcd if it is hung, and stop it if its data is lost"
-                .into();
+            next = diagnose_on(&quorum, "find the cause")
+                .then("restart etcd there if it is hung, and stop it if its data is lost");
             format!("etcd runs on {quorum} and may have a quorum, but does not respond to this host")
         }
         _ if !quorum.is_empty() && request.is_recovery => format!("the cluster has a quorum on {quorum}"),
@@ -175,7 +177,8 @@ fn check_host(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option
     is_other.then(|| {
         Objection::block(
             format!("this host is {}, and the command is for {name}", own.name),
-            format!("Run it on the host of {name}. If this host takes its place, first change the settings of etcd"),
+            NextStep::from(format!("run it on the host of {name}"))
+                .then("if this host takes its place, first change the settings of etcd"),
         )
     })
 }
@@ -194,32 +197,38 @@ fn check_wal(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<
 
 /// A recovery takes the newest data. A restore can go back on purpose.
 fn check_source(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
-    let newer = losses(evidence, request.revision).into_iter().filter_map(|loss| match loss {
-        Loss::File(copy) if copy.is_current => Some(RepairSource::File(copy)),
-        _ => None,
-    });
+    let file = evidence.best_current_copy().cloned().map(RepairSource::File);
     let running = running_peers(evidence);
-    let members = running.iter().filter(|p| p.side == Side::Own && request.is_recovery);
-    let members = members.filter_map(RepairSource::from_peer);
-    let source = members.chain(newer).max_by_key(RepairSource::revision)?;
-    let place = match &source {
-        RepairSource::File(copy) => describe_copy(copy),
-        RepairSource::Member(name, revision) if *revision > request.revision => {
-            format!("{name} has revision {}", format_revision(*revision))
+    let members = running.iter().filter(|p| p.side == Side::Own).filter_map(RepairSource::from_peer);
+    let source = members.chain(file).max_by_key(RepairSource::revision)?;
+    let newer = source.revision().filter(|newer| request.is_recovery && *newer > request.revision)?;
+    let (place, first) = match &source {
+        RepairSource::File(copy) => {
+            (quoted_path(&copy.path), "if that file is wrong, move it away and try again".into())
         }
+        RepairSource::Member(name, _) => (name.to_string(), NextStep::default()),
         _ => return None,
     };
-    let reason = format!("{place}, and the chosen data has only {}", format_revision(request.revision));
-    if !request.is_recovery {
-        return Some(Objection::warn(reason, "use that file, unless you go back on purpose"));
-    }
+    let [newer, own] = [newer, request.revision].map(format_revision);
+    let reason = format!("{place} has revision {newer}, and the chosen data has only {own}");
+    Some(Objection::block(reason, first.then(advise_new_cluster(evidence, &source))))
+}
 
-    let condition = match source {
-        RepairSource::File(_) => "move that file away if it is damaged or wrong. Otherwise",
-        _ => "",
+/// The warning keeps `--yes` from passing over a copy that is newer, or may be.
+fn check_newer_copies(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
+    let own = &evidence.own;
+    let reason = if let Some(newer) = describe_newer(evidence, Some(request.revision)) {
+        format!("{newer}, and the chosen data has only {}", format_revision(request.revision))
+    } else if let Some(copy) = evidence.unread_copies.first() {
+        format!("{} may be newer", quoted_path(&copy.path))
+    } else if !request.is_recovery
+        && (own.data.revision().is_none() || own.unapplied_entries > 0 || evidence.has_lost_data())
+    {
+        "the former data of this member may be newer".into()
+    } else {
+        return None;
     };
-    let new = NewCluster { source, running: names(&running) };
-    Some(Objection::block(reason, advise_new_cluster(evidence, &new, condition, &[])))
+    Some(Objection::warn(reason, "first check mounts, members and backups, unless you go back on purpose"))
 }
 
 fn check_running(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Objection> {
@@ -232,13 +241,9 @@ fn check_running(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec
     if !in_the_way.is_empty() {
         // A member that does not report its leader can have a quorum with a host that is cut off from this one.
         let is_known = in_the_way.iter().all(|p| p.etcd.has_leader.is_some());
-        let next = if is_known {
-            "stop it there"
-        } else {
-            "stop it there, unless etcdtop diagnose there finds a quorum"
-        };
-        let next = stop_silent_members(evidence)
-            .map_or_else(|| next.into(), |first| format!("{first}; only then {next}"));
+        let next = if is_known { "stop it" } else { "stop it, unless etcdtop diagnose finds a quorum" };
+        let next =
+            stop_silent_members(evidence).then(NextStep::from(next).on(join(in_the_way.iter().copied())));
         let reason = format!("etcd still runs on {}, outside the new cluster", join(in_the_way));
         objections.push(Objection::block(reason, next));
     }
@@ -249,10 +254,8 @@ fn check_running(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec
     let working = join(included.into_iter().filter(|p| p.has_quorum && is_in_old_cluster(p)));
     if !working.is_empty() {
         let reason = format!("the cluster has a quorum on {working}, and its later writes will be lost");
-        objections.push(Objection::warn_of_quorum(
-            reason,
-            "if only this member is broken, see etcdtop member replace --help",
-        ));
+        objections
+            .push(Objection::warn_of_quorum(reason, "if only this member is broken, replace it instead"));
     }
     objections
 }
@@ -269,19 +272,17 @@ fn check_left_out(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Ve
             .filter(|peer| !request.includes(peer) && !request.has_name(&peer.record.name))
     };
     let mut objections = Vec::new();
-    let unreachable =
-        left_out().filter(|peer| peer.state == PeerState::Unreachable).map(Peer::label).join(", ");
+    let unreachable = labels(left_out().filter(|peer| peer.state == PeerState::Unreachable));
     if !unreachable.is_empty() {
-        let reason =
-            format!("no response from the host of {unreachable}, where etcd may still accept writes");
-        objections.push(Objection::warn(reason, "make sure that the host is switched off"));
+        let reason = format!("{unreachable} may still accept writes");
+        objections.push(Objection::warn(reason, "first look from another host"));
     }
     let is_left_out =
         |name: &&UntrustedText| !name.is_empty() && !request.has_name(name) && **name != evidence.own.name;
     let stopped = left_out().filter(|peer| peer.running().is_none()).map(Peer::label);
     let names = stopped.chain(request.former_names.iter().filter(is_left_out)).sorted().dedup().join(", ");
     if !names.is_empty() {
-        let next = "Stop etcd there first, even if it seems down. Keep it stopped, also after a reboot, or two clusters can accept writes";
+        let next = "first look for newer data there, and stop etcd for good";
         objections.push(Objection::warn(format!("not in the new cluster: {names}"), next));
     }
     objections

@@ -3,47 +3,47 @@
 //! A member without data exits only while a running member tells it that the cluster exists. If that one stops first, the
 //! supervisors of the others start an empty cluster.
 
-use itertools::Itertools;
-
-use super::choice::{NewCluster, RepairSource};
+use super::choice::RepairSource;
+use super::copies::labels;
 use super::sides::{Side, running_peers, started_members};
-use crate::model::repair::{Peer, RepairEvidence};
+use crate::model::installation::Installation;
+use crate::model::next_step::NextStep;
+use crate::model::repair::RepairEvidence;
 
 /// Returns the step for the members that do not respond. They may be in a crash loop.
-pub(super) fn stop_silent_members(evidence: &RepairEvidence) -> Option<String> {
-    let names = started_members(evidence).filter(|peer| peer.running().is_none()).map(Peer::label).join(", ");
-    (!names.is_empty()).then(|| {
-        format!("first stop etcd on {names}, even if it seems down (it can restart as an empty cluster)")
-    })
+pub(super) fn stop_silent_members(evidence: &RepairEvidence) -> NextStep {
+    let silent = started_members(evidence).filter(|peer| peer.running().is_none());
+    stop_on(evidence, &labels(silent)).only_if("even if it seems down")
+}
+
+fn stop_on(evidence: &RepairEvidence, names: &str) -> NextStep {
+    let installation = &evidence.own.setup.installation;
+    match installation.container {
+        _ if names.is_empty() => NextStep::default(),
+        Some(_) => NextStep::from("stop etcd").on(names),
+        None => Installation::from(installation.kind).stop_advice().on(names),
+    }
 }
 
 /// Returns the steps that stop all members. Those with data come last.
-pub(super) fn stop_steps(evidence: &RepairEvidence, new: &NewCluster) -> Vec<String> {
+pub(super) fn stop_steps(evidence: &RepairEvidence, source: &RepairSource) -> NextStep {
     let installation = &evidence.own.setup.installation;
-    let source = match &new.source {
-        RepairSource::Unknown => return Vec::new(),
+    let source = match source {
+        RepairSource::Unknown => return NextStep::default(),
         RepairSource::Member(name, _) => Some(name),
         RepairSource::OwnDb(_) | RepairSource::File(_) => None,
     };
     // A restore stops the static pod of its host by itself, and needs its manifest.
     let is_static_pod = installation.is_active_static_pod();
-    let running = running_peers(evidence);
-    let (with_data, others): (Vec<_>, Vec<_>) =
-        new.running.iter().filter(|name| !is_static_pod || source != Some(*name)).partition(|name| {
-            running
-                .iter()
-                .any(|p| p.peer.label() == *name && p.side == Side::Own && p.etcd.revision.is_some())
-        });
-    let mut steps = Vec::from_iter(stop_silent_members(evidence));
-    let first_running = steps.len();
-    for names in [others, with_data].iter().filter(|names| !names.is_empty()) {
-        steps.push(format!("stop etcd on {}", names.iter().join(", ")));
-    }
-    if !is_static_pod || source.is_some() {
-        let place = if steps.is_empty() { "" } else { "on this host, " };
-        let is_last = source.is_none() && evidence.own.data.may_start() && !evidence.has_lost_data();
-        let at = if is_last { steps.len() } else { first_running };
-        steps.insert(at, format!("{place}{}", installation.stop_advice()));
-    }
-    steps
+    let running = running_peers(evidence).into_iter().filter(|p| !is_static_pod || source != Some(&p.name()));
+    let (last, first): (Vec<_>, Vec<_>) =
+        running.partition(|p| p.side == Side::Own && p.etcd.revision.is_some());
+    let [first, last] = [first, last].map(|group| stop_on(evidence, &labels(group.iter().map(|p| p.peer))));
+    let others = first.then(last);
+    let own = installation.stop_advice().on("this host");
+    stop_silent_members(evidence).then(match source {
+        None if is_static_pod => others,
+        None if evidence.own.data.may_start() && !evidence.has_lost_data() => others.then(own),
+        _ => own.then(others),
+    })
 }

@@ -1,6 +1,7 @@
 //! Goes through all states of one to five members, and follows the advice on the first host in a model.
 
 mod installations;
+mod rules;
 mod world;
 mod wrong_data;
 
@@ -11,11 +12,11 @@ use itertools::{Itertools, iproduct};
 use strum::IntoEnumIterator;
 
 use self::world::{DataState, Disk, Link, ModelHost, NEWEST, OLD_CLUSTER, World, name, peer_url};
-use super::choice::{NewCluster, RepairSource};
+use super::choice::RepairSource;
 use super::{ClusterRequest, Objection, Repair, advise, alternatives, check_new_cluster, choose_repair};
 use crate::model::installation::Installation;
 use crate::model::local_etcd::LocalContainer;
-use crate::model::next_step::{ConnectionFlags, Reader};
+use crate::model::next_step::{ConnectionFlags, NextStep, Reader};
 use crate::model::repair::{DataOrigin, PeerState, RepairEvidence, RunningEtcd};
 use crate::model::{ClusterId, MemberId, Revision, UntrustedText};
 
@@ -80,11 +81,19 @@ fn host_number(name: &UntrustedText) -> usize {
     name.raw()[1..].parse::<usize>().unwrap() - 1
 }
 
+/// Each row of the table is such as `[m2 20 runs]`.
+fn print_steps(next: &NextStep) -> String {
+    let rows = next.copies().iter().map(|row| {
+        format!("[{} {} {}]", row.place, row.revision.map_or("?".into(), |r| r.0.to_string()), row.state)
+    });
+    rows.chain([next.print(Reader::Shell, &ConnectionFlags::default())]).join(" ")
+}
+
 fn print_advice(evidence: &RepairEvidence) -> String {
-    let (choice, flags) = (choose_repair(evidence), ConnectionFlags::default());
-    let mut text = advise(evidence, &choice).print(Reader::Shell, &flags);
+    let choice = choose_repair(evidence);
+    let mut text = print_steps(&advise(evidence, &choice));
     for other in alternatives(evidence, &choice) {
-        text += &format!("\n{}: {}", other.condition, other.next.print(Reader::Shell, &flags));
+        text += &format!("\n{}: {}", other.condition, print_steps(&other.next));
     }
     text
 }
@@ -139,8 +148,7 @@ fn follow(world: &mut World, others_return: bool) -> Result<bool, String> {
             let member = host_number(peer.label());
             let (own, theirs) = (&before.hosts[0].disk, before.hosts[member].disk.as_ref().unwrap());
             let is_lost = |own: &&Disk| own.cluster != theirs.cluster || own.is_emptied != theirs.is_emptied;
-            let lost =
-                own.as_ref().filter(is_lost).map(|own| format!("the db here has revision {}", own.revision));
+            let lost = own.as_ref().filter(is_lost).map(|own| format!("[this host {} ", own.revision));
             require(before.has_leader(member), "the other cluster has no quorum")?;
             let real = [vec![0], visible_hosts(&before)]
                 .concat()
@@ -175,37 +183,42 @@ fn require(condition: bool, harm: &str) -> Result<(), String> {
     condition.then_some(()).ok_or_else(|| harm.to_owned())
 }
 
-fn make_cluster(world: &mut World, new: &NewCluster, text: &str) -> Result<bool, String> {
+/// Returns the first host, and the running members that the steps stop.
+fn hosts_to_stop(text: &str) -> Vec<usize> {
+    let steps = text.split("; ").filter_map(|step| step.split_once(", stop etcd:")?.0.rsplit_once("on "));
+    let names = steps.filter(|(_, hosts)| !hosts.ends_with("down")).flat_map(|(_, hosts)| hosts.split(", "));
+    names.filter(|name| *name != "this host").map(|name| host_number(&name.into())).chain([0]).collect()
+}
+
+fn make_cluster(world: &mut World, source: &RepairSource, text: &str) -> Result<bool, String> {
     let in_old_cluster =
         |host: &usize| world.hosts[*host].disk.as_ref().filter(|d| d.cluster == OLD_CLUSTER && !d.is_emptied);
     let mut readable = [vec![0], visible_hosts(world)].concat();
     readable.retain(|host| world.link(0, *host) != Link::NoClients);
     let newest =
         readable.iter().filter_map(in_old_cluster).map(|disk| disk.revision).chain(world.snapshot).max();
-    let (host, kept) = match &new.source {
+    let (host, kept) = match source {
         RepairSource::OwnDb(revision) => (0, revision.0),
         RepairSource::File(copy) => (0, copy.revision.0),
         RepairSource::Member(name, revision) => (host_number(name), revision.0),
         RepairSource::Unknown => return require(newest.is_none(), "it ignores a copy").map(|()| false),
     };
     require(newest.is_none_or(|newest| newest <= kept), "a known copy is newer")?;
-    let is_remembered =
-        world.remembered.is_none_or(|r| r <= kept || text.contains(&format!("had revision {r}")));
+    let is_remembered = world.remembered.is_none_or(|r| r <= kept || text.contains("look for a better copy"));
     require(is_remembered, "it does not name the remembered revision")?;
     let is_hidden = |other: &usize| !readable.contains(other) && in_listed_cluster(world, 0, *other);
     let mut hidden = (1..world.hosts.len()).filter(is_hidden).filter(|other| world.learner != Some(*other));
     require(hidden.all(|other| text.contains(&name(other))), "it does not name a member with unknown data")?;
-    for stopped in new.running.iter().map(host_number).chain([0]) {
+    for stopped in hosts_to_stop(text) {
         if world.accepts_writes(stopped) {
-            let is_checked = world.link(0, stopped) == Link::NoClients && text.contains("finds no quorum");
+            let is_checked = world.link(0, stopped) == Link::NoClients && text.contains("look for a quorum");
             return require(is_checked, "it stops a quorum").map(|()| false);
         }
     }
-    for stopped in new.running.iter().map(host_number).chain([0]) {
+    for stopped in hosts_to_stop(text) {
         world.hosts[stopped].is_running = false;
     }
-    let objections =
-        objections(&world.observe(host), host, !matches!(new.source, RepairSource::File(_)), kept);
+    let objections = objections(&world.observe(host), host, !matches!(source, RepairSource::File(_)), kept);
     // From the other host, etcdtop may see a member that is hidden from the first one.
     if is_blocked(&objections) {
         let sees_more =
@@ -256,7 +269,7 @@ fn advice_does_no_harm_and_can_be_followed_in_every_state() {
     }
     assert!(harms.is_empty(), "{harms:#?}");
     println!("{count} states");
-    // Other tests have `Mount`, `PutBack`, `RebuildDb`, `KeepStopped`, `ChooseData`, `StartAsNew`, `RestoreHere` and `RestoreOthers`.
+    // The variants in `rules` reach all repairs.
     assert_eq!(repairs.len(), 11);
 }
 
@@ -269,8 +282,7 @@ fn new_cluster_without_advice_is_refused_beside_a_quorum_or_newer_data() {
         let is_current = !world.hosts[0].disk.as_ref().is_some_and(|disk| disk.is_restored);
         let must_block = !visible_hosts(&world).is_empty() || is_current && world.snapshot > Some(revision);
         assert!(is_blocked(&objections) || !must_block, "{world:?}");
-        let says_stop =
-            objections.iter().any(|objection| objection.next.to_string().ends_with("stop it there"));
+        let says_stop = objections.iter().any(|objection| objection.next.to_string().ends_with("stop it"));
         let has_quorum = visible_hosts(&world).into_iter().any(|host| world.accepts_writes(host));
         assert!(!(says_stop && has_quorum), "{objections:?}: {world:?}");
     }
@@ -283,7 +295,7 @@ const STOPPED: HostState = (DataState::Good, false, Link::Open);
 fn missing_disk_comes_before_each_repair_and_request() {
     for world in all_worlds().filter(|world| world.hosts.len() < 4 && !world.hosts[0].is_running) {
         let evidence = World { is_disk_missing: true, ..world }.observe(0);
-        assert!(print_advice(&evidence).contains("then mount /var/lib/etcd"));
+        assert!(print_advice(&evidence).contains("; mount /var/lib/etcd"));
         assert!(is_blocked(&objections(&evidence, 0, false, NEWEST)));
     }
 }
@@ -299,7 +311,7 @@ fn stopped_container_is_checked_on_this_host() {
         installation: Installation { data_dir: Some("/m3".into()), ..Installation::default() },
     });
     let text = print_advice(&evidence);
-    assert_eq!(text.matches("etcdtop diagnose --data-dir=/m3 ").count(), 2, "{text}");
+    assert_eq!(text.matches("etcdtop diagnose --data-dir=/m3").count(), 2, "{text}");
 }
 
 #[test]
@@ -307,19 +319,21 @@ fn advice_has_the_command_and_the_loss() {
     let damaged = (DataState::DamagedWal, false, Link::Open);
     let old = (DataState::Old, false, Link::Open);
     for (world, expected) in [
-        (world(&[damaged, RUNNING, RUNNING]), "on the host of m3, replace it: etcdtop member replace m1"),
-        (world(&[damaged]), "(loses writes after revision 20): etcdtop recover quorum"),
+        (world(&[damaged, RUNNING, RUNNING]), "on m3, replace it: etcdtop member replace m1"),
+        (world(&[damaged]), "loses writes after revision 20: etcdtop recover quorum"),
         (
             World { snapshot: Some(18), remembered: Some(19), ..world(&[old, STOPPED, STOPPED]) },
-            "start etcd on m2, m3 if etcdtop diagnose there finds good data\nif the data of m2, m3 is gone for good, \
-             the quorum cannot return: run etcdtop diagnose on m2, m3. If it finds no quorum and no newer data: \
-             first stop etcd on m2, m3, even if it seems down (it can restart as an empty cluster); then on this host, \
-             systemctl stop etcd; then restore the snapshot (keeps revision 18, and loses all other writes: the \
-             cluster had revision 19): etcdtop snapshot restore /backup/last.db --initial-cluster=m1=https://m1:2380",
+            "start etcd on m2, m3 if the data is good\nif the data of m2, m3 is gone for good, the quorum cannot return: \
+             [this host 12 readable] [/backup/last.db 18 valid] [m2, m3 ? stopped: not checked] \
+             [seen earlier 19 no known copy has it] look for a better copy, because the cluster had revision 19; \
+             on m2, m3, look for a quorum or newer data: etcdtop diagnose; continue only if you have found nothing better; \
+             on m2, m3, even if it seems down, stop etcd: systemctl stop etcd; on this host, stop etcd: systemctl stop etcd; \
+             restore the snapshot, which loses writes after revision 18: \
+             etcdtop snapshot restore /backup/last.db --initial-cluster=m1=https://m1:2380",
         ),
         (
             world(&[STOPPED, (DataState::Recovered, true, Link::Open), STOPPED]),
-            "the db here has revision 20; m2 has revision 25): etcdtop member add m1 --peer-urls=https://m1:2380",
+            "which loses the writes that only this host has: etcdtop member add m1 --peer-urls=https://m1:2380",
         ),
     ] {
         let text = print_advice(&world.observe(0));
@@ -332,10 +346,16 @@ fn member_with_data_stops_last() {
     let empty = (DataState::Missing, false, Link::Open);
     let unknown = (DataState::Missing, false, Link::CutOff);
     for (hosts, order) in [
-        ([RUNNING, empty, empty], &["stop etcd on m2, m3", "systemctl stop"][..]),
-        ([RUNNING, unknown, empty], &["stop etcd on m2, m3", "systemctl stop"]),
-        ([empty, empty, RUNNING], &["stop etcd on m2", "systemctl stop", "stop etcd on m3"]),
-        ([empty, RUNNING, unknown], &["stop etcd on m3", "systemctl stop", "stop etcd on m2"]),
+        ([RUNNING, empty, empty], &["on m2, m3, even if it seems down, stop", "on this host, stop"][..]),
+        ([RUNNING, unknown, empty], &["on m2, m3, even if it seems down, stop", "on this host, stop"]),
+        (
+            [empty, empty, RUNNING],
+            &["on m2, even if it seems down, stop", "on this host, stop", "on m3, stop"],
+        ),
+        (
+            [empty, RUNNING, unknown],
+            &["on m3, even if it seems down, stop", "on this host, stop", "on m2, stop"],
+        ),
     ] {
         let text = print_advice(&world(&hosts).observe(0));
         assert!(order.iter().map(|step| text.find(step).expect(&text)).is_sorted(), "{text}");
@@ -408,10 +428,7 @@ fn entries_that_only_the_wal_has_are_named() {
     evidence.own.unapplied_entries = 20;
     assert!(objections(&evidence, 0, true, NEWEST)[0].next.to_string().contains("let it run for a minute"));
     evidence.own.data = evidence.own.data.rejected();
-    assert!(
-        print_advice(&evidence)
-            .contains("snapshot (keeps revision 31, and loses all other writes: the WAL has 20")
-    );
+    assert!(print_advice(&evidence).contains("[its WAL ? 20 later entries] [/backup/last.db 31 "));
 }
 
 #[test]

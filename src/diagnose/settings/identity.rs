@@ -5,7 +5,7 @@ use itertools::Itertools;
 use super::managed::{RESTART_AT_ADDRESS, address_differs, describe_move};
 use super::urls::{REPLACE_ADDRESS, find_lost_listener};
 use super::{ConfiguredMember, configured_members, is_served, parse_urls};
-use crate::diagnose::repair::{Repair, TWO_CLUSTERS, advise, choose_repair, repair_evidence};
+use crate::diagnose::repair::{Repair, advise, advise_on_two_clusters, choose_repair, repair_evidence};
 use crate::diagnose::{DiagnosisInput, FindingCollector};
 use crate::model::local_etcd::LocalEtcd;
 use crate::model::next_step::{Means, NextStep};
@@ -84,7 +84,7 @@ pub(super) fn started_alone(input: &DiagnosisInput<'_>, found: &mut FindingColle
         Some(choice) if is_in_cluster || !matches!(choice.repair, Repair::KeepOneCluster { .. }) => {
             advise(&evidence, &choice)
         }
-        _ if is_in_cluster => TWO_CLUSTERS.into(),
+        _ if is_in_cluster => advise_on_two_clusters(),
         _ if urls.is_empty() => {
             let add =
                 format!("member add {} --peer-urls={}", shell_quoted(first_name), shell_quoted(first_url));

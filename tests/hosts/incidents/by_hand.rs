@@ -22,7 +22,7 @@ fn force_new_cluster_is_named_before_a_start_and_its_loss_after_it() {
     run_on(&cluster.hosts[1..], "systemctl stop etcd");
     m1.run("systemctl start etcd");
     wait_until_healthy(&cluster.hosts[..1]);
-    let found = diagnose(m2).find("to keep the data of this host").expect("", "stop etcd on m1");
+    let found = diagnose(m2).find("to keep the data of this host").expect("", "on m1, stop etcd");
     m1.run("systemctl stop etcd");
     make_cluster(m2, &found);
     expect_keys(&cluster.hosts[1..2], 12);
@@ -79,9 +79,7 @@ fn damaged_db_is_built_again_from_a_complete_wal() {
     put_keys(m1, "key", 5);
     restart_after(m1, "dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=4096 count=2 conv=notrunc");
     wait_for_crash_loop(m1);
-    m1.run(
-        diagnose(m1).expect("its db is damaged", "its WAL has all writes").next.rsplit_once(": ").unwrap().1,
-    );
+    m1.run(&diagnose(m1).expect("its db is damaged", "").command_of("its WAL has all writes"));
     expect_keys(&cluster.hosts[..1], 5);
     expect_no_problem(m1);
 }
@@ -97,8 +95,8 @@ fn new_member_is_told_to_move_its_separate_wal_too() {
     join(m1, &diagnose(m2).command, |_| {
         diagnose(m2).expect("still has old data", "move /var/lib/etcd/member and /w/wal away");
         m2.run("mv /var/lib/etcd/member /w/wal .");
-        let found = diagnose(m2).expect("was added, and has not started yet", "then start it with ");
-        let flags = found.next.split_once("start it with ").unwrap().1;
+        let found = diagnose(m2).expect("was added, and has not started yet", "");
+        let flags = found.command_of("start it with these flags");
         restart_after(
             m2,
             &format!(
@@ -142,10 +140,10 @@ fn deleted_db_is_saved_and_renamed_db_is_found() {
     restart_after(m1, "mv /var/lib/etcd/member/snap/db .");
     wait_for_crash_loop(m1);
     m1.run("systemctl stop etcd");
-    diagnose(m1).expect("its db is missing", "the WAL has 6 later entries");
+    diagnose(m1).expect("its db is missing", "").expect_state("its WAL", "6 later entries");
     m1.run("mv db /var/lib/etcd/member/snap/db.bak");
     let found = diagnose(m1).expect("its db is missing", "restore the old data");
-    m1.run(found.next.split_once("; then").unwrap().0);
+    m1.run(&found.command_of("copy the file"));
     make_cluster(m1, &found);
     expect_keys(hosts, 6);
 }
@@ -160,8 +158,8 @@ fn changed_peer_port_and_new_wal_are_named_without_a_quorum() {
 
     restart_after(m1, "sed -i s/:2390/:2380/g /etc/default/etcd; rm -r /var/lib/etcd/member/wal");
     wait_for_log(m1, "serving peer traffic");
-    let found =
-        diagnose(m1).expect("has started without its WAL", "systemctl stop etcd; then start etcd on m2, m3");
+    let found = diagnose(m1)
+        .expect("has started without its WAL", "(systemctl stop etcd); on m2, m3, check the data");
     make_cluster(m1, &found.find("gone for good"));
     expect_keys(&cluster.hosts[..1], 5);
 }
@@ -176,14 +174,15 @@ fn second_incident_after_a_recovery_does_not_start_the_old_cluster() {
         restart_after(m1, loss);
         wait_for_crash_loop(m1);
         m1.run("systemctl stop etcd");
-        make_cluster(m1, &diagnose(m1).expect("", "the WAL has"));
+        make_cluster(m1, &diagnose(m1).expect_state("its WAL", "later entries"));
     }
 
     m1.run(&etcdctl(m1, "member add m2 --peer-urls=https://10.77.0.2:2380"));
     wait_until_leaderless(m1);
     diagnose(m3).find("m3 must not run");
     let found = diagnose(m2).find("m2 was added as a new member");
-    let members = found.next.rsplit_once("--initial-cluster=").unwrap().1;
+    let flags = found.command_of("these flags");
+    let members = flags.rsplit_once("--initial-cluster=").unwrap().1;
     let settings = format!("ETCD_INITIAL_CLUSTER={members} ETCD_INITIAL_CLUSTER_STATE=existing");
     restart_after(m2, &format!("{WIPE}; echo {settings} >>/etc/default/etcd"));
     expect_keys(&cluster.hosts[..2], 5);

@@ -172,7 +172,7 @@ fn host_that_is_not_restored_yet_is_named_on_each_host() {
     wait_until_healthy(&cluster.hosts[..2]);
     wait_until_leaderless(m3);
     let [_, found] =
-        [(m3, "on 10.77.0.1, get the command for the restore (etcdtop diagnose)"), (m1, "on the host of m3")]
+        [(m3, "on 10.77.0.1, get the command for the restore (etcdtop diagnose)"), (m1, "on m3, restore it")]
             .map(|(host, next)| {
                 let found = diagnose(host).expect("m3 is not restored yet", next);
                 assert!(!found.report.to_string().contains("do not restart"), "{:#}", found.report);

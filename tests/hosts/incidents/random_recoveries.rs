@@ -17,6 +17,7 @@ use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::Host;
 use crate::wait_for;
 
+const START: &str = "start it (systemctl start etcd)";
 const STEPS: usize = 6;
 const MAX_REPAIRS: usize = 12;
 /// A sequence mostly waits for timeouts.
@@ -67,9 +68,8 @@ fn number_after(label: &str, text: &str) -> i64 {
 
 /// Returns the revision of the new cluster that a next step makes.
 fn kept_revision(next: &str) -> Option<i64> {
-    let label =
-        ["keeps revision ", "writes after revision "].into_iter().find(|label| next.contains(label))?;
-    Some(number_after(label, next))
+    let label = "writes after revision ";
+    next.contains(label).then(|| number_after(label, next))
 }
 
 impl RecoverySite {
@@ -198,7 +198,7 @@ impl RecoverySite {
             return Err(format!("{clusters} clusters, and no host says so: {texts:#?}"));
         }
         // A user starts what can be started before any step that loses writes, and then keeps the newest data.
-        found.sort_by_key(|(_, f)| (!f.next.starts_with("start it"), kept_revision(&f.next).map(Reverse)));
+        found.sort_by_key(|(_, f)| (!f.next.ends_with(START), kept_revision(&f.next).map(Reverse)));
         for (i, finding) in found {
             if self.follow(i, &finding)? {
                 println!(
@@ -215,26 +215,28 @@ impl RecoverySite {
     fn follow(
         &mut self,
         i: usize,
-        Diagnosis { line, next, command, .. }: &Diagnosis,
+        Diagnosis { line, next, command, steps, copies, .. }: &Diagnosis,
     ) -> Result<bool, String> {
         let (hosts, host) = (&self.cluster.hosts, &self.cluster.hosts[i]);
-        let runner =
-            hosts.iter().find(|h| next.contains(&format!("on the host of {}", h.name))).unwrap_or(host);
+        let place = steps.iter().rfind(|step| step["command"] == **command).map(|step| &step["host"]);
+        let runner = hosts.iter().find(|h| place.is_some_and(|place| *place == h.name)).unwrap_or(host);
         let is_own = line.starts_with(&format!("{} ", host.name)) && !line.contains("separate");
         if line.starts_with("two clusters") {
             let own = working_cluster(host);
             for member in hosts.iter().filter(|h| working_cluster(h) == own).collect_vec() {
                 member.run("systemctl stop etcd");
             }
-        } else if next.ends_with("start it (systemctl start etcd)") {
+        } else if next.starts_with("copy its data") {
+            host.run(steps[0]["command"].as_str().unwrap());
+        } else if next.ends_with(START) && !next.contains("only if") {
             host.run("systemctl start etcd");
         } else if is_own && command.contains(" member ") {
             host.run("systemctl stop etcd");
             runner.try_run(&format!("{command} --dry-run")).into_result()?;
             join_with(runner, host, command);
         } else if command.contains("recover quorum") || command.contains("snapshot restore") {
-            let names =
-                next.split("stop etcd on ").skip(1).filter_map(|rest| rest.split(';').next()).join(", ");
+            let stops = steps.iter().filter(|step| step["command"] == "systemctl stop etcd");
+            let names = stops.map(|step| &step["host"]).join(", ");
             for member in hosts.iter().filter(|h| names.contains(&h.name) || h.name == host.name) {
                 member.run("systemctl stop etcd");
             }
@@ -243,7 +245,7 @@ impl RecoverySite {
             let kept = number_after("Kept: revision ", &plan);
             // The revisions of two histories do not show which one is better, so the user chooses.
             let is_choice = line.starts_with("to keep")
-                && newest.is_some_and(|newest| next.contains(&format!("has revision {newest}")));
+                && newest.is_some_and(|newest| copies.iter().any(|row| row["revision"] == newest));
             assert!(Some(kept) >= newest || is_choice, "another host has revision {newest:?}: {next}");
             self.kept_revision = self.kept_revision.min(kept);
             wait_until_healthy(std::slice::from_ref(runner));

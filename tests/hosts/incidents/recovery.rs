@@ -118,7 +118,7 @@ fn restore_stops_for_a_quorum_that_its_plan_has_not_named() {
     run_on(&cluster.hosts[1..], "systemctl stop etcd; rm -r /var/lib/etcd/member");
     let printed = m1.run(&format!("{restore} --confirm m1; systemctl start etcd"));
     wait_for_log(m1, "starting a new election");
-    diagnose(m2).expect("m2 is not restored yet", "run etcdtop diagnose on the host of m1");
+    diagnose(m2).expect("m2 is not restored yet", "on m1, get the restore for this host");
     for host in [m2, m3] {
         for path in [file.clone(), format!("{file}.json")] {
             m1.copy_to(host, &path);
@@ -152,7 +152,7 @@ fn restore_of_an_old_snapshot_is_not_taken_for_a_start_without_data() {
     restart_after(m1, &format!("etcdtop snapshot restore {file} {flags}"));
     wait_until_healthy(&cluster.hosts[..1]);
     expect_refusal(m2, "etcdtop recover quorum --confirm m2", "has a quorum on m1");
-    let found = diagnose(m3).expect("is not a member of the cluster", "m1 has revision 3");
+    let found = diagnose(m3).expect("is not a member of the cluster", "").expect_copy("m1", Some(3));
     join_with(m1, m3, &found.command);
 }
 
@@ -166,7 +166,7 @@ fn first_node_with_a_damaged_wal_is_replaced_and_not_recovered() {
     restart_after(m1, &format!("{}; {alone}", damage_wal("key15")));
     wait_for_crash_loop(m1);
     wait_until_healthy(&cluster.hosts[1..]);
-    let found = diagnose(m1).expect("its WAL is damaged", "on the host of m3, replace it");
+    let found = diagnose(m1).expect("its WAL is damaged", "on m3, replace it");
     m1.run("systemctl stop etcd");
     let refusal = expect_refusal(m1, RECOVER_M1, "has a quorum on m2, m3");
     assert!(refusal.ends_with(&found.command), "{refusal}");
@@ -184,8 +184,9 @@ fn first_node_with_a_damaged_wal_is_replaced_and_not_recovered() {
             ),
         );
         wait_for_log(m1, "error validating peerURLs");
-        let found = diagnose(m1).expect("--initial-cluster differs", "start it with --initial-cluster-state");
-        let value = found.next.rsplit_once("--initial-cluster=").unwrap().1;
+        let found = diagnose(m1).expect("--initial-cluster differs", "--initial-cluster-state");
+        let flags = found.command_of("these flags");
+        let value = flags.rsplit_once("--initial-cluster=").unwrap().1;
         restart_after(
             m1,
             &format!("rm -rf /var/lib/etcd/member; echo ETCD_INITIAL_CLUSTER={value} >>/etc/default/etcd"),
@@ -211,7 +212,10 @@ fn old_members_that_return_are_named_on_both_sides() {
     let cluster = stopped_cluster();
     let [m1, m2, m3] = &cluster.hosts;
     let result = m1.run(&format!("{RECOVER_M1} 2>&1; systemctl start etcd"));
-    assert!(result.contains("Keep etcd stopped on m2, m3") && result.lines().count() <= 20, "{result}");
+    assert!(
+        result.contains("Keep etcd stopped on m2, m3") && result.split_whitespace().count() <= 150,
+        "{result}"
+    );
     wait_until_healthy(&cluster.hosts[..1]);
     assert!(m1.run("etcdtop diagnose --for 0s").contains("m1 runs with the restored data"));
     put_keys(m1, "key", 8);
@@ -224,7 +228,7 @@ fn old_members_that_return_are_named_on_both_sides() {
 
     start_others(&cluster);
     for host in [m1, m2] {
-        let found = diagnose(host).expect("two clusters accept writes", "save a snapshot of each cluster");
+        let found = diagnose(host).expect("two clusters accept writes", "each cluster, save a snapshot");
         assert!(
             found.line.contains("m1 at revision 17") && found.line.contains("m2, m3 at revision 9"),
             "{}",
@@ -240,7 +244,8 @@ fn old_members_that_return_are_named_on_both_sides() {
             &format!("etcdtop recover quorum --confirm {}", old.name),
             "has a quorum on m1",
         );
-        let found = diagnose(old).expect("is not a member of the cluster", "the db here has revision 9");
+        let found =
+            diagnose(old).expect("is not a member of the cluster", "loses").expect_copy("this host", Some(9));
         assert!(refusal.ends_with(&found.command), "{refusal}");
         join_with(m1, old, &found.command);
     }
@@ -259,7 +264,7 @@ fn snapshot_that_is_newer_than_the_db_is_chosen() {
     m2.copy_to(m1, &file);
     let flags = "--snapshot-dir /var/backups";
     let refusal = expect_refusal(m1, &format!("{RECOVER_M1} {flags}"), &format!("{file} has revision 29"));
-    let command = refusal.rsplit_once("): ").unwrap().1;
+    let command = refusal.lines().last().unwrap().trim();
     assert!(m1.try_run(&format!("etcdtop diagnose --for 0s {flags}")).out.contains(command));
     expect_refusal(m2, &format!("{command} --yes"), "this host is m2, and the command is for m1");
     m1.run(&format!("{command} --confirm m1; systemctl start etcd"));
@@ -272,13 +277,13 @@ fn removed_member_is_disabled_and_not_recovered() {
     let [m1, m2, _] = &cluster.hosts;
     wait_for("the removal", || m2.try_run("etcdtop member remove m1 --confirm m1").into_result());
     wait_for_crash_loop(m1);
-    diagnose(m1).expect("removed from the cluster", "and disable it");
+    diagnose(m1).expect("removed from the cluster", "disable it");
     m1.run("systemctl stop etcd");
     for name in ["m1", "m2"] {
         expect_refusal(m1, &format!("etcdtop recover quorum --confirm {name}"), "disable");
     }
     m2.run("systemctl stop etcd");
-    diagnose(m1).expect("removed from the cluster", "and disable it");
+    diagnose(m1).expect("removed from the cluster", "disable it");
     expect_refusal(m1, RECOVER_M1, "disable");
 }
 

@@ -17,7 +17,7 @@ fn member_with_the_data_does_not_join_an_empty_quorum() {
     expect_no_problem(m2);
     run_on(&cluster.hosts, "systemctl stop etcd");
     run_on(others, WIPE);
-    diagnose(m3).expect("lacks its data", "If the cluster has run before, keep etcd stopped");
+    diagnose(m3).expect("lacks its data", "only if this cluster has never run, start");
     run_on(others, "systemctl start etcd");
     wait_until_healthy(others);
 
@@ -26,7 +26,7 @@ fn member_with_the_data_does_not_join_an_empty_quorum() {
     assert!(plan.contains("m1 has never joined this cluster"), "{plan}");
     expect_refusal(m1, "etcdtop recover quorum --confirm m1", "choose the data to keep");
     let found = diagnose(m1).expect("m2, m3 lack writes that this host has", "choose the data to keep");
-    let found = found.find("to keep the data of this host").expect("", "stop etcd on m2, m3");
+    let found = found.find("to keep the data of this host").expect("", "on m2, m3, stop etcd");
     run_on(others, "systemctl stop etcd");
     make_cluster(m1, &found);
     join_with(m1, m2, &diagnose(m2).command);
@@ -56,7 +56,7 @@ fn quorum_with_old_disk_images_is_named_at_any_revision() {
     m1.run("rm -r /var/lib/etcdtop");
     check();
     m2.run(&etcdctl(m2, "compact 21"));
-    let found = check().find("to keep the data of m2, m3").expect("", "the db here has revision 17");
+    let found = check().find("to keep the data of m2, m3").expect_copy("this host", Some(17));
     let plan = m1.run(&format!("{} --dry-run 2>&1", found.command));
     assert!(plan.contains("writes that only m1 has are lost"), "{plan}");
     join_with(m1, m1, &found.command);
@@ -77,7 +77,7 @@ fn recovered_member_without_its_disk_does_not_call_the_old_cluster_back() {
     restart_after(m1, WIPE);
     wait_for_log(m1, "starting a new election");
 
-    let found = diagnose(m1).expect("has started without its data", &format!("{bad} is damaged"));
+    let found = diagnose(m1).expect("has started without its data", "").expect_state(&bad, "damaged");
     assert!(!found.report.to_string().contains("start etcd"), "{:#}", found.report);
     assert!(found.command.contains(&good), "{}", found.command);
     make_cluster(m1, &found);
@@ -95,7 +95,7 @@ fn data_in_another_directory_is_put_back() {
     wait_until_healthy(hosts);
     diagnose(m1).expect("the cluster has lost data", "--data-dir to /var/lib/etcd");
     put_keys(m1, "other", 10);
-    diagnose(m1).expect("the cluster has lost data", "--data-dir to /var/lib/etcd (loses the writes");
+    diagnose(m1).expect("the cluster has lost data", "--data-dir to /var/lib/etcd, which loses the writes");
     restart_after(m1, UNDO_SETTING);
     expect_keys(hosts, 4);
     expect_no_problem(m1);
@@ -103,7 +103,7 @@ fn data_in_another_directory_is_put_back() {
     for rename in ["mv /var/lib/etcd /var/lib/etcd.old", "mv /var/lib/etcd/member /var/lib/etcd/member.bak"] {
         m1.run(&format!("systemctl stop etcd; {rename}"));
         let found = diagnose(m1).expect("does not use its data", "mv ");
-        restart_after(m1, found.next.rsplit_once(": ").unwrap().1);
+        restart_after(m1, &found.command_of("move its data back"));
         expect_keys(hosts, 4);
         expect_no_problem(m1);
     }

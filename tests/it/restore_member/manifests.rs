@@ -32,7 +32,7 @@ fn each_way_to_write_the_data_directory_passes() {
         ),
     ] {
         fs::write(host.path("manifests/etcd.yaml"), pod(&host, from, to)).unwrap();
-        expect(&host, 0, "move the old data aside");
+        expect(&host, 0, "swap old and new data");
     }
 }
 
@@ -80,7 +80,7 @@ fn manifest_of_etcd_with_another_file_name_blocks() {
     let host = RestoreHost::without_cluster();
     let flags = format!("{ALONE} --name=m1 --dry-run");
     fs::write(host.path("manifests/kube-apiserver.yml"), "metadata: {name: kube-apiserver}").unwrap();
-    host.expect(&flags, 0, "move the old data aside");
+    host.expect(&flags, 0, "swap old and new data");
     fs::write(host.path("manifests/etcd.yml"), pod(&host, NAME, NAME)).unwrap();
     host.expect(&flags, 3, "the kubelet also reads");
     fs::write(host.path("manifests/etcd.yaml"), pod(&host, "HOST_PATH", "/other")).unwrap();
@@ -100,6 +100,6 @@ fn each_copy_that_the_kubelet_would_run_blocks() {
         (POD.replace("\n  name: etcd\n", "\n  name: etcd-events\n"), 0),
     ] {
         fs::write(host.path("manifests/etcd.yaml.bak"), copy).unwrap();
-        expect(&host, code, if code == 0 { "move the old data aside" } else { "the kubelet also reads" });
+        expect(&host, code, if code == 0 { "swap old and new data" } else { "the kubelet also reads" });
     }
 }

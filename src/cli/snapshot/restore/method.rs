@@ -6,11 +6,13 @@ use color_eyre::Result;
 
 use super::{WIDTH, print_report};
 use crate::cli::exit::Exit;
+use crate::cli::output::wrap_note;
 use crate::config::Settings;
 use crate::host::data_dir::resolve;
 use crate::host::{EtcdSetup, HostFiles};
+use crate::model::copy_table::format_copies;
 use crate::model::installation::{Guide, Installation, InstallationKind, Procedure, Repairs};
-use crate::model::text::{printable, wrap};
+use crate::model::text::printable;
 use crate::ops::operations::restore::ManualRecovery;
 use crate::ops::plan::PreflightCheck;
 use crate::poll::remembered_installation;
@@ -71,8 +73,9 @@ fn find_installation(
 
 pub(in crate::cli) async fn refuse(settings: &Settings, recovery: &ManualRecovery) -> Result<Exit> {
     let report = Box::pin(recovery.report()).await;
-    let notes = report.notes.iter().flat_map(|note| wrap(&printable(note), WIDTH));
-    let text: String = notes.map(|line| line + "\n").collect();
+    let notes = report.notes.iter().flat_map(|note| wrap_note(&printable(note), Some(WIDTH)));
+    let text: String =
+        format_copies(&report.copies, false).into_iter().chain(notes).map(|line| line + "\n").collect();
     let reason = report.checks.first().map(PreflightCheck::message);
     print_report(settings, &report, &text, Exit::Refused, reason)
 }

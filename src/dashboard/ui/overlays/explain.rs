@@ -15,6 +15,7 @@ use crate::dashboard::ui::widgets::operation::instructions;
 use crate::dashboard::ui::widgets::rows::scroll_keys;
 use crate::diagnose::{self, Finding};
 use crate::glossary::{GLOSSARY, GlossaryEntry};
+use crate::model::copy_table::format_copies;
 use crate::model::next_step::Reader;
 
 fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
@@ -29,7 +30,7 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
     let (notes, current): (Vec<_>, Vec<_>) = findings.partition(|f| is_counted_only(state, f));
     for f in current.into_iter().chain(notes) {
         lines.extend(wrap_styled(&f.line, columns, theme.severity(f.severity)));
-        for row in &f.copies {
+        for row in &format_copies(f.next.copies(), false) {
             if width(row) <= columns {
                 lines.push((row.clone(), theme.text));
             } else {

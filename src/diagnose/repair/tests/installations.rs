@@ -4,12 +4,12 @@ use itertools::{Itertools, iproduct};
 use strum::{EnumCount, IntoEnumIterator};
 
 use super::world::{DataState, Link, World};
-use crate::diagnose::repair::choice::{NewCluster, RepairSource};
+use crate::diagnose::repair::choice::RepairSource;
 use crate::diagnose::repair::{Repair, RepairChoice, advise, alternatives};
 use crate::model::Revision;
 use crate::model::installation::word_check::assert_fit;
 use crate::model::installation::{Installation, InstallationKind, Procedure};
-use crate::model::next_step::{ConnectionFlags, Reader};
+use crate::model::next_step::{ConnectionFlags, NextStep, Reader};
 use crate::model::repair::{CopyKind, DataCopy, OwnRole, RepairEvidence, UnusedData};
 
 fn all_repairs(evidence: &RepairEvidence) -> Vec<Repair> {
@@ -36,14 +36,13 @@ fn all_repairs(evidence: &RepairEvidence) -> Vec<Repair> {
         Repair::RestoreOthers(names()),
         Repair::KeepOneCluster { others: names(), revision: None },
     ];
-    for source in [
+    for new in [
         RepairSource::OwnDb(revision),
         RepairSource::Member("m2".into(), revision),
         RepairSource::File(copy.clone()),
         RepairSource::File(DataCopy { kind: CopyKind::OldData, ..copy.clone() }),
         RepairSource::Unknown,
     ] {
-        let new = NewCluster { source, running: names() };
         let keep_theirs = Some(replace.clone().into());
         repairs.push(Repair::ChooseData { others: vec![peer.clone()], keep_own: new.clone(), keep_theirs });
         repairs.push(Repair::StartOthers { members: names(), last_resort: new.clone() });
@@ -62,9 +61,9 @@ fn each_repair_has_the_words_of_its_kind() {
     let mut texts = Vec::new();
     for (kind, repair, role) in iproduct!(kinds, all_repairs(&evidence), [OwnRole::Voter, OwnRole::Learner]) {
         (evidence.own.setup.installation, evidence.own.role) = (kind.into(), role);
-        let choice = RepairChoice { repair, losses: Vec::new(), unknown: vec!["m3".into()] };
+        let choice = RepairChoice { repair, loses_own_writes: true };
         let others = alternatives(&evidence, &choice).into_iter().map(|other| other.next);
-        let steps = others.chain([advise(&evidence, &choice)]);
+        let steps = others.chain([advise(&evidence, &choice)]).inspect(NextStep::assert_short_steps);
         texts.extend(steps.map(|next| (kind, next.print(Reader::Shell, &ConnectionFlags::default()))));
     }
     assert_fit(texts);
@@ -80,21 +79,21 @@ fn repair_of_a_distribution_names_the_best_copy_and_the_manual() {
     for (kind, repair) in iproduct!(kinds, all_repairs(&evidence)) {
         let (procedure, best) = match &repair {
             Repair::Replace(_) | Repair::Join(_) => (Procedure::Replace, peer.as_str()),
-            Repair::NewCluster(new) => match &new.source {
+            Repair::NewCluster(new) => match new {
                 RepairSource::OwnDb(_) => (Procedure::RecoverQuorum, "the db of this host"),
                 RepairSource::Member(..) => (Procedure::RecoverQuorum, "m2"),
                 RepairSource::File(copy) if copy.kind == CopyKind::OldData => {
                     (Procedure::RecoverQuorum, &*file)
                 }
                 RepairSource::File(_) => (Procedure::Restore, &*file),
-                RepairSource::Unknown => (Procedure::Restore, "last good backup"),
+                RepairSource::Unknown => (Procedure::Restore, "last good snapshot"),
             },
             _ => continue,
         };
         let installation = Installation::from(kind);
         let manual = installation.manual(procedure).unwrap().to_string();
         evidence.own.setup.installation = installation;
-        let next = advise(&evidence, &RepairChoice { repair, losses: Vec::new(), unknown: Vec::new() });
+        let next = advise(&evidence, &RepairChoice { repair, loses_own_writes: false });
         let text = next.print(Reader::Shell, &ConnectionFlags::default());
         assert!(text.contains(best) && text.ends_with(&manual), "{kind}: {text}");
     }

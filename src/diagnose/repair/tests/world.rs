@@ -190,6 +190,7 @@ impl World {
     }
 
     fn peer_state(&self, from: usize, host: usize) -> PeerState {
+        let own_revision = self.hosts[from].disk.as_ref().map_or(0, |disk| disk.revision);
         match (self.link(from, host), self.running_disk(host)) {
             (Link::CutOff, _) => PeerState::Unreachable,
             (_, None) => PeerState::Stopped,
@@ -202,7 +203,7 @@ impl World {
                 has_lost_writes: self
                     .has_old_history(from)
                     .then_some(disk.is_rolled_back)
-                    .filter(|_| link != Link::NoClients),
+                    .filter(|_| link != Link::NoClients && disk.revision >= own_revision),
                 is_peer_port_closed: link == Link::PeerPortClosed,
                 is_polled: false,
             }),
@@ -238,6 +239,7 @@ impl World {
             written_at: crate::testing::test_time(),
             kind: CopyKind::Snapshot,
             is_current: !disk.is_restored,
+            is_verified: true,
         });
         RepairEvidence {
             peers: all.iter().filter(|other| **other != host).map(peer).collect(),
@@ -256,10 +258,15 @@ impl World {
                 id: own.disk.as_ref().map(|_| record.id),
                 cluster_id: own.disk.as_ref().map(|disk| ClusterId(disk.cluster)),
                 role,
+                is_running: own.is_running,
                 data,
                 origin: if disk.is_restored { DataOrigin::Restore } else { DataOrigin::Cluster },
                 has_quorum: role == OwnRole::Voter && self.has_leader(host),
-                setup: OwnSetup { installation: InstallationKind::Systemd.into(), ..OwnSetup::default() },
+                setup: OwnSetup {
+                    installation: InstallationKind::Systemd.into(),
+                    copy_directory: Some("/var/lib".into()),
+                    ..OwnSetup::default()
+                },
                 ..OwnMember::default()
             },
             ..RepairEvidence::default()

@@ -2,7 +2,7 @@
 
 use super::world::{DataState, Link, NEWEST, World};
 use super::{
-    RUNNING, STOPPED, all_worlds, host_number, is_blocked, objections, print_advice, running_etcd,
+    RUNNING, STOPPED, all_worlds, hosts_to_stop, is_blocked, objections, print_advice, running_etcd,
     visible_hosts, world,
 };
 use crate::diagnose::repair::choice::RepairSource;
@@ -12,7 +12,7 @@ use crate::model::repair::{DataOrigin, OwnData, UnusedData};
 use crate::model::{ClusterId, MemberId, Revision};
 
 /// Gives an old disk image to each other member that has the newest data.
-fn roll_back(mut world: World) -> World {
+pub(super) fn roll_back(mut world: World) -> World {
     let disks = world.hosts[1..].iter_mut().filter_map(|host| host.disk.as_mut());
     for disk in disks.filter(|disk| disk.revision == NEWEST) {
         (disk.revision, disk.is_rolled_back) = (30, true);
@@ -35,16 +35,15 @@ fn member_never_joins_a_quorum_that_lacks_its_writes_without_a_choice() {
         let text = print_advice(&evidence);
         assert!(text.contains("loses the writes that only"), "{text}: {world:?}");
         let Repair::ChooseData { keep_own, .. } = choose_repair(&evidence).repair else { continue };
-        assert!(text.contains("has revision 30"), "{text}: {world:?}");
-        for host in keep_own.running.iter().map(host_number).chain([0]) {
+        assert!(text.contains(" 30 lacks writes"), "{text}: {world:?}");
+        for host in hosts_to_stop(&text) {
             world.hosts[host].is_running = false;
         }
-        let kept = keep_own.source.revision().unwrap().0;
+        let kept = keep_own.revision().unwrap().0;
         let own = world.hosts[0].disk.as_ref().map(|disk| disk.revision);
         assert!(Some(kept) >= own.max(world.snapshot) && kept <= NEWEST, "{text}: {world:?}");
-        if !matches!(keep_own.source, RepairSource::Member(..)) {
-            let found =
-                objections(&world.observe(0), 0, matches!(keep_own.source, RepairSource::OwnDb(_)), kept);
+        if !matches!(keep_own, RepairSource::Member(..)) {
+            let found = objections(&world.observe(0), 0, matches!(keep_own, RepairSource::OwnDb(_)), kept);
             assert!(!is_blocked(&found), "{found:?}: {world:?}");
         }
         choices += 1;
@@ -75,9 +74,10 @@ fn empty_member_waits_only_for_the_members_that_its_cluster_last_had() {
     let mut evidence =
         World { snapshot: Some(18), remembered: Some(18), ..world(&[RUNNING, STOPPED, STOPPED]) }.observe(0);
     (evidence.own.data, evidence.own.origin) = (OwnData::Good(Revision(1)), DataOrigin::EmptyStart);
-    assert!(print_advice(&evidence).starts_with("systemctl stop etcd; then start etcd on m2, m3"));
+    assert!(print_advice(&evidence).starts_with("stop etcd: systemctl stop etcd; on m2, m3, check"));
     evidence.remembered_names.truncate(1);
-    assert!(print_advice(&evidence).starts_with("systemctl stop etcd; then restore the snapshot"));
+    let text = print_advice(&evidence);
+    assert!(text.contains("systemctl stop etcd; restore the snapshot") && !text.contains("m2"), "{text}");
 }
 
 #[test]
@@ -103,7 +103,9 @@ fn empty_member_is_restored_if_the_others_are() {
 fn member_that_was_not_compared_is_no_source_for_the_data_of_this_host() {
     let mut evidence = roll_back(world(&[STOPPED, RUNNING, RUNNING])).observe(0);
     running_etcd(&mut evidence, 1).has_lost_writes = None;
-    assert!(print_advice(&evidence).contains("from the db of this host (keeps revision 20"));
+    assert!(
+        print_advice(&evidence).contains("from the db of this host, which loses writes after revision 20")
+    );
 }
 
 #[test]

@@ -10,8 +10,9 @@ use super::checks::{
 use super::instructions::{instructions, is_plain_name};
 use super::{MemberChange, MemberRequest, NewMember};
 use crate::diagnose::repair::{
-    Repair, TWO_CLUSTERS, advise, choose_repair, describe_losses, repair_evidence,
+    Repair, advise, advise_on_two_clusters, choose_repair, list_copies, needs_private_copy, repair_evidence,
 };
+use crate::model::copy_table::format_copies;
 use crate::model::installation::{InstallationKind, Manual, Procedure};
 use crate::model::known_defects::Release;
 use crate::model::next_step::{Means, Reader};
@@ -141,13 +142,23 @@ impl PlanBuilder<'_> {
         };
         let choice = choose_repair(&evidence);
         let next = advise(&evidence, &choice);
-        match (&choice.repair, describe_losses(&choice.losses)) {
-            (Repair::Mount(_), _) => self.block(format!("the disk of {name} is not mounted"), next),
-            (Repair::Start | Repair::Reconnect(_) | Repair::PutBack(_), _) => {
-                let next = next.print(Reader::Shell, &view.connection);
-                self.warn(format!("{name} has valid files, and may need no new data. First {next}"));
+        let is_uncompared = needs_private_copy(&evidence, &choice.repair);
+        if choice.loses_own_writes || is_uncompared {
+            let table = format_copies(&list_copies(&evidence), false);
+            self.plan.consequences.splice(..0, table.iter().map(|line| format!(" {line}")));
+        }
+        let first =
+            next.steps().first().map(|step| step.print(Reader::Shell, &view.connection)).unwrap_or_default();
+        match choice.repair {
+            Repair::Mount(_) => self.block(format!("the disk of {name} is not mounted"), next),
+            _ if is_uncompared => {
+                self.warn(format!("{name} may have writes that the others lack. First {first}"));
             }
-            (_, Some(losses)) => self.warn(format!("writes that only {name} has are lost: {losses}")),
+            Repair::Start | Repair::Reconnect(_) | Repair::PutBack(_) => {
+                let diagnose = view.connection.etcdtop("diagnose");
+                self.warn(format!("{name} has valid files, and may need no new data. First run {diagnose}"));
+            }
+            _ if choice.loses_own_writes => self.warn(format!("writes that only {name} has are lost")),
             _ => {}
         }
     }
@@ -195,7 +206,10 @@ impl PlanBuilder<'_> {
                 stop,
             );
         } else if m.separate.is_some_and(|other| !other.is_emptied) {
-            self.block(format!("{name} runs as a separate cluster with writes of its own"), TWO_CLUSTERS);
+            self.block(
+                format!("{name} runs as a separate cluster with writes of its own"),
+                advise_on_two_clusters(),
+            );
         } else if m.separate.is_some() {
             self.block(format!("{name} runs as a separate cluster"), stop);
         } else if is_down && !is_stopped && installation.row().may_start_empty {

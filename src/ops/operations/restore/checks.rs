@@ -12,6 +12,7 @@ use crate::diagnose::repair::ObjectionKind;
 use crate::host::Etcdutl;
 use crate::host::data_dir::{RestoreStage, is_wal_in_use, wal_files};
 use crate::model::Bytes;
+use crate::model::copy_table::CopyRow;
 use crate::model::known_defects::Release;
 use crate::model::next_step::NextStep;
 use crate::model::text::quoted_path;
@@ -33,8 +34,7 @@ pub struct RestoreChecks {
     pub all: Vec<PreflightCheck>,
     /// `None` if etcdutl is missing or no longer needed.
     pub(super) etcdutl: Option<Etcdutl>,
-    /// The places of writes that the new cluster lacks.
-    pub(super) losses: Option<String>,
+    pub(super) copies: Vec<CopyRow>,
     /// The kind of the objection that blocks the restore.
     pub(super) objection: Option<ObjectionKind>,
     pub(super) has_quorum_warning: bool,
@@ -100,11 +100,6 @@ impl RestoreChecks {
     /// Returns the message of the first check with this result.
     pub fn first(&self, result: CheckResult) -> Option<Refusal> {
         self.all.iter().find(|check| check.result == result).map(PreflightCheck::message)
-    }
-
-    pub(super) fn describe_loss(&self) -> String {
-        let places = self.losses.as_ref().map(|places| format!(" ({places})"));
-        format!("Lost: all later writes{}.", places.unwrap_or_default())
     }
 
     fn check_snapshot(&mut self, restore: &MemberRestore) {
@@ -341,6 +336,8 @@ impl RestoreChecks {
             Ok(true) if restore.request.survivor.is_some() && !restore.request.moves_pods => {
                 self.block(problem, first.then(stop.on("this host")));
             }
+            // The checks of a recovery have ruled out a quorum, and have named the members to stop.
+            Ok(true) if restore.request.survivor.is_some() => self.pass("etcd runs, and will be stopped"),
             Ok(true) if restore.request.moves_pods => {
                 self.warn("etcd runs on this data directory, and will be stopped. If only this member is broken, replace it instead: see etcdtop member replace --help");
                 if has_others {

@@ -57,11 +57,11 @@ impl RestoreAction {
     /// Returns the line of the step in the plan and the journal.
     pub const fn title(self) -> &'static str {
         match self {
-            Self::Prepare => "create the new data next to the old data",
-            Self::StopPods => "stop scheduler, controller-manager, API server and etcd",
-            Self::Replace => "move the old data aside, and the new data into its place",
-            Self::StartEtcd => "start etcd, and wait until it opens the new data",
-            Self::StartOtherPods => "start API server, controller-manager and scheduler",
+            Self::Prepare => "create the new data",
+            Self::StopPods => "stop the control plane",
+            Self::Replace => "swap old and new data",
+            Self::StartEtcd => "start etcd",
+            Self::StartOtherPods => "start the control plane",
         }
     }
 }

@@ -10,6 +10,7 @@ use itertools::Itertools;
 
 use super::checks::RestoreChecks;
 use super::report::RestoreReport;
+use crate::model::copy_table::CopyRow;
 use crate::model::installation::{Guide, Installation};
 use crate::model::revisions::format_revision;
 use crate::model::text::quoted_path;
@@ -52,12 +53,26 @@ impl GuidedRecovery {
 
     fn check_members(&mut self, view: &ClusterView) {
         let revision = |m: &MemberView| m.status.as_ref().map(|status| status.revision);
+        self.checks.copies.push(CopyRow::new(
+            quoted_path(&self.request.file),
+            Some(self.expected.revision).filter(|revision| revision.0 > 0),
+            "chosen",
+        ));
+        for m in &view.members {
+            self.checks.copies.push(if m.state.is_responding() {
+                CopyRow::new(m.label(), revision(m), "runs")
+            } else {
+                CopyRow::new(m.label(), None, "no response: not checked")
+            });
+        }
         let newest = view.responding().max_by_key(|m| (revision(m), !m.learner));
         let Some((newest, highest)) = newest.and_then(|m| Some((m, revision(m)?))) else {
             return self.checks.warn("no member responds to etcdtop, so the cluster may still work, or have newer data. Check that first, and replace the words in capitals in the steps");
         };
         let place = format!("{} has revision {}", newest.name, format_revision(highest));
-        self.checks.losses = (self.expected.revision < highest).then_some(place);
+        if self.expected.revision < highest {
+            self.checks.warn(format!("{place}, which is newer: first save a snapshot of it"));
+        }
         let silent = view.voters().filter(|m| !m.state.is_responding()).map(|m| &m.name).join(", ");
         if !silent.is_empty() {
             self.checks.warn(format!("no response from {silent}, where etcd may have newer data, or still accept writes. Make sure that it is gone for good"));
@@ -75,7 +90,7 @@ impl GuidedRecovery {
         };
         let notes = vec![
             format!("Kept: {kept} of {source}."),
-            self.checks.describe_loss(),
+            "Lost: all later writes.".into(),
             format!(
                 "You run the steps for {}. etcdtop changes no file, and checks the result.",
                 installation.row().name

@@ -4,11 +4,11 @@ use std::path::Path;
 
 use super::checks::RestoreChecks;
 use super::report::RestoreReport;
-use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair};
+use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair, list_copies};
 use crate::host::data_dir::{DataDir, resolve};
 use crate::host::{DataReader, EtcdSetup, HostFiles, MemberFiles};
 use crate::model::installation::{Installation, Manual};
-use crate::model::next_step::{ConnectionFlags, NextStep, Reader};
+use crate::model::next_step::ConnectionFlags;
 use crate::model::repair::RepairEvidence;
 use crate::poll::survey::SurveyOptions;
 
@@ -28,6 +28,7 @@ impl ManualRecovery {
         let mut checks = RestoreChecks::default();
         checks.block(format!("etcdtop does not replace the data of {}", row.name), self.manual);
         let evidence = self.collect_evidence().await;
+        checks.copies = evidence.as_ref().map(list_copies).unwrap_or_default();
         let notes = if let Some(evidence) = &evidence {
             self.describe_repairs(evidence)
         } else {
@@ -51,10 +52,11 @@ impl ManualRecovery {
                     .into(),
             ];
         }
-        let print = |next: NextStep| next.print(Reader::Shell, &self.connection);
-        let mut notes = vec![format!("The repair that loses least: {}", print(advise(evidence, &choice)))];
+        let mut notes = vec!["The repair that loses least:".into()];
+        notes.extend(advise(evidence, &choice).lines(&self.connection));
         for other in alternatives(evidence, &choice) {
-            notes.push(format!("Or, {}: {}", other.condition, print(other.next)));
+            notes.push(format!("Or, {}:", other.condition));
+            notes.extend(other.next.lines(&self.connection));
         }
         notes
     }

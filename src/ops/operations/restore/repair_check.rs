@@ -5,28 +5,28 @@ use std::sync::{MutexGuard, PoisonError};
 
 use super::checks::RestoreChecks;
 use super::target::MemberRestore;
-use crate::diagnose::repair::{
-    ClusterRequest, Objection, ObjectionKind, check_new_cluster, describe_losses, losses,
-};
+use crate::diagnose::repair::{ClusterRequest, Objection, ObjectionKind, check_new_cluster, list_copies};
 use crate::host::data_dir::resolve;
 use crate::host::static_pods::{ETCD, MANIFESTS};
 use crate::host::{DataReader, EtcdSetup, HostFiles, MemberFiles};
+use crate::model::copy_table::CopyRow;
 use crate::model::next_step::NextStep;
 use crate::model::repair::RepairEvidence;
+use crate::model::text::quoted_path;
 use crate::model::{Revision, UntrustedText};
+use crate::ops::plan::CheckResult;
 use crate::ops::plan::conditions::Refusal;
 
 /// The result of the comparison at one time.
 pub(super) struct RepairCheck {
     pub(super) objections: Vec<Objection>,
-    /// The places of writes that the new cluster lacks.
-    pub(super) losses: Option<String>,
+    copies: Vec<CopyRow>,
 }
 
 impl RestoreChecks {
     pub(super) async fn check_cluster(&mut self, restore: &MemberRestore) {
-        let RepairCheck { objections, losses } = restore.check_repair().await;
-        self.losses = losses;
+        let RepairCheck { objections, copies } = restore.check_repair().await;
+        self.copies = copies;
         for objection in objections {
             let blocks = objection.kind.is_blocking();
             self.has_quorum_warning |= objection.kind == ObjectionKind::QuorumWarning;
@@ -45,7 +45,10 @@ impl RestoreChecks {
                 NextStep::shell("find the cause", restore.request.connection.etcdtop("diagnose")),
             );
         }
-        self.warn("writes that this db does not have are lost for good");
+        // `--yes` never confirms a recovery.
+        if self.first(CheckResult::Warn).is_none() {
+            self.warn("writes that this db does not have are lost for good");
+        }
     }
 
     /// Undoes what an earlier run has stopped, if the checks have found that the old cluster is back. Returns a sentence about the
@@ -59,6 +62,7 @@ impl RestoreChecks {
 impl MemberRestore {
     pub(super) async fn check_repair(&self) -> RepairCheck {
         let mut evidence = self.collect_evidence().await;
+        evidence.unread_copies.retain(|copy| resolve(&copy.path) != self.file);
         let saved_names =
             self.former_members.iter().filter(|m| !m.is_learner && self.former_members.len() > 1);
         let is_new = |urls: &[UntrustedText]| {
@@ -78,7 +82,14 @@ impl MemberRestore {
             evidence.own.data = evidence.own.data.rejected();
             objections = check_new_cluster(&evidence, &request);
         }
-        RepairCheck { objections, losses: describe_losses(&losses(&evidence, request.revision)) }
+        let mut copies = list_copies(&evidence);
+        if !request.is_recovery {
+            let taken_at = self.metadata.as_ref().map(|metadata| metadata.taken_at);
+            let chosen = CopyRow::new(quoted_path(&self.file), Some(request.revision), "chosen");
+            copies.retain(|row| row.place != chosen.place);
+            copies.insert(0, chosen.written_at(taken_at, evidence.read_at));
+        }
+        RepairCheck { objections, copies }
     }
 
     fn reader(&self) -> MutexGuard<'_, DataReader> {

@@ -11,6 +11,7 @@ use super::target::MemberRestore;
 use super::wal::WalSetting;
 use crate::host::HostFiles;
 use crate::host::static_pods::API_SERVER;
+use crate::model::copy_table::CopyRow;
 use crate::model::installation::InstallationKind;
 use crate::model::next_step::ConnectionFlags;
 use crate::model::revisions::format_revision;
@@ -32,6 +33,7 @@ pub struct RestoreCommand {
 pub struct RestoreReport {
     pub member: String,
     pub data_dir: String,
+    pub copies: Vec<CopyRow>,
     pub notes: Vec<String>,
     /// The text shows these lines only with `--explain`.
     pub details: Vec<String>,
@@ -53,29 +55,14 @@ impl RestoreReport {
     pub fn new(restore: &MemberRestore, steps: &[RestoreAction], checks: &RestoreChecks) -> Self {
         let revision = format_revision(restore.status.revision);
         let keys = thousands(restore.status.total_key);
-        let taken = restore.metadata.as_ref().map(|m| m.taken_at.strftime(", taken %F %T UTC").to_string());
-        let source = match &restore.request.survivor {
-            Some(survivor) => format!("the db of {}", survivor.member.name),
-            None => restore.file.display().to_string(),
-        };
-        let names = restore.members.iter().map(|(name, _)| name).join(", ");
-        let mut notes = vec![
-            format!(
-                "Kept: revision {revision} with {keys} keys, from {source}{}.",
-                taken.unwrap_or_default()
-            ),
-            checks.describe_loss(),
-            format!("New cluster: {names}. The old data stays on this host."),
-        ];
+        let survivor = restore.request.survivor.as_ref();
+        let mut notes = vec![format!("Kept: revision {revision} with {keys} keys. Lost: all later writes.")];
+        if survivor.is_none() {
+            let names = restore.members.iter().map(|(name, _)| name).join(", ");
+            notes.push(format!("New cluster: {names}. The old data stays on this host."));
+        }
         if restore.members.len() > 1 {
             notes.push("Restore each member. A member that is not restored cannot join.".into());
-        }
-        let survivor = restore.request.survivor.as_ref();
-        if survivor.is_some_and(|survivor| !survivor.others.is_empty()) {
-            notes.push(
-                "If another member still has its data, compare it first: run this with --dry-run there."
-                    .into(),
-            );
         }
         if restore.platform != Platform::Other && survivor.is_none() {
             let manifest = restore.request.pods.read(API_SERVER).ok().flatten();
@@ -102,6 +89,7 @@ impl RestoreReport {
         Self {
             member,
             data_dir: data_dir.display().to_string(),
+            copies: checks.copies.clone(),
             notes,
             details: Vec::new(),
             steps: Vec::new(),
@@ -130,8 +118,7 @@ impl RestoreReport {
         }
         let is_stopped_pod = restore.moved_manifest.is_some();
         let start = restore.installation().stopped().start_advice();
-        let start =
-            if moves_pods { String::new() } else { format!("etcd keeps its old settings. Now {start}. ") };
+        let start = if moves_pods { String::new() } else { format!("Now {start}. ") };
         let when = if restore.members.len() > 1 { "When all members run," } else { "Then" };
         // diagnose finds the member of this host by its peer URL, and each host has the same loopback URLs.
         let is_loopback = |url| Endpoint::parse(url).is_ok_and(|url| url.is_loopback());
@@ -160,11 +147,7 @@ impl RestoreReport {
         self.next.extend(restore.request.survivor.iter().flat_map(|survivor| survivor.next_steps(flags)));
         let wal = restore.wal_dir.as_ref().map(|wal| format!(" and {}/restore-{id}", wal.display()));
         let directory = restore.data.restore_directory(&id);
-        self.next.push(format!(
-            "The old data, if there was any, is in {}{}.",
-            directory.display(),
-            wal.unwrap_or_default()
-        ));
+        self.next.push(format!("Old data: {}{}.", directory.display(), wal.unwrap_or_default()));
         self.cluster_id = Some(restore.cluster_id());
         (self.restore_id, self.revision) = (Some(id), Some(restore.revision()));
     }

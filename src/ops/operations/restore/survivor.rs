@@ -111,9 +111,7 @@ impl Survivor {
             )
         };
         let names = self.others.iter().map(|m| &m.name).join(", ");
-        let first = format!(
-            "Keep etcd stopped on {names}: the old data can start a second cluster. Add them from this host, one at a time:"
-        );
+        let first = format!("Keep etcd stopped on {names}. Add them, one at a time:");
         [first].into_iter().chain(self.others.iter().map(add)).collect()
     }
 

@@ -74,8 +74,8 @@ impl ExpectedCluster {
         }
         for write in &self.writes {
             match connection.contradicts_write(write, READ_TIMEOUT).await {
-                Ok(false) => {}
-                Ok(true) => return Err(WrongResult::OtherWrites),
+                Ok(Some(false) | None) => {}
+                Ok(Some(true)) => return Err(WrongResult::OtherWrites),
                 Err(_) => return Ok(None),
             }
         }

@@ -1,0 +1,188 @@
+//! The three rules of every repair: show the copies, look for the rest, and copy before a start.
+
+use std::cmp::Reverse;
+
+use itertools::Itertools;
+
+use super::choice::{Repair, written_revision};
+use super::sides::{RunningPeer, Side, running_peers, started_members};
+use crate::model::Revision;
+use crate::model::copy_table::CopyRow;
+use crate::model::next_step::{Means, NextStep};
+use crate::model::repair::{CopyKind, DataCopy, OwnData, Peer, PeerState, RepairEvidence};
+use crate::model::revisions::format_revision;
+use crate::model::text::quoted_path;
+
+/// Of each kind of file, the table shows this many without `--explain`.
+const MAX_FILES: usize = 3;
+const SEEN_EARLIER: &str = "seen earlier";
+
+/// Rule 1: returns every known copy, and what could not be checked.
+pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
+    let (own, now) = (&evidence.own, evidence.read_at);
+    let state = match own.data {
+        _ if evidence.has_lost_data() => "started empty",
+        OwnData::Good(_) => "readable",
+        OwnData::DbOnly(_) => "only the db is usable",
+        OwnData::Damaged => "damaged",
+        OwnData::Missing => "no data",
+        OwnData::Unreadable => "not readable",
+    };
+    let mut rows =
+        vec![CopyRow::new("this host", own.data.revision(), state).written_at(own.written_at, now)];
+    if own.unapplied_entries > 0 {
+        rows.push(CopyRow::new("its WAL", None, format!("{} later entries", own.unapplied_entries)));
+    }
+    let files = evidence.copies.iter().sorted_by_key(|copy| Reverse(copy.revision));
+    for (rank, copy) in files.enumerate().chain(evidence.damaged_copies.iter().enumerate()) {
+        let row = CopyRow::new(quoted_path(&copy.path), Some(copy.revision), file_state(evidence, copy));
+        let is_folded = rank >= MAX_FILES && evidence.best_copy() != Some(copy);
+        rows.push(CopyRow { is_folded, ..row.written_at(Some(copy.written_at), now) });
+    }
+    for (rank, copy) in evidence.unread_copies.iter().enumerate() {
+        let row = CopyRow::new(quoted_path(&copy.path), None, &copy.reason);
+        rows.push(CopyRow { is_folded: rank >= MAX_FILES, ..row.written_at(copy.written_at, now) });
+    }
+    for p in running_peers(evidence) {
+        rows.push(CopyRow::new(p.name().to_string(), p.etcd.revision, member_state(&p)));
+    }
+    for (state, text) in [(PeerState::Stopped, "stopped"), (PeerState::Unreachable, "no response")] {
+        let names = labels(started_members(evidence).filter(|peer| peer.state == state));
+        if !names.is_empty() {
+            rows.push(CopyRow::new(names, None, format!("{text}: not checked")));
+        }
+    }
+    if evidence.is_member_list_unknown {
+        rows.push(CopyRow::new("other members", None, "the member list is unknown"));
+    }
+    if rows.iter().all(|row| row.revision < evidence.remembered_revision) {
+        rows.push(CopyRow::new(SEEN_EARLIER, evidence.remembered_revision, "no known copy has it"));
+    }
+    rows
+}
+
+fn file_state(evidence: &RepairEvidence, copy: &DataCopy) -> &'static str {
+    match (copy.is_current, copy.is_verified) {
+        _ if evidence.damaged_copies.contains(copy) => "damaged",
+        (false, _) => "maybe of another cluster",
+        (true, true) => "valid",
+        (true, false) => "not verified",
+    }
+}
+
+const fn member_state(p: &RunningPeer<'_>) -> &'static str {
+    match (p.side, p.etcd.has_lost_writes) {
+        (Side::Own, None) => "runs: not compared",
+        (Side::Own, Some(_)) => "runs",
+        (Side::Other, _) => "runs another cluster",
+        (Side::Emptied, _) => "started empty",
+        (Side::Diverged, _) => "lacks writes of this host",
+    }
+}
+
+pub(super) fn labels<'a>(peers: impl IntoIterator<Item = &'a Peer>) -> String {
+    peers.into_iter().map(Peer::label).join(", ")
+}
+
+/// Returns the place with the highest revision above `kept`, as the start of a sentence.
+pub(super) fn describe_newer(evidence: &RepairEvidence, kept: Option<Revision>) -> Option<String> {
+    let newest =
+        list_copies(evidence).into_iter().filter(|row| row.revision > kept).max_by_key(|row| row.revision)?;
+    let subject = if newest.place == SEEN_EARLIER { "the cluster had".into() } else { newest.place + " has" };
+    Some(format!("{subject} revision {}", format_revision(newest.revision?)))
+}
+
+/// Rule 2: returns the search for writes after the revision `kept`, on this host and in backups.
+pub(super) fn search_files(evidence: &RepairEvidence, kept: Option<Revision>) -> NextStep {
+    let mut next = NextStep::default();
+    if evidence.own.data == OwnData::Missing || evidence.has_lost_data() {
+        let path = evidence.own.setup.data_dir.as_deref().map_or("its data".into(), quoted_path);
+        next = NextStep::shell(format!("check that the disk of {path} is mounted"), "lsblk -f")
+            .then("if it is not, mount it while etcd is stopped, and start again with etcdtop diagnose");
+    }
+    if let Some(copy) = evidence.unread_copies.first() {
+        let path = quoted_path(&copy.path);
+        next = next.then(match &copy.unpack_command {
+            Some(command) => {
+                NextStep::shell(format!("unless you know that it is older, unpack {path}"), command)
+                    .then(diagnose_again())
+            }
+            None => format!("look for newer data in {path}, which etcdtop cannot read").into(),
+        });
+    }
+    if let Some(newer) = describe_newer(evidence, kept) {
+        next = next.then(format!("look for a better copy, because {newer}"));
+    }
+    next
+}
+
+/// Rule 2: returns the search on the members that have not reported a revision.
+pub(super) fn search_members(evidence: &RepairEvidence) -> NextStep {
+    const TEXT: &str = "look for a quorum or newer data";
+    let unknown =
+        started_members(evidence).filter(|p| p.running().is_none_or(|etcd| etcd.revision.is_none()));
+    let next = diagnose_members(evidence, unknown, TEXT);
+    if evidence.is_member_list_unknown { next.then(diagnose_on("any other host", TEXT)) } else { next }
+}
+
+pub(super) fn diagnose_again() -> NextStep {
+    NextStep::new("get the new advice", Means::Etcdtop("diagnose".into()))
+}
+
+pub(super) fn diagnose_on(host: impl std::fmt::Display, text: &str) -> NextStep {
+    NextStep::shell(text, "etcdtop diagnose").on(host)
+}
+
+/// A stopped container is checked from this host, by its data directory.
+pub(super) fn diagnose_members<'a>(
+    evidence: &RepairEvidence,
+    peers: impl Iterator<Item = &'a Peer>,
+    text: &str,
+) -> NextStep {
+    let (mut next, mut remote) = (NextStep::default(), Vec::new());
+    for peer in peers {
+        let container =
+            evidence.containers.iter().find(|c| !c.is_running && peer.record.has_peer_url(&c.peer_urls));
+        if let Some(path) = container.and_then(|c| c.installation.data_dir.as_ref()) {
+            let command = Means::Offline(format!("diagnose --data-dir={}", quoted_path(path)));
+            next = next.then(NextStep::new(format!("check the data of {}", peer.label()), command));
+        } else {
+            remote.push(peer);
+        }
+    }
+    if remote.is_empty() { next } else { next.then(diagnose_on(labels(remote), text)) }
+}
+
+/// Rule 3: returns whether a leader can overwrite writes that only this stopped member has.
+pub fn needs_private_copy(evidence: &RepairEvidence, repair: &Repair) -> bool {
+    let own = &evidence.own;
+    let has_writes = written_revision(evidence).is_some() || own.data == OwnData::Unreadable;
+    let is_copied = evidence.copies.iter().any(|copy| {
+        copy.kind == CopyKind::OldData && copy.is_current && Some(copy.revision) == own.data.revision()
+    });
+    let keeps_data = repair.has_data_to_save() || matches!(repair, Repair::NewCluster(_) | Repair::Disable);
+    if own.is_running || !has_writes || is_copied || keeps_data {
+        return false;
+    }
+    let proven = running_peers(evidence).into_iter().filter(|p| p.etcd.has_lost_writes == Some(false));
+    let mut may_run = started_members(evidence).filter(|peer| peer.state != PeerState::Stopped);
+    // A member with a quorum has the data of its whole cluster.
+    proven.filter(|p| p.side == Side::Own).all(|p| !p.has_quorum)
+        && may_run.any(|peer| peer.running().is_none_or(|etcd| etcd.has_lost_writes.is_none()))
+}
+
+/// Rule 3: puts the private copy before `next`, if it is needed and not there yet.
+pub fn copy_first(evidence: &RepairEvidence, repair: &Repair, next: NextStep) -> NextStep {
+    if !needs_private_copy(evidence, repair) {
+        return next;
+    }
+    let setup = &evidence.own.setup;
+    let sources = setup.data_paths().join(" ");
+    let (text, directory) = match &setup.copy_directory {
+        Some(directory) => ("copy its data", quoted_path(directory)),
+        None => ("copy its data to another disk", "DIRECTORY".into()),
+    };
+    let text = format!("{text}: it was not compared with the cluster, and the leader can overwrite it");
+    let copy = NextStep::shell(text, format!("cp -aH {sources} \"$(mktemp -d {directory}/etcd-copy.XXXX)\""));
+    if next.steps().starts_with(copy.steps()) { next } else { copy.then(next) }
+}
