@@ -385,8 +385,11 @@ pub fn verdict(view: &ClusterView, findings: &[Finding]) -> Verdict {
 }
 /// The row of a cluster in the fleet. Keys do not work there, so the next step has none.
 pub fn summary(view: &ClusterView, findings: &[Finding]) -> ClusterSummary {
-    let advice =
-        worst_problem(findings).and_then(|f| Some((f.line.clone(), f.next.steps().first()?.sentence())));
+    let advice = worst_problem(findings).and_then(|f| {
+        let (first, rest) = f.next.steps().split_first()?;
+        let count = if rest.is_empty() { String::new() } else { format!(" (step 1 of {})", rest.len() + 1) };
+        Some((f.line.clone(), first.sentence() + &count))
+    });
     ClusterSummary::new(view, advice)
 }
 

@@ -199,7 +199,7 @@ fn advise_on_lost_data(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> NextStep
     let path = etcd.data_dir.as_deref().map(quoted_path);
     let command = format!("recover quorum --dry-run --data-dir={}", path.as_deref().unwrap_or("DIR"));
     NextStep::new("keep its data, and compare it with the other copies beside it", Means::Offline(command))
-        .after(replace.then(stop.only_if("if not")))
+        .after(replace.then(stop.after("continue only if they have none")))
 }
 
 fn interruption(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {

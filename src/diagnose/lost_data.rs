@@ -187,7 +187,7 @@ fn data_deleted(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let line = format!("the db of {} was deleted: its data is lost when etcd stops", m.label());
     let next = NextStep::with_action("save a snapshot now", Action::SaveSnapshot)
         .then("only then stop etcd")
-        .then(NextStep::shell("diagnose again", "etcdtop diagnose"));
+        .then(NextStep::shell("diagnose again", input.view.connection.etcdtop("diagnose")));
     found.add(Severity::Critical, m.id, line, next);
 }
 

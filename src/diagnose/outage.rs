@@ -213,7 +213,7 @@ fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         Some(_) => NextStep::shell("check whether the cluster works", "etcdtop diagnose")
             .on("another member's host")
             .then(format!("if it does, repair only the network of {responding}"))
-            .then(next.only_if("if not")),
+            .then(next.after("continue only if it does not")),
         None => next,
     };
     let f = found.add(Severity::Critical, None, line, next);

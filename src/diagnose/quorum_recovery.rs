@@ -55,7 +55,7 @@ fn add_choices(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     };
     if is_needed && !local_member::has_repair(input, &next) {
         let (line, next) = match (blocked, missing_voters::find(view).and_then(|missing| missing.unstarted)) {
-            (Some(line), Some(_)) => (line, next.only_if("only if it cannot start")),
+            (Some(line), Some(_)) => (line, next.after("continue only if it cannot start")),
             (None, Some(urls)) => (format!("if {urls} cannot start, the quorum cannot return"), next),
             (line, None) => (line.unwrap_or_else(|| GONE.into()), next),
         };

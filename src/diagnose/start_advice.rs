@@ -75,7 +75,7 @@ pub(super) fn fit_to_host(advice: NextStep, etcd: &LocalEtcd, cause: Cause, quot
     };
     if may_be_repaired && etcd.has_process {
         return advice
-            .only_if("if the error stays")
+            .after("continue only if the error stays")
             .after("a new etcd is starting: run diagnose again in 10 s");
     }
     advice

@@ -360,7 +360,7 @@ fn first_next_step_depends_on_the_member_states() {
         (of([Refused, Hung, Hung]), "start the refused members: the others may wait for a quorum"),
         (
             of([NoLeader, Refused, Refused]),
-            "save a snapshot now: it needs no quorum; then repair the other voters, and do not restart m1",
+            "save a snapshot now: it needs no quorum; repair the other voters, and do not restart m1",
         ),
         (
             learner(of([Refused, Refused, Ok])),

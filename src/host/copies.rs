@@ -1,6 +1,7 @@
 //! Finds the copies of a member's data on this host, and decides which have the history of its cluster. It only reads.
 
 use std::cmp::Reverse;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
@@ -10,8 +11,9 @@ use super::data_dir::resolve;
 use super::data_files::{DataReader, FileContents};
 use super::files::{entries, modified_at};
 use crate::model::cluster_change::ClusterRecord;
-use crate::model::repair::{CopyKind, DataCopy, OwnMember, RepairEvidence, UnreadCopy};
+use crate::model::repair::{CopyKind, DataCopy, OwnMember, PRIVATE_COPY, RepairEvidence, UnreadCopy};
 use crate::model::{Bytes, ClusterId, Revision};
+use crate::os::files::with_suffix;
 use crate::snapshot::{
     HistoryComparison, SavedSnapshot, Snapshot, check_directory, compare_history, is_compressed,
     is_in_memory, list, newest_revision, read_wal_ids, regular_files, stored_members, unpacked_size,
@@ -26,6 +28,7 @@ pub(super) struct ClusterIdentity<'a> {
     pub(super) db: Option<&'a Snapshot>,
     pub(super) own: &'a OwnMember,
     pub(super) remembered: Option<&'a ClusterRecord>,
+    pub(super) changed_at: Option<Timestamp>,
     /// Compressed snapshots are read up to this sum of bytes.
     pub(super) max_unpacked_size: u64,
 }
@@ -84,7 +87,7 @@ impl ClusterIdentity<'_> {
         found.usable.retain(|copy| copy.revision.0 > 1);
         let doubtful = saved.iter().filter(|s| !self.is_accepted(s)).map(|s| &s.path).collect_vec();
         found.usable.sort_by_key(|copy| (doubtful.contains(&&copy.path), Reverse(copy.written_at)));
-        found.unread.extend(unread.into_iter().filter_map(|path| unread_copy(path, reader)));
+        found.unread.extend(unread.into_iter().map(|path| unread_copy(path, reader)));
         found.unread.sort_by_key(|copy| Reverse(copy.written_at));
         found
     }
@@ -134,7 +137,10 @@ impl ClusterIdentity<'_> {
             let FileContents { revision, members, has_trailer } = contents?;
             let remembered = self.remembered.iter().flat_map(|cluster| &cluster.members);
             let ids = remembered.map(|(id, _)| *id).chain(self.own.id).collect_vec();
-            let has_id = members.iter().any(|m| ids.contains(&m.id));
+            // A nightly job also saves the cluster that has started empty, which has the same ids.
+            let is_after_loss = self.changed_at.is_some_and(|at| at < saved.taken_at)
+                && Some(revision) <= self.own.data.revision();
+            let has_id = !is_after_loss && members.iter().any(|m| ids.contains(&m.id));
             let has_url = members.iter().any(|m| m.has_peer_url(&self.own.peer_urls));
             (
                 revision,
@@ -157,30 +163,37 @@ impl ClusterIdentity<'_> {
     }
 }
 
-/// Returns `None` if the user has unpacked the file with the printed command.
-fn unread_copy(path: PathBuf, reader: &mut DataReader) -> Option<UnreadCopy> {
+fn unread_copy(path: PathBuf, reader: &mut DataReader) -> UnreadCopy {
     let written_at = modified_at(&path);
-    let Some(archive) = reader.read_archive(&path) else {
-        let reason = if written_at.is_some() { "not readable" } else { "missing, or not mounted" };
-        return Some(UnreadCopy { path, written_at, reason: reason.into(), unpack_command: None });
+    let is_unpacked = written_at.is_some() && modified_at(&with_suffix(&path, ".db")) == written_at;
+    let (reason, unpack_command) = match reader.read_archive(&path) {
+        _ if is_unpacked => ("its first snapshot is unpacked".into(), None),
+        Some(archive) => (archive.description, archive.unpack_command),
+        None if written_at.is_some() => ("not readable".into(), None),
+        None => ("missing, or not mounted".into(), None),
     };
-    if modified_at(Path::new(&format!("{}.db", path.display()))) == written_at {
-        return None;
-    }
-    Some(UnreadCopy { path, written_at, reason: archive.description, unpack_command: archive.unpack_command })
+    UnreadCopy { path, written_at, reason, unpack_command, is_unpacked }
 }
 
 /// Returns the first of `candidates` that is on a disk with space for the files in `sources`.
-pub(super) fn directory_with_space(
-    sources: &[&Path],
-    mut candidates: impl Iterator<Item = PathBuf>,
-) -> Option<PathBuf> {
+pub(super) fn directory_with_space(sources: &[&Path], candidates: &[PathBuf]) -> Option<PathBuf> {
     let files = sources.iter().flat_map(|path| entries(path)).filter_map(|file| file.metadata().ok());
     let size = Bytes(files.map(|stat| stat.len()).fold(0, u64::saturating_add));
-    candidates.find(|path| {
+    let found = candidates.iter().find(|path| {
         let space = check_directory(path).and_then(|space| space.check(path, size, "the copy"));
         path.is_dir() && space.is_ok() && !is_in_memory(path)
-    })
+    });
+    found.cloned()
+}
+
+/// Returns the db of each copy that this user has made before a start.
+pub(super) fn private_copies(places: &[PathBuf]) -> impl Iterator<Item = PathBuf> {
+    let user = rustix::process::geteuid().as_raw();
+    let copies = places.iter().flat_map(|place| entries(place)).filter(move |path| {
+        path.file_stem().is_some_and(|name| name == PRIVATE_COPY)
+            && path.symlink_metadata().is_ok_and(|stat| stat.is_dir() && stat.uid() == user)
+    });
+    copies.map(|path| path.join("member/snap/db"))
 }
 
 fn read_old_data(db: &Path) -> Option<DataCopy> {

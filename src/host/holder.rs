@@ -53,16 +53,19 @@ impl HostFiles {
         if !data.database().exists() || data.is_database_open().ok()? {
             return None;
         }
-        // Without one of these signs, the settings may be those of a package that is not in use.
-        if !has_cluster_changed && self.log_of(setup)?.cause() != Some(Cause::PortInUse) {
-            return None;
-        }
         let mut processes = HostProcess::find_in(&self.path("/proc"), |_| true);
         // In a crash loop, the member itself has its peer port for a moment.
         let own = self.process_of(setup, self.etcd_processes());
         processes.retain(|p| Some(p) != own.as_ref());
         let (process, port) = self.find_listener(setup, &processes)?;
-        Some(holder(process, Some(port), Cause::PortInUse))
+        // Without one of these signs, the settings may be those of a package that is not in use.
+        let is_wanted = has_cluster_changed || self.log_of(setup)?.cause() == Some(Cause::PortInUse);
+        is_wanted.then(|| holder(process, Some(port), Cause::PortInUse))
+    }
+
+    /// Returns whether the first etcd of this host exits because another process has its port.
+    pub fn is_port_taken(&self) -> bool {
+        self.stored_setups().next().is_some_and(|setup| self.find_other_etcd(&setup, false).is_some())
     }
 
     fn locked_paths(&self, setup: &EtcdSetup) -> Vec<PathBuf> {

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
 
-use super::copies::{ClusterIdentity, MAX_UNPACKED_SIZE, directory_with_space, remove_damaged_copies};
+use super::copies::{
+    ClusterIdentity, MAX_UNPACKED_SIZE, directory_with_space, private_copies, remove_damaged_copies,
+};
 use super::data_dir::{DataDir, wal_files};
 use super::data_files::DataReader;
 use super::files::{HostFiles, entries, has_extension, modified_at};
@@ -42,8 +44,8 @@ pub struct MemberFiles<'a> {
 #[derive(Clone, Debug, Default)]
 pub struct RememberedState {
     pub cluster: Option<ClusterRecord>,
-    /// Whether another cluster has responded since, and the user has not accepted that.
-    pub has_cluster_changed: bool,
+    /// The time at which another cluster first responded, if the user has not accepted that.
+    pub changed_at: Option<jiff::Timestamp>,
     /// The directory `member` and the revision with which that change was noticed.
     pub changed_data: Option<(DirectoryStamp, Revision)>,
     /// The `--data-dir` with which the member last ran.
@@ -81,7 +83,7 @@ impl HostFiles {
                 .flat_map(|r| &r.members)
                 .map(|(_, name)| name.clone())
                 .collect(),
-            has_cluster_changed: memory.has_cluster_changed,
+            has_cluster_changed: memory.changed_at.is_some(),
             missing_disk: [&files.data.path, files.wal].into_iter().find_map(|path| self.missing_disk(path)),
             own,
             ..RepairEvidence::default()
@@ -136,21 +138,24 @@ impl HostFiles {
             db: own_db,
             own: &evidence.own,
             remembered,
+            changed_at: memory.changed_at,
             max_unpacked_size: if files.is_copy_needed { MAX_UNPACKED_SIZE } else { 0 },
         };
         let directories = self.other_member_directories(files.data, memory.data_dir.as_deref());
-        let databases =
-            directories.iter().map(|member| member.join("snap/db")).chain(renamed_databases(files.data));
+        let places =
+            [&[self.path("/var/lib"), self.path("/var/tmp")], &memory.snapshot_directories[..]].concat();
+        let databases = directories
+            .iter()
+            .map(|member| member.join("snap/db"))
+            .chain(renamed_databases(files.data))
+            .chain(private_copies(&places))
+            .unique();
         let found =
             identity.find_copies(&memory.snapshot_directories, &old_data, &databases.collect_vec(), reader);
         (evidence.copies, evidence.damaged_copies, evidence.unread_copies) =
             (found.usable, found.damaged, found.unread);
-        // Later runs find a copy in /var/lib, because it is next to the usual data directory.
-        let places = [self.path("/var/lib"), self.path("/var/tmp")]
-            .into_iter()
-            .chain(memory.snapshot_directories.clone());
         evidence.own.setup.copy_directory =
-            directory_with_space(&[&files.data.member().join("snap"), files.wal], places);
+            directory_with_space(&[&files.data.member().join("snap"), files.wal], &places);
         if files.is_copy_needed {
             remove_damaged_copies(&mut evidence, own_db.and_then(|db| newest_revision(db).ok()), reader);
         }
@@ -178,7 +183,7 @@ fn is_empty_start(evidence: &RepairEvidence, data: &DataDir, memory: &Remembered
         return false;
     };
     let has_never_joined = own.client_urls.is_empty() && revision.0 <= 1;
-    let is_replaced = memory.has_cluster_changed
+    let is_replaced = memory.changed_at.is_some()
         && memory.member_directory.is_some_and(|old| Some(old) != DirectoryStamp::read(&data.member()))
         && own.cluster_id.is_some_and(|id| evidence.first_start_ids.contains(&id));
     own.origin == DataOrigin::Cluster

@@ -367,12 +367,10 @@ impl NextStep {
         self
     }
 
-    /// Puts a condition such as `if it exits` before the first step, unless the condition is empty.
+    /// Puts a condition such as `if it exits` before the first step. A condition for several steps needs a step of its own.
     #[must_use]
     pub(crate) fn only_if(mut self, condition: &str) -> Self {
-        if let Some(first) = self.steps.first_mut()
-            && !condition.is_empty()
-        {
+        if let Some(first) = self.steps.first_mut() {
             first.text = format!("{condition}, {}", first.text);
         }
         self
@@ -499,9 +497,8 @@ mod tests {
     }
 
     #[test]
-    fn condition_stands_before_the_whole_step() {
+    fn condition_stands_before_the_first_step() {
         let step = || NextStep::from("restore");
-        assert_eq!(step().only_if("").to_string(), "restore");
         assert_eq!(step().only_if("if lost").to_string(), "if lost, restore");
         assert_eq!(step().after("stop").only_if("if lost").to_string(), "if lost, stop; restore");
     }

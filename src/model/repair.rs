@@ -13,6 +13,9 @@ use super::record::WriteSample;
 use super::text::{UntrustedText, quoted_path};
 use super::upgrade::MemberRecord;
 
+/// The start of the name of a directory with a private copy of the data.
+pub const PRIVATE_COPY: &str = "etcd-copy";
+
 /// Everything that the choice of a repair depends on, as one host sees it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RepairEvidence {
@@ -238,6 +241,8 @@ pub struct UnreadCopy {
     /// Text such as `compressed`. Safe to print.
     pub reason: String,
     pub unpack_command: Option<String>,
+    /// Whether the user has run that command.
+    pub is_unpacked: bool,
 }
 
 /// Origin of a [`DataCopy`], which decides the flags of its restore.
@@ -281,6 +286,13 @@ impl RepairEvidence {
         let was_emptied =
             !self.own.has_quorum && self.revision_after_loss.is_some_and(|r| is_emptied(r, before));
         (is_emptied(revision, before) || was_emptied) && (is_alone || is_waiting)
+    }
+
+    /// Returns the revision to which the only member has gone back, if an earlier run has seen a higher one.
+    pub fn fallen_revision(&self) -> Option<Revision> {
+        let own = Revision(self.own.data.revision()?.0.saturating_add_unsigned(self.own.unapplied_entries));
+        let lowest = self.revision_after_loss.unwrap_or(own);
+        (self.is_alone() && !self.own.is_running && Some(lowest) < self.remembered_revision).then_some(lowest)
     }
 
     /// Returns the copy with the highest revision that has the history of the present cluster.

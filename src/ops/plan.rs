@@ -80,7 +80,7 @@ pub enum CheckResult {
 pub struct PreflightCheck {
     pub result: CheckResult,
     pub line: String,
-    /// The parts of `line`. No file stores them, because a blocked plan never runs.
+    /// The parts of `line`. No file stores them, because only the confirmation needs them.
     #[serde(skip)]
     refusal: Option<Refusal>,
 }
@@ -94,7 +94,12 @@ impl PreflightCheck {
         Self { result: CheckResult::Block, line: refusal.to_string(), refusal: Some(refusal) }
     }
 
-    /// Returns the text for people. Only a check that blocks has separate steps.
+    /// Returns a warning whose steps are printed as a list.
+    pub fn warning(refusal: Refusal) -> Self {
+        Self { result: CheckResult::Warn, ..Self::from_refusal(refusal) }
+    }
+
+    /// Returns the text for people.
     pub fn message(&self) -> Refusal {
         self.refusal.clone().unwrap_or_else(|| self.line.as_str().into())
     }

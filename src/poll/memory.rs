@@ -156,6 +156,13 @@ impl MemoryFile {
         write_json(&self.path, &self.memory_of(now))
     }
 
+    /// After a higher revision of another etcd on the same port, the intact data of this host would count as lost.
+    fn store_unless_foreign(&self, memory: &Memory) {
+        if !self.host.as_ref().is_some_and(HostFiles::is_port_taken) {
+            write_or_warn(&self.path, memory);
+        }
+    }
+
     /// Compares a poll with the memory, and stores it. A change is stored only in the second round.
     pub(super) fn compare(&self, now: &PolledRecord, round: PollRound) -> Comparison {
         let accepted = self.memory_of(now);
@@ -165,7 +172,7 @@ impl MemoryFile {
         };
         let stored = read_json::<Memory>(&self.path).filter(|memory| !is_restored(memory));
         let Some(mut memory) = stored else {
-            write_or_warn(&self.path, &accepted);
+            self.store_unless_foreign(&accepted);
             return Comparison::Same;
         };
         let is_contradicted = now.contradicts(&memory.record) || has_other_history(&memory, &accepted);
@@ -179,10 +186,12 @@ impl MemoryFile {
             if accepted.data.is_some() {
                 (memory.data, memory.data_dir) = (accepted.data, accepted.data_dir);
             }
-            write_or_warn(
-                &self.path,
-                &Memory { record, changed_into: None, installation: now.installation, ..memory },
-            );
+            self.store_unless_foreign(&Memory {
+                record,
+                changed_into: None,
+                installation: now.installation,
+                ..memory
+            });
             return Comparison::Same;
         }
         // A repair on another host may have made a third cluster.
@@ -249,7 +258,7 @@ pub fn state_of_this_host() -> RememberedState {
     let memory = file_of_this_host().and_then(|file| read_json::<Memory>(&file));
     memory.map_or_else(RememberedState::default, |memory| RememberedState {
         cluster: Some(memory.record),
-        has_cluster_changed: memory.changed_into.is_some(),
+        changed_at: memory.changed_into.as_ref().map(|after| after.at),
         changed_data: memory.changed_data.zip(memory.changed_into.map(|after| after.revision)),
         data_dir: memory.data_dir,
         member_directory: memory.data,

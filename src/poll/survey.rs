@@ -48,7 +48,9 @@ impl SurveyOptions {
         Self {
             client: ConnectionOptions { tls, insecure_skip_verify, ..ConnectionOptions::default() },
             known_members: known_members::recall(settings).into_iter().map(Into::into).collect(),
-            snapshot_directory: Some(snapshot_dir(settings)),
+            // The default directory exists only after the first snapshot.
+            snapshot_directory: Some(snapshot_dir(settings))
+                .filter(|path| settings.snapshot_dir.is_some() || path.exists()),
         }
     }
 
@@ -56,8 +58,7 @@ impl SurveyOptions {
     pub fn memory(&self, is_first: bool) -> RememberedState {
         let mut snapshot_directories =
             state_directory().map(|state| saved_directories(&state)).unwrap_or_default();
-        // The default directory exists only after the first snapshot.
-        snapshot_directories.extend(self.snapshot_directory.clone().filter(|path| path.exists()));
+        snapshot_directories.extend(self.snapshot_directory.clone());
         if !is_first {
             return RememberedState { snapshot_directories, ..RememberedState::default() };
         }

@@ -79,7 +79,7 @@ fn read_start(path: &Path, compression: Option<&Compression>, size: usize) -> Op
 /// With the present time, an old backup would count as the newest one.
 fn unpack_command(path: &Path, print: &str) -> String {
     let to = shell_quoted(&format!("{}.db", path.display()));
-    format!("(umask 077; set -C; {print} > {to} && touch -r {} {to})", quoted_path(path))
+    format!("(umask 077; set -C; {{ {print} && touch -r {} {to} || rm {to}; }} > {to})", quoted_path(path))
 }
 
 #[cfg(test)]
@@ -100,7 +100,7 @@ mod tests {
         let mut db = vec![0; 4_096];
         db[16..20].copy_from_slice(&0xED0C_DAED_u32.to_le_bytes());
         fs::write(directory.path().join("it's"), &db).unwrap();
-        run("echo a >small; head -c 5000000 /dev/zero >large; gzip <it* >a.gz; gzip <small >log.gz
+        run("echo a >small; head -c 5000000 /dev/zero >large; gzip -c it* >a.gz; gzip <small >log.gz
              tar -cf a.tar small it*; tar -czf a.tgz small it*; tar -czf other.tgz small; tar -czf late.tgz large it*");
         let detect = |name: &str| Archive::detect(&directory.path().join(name));
         for name in ["a.gz", "a.tar", "a.tgz"] {

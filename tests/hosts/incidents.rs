@@ -182,10 +182,11 @@ fn wait_until_leaderless(host: &Host) {
     wait_for("no leader", || host.try_run(&check).into_result());
 }
 
-/// Opens the dashboard in a wide terminal, and waits until it has printed `word`.
+/// Opens the dashboard in a wide terminal, and waits until it has printed `word`. It presses `e` if there are more steps.
 fn wait_for_dashboard(host: &Host, flags: &str, word: &str) {
     host.run(&format!(
-        "sleep infinity 2>/dev/null | TERM=xterm script -qfc 'stty cols 300 rows 40; exec etcdtop {flags}' screen >/dev/null 2>&1 &
+        "rm -f screen; (until grep -q 'steps)' screen; do sleep 0.2; done; printf e; sleep infinity) 2>/dev/null |
+         TERM=xterm script -qfc 'stty cols 300 rows 40; exec etcdtop {flags}' screen >/dev/null 2>&1 &
          echo $! >dashboard"
     ));
     wait_for(word, || host.try_run(&format!("grep -q -F '{word}' screen || ! cat screen")).into_result());

@@ -150,7 +150,7 @@ fn expired_certificate_and_damaged_wal_are_repaired_as_printed() {
     node.run("pkill -STOP -x etcd; mv /var/lib/etcd /var/lib/etcd.old; install -d -m 700 /var/lib/etcd; pkill -KILL -x etcd");
     let found = wait_for_diagnosis(node, "the revision fell").expect("", "move its data back");
     stop_as_printed(node, &found);
-    node.run(text_after(&found.next, "diagnose again: "));
+    node.run(&found.command_of("move its data back"));
     // etcdutl must come from the image in the moved manifest.
     node.run("etcdtop recover quorum --dry-run");
     node.run(text_after(&diagnose(node).next, "start it (").trim_end_matches(')'));

@@ -36,7 +36,7 @@ fn host_without_data_compares_the_snapshot_with_the_remembered_cluster() {
     let plan = m1.run(&format!("{restore} --dry-run"));
     assert!(
         plan.contains("this host belonged to the cluster")
-            && plan.contains("not in the new cluster: m2, m3."),
+            && plan.contains("not in the new cluster: m2, m3;"),
         "{plan}"
     );
 }

@@ -60,7 +60,7 @@ const fn members_down(
 
 const START: &str = "start etcd there (e: all 2 steps)";
 const HUNG: &str = "read etcd's log (e: all 2 steps)";
-const NO_QUORUM: &str = "save a snapshot now";
+const NO_QUORUM: &str = "save a snapshot now: it needs no quorum";
 
 const STATES: [ClusterState; 16] = [
     members_down("All members run.", &[], &[], "HEALTHY 3/3 healthy", "s: save a snapshot"),

@@ -231,6 +231,10 @@ pub(in crate::cli) async fn add_host_evidence(
         // The engine needs the peer certificate to ask hidden followers.
         return inspecting.await;
     }
+    // In an incident, the inspection verifies whole files. That would slow a backup down.
+    if view.change.is_some() || view.members.iter().any(|m| !m.state.is_healthy()) {
+        return view;
+    }
     timeout(INSPECTION_TIMEOUT, inspecting).await.unwrap_or_else(|_| {
         stderr_line!("etcdtop: warning: the etcd of this host was not checked, because that takes too long");
         view

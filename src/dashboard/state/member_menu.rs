@@ -36,13 +36,10 @@ pub fn request(view: &ClusterView, id: ActionId, member: MemberId) -> Result<Pla
         return Ok(add_request());
     }
     let m = view.member(member).ok_or("it has left the cluster")?;
+    // A hung member may respond again in a moment, so its plan opens and waits.
     let is_down = matches!(
         m.state,
-        MemberState::Refused
-            | MemberState::Unreachable
-            | MemberState::Hung
-            | MemberState::Restarting
-            | MemberState::Unstarted
+        MemberState::Refused | MemberState::Unreachable | MemberState::Restarting | MemberState::Unstarted
     );
     let change = match id {
         ActionId::Defragment | ActionId::MoveLeader if is_down => {

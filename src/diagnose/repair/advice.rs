@@ -54,14 +54,11 @@ pub fn describe_cause(evidence: &RepairEvidence, repair: &Repair) -> Option<Stri
         }
         (_, DataOrigin::CopyOf(name)) => format!("has the data directory of {name}"),
         (Repair::Start | Repair::NewCluster(_), _)
-            if evidence.is_alone() && evidence.revision_after_loss.is_some() =>
+            if has_good_data && evidence.fallen_revision().is_some() =>
         {
-            let (before, after) = (evidence.remembered_revision?, evidence.revision_after_loss?);
-            format!(
-                "has lost data: the revision fell from {} to {}",
-                format_revision(before),
-                format_revision(after)
-            )
+            let [old, new] =
+                [evidence.remembered_revision?, evidence.fallen_revision()?].map(format_revision);
+            format!("has lost data: the revision fell from {old} to {new}")
         }
         (Repair::Start | Repair::Reconnect(_) | Repair::Nothing, _) => return None,
         (_, DataOrigin::NewWal) => "has started without its WAL, and only its db is valid".into(),
@@ -102,8 +99,7 @@ pub fn alternatives(evidence: &RepairEvidence, choice: &RepairChoice) -> Vec<Alt
         Repair::ChooseData { others, keep_own, keep_theirs } => {
             add(KEEP_OWN, advise_new_cluster(&after_stop, keep_own));
             if let Some(repair) = keep_theirs.as_deref().cloned() {
-                let condition =
-                    format!("to keep the data of {}, give {} a copy of it", labels(others), own.name);
+                let condition = format!("to keep the data of {}, replace {}", labels(others), own.name);
                 add(&condition, advise(&after_stop, &RepairChoice { repair, ..*choice }));
             }
         }
@@ -177,11 +173,9 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
             let loss = if loss.is_empty() { "" } else { ", which loses the writes since the change" };
             stop.then(advise_put_back(installation, unused, loss)).then(diagnose_again())
         }
-        Repair::Start if evidence.is_alone() && evidence.revision_after_loss.is_some() => {
-            search_files(evidence, evidence.revision_after_loss)
-                .then(start.only_if("if you keep the present data"))
-                .with_copies(list_copies(evidence))
-        }
+        Repair::Start if evidence.fallen_revision().is_some() => search_files(evidence, own.data.revision())
+            .then(start.after("continue only if you keep the present data"))
+            .with_copies(list_copies(evidence)),
         Repair::Start => start,
         Repair::RebuildDb if own.is_db_absent => start.only_if("because its WAL has all writes"),
         Repair::RebuildDb => {
@@ -191,7 +185,8 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
         }
         Repair::FindDataOrStart => search_files(evidence, None)
             .then(search_members(evidence))
-            .then(start.only_if("only if this cluster has never run")),
+            .then(start.after("continue only if this cluster has never run"))
+            .with_copies(list_copies(evidence)),
         Repair::StartOthers { members, .. } => {
             let peers = evidence.peers.iter().filter(|peer| members.contains(peer.label()));
             first_stop
@@ -209,13 +204,17 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
             stop.then(change_member(own, peer, "remove", loss)).then("add it again")
         }
         Repair::Replace(peer) => stop.then(change_member(own, peer, "replace", loss)),
-        Repair::Join(peer) => disable.then(add_member(own, loss).on(peer.label())),
+        Repair::Join(peer) => {
+            disable.then("continue only if you need it").then(add_member(own, loss).on(peer.label()))
+        }
         Repair::StartAsNew(members) => stop.then(advise_first_start(own, members, loss)),
         Repair::KeepStopped(name) => stop
             .then(diagnose_on(name, "repair the other cluster"))
             .then("if its data is wrong, stop etcd there instead"),
         Repair::Disable => disable.then("keep its data until the other members are healthy"),
-        Repair::RestoreHere(name) => diagnose_on(name, &format!("get the restore for this host{loss}")),
+        Repair::RestoreHere(name) => {
+            diagnose_on(name, &format!("get the command that restores {}{loss}", own.name))
+        }
         Repair::RestoreOthers(names) => {
             let text = format!("get the commands to restore and start {} too", list(names));
             NextStep::new(text, Means::Etcdtop("diagnose --explain".into()))
@@ -318,7 +317,7 @@ pub(super) fn advise_new_cluster(evidence: &RepairEvidence, source: &RepairSourc
     let is_managed = installation.kind.is_managed();
     let (procedure, text) = match source {
         RepairSource::OwnDb(_) => (RecoverQuorum, "make a new cluster from the db of this host".into()),
-        RepairSource::Member(name, _) => (RecoverQuorum, format!("make a new cluster from the db of {name}")),
+        RepairSource::Member(name, _) => (RecoverQuorum, format!("use the db of {name}")),
         // A distribution restores no db without a checksum.
         RepairSource::File(copy) if is_managed && copy.kind == CopyKind::OldData => {
             next = next.then("with etcd stopped everywhere, move the present data aside");
@@ -333,7 +332,8 @@ pub(super) fn advise_new_cluster(evidence: &RepairEvidence, source: &RepairSourc
         RepairSource::Unknown => (Restore, "find the last good snapshot, and restore it".into()),
     };
     let loss = kept.map(|kept| format!(", which loses writes after revision {}", format_revision(kept)));
-    let text = text + &loss.unwrap_or_default();
+    let since = if evidence.has_lost_data() { " and since the empty start" } else { "" };
+    let text = text + &loss.map(|loss| loss + since).unwrap_or_default();
     match installation.manual(procedure) {
         // The manual also says what to stop.
         Some(manual) => next.then(text).then(manual),

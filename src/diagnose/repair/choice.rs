@@ -261,7 +261,6 @@ fn has_no_trace_of_data(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) 
     evidence.own.data == OwnData::Missing
         && evidence.remembered_revision.is_none()
         && evidence.copies.is_empty()
-        && evidence.unread_copies.is_empty()
         && running
             .iter()
             .all(|p| p.etcd.revision.is_none() && p.entry.is_none_or(|m| m.client_urls.is_empty()))

@@ -9,7 +9,7 @@ use super::sides::{RunningPeer, Side, running_peers, started_members};
 use crate::model::Revision;
 use crate::model::copy_table::CopyRow;
 use crate::model::next_step::{Means, NextStep};
-use crate::model::repair::{CopyKind, DataCopy, OwnData, Peer, PeerState, RepairEvidence};
+use crate::model::repair::{CopyKind, DataCopy, OwnData, PRIVATE_COPY, Peer, PeerState, RepairEvidence};
 use crate::model::revisions::format_revision;
 use crate::model::text::quoted_path;
 
@@ -95,19 +95,23 @@ pub(super) fn describe_newer(evidence: &RepairEvidence, kept: Option<Revision>) 
 /// Rule 2: returns the search for writes after the revision `kept`, on this host and in backups.
 pub(super) fn search_files(evidence: &RepairEvidence, kept: Option<Revision>) -> NextStep {
     let mut next = NextStep::default();
-    if evidence.own.data == OwnData::Missing || evidence.has_lost_data() {
+    if evidence.own.data == OwnData::Missing
+        || evidence.has_lost_data()
+        || evidence.fallen_revision().is_some()
+    {
         let path = evidence.own.setup.data_dir.as_deref().map_or("its data".into(), quoted_path);
         next = NextStep::shell(format!("check that the disk of {path} is mounted"), "lsblk -f")
-            .then("if it is not, mount it while etcd is stopped, and start again with etcdtop diagnose");
+            .then("if it is not, mount it while etcd is stopped, and ask etcdtop again");
     }
-    if let Some(copy) = evidence.unread_copies.first() {
+    let unread = evidence.unread_copies.iter().take_while(|copy| !copy.is_unpacked);
+    if let Some(copy) = unread.min_by_key(|copy| copy.unpack_command.is_none()) {
         let path = quoted_path(&copy.path);
         next = next.then(match &copy.unpack_command {
             Some(command) => {
                 NextStep::shell(format!("unless you know that it is older, unpack {path}"), command)
                     .then(diagnose_again())
             }
-            None => format!("look for newer data in {path}, which etcdtop cannot read").into(),
+            None => format!("look for newer data in {path} ({})", copy.reason).into(),
         });
     }
     if let Some(newer) = describe_newer(evidence, kept) {
@@ -183,6 +187,7 @@ pub fn copy_first(evidence: &RepairEvidence, repair: &Repair, next: NextStep) ->
         None => ("copy its data to another disk", "DIRECTORY".into()),
     };
     let text = format!("{text}: it was not compared with the cluster, and the leader can overwrite it");
-    let copy = NextStep::shell(text, format!("cp -aH {sources} \"$(mktemp -d {directory}/etcd-copy.XXXX)\""));
+    let command = format!("cp -aH {sources} \"$(mktemp -d {directory}/{PRIVATE_COPY}.XXXX)\"");
+    let copy = NextStep::shell(text, command).then("keep that copy until you know that no key is missing");
     if next.steps().starts_with(copy.steps()) { next } else { copy.then(next) }
 }

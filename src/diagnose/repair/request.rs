@@ -219,7 +219,7 @@ fn check_newer_copies(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
     let own = &evidence.own;
     let reason = if let Some(newer) = describe_newer(evidence, Some(request.revision)) {
         format!("{newer}, and the chosen data has only {}", format_revision(request.revision))
-    } else if let Some(copy) = evidence.unread_copies.first() {
+    } else if let Some(copy) = evidence.unread_copies.iter().find(|copy| !copy.is_unpacked) {
         format!("{} may be newer", quoted_path(&copy.path))
     } else if !request.is_recovery
         && (own.data.revision().is_none() || own.unapplied_entries > 0 || evidence.has_lost_data())

@@ -183,6 +183,11 @@ fn require(condition: bool, harm: &str) -> Result<(), String> {
     condition.then_some(()).ok_or_else(|| harm.to_owned())
 }
 
+fn revision_to_find(text: &str) -> Option<i64> {
+    let (_, reason) = text.split_once("look for a better copy")?;
+    reason.split(';').next()?.rsplit(' ').next()?.parse().ok()
+}
+
 /// Returns the first host, and the running members that the steps stop.
 fn hosts_to_stop(text: &str) -> Vec<usize> {
     let steps = text.split("; ").filter_map(|step| step.split_once(", stop etcd:")?.0.rsplit_once("on "));
@@ -204,7 +209,7 @@ fn make_cluster(world: &mut World, source: &RepairSource, text: &str) -> Result<
         RepairSource::Unknown => return require(newest.is_none(), "it ignores a copy").map(|()| false),
     };
     require(newest.is_none_or(|newest| newest <= kept), "a known copy is newer")?;
-    let is_remembered = world.remembered.is_none_or(|r| r <= kept || text.contains("look for a better copy"));
+    let is_remembered = world.remembered.is_none_or(|r| r <= kept || revision_to_find(text) >= Some(r));
     require(is_remembered, "it does not name the remembered revision")?;
     let is_hidden = |other: &usize| !readable.contains(other) && in_listed_cluster(world, 0, *other);
     let mut hidden = (1..world.hosts.len()).filter(is_hidden).filter(|other| world.learner != Some(*other));
@@ -447,7 +452,7 @@ fn old_address_that_leads_to_this_host_or_to_another_program_is_no_member() {
     let own_reply = restored.observe(1).peers.remove(0).state;
     for (id, state) in [(5, own_reply), (0, PeerState::Running(RunningEtcd::default()))] {
         (evidence.peers[0].record.id, evidence.peers[0].state) = (MemberId(id), state);
-        assert_eq!(objections(&evidence, 0, false, NEWEST), []);
+        assert_eq!(objections(&evidence, 0, false, 25), []);
     }
 }
 

@@ -65,9 +65,9 @@ fn damaged_member_is_replaced_only_while_the_others_have_a_quorum() {
     };
     let one_down = with_state(clean(), 2, MemberState::Refused, "why");
     assert!(next(one_down, 3).ends_with("member replace m3"));
-    assert!(next(leaderless(1), 3).starts_with("start etcd on m2 if"));
+    assert!(next(leaderless(1), 3).ends_with("start etcd on m2 if the data is good"));
     assert!(
-        next(leaderless(0), 1).starts_with("start etcd on m1, m2"),
+        next(leaderless(0), 1).ends_with("start etcd on m1, m2 if the data is good"),
         "the db may be older than the member list"
     );
     let mut alone = leaderless(0);
@@ -244,7 +244,7 @@ fn restore_is_advised_only_while_the_cluster_is_still_empty() {
         let view = ClusterView { change: Some(Arc::new(change)), revision: Some(Revision(now)), ..clean() };
         first(&view, RuleId::ClusterChanged).next.print(Reader::Shell, &view.connection)
     };
-    assert!(command(28, 30).ends_with("it compares the copies of the data"));
+    assert!(command(28, 30).ends_with("compare the copies of the data: etcdtop diagnose"));
     assert!(command(28, 340).ends_with("--accept-change"), "its disk may be mounted again");
     assert!(command(330, 330).ends_with("--accept-change"), "its quorum may have been recovered");
 }
@@ -252,7 +252,7 @@ fn restore_is_advised_only_while_the_cluster_is_still_empty() {
 #[test]
 fn side_without_a_quorum_is_the_one_to_restore() {
     let mut one = with_state(clean(), 2, MemberState::Unreachable, "why");
-    for (is_emptied, next) in [(true, "replace it"), (false, "save a snapshot of each cluster")] {
+    for (is_emptied, next) in [(true, "replace it"), (false, "each cluster, save a snapshot")] {
         one.members[2].separate = Some(SeparateCluster { is_emptied, ..SeparateCluster::default() });
         let found = first(&one, RuleId::SeparateCluster);
         assert!(found.key.member == one.members[2].id && found.next.to_string().contains(next));
@@ -297,7 +297,7 @@ fn waiting_member_names_the_missing_voters() {
         (vec![new.clone()], "was never started. start the new voter"),
         (
             vec![new, ("m2", PeerState::Stopped, false)],
-            "never started; m2 refuses connections. start etcd on m2",
+            "never started; m2 refuses connections. on m2, check the data",
         ),
         (vec![("m1", PeerState::Unreachable, false)], "m3 waits for a quorum: m1 does not respond"),
     ] {

@@ -16,14 +16,14 @@ pub enum Procedure {
 /// The page for one [`Procedure`].
 #[derive(Debug, PartialEq, Eq)]
 pub struct Manual {
-    /// Steps that name the distribution's own procedure. They have no command, because the manual has more steps around it.
+    /// Names the distribution's own procedure. It gives no order, because the step before it can have a condition.
     pub summary: &'static str,
     pub url: &'static str,
 }
 
 impl From<&Manual> for NextStep {
     fn from(manual: &Manual) -> Self {
-        Self::shell("read the manual first", manual.url).then(Self::parse(manual.summary))
+        Self::shell(format!("read the manual first: {}", manual.summary), manual.url)
     }
 }
 
@@ -55,12 +55,12 @@ const ETCD_RECOVERY: &str = "https://etcd.io/docs/latest/op-guide/recovery/";
 const K3S_SNAPSHOTS: &str = "https://docs.k3s.io/cli/etcd-snapshot";
 pub(super) const K3S: Manuals = Manuals {
     replace: Manual {
-        summary: "delete the node, and join the server again",
+        summary: "a replacement deletes the node, and joins the server again",
         url: "https://docs.k3s.io/datastore/ha-embedded",
     },
-    recover_quorum: Manual { summary: "follow its steps for k3s server --cluster-reset", url: K3S_SNAPSHOTS },
+    recover_quorum: Manual { summary: "it describes k3s server --cluster-reset", url: K3S_SNAPSHOTS },
     restore: Manual {
-        summary: "follow its steps for k3s server --cluster-reset with --cluster-reset-restore-path",
+        summary: "it describes k3s server --cluster-reset with --cluster-reset-restore-path",
         url: K3S_SNAPSHOTS,
     },
 };
@@ -68,27 +68,27 @@ pub(super) const K3S: Manuals = Manuals {
 const RKE2_BACKUP: &str = "https://docs.rke2.io/datastore/backup_restore";
 pub(super) const RKE2: Manuals = Manuals {
     replace: Manual {
-        summary: "delete the node, and join the server again",
+        summary: "a replacement deletes the node, and joins the server again",
         url: "https://docs.rke2.io/install/ha",
     },
-    recover_quorum: Manual { summary: "follow its steps for rke2 server --cluster-reset", url: RKE2_BACKUP },
+    recover_quorum: Manual { summary: "it describes rke2 server --cluster-reset", url: RKE2_BACKUP },
     restore: Manual {
-        summary: "follow its steps for rke2 server --cluster-reset with --cluster-reset-restore-path",
+        summary: "it describes rke2 server --cluster-reset with --cluster-reset-restore-path",
         url: RKE2_BACKUP,
     },
 };
 
 pub(super) const K0S: Manuals = Manuals {
     replace: Manual {
-        summary: "follow its section \"Remove or replace a controller\"",
+        summary: "see its section \"Remove or replace a controller\"",
         url: "https://docs.k0sproject.io/stable/remove_controller/",
     },
     recover_quorum: Manual {
-        summary: "adapt these steps of etcd, because k0s has no procedure for this",
+        summary: "it has the steps of etcd, because k0s has no procedure for this",
         url: ETCD_RECOVERY,
     },
     restore: Manual {
-        summary: "follow its steps for k0s restore, which takes only an archive of k0s backup",
+        summary: "it describes k0s restore, which takes only an archive of k0s backup",
         url: "https://docs.k0sproject.io/stable/backup/",
     },
 };
@@ -96,26 +96,26 @@ pub(super) const K0S: Manuals = Manuals {
 const OPENSHIFT_BACKUP: &str = "https://docs.redhat.com/en/documentation/openshift_container_platform/latest/html/backup_and_restore/control-plane-backup-and-restore";
 pub(super) const OPENSHIFT: Manuals = Manuals {
     replace: Manual {
-        summary: "follow its section \"Replacing an unhealthy etcd member\"",
+        summary: "see its section \"Replacing an unhealthy etcd member\"",
         url: OPENSHIFT_BACKUP,
     },
     recover_quorum: Manual {
-        summary: "follow its steps for quorum-restore.sh, since OpenShift 4.18",
+        summary: "it describes quorum-restore.sh, since OpenShift 4.18",
         url: OPENSHIFT_BACKUP,
     },
     restore: Manual {
-        summary: "follow its steps for cluster-restore.sh, which takes only a backup of cluster-backup.sh",
+        summary: "it describes cluster-restore.sh, which takes only a backup of cluster-backup.sh",
         url: OPENSHIFT_BACKUP,
     },
 };
 
 const TALOS_RECOVERY: Manual = Manual {
-    summary: "follow its steps for talosctl bootstrap --recover-from",
+    summary: "it describes talosctl bootstrap --recover-from",
     url: "https://docs.siderolabs.com/talos/v1.13/build-and-extend-talos/cluster-operations-and-maintenance/disaster-recovery",
 };
 pub(super) const TALOS: Manuals = Manuals {
     replace: Manual {
-        summary: "follow its steps for talosctl etcd remove-member, and a reset of the node",
+        summary: "it describes talosctl etcd remove-member, and a reset of the node",
         url: "https://docs.siderolabs.com/talos/v1.13/troubleshooting/troubleshooting",
     },
     recover_quorum: TALOS_RECOVERY,
@@ -125,17 +125,17 @@ pub(super) const TALOS: Manuals = Manuals {
 const BITNAMI_CHART: &str = "https://github.com/bitnami/charts/tree/main/bitnami/etcd";
 pub(super) const BITNAMI: Manuals = Manuals {
     replace: Manual {
-        summary: "let the pod start without data: with Bitnami's chart, it joins by itself",
+        summary: "with Bitnami's chart, a pod without data joins by itself",
         url: BITNAMI_CHART,
     },
     recover_quorum: Manual {
-        summary: "restart no pod, because it can delete its data; give Bitnami's chart a snapshot with startFromSnapshot",
+        summary: "it describes startFromSnapshot, and a pod that restarts can delete its data",
         url: BITNAMI_CHART,
     },
-    restore: Manual { summary: "follow its steps for startFromSnapshot", url: BITNAMI_CHART },
+    restore: Manual { summary: "it describes startFromSnapshot", url: BITNAMI_CHART },
 };
 
-const OF_OPERATOR: &str = "follow the procedure in the manual of your operator";
+const OF_OPERATOR: &str = "your operator has its own procedure";
 pub(super) const OPERATOR: Manuals = Manuals {
     replace: Manual {
         summary: OF_OPERATOR,

@@ -50,7 +50,8 @@ impl Installation {
     pub fn no_space_exit_advice(&self) -> Option<NextStep> {
         let row = self.row();
         let run_alone = self.stop_advice().then(self.steps(row.run_alone?, &[])).on("each server");
-        let recover = NextStep::parse("on one server, end the alarm $ etcdtop recover nospace");
+        let recover =
+            NextStep::parse("on one server, free space and disarm the alarm $ etcdtop recover nospace");
         let start = self.start_advice().only_if(&format!("now that {} can write again", row.name));
         Some(run_alone.then(recover).then(start.after("end the separate etcd").on("each server")))
     }
@@ -168,7 +169,7 @@ impl ClusterView {
     pub(crate) fn cause_advice(&self, m: &MemberView) -> NextStep {
         let installation = self.installation_of(m);
         if self.can_host_tell_more(m) && self.may_have_unseen_containers() {
-            let as_root = NextStep::shell("find the cause as root", "etcdtop diagnose").on("its host");
+            let as_root = NextStep::shell("find the cause as root", "sudo etcdtop diagnose").on("its host");
             return as_root.then(self.give_log_advice(&installation).only_if("if you cannot"));
         }
         if !installation.row().can_inspect_host || !self.seems_local(m) {

@@ -205,7 +205,7 @@ impl Cause {
             ),
             Self::DbLocked => join(1).row(
                 "another process has locked its db, or the db still loads",
-                OnHost("look for that process $ lslocks; stop it; if there is none, wait"),
+                OnHost("look for that process $ lslocks; if it is another process, stop it; otherwise wait"),
             ),
             Self::AddressChanged => join(1).row(
                 "its name or address differs from the member list",

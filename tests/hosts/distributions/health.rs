@@ -58,7 +58,7 @@ fn k3s_member_is_defragmented_behind_a_firewall_unless_another_is_off() {
 }
 
 #[test]
-fn k0s_leader_is_maintained_alone_and_hosts_that_are_off_cost_the_quorum() {
+fn k0s_leader_is_maintained_alone_and_hosts_that_are_off_are_noticed() {
     let cluster = DistributionHosts::start(Distribution::K0s);
     let [leader, follower, other] = leader_first(&cluster);
     let healthy = follower.try_run("etcdtop diagnose --for 0s").expect_text("not checked: m");
@@ -72,9 +72,9 @@ fn k0s_leader_is_maintained_alone_and_hosts_that_are_off_cost_the_quorum() {
     for host in &cluster.hosts {
         host.run("ip route add blackhole 10.77.0.0/25");
     }
-    leader.try_run("etcdtop diagnose --for 0s").expect_code(2).expect_text("QUORUM LOST");
-    follower.try_run("etcdtop health --command-timeout 3s").expect_code(2).expect_text("QUORUM LOST");
-    dashboard.wait("QUORUM LOST");
+    leader.try_run("etcdtop diagnose --for 0s").expect_code(2).expect_text("is cut off, or");
+    follower.try_run("etcdtop health --command-timeout 3s").expect_code(2).expect_text("is cut off, or");
+    dashboard.wait("NO LEADER");
 }
 
 /// No controller can reach the client port of another one.

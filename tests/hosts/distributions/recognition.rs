@@ -36,7 +36,7 @@ fn damage_and_loss_are_named(distribution: Distribution, log: &str) {
     let kind: InstallationKind = distribution.name().parse().unwrap();
     let manual = |procedure| Installation::from(kind).manual(procedure).unwrap().url;
     let replace = manual(Procedure::Replace);
-    expect_finding(host, distribution, &["lacks its data", "gets the data of m", replace]);
+    expect_finding(host, distribution, &["lacks its data", "with the data of m", replace]);
 
     let service = distribution.service();
     host.run(&format!("mv /root/data {data}; dd if=/dev/zero of={data}/member/snap/db bs=4k count=2 conv=notrunc; systemctl start {service}"));

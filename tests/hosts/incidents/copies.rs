@@ -94,6 +94,9 @@ fn other_etcd_on_the_port_is_named_and_is_no_loss_of_data() {
     m1.run("systemctl start etcd");
     wait_for_crash_loop(m1);
     check();
+    // At its first use, etcdtop must not remember the other etcd as the cluster of this host.
+    m1.run(&format!("rm -r /var/lib/etcdtop/clusters; for i in $(seq 20); do {plain} put other $i; done"));
+    check();
     m1.run(&format!("kill -9 {pid}"));
     wait();
     assert_eq!(m1.run(&format!("{plain} get key --prefix --keys-only")).split_whitespace().count(), 7);
@@ -107,6 +110,9 @@ fn newer_compressed_snapshot_of_etcdctl_is_chosen() {
     m1.run(&etcdctl(m1, "snapshot save /var/backups/night.db"));
     m1.run(&format!("gzip /var/backups/night.db; systemctl stop etcd; {WIPE}"));
     expect_yes_is_not_enough(m1, &file, "night.db.gz has revision 11");
+    m1.run("mv /var/lib/etcdtop state");
+    expect_yes_is_not_enough(m1, &file, "night.db.gz has revision 11");
+    m1.run("rm -rf /var/lib/etcdtop; mv state /var/lib/etcdtop");
     make_cluster(m1, &diagnose(m1).expect_copy(&file, Some(6)).expect_copy("night.db.gz", Some(11)));
     expect_keys(&cluster.hosts[..1], 10);
 }
@@ -187,6 +193,7 @@ fn host_without_its_link_does_not_declare_the_quorum_lost() {
         assert!(found.next.starts_with("on another"), "{}", found.next);
         assert_eq!(found.report["verdict"], "no_leader");
         command = found.command_of("whether the cluster works");
+        assert!(found.find("gone for good").next.starts_with("on m2, m3, look for a quorum"));
     }
     m2.try_run(&format!("{command} --for 0s")).expect_text("DEGRADED");
     m1.run("ip link set eth0 arp on; ip neighbour flush all");
@@ -206,10 +213,27 @@ fn loss_is_still_named_after_new_writes_and_a_stop() {
         m1.run("systemctl start etcd");
         wait_until_healthy(hosts);
         put_keys(m1, "other", 25);
+        m1.run(&etcdctl(m1, "snapshot save /var/backups/cron.db"));
         m1.run("systemctl stop etcd");
-        let found = diagnose(m1).expect("the revision fell from 37 to 1", "restore the snapshot");
+        let found = diagnose(m1).expect("the revision fell from 37 to 1", "and since the empty start");
         found.expect_copy("this host", Some(revision)).expect_copy(&file, Some(37));
     }
     make_cluster(m1, &diagnose(m1));
     expect_keys(hosts, 36);
+}
+
+#[test]
+fn old_data_below_a_missing_mount_is_not_just_started() {
+    let (cluster, _) = member_with_old_snapshot(8);
+    let m1 = &cluster.hosts[0];
+    restart_after(m1, "cp -a /var/lib/etcd /disk; mount --bind /disk /var/lib/etcd");
+    wait_until_healthy(&cluster.hosts[..1]);
+    put_keys(m1, "key-late", 2);
+    expect_no_problem(m1);
+    m1.run("systemctl stop etcd; umount /var/lib/etcd");
+    let found =
+        diagnose(m1).expect("the revision fell from 11 to 9", "").expect_copy("seen earlier", Some(11));
+    assert!(found.next.starts_with("check that the disk"), "{}", found.next);
+    restart_after(m1, "mount --bind /disk /var/lib/etcd");
+    expect_keys(&cluster.hosts[..1], 10);
 }

@@ -77,8 +77,8 @@ fn stopped_pods_are_started_again_when_the_quorum_returns() {
     assert_eq!(manifests(), "2");
 
     interrupt();
-    let found = diagnose(m1).expect("no longer needed", "put the manifests back: ");
-    m1.run(found.next.split_once(": ").unwrap().1);
+    let found = diagnose(m1).expect("no longer needed", "");
+    m1.run(&found.command_of("put the manifests back"));
     assert_eq!(manifests(), "2");
     m1.run("systemctl start etcd");
     expect_keys(&cluster.hosts, 5);
@@ -118,7 +118,7 @@ fn restore_stops_for_a_quorum_that_its_plan_has_not_named() {
     run_on(&cluster.hosts[1..], "systemctl stop etcd; rm -r /var/lib/etcd/member");
     let printed = m1.run(&format!("{restore} --confirm m1; systemctl start etcd"));
     wait_for_log(m1, "starting a new election");
-    diagnose(m2).expect("m2 is not restored yet", "on m1, get the restore for this host");
+    diagnose(m2).expect("m2 is not restored yet", "on m1, get the command that restores m2");
     for host in [m2, m3] {
         for path in [file.clone(), format!("{file}.json")] {
             m1.copy_to(host, &path);
@@ -204,7 +204,7 @@ fn member_behind_a_firewall_is_not_recovered() {
     wait_until_leaderless(m3);
     wait_until_healthy(&cluster.hosts[..2]);
     m3.run("systemctl stop etcd");
-    expect_refusal(m3, "etcdtop recover quorum --confirm m3", "open the peer port in the firewalls");
+    expect_refusal(m3, "etcdtop recover quorum --confirm m3", "Open the peer port in the firewalls");
 }
 
 #[test]
@@ -280,11 +280,11 @@ fn removed_member_is_disabled_and_not_recovered() {
     diagnose(m1).expect("removed from the cluster", "disable it");
     m1.run("systemctl stop etcd");
     for name in ["m1", "m2"] {
-        expect_refusal(m1, &format!("etcdtop recover quorum --confirm {name}"), "disable");
+        expect_refusal(m1, &format!("etcdtop recover quorum --confirm {name}"), "Disable it");
     }
     m2.run("systemctl stop etcd");
     diagnose(m1).expect("removed from the cluster", "disable it");
-    expect_refusal(m1, RECOVER_M1, "disable");
+    expect_refusal(m1, RECOVER_M1, "Disable it");
 }
 
 #[test]
@@ -298,7 +298,7 @@ fn member_whose_db_lacks_its_removal_is_not_recovered() {
     wait_for_crash_loop(m1);
     m1.run("systemctl stop etcd");
     m2.run("systemctl stop etcd");
-    expect_refusal(m1, RECOVER_M1, "disable");
+    expect_refusal(m1, RECOVER_M1, "Disable it");
 }
 
 #[test]

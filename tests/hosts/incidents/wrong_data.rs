@@ -17,14 +17,14 @@ fn member_with_the_data_does_not_join_an_empty_quorum() {
     expect_no_problem(m2);
     run_on(&cluster.hosts, "systemctl stop etcd");
     run_on(others, WIPE);
-    diagnose(m3).expect("lacks its data", "only if this cluster has never run, start");
+    diagnose(m3).expect("lacks its data", "only if this cluster has never run; start");
     run_on(others, "systemctl start etcd");
     wait_until_healthy(others);
 
     diagnose(m2).expect("the cluster has lost data", "keep etcd stopped on m1");
     let plan = m3.run("etcdtop member replace m1 --dry-run 2>&1");
     assert!(plan.contains("m1 has never joined this cluster"), "{plan}");
-    expect_refusal(m1, "etcdtop recover quorum --confirm m1", "choose the data to keep");
+    expect_refusal(m1, "etcdtop recover quorum --confirm m1", "Choose the data to keep");
     let found = diagnose(m1).expect("m2, m3 lack writes that this host has", "choose the data to keep");
     let found = found.find("to keep the data of this host").expect("", "on m2, m3, stop etcd");
     run_on(others, "systemctl stop etcd");

@@ -143,7 +143,7 @@ fn two_candidates_are_named_and_a_job_reports_another_cluster() {
     {
         m1.try_run(&format!("{AS_TIMER} {job}"))
             .expect_code(code)
-            .expect_text("run etcdtop diagnose --accept-change");
+            .expect_text("  etcdtop diagnose --accept-change");
     }
     // Ansible and ssh -t have a terminal too. Only at the prompt does the user read the warning.
     HostTerminal::start(m1, "etcdtop compact --keep 0 --yes").wait("exit code 3");

@@ -75,7 +75,7 @@ pub(in crate::cli) async fn refuse(settings: &Settings, recovery: &ManualRecover
     let report = Box::pin(recovery.report()).await;
     let notes = report.notes.iter().flat_map(|note| wrap_note(&printable(note), Some(WIDTH)));
     let text: String =
-        format_copies(&report.copies, false).into_iter().chain(notes).map(|line| line + "\n").collect();
+        format_copies(&report.copies, true).into_iter().chain(notes).map(|line| line + "\n").collect();
     let reason = report.checks.first().map(PreflightCheck::message);
     print_report(settings, &report, &text, Exit::Refused, reason)
 }

@@ -30,7 +30,7 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
     let (notes, current): (Vec<_>, Vec<_>) = findings.partition(|f| is_counted_only(state, f));
     for f in current.into_iter().chain(notes) {
         lines.extend(wrap_styled(&f.line, columns, theme.severity(f.severity)));
-        for row in &format_copies(f.next.copies(), false) {
+        for row in &format_copies(f.next.copies(), true) {
             if width(row) <= columns {
                 lines.push((row.clone(), theme.text));
             } else {

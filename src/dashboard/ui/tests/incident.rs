@@ -149,8 +149,10 @@ fn header_has_the_first_step_and_a_command_only_if_it_is_whole() {
     for (command, is_in_header) in [("ls /end", true), (&long, false)] {
         let mut s = state(&[no_space()]);
         let recover = NextStep::with_action("compact it all", Action::Recover);
-        s.shown.findings[0].next = NextStep::shell("look", command).on("m2").then(recover);
-        s.shown.findings[0].copies = vec!["COPY    REVISION".into()];
+        s.shown.findings[0].next = NextStep::shell("look", command)
+            .on("m2")
+            .then(recover)
+            .with_copies(vec![crate::model::copy_table::CopyRow::new("a.db", None, "compressed")]);
 
         let shown = text(&mut s, 80, 24);
         assert!(shown.contains("next  on m2, look") && !shown.contains("compact it all"), "{shown}");
@@ -159,7 +161,14 @@ fn header_has_the_first_step_and_a_command_only_if_it_is_whole() {
 
         press(&mut s, "e");
         let shown = text(&mut s, 80, 24);
-        for part in ["COPY    REVISION", "1. on m2, look", "$ ls /", "/end", "2. press R: compact it all"] {
+        for part in [
+            "COPY   REVISION",
+            "compressed",
+            "1. on m2, look",
+            "$ ls /",
+            "/end",
+            "2. press R: compact it all",
+        ] {
             assert!(shown.contains(part), "{part}: {shown}");
         }
     }

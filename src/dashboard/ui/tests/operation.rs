@@ -289,7 +289,7 @@ fn member_menu_offers_only_repairs_for_a_dead_member() {
     let mut view = healthy(3);
     view.members[1].state = crate::model::MemberState::Refused;
     let mut s = state(&[view]);
-    press(&mut s, "j m");
+    press(&mut s, "m");
     let screen = text(&mut s, 80, 24);
     assert!(
         screen.contains("d  it does not respond") && screen.contains("L  it does not respond"),

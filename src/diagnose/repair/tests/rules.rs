@@ -44,6 +44,7 @@ fn observe(world: &mut World, variant: Variant) -> RepairEvidence {
     world.is_disk_missing = variant == Variant::DiskMissing;
     let mut evidence = world.observe(0);
     let own = &mut evidence.own;
+    own.setup.data_dir = Some("/data".into());
     match variant {
         Variant::NotReadable if !own.is_running && own.data.may_start() => own.data = OwnData::Unreadable,
         Variant::UnreadArchive => evidence.unread_copies.push(UnreadCopy {
@@ -51,6 +52,7 @@ fn observe(world: &mut World, variant: Variant) -> RepairEvidence {
             written_at: None,
             reason: "a tar archive".into(),
             unpack_command: None,
+            is_unpacked: false,
         }),
         Variant::NoMemberList if world.hosts[0].disk.is_none() => {
             evidence.peers.clear();
@@ -142,17 +144,29 @@ fn check(world: &World, variant: Variant, evidence: &RepairEvidence) -> Result<(
     let first = advise(evidence, &choice);
     if can_be_overwritten(world) && !matches!(choice.repair, Repair::ChooseData { .. }) {
         let command = first.steps()[0].command(&ConnectionFlags::default()).unwrap_or_default();
-        require(command.starts_with("cp "), "rule 3: the first step is not a copy")?;
+        require(command.starts_with("cp -aH /data/member "), "rule 3: the first step is not a copy")?;
     }
-    for next in alternatives(evidence, &choice).into_iter().map(|other| other.next).chain([first]) {
-        next.assert_short_steps();
-        let text = next.to_string();
-        if ["loses", "new cluster", "restore it", "give up"].iter().any(|words| text.contains(words)) {
-            check_table(world, variant, &next)?;
+    let others = alternatives(evidence, &choice).into_iter().map(|other| other.next).collect_vec();
+    others.iter().chain([&first]).for_each(NextStep::assert_short_steps);
+    match &choice.repair {
+        Repair::NewCluster(source)
+        | Repair::StartOthers { last_resort: source, .. }
+        | Repair::ChooseData { keep_own: source, .. } => {
+            let next = others.first().unwrap_or(&first);
+            check_table(world, variant, next)?;
+            check_search(world, variant, next, source.revision().unwrap_or_default().0)?;
         }
-        if let Some((_, kept)) = text.split_once("after revision ") {
-            check_search(world, variant, &next, kept.parse().unwrap())?;
+        Repair::Replace(peer) | Repair::Join(peer) => {
+            let [own, theirs] =
+                [0, super::host_number(peer.label())].map(|host| world.hosts[host].disk.as_ref());
+            if own.zip(theirs).is_some_and(|(own, theirs)| own.cluster != theirs.cluster)
+                && variant != Variant::NotReadable
+            {
+                check_table(world, variant, &first)?;
+            }
         }
+        Repair::KeepOneCluster { .. } | Repair::FindDataOrStart => check_table(world, variant, &first)?,
+        _ => {}
     }
     let own = world.hosts[0].disk.as_ref().map(|disk| disk.revision);
     let found = objections(evidence, 0, false, 6);
@@ -160,7 +174,8 @@ fn check(world: &World, variant: Variant, evidence: &RepairEvidence) -> Result<(
         objection.next.assert_short_steps();
     }
     let is_named = found.iter().any(|o| o.kind.is_blocking() || o.next.to_string().contains("on purpose"));
-    let has_newer = own.max(world.snapshot) > Some(6) || variant == Variant::UnreadArchive;
+    let has_newer = own.max(world.snapshot).max(evidence.remembered_revision.map(|r| r.0)) > Some(6)
+        || variant == Variant::UnreadArchive;
     require(is_named || !has_newer, "--yes passes over a newer copy")
 }
 

@@ -10,12 +10,13 @@ use super::checks::{
 use super::instructions::{instructions, is_plain_name};
 use super::{MemberChange, MemberRequest, NewMember};
 use crate::diagnose::repair::{
-    Repair, advise, advise_on_two_clusters, choose_repair, list_copies, needs_private_copy, repair_evidence,
+    Repair, advise, advise_on_two_clusters, choose_repair, copy_first, list_copies, needs_private_copy,
+    repair_evidence,
 };
 use crate::model::copy_table::format_copies;
 use crate::model::installation::{InstallationKind, Manual, Procedure};
 use crate::model::known_defects::Release;
-use crate::model::next_step::{Means, Reader};
+use crate::model::next_step::{Means, NextStep};
 use crate::model::text::{printable, shell_quoted};
 use crate::model::upgrade::release_of;
 use crate::model::{ClusterView, MemberId, MemberState, MemberView};
@@ -23,8 +24,8 @@ use crate::ops::engine::outcome::{OperationOutcome, StepOutcome};
 use crate::ops::journal::history::{PastOperation, PastStep};
 use crate::ops::operations::move_leader::plan::is_far;
 use crate::ops::plan::builder::{PlanBuilder, PlanError, name_to_type};
-use crate::ops::plan::conditions::{Condition, check_member, removed};
-use crate::ops::plan::{PlanRequest, Step, StepAction};
+use crate::ops::plan::conditions::{Condition, Refusal, check_member, removed};
+use crate::ops::plan::{PlanRequest, PreflightCheck, Step, StepAction};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum JoinAs {
@@ -144,15 +145,15 @@ impl PlanBuilder<'_> {
         let next = advise(&evidence, &choice);
         let is_uncompared = needs_private_copy(&evidence, &choice.repair);
         if choice.loses_own_writes || is_uncompared {
-            let table = format_copies(&list_copies(&evidence), false);
+            let table = format_copies(&list_copies(&evidence), true);
             self.plan.consequences.splice(..0, table.iter().map(|line| format!(" {line}")));
         }
-        let first =
-            next.steps().first().map(|step| step.print(Reader::Shell, &view.connection)).unwrap_or_default();
         match choice.repair {
             Repair::Mount(_) => self.block(format!("the disk of {name} is not mounted"), next),
             _ if is_uncompared => {
-                self.warn(format!("{name} may have writes that the others lack. First {first}"));
+                let copy = copy_first(&evidence, &choice.repair, NextStep::default());
+                let warning = Refusal::new(format!("{name} may have writes that the others lack"), copy);
+                self.plan.checks.push(PreflightCheck::warning(warning));
             }
             Repair::Start | Repair::Reconnect(_) | Repair::PutBack(_) => {
                 let diagnose = view.connection.etcdtop("diagnose");

@@ -38,7 +38,7 @@ impl RestoreChecks {
                 return self.block_unknown_pod(
                     restore,
                     format!("the settings of etcd's static pod are unknown, because {e}"),
-                    restore.advice_to_stop_pods(None).only_if("if you cannot correct that"),
+                    restore.advice_to_stop_pods(None).after("continue only if you cannot correct that"),
                 );
             }
         };
@@ -46,7 +46,7 @@ impl RestoreChecks {
             let (reason, next) = match pod.manifest.mount_in_data(&pod.settings) {
                 None => (
                     "has no --data-dir in a hostPath without subPath".into(),
-                    restore.advice_to_stop_pods(None).only_if("if you cannot correct that"),
+                    restore.advice_to_stop_pods(None).after("continue only if you cannot correct that"),
                 ),
                 Some(at) => (
                     format!("has a separate volume at {}, which would keep its old files", at.display()),

@@ -16,6 +16,7 @@ use crate::model::text::quoted_path;
 use crate::model::{Revision, UntrustedText};
 use crate::ops::plan::CheckResult;
 use crate::ops::plan::conditions::Refusal;
+use crate::os::files::directory_of;
 
 /// The result of the comparison at one time.
 pub(super) struct RepairCheck {
@@ -111,7 +112,10 @@ impl MemberRestore {
         let container = if setup.is_none() { host.container_with_data(&self.data.path) } else { None };
         let setup = setup.or(container.as_ref());
         let is_first = container.is_none() && setups.first().is_none_or(|first| is_own(&first));
-        let memory = options.memory(is_first);
+        let mut memory = options.memory(is_first);
+        if self.request.survivor.is_none() {
+            memory.snapshot_directories.push(directory_of(&self.file).into());
+        }
         // The report is about the old data.
         let has_old_data = self.has_old_data();
         let report = self.request.survivor.as_ref().map(|survivor| &survivor.data).filter(|_| has_old_data);

@@ -94,7 +94,7 @@ impl RestoreReport {
             details: Vec::new(),
             steps: Vec::new(),
             guide: Vec::new(),
-            checks: checks.all.iter().map(|c| PreflightCheck::new(c.result, printable(&c.line))).collect(),
+            checks: checks.all.iter().cloned().update(|c| c.line = printable(&c.line).into_owned()).collect(),
             steps_done: 0,
             restore_id: None,
             revision: None,

@@ -111,7 +111,7 @@ impl Survivor {
             )
         };
         let names = self.others.iter().map(|m| &m.name).join(", ");
-        let first = format!("Keep etcd stopped on {names}. Add them, one at a time:");
+        let first = format!("Keep etcd stopped on {names}. Add them from here, one at a time:");
         [first].into_iter().chain(self.others.iter().map(add)).collect()
     }
 
