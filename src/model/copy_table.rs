@@ -8,7 +8,7 @@ use super::revisions::format_revision;
 use super::units::{age, time_between};
 
 /// A longer place gets a line of its own, so that the table fits into 80 columns.
-const MAX_PLACE_WIDTH: usize = 30;
+const MAX_PLACE_WIDTH: usize = 20;
 
 /// A copy of the data, or a place that may have one. Safe to print.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -41,7 +41,8 @@ pub fn format_copies(rows: &[CopyRow], shows_all: bool) -> Vec<String> {
         return Vec::new();
     }
     let (shown, folded): (Vec<_>, Vec<_>) = rows.iter().partition(|row| shows_all || !row.is_folded);
-    let width = shown.iter().map(|row| row.place.len()).max().unwrap_or(0).clamp(4, MAX_PLACE_WIDTH);
+    let width =
+        shown.iter().map(|row| row.place.len()).filter(|width| *width <= MAX_PLACE_WIDTH).fold(4, usize::max);
     let mut lines = vec![format!("{:width$}  {:>9}  {:6}  STATE", "COPY", "REVISION", "AGE")];
     for row in shown {
         let mut place = row.place.as_str();

@@ -7,6 +7,8 @@ use super::compression::{Compression, has_bbolt_magic};
 use crate::model::text::{printable, quoted_path, shell_quoted};
 use crate::os::files;
 
+/// The archive in a command of [`unpack_command`].
+const FILE: &str = "\"$f\"";
 const TAR_HEADER_SIZE: usize = 512;
 /// A tar archive has no index, so only this many bytes at its start are searched.
 const TAR_SEARCH_SIZE: usize = 4 << 20;
@@ -23,7 +25,6 @@ pub struct Archive {
 impl Archive {
     /// Reads only the start of the file. Returns `None` if it is not packed, or has no snapshot.
     pub fn detect(path: &Path) -> Option<Self> {
-        let file = quoted_path(path);
         let Ok(compression) = Compression::detect(&files::open(path).ok()?) else {
             return Some(Self::unknown("a zip file with several files"));
         };
@@ -32,13 +33,13 @@ impl Archive {
             return Self::search_tar(path, &read_start(path, compression.as_ref(), TAR_SEARCH_SIZE)?);
         }
         let print = match (compression, path.extension().and_then(|e| e.to_str())) {
-            (Some(compression), _) if has_bbolt_magic(&start) => compression.print_command(path),
-            (None, Some(program @ ("xz" | "lz4"))) => format!("{program} -dc < {file}"),
-            (None, Some("bz2")) => format!("bzip2 -dc < {file}"),
+            (Some(compression), _) if has_bbolt_magic(&start) => compression.print_command(FILE),
+            (None, Some(program @ ("xz" | "lz4"))) => format!("{program} -dc < {FILE}"),
+            (None, Some("bz2")) => format!("bzip2 -dc < {FILE}"),
             (None, Some("age" | "enc" | "gpg")) => return Some(Self::unknown("encrypted")),
             _ => return None,
         };
-        Some(Self { description: "compressed".into(), unpack_command: Some(unpack_command(path, &print)) })
+        Some(Self { description: "compressed".into(), unpack_command: unpack_command(path, &print) })
     }
 
     fn unknown(description: &str) -> Self {
@@ -52,12 +53,10 @@ impl Archive {
             let mut content = Vec::new();
             entry.take(TAR_HEADER_SIZE as u64).read_to_end(&mut content).ok()?;
             if has_bbolt_magic(&content) {
-                // tar takes a relative path with a colon for the name of a host.
-                let file = quoted_path(&std::path::absolute(path).ok()?);
-                let print = format!("tar -xOf {file} -- {}", shell_quoted(&name));
+                let print = format!("tar -xOf {FILE} -- {}", shell_quoted(&name));
                 return Some(Self {
                     description: format!("a tar archive with {}", printable(&name)),
-                    unpack_command: Some(unpack_command(path, &print)),
+                    unpack_command: unpack_command(path, &print),
                 });
             }
             may_have_snapshot |= name.contains(".db") || name.contains("snapshot");
@@ -77,9 +76,10 @@ fn read_start(path: &Path, compression: Option<&Compression>, size: usize) -> Op
 }
 
 /// With the present time, an old backup would count as the newest one.
-fn unpack_command(path: &Path, print: &str) -> String {
-    let to = shell_quoted(&format!("{}.db", path.display()));
-    format!("(umask 077; set -C; {{ {print} && touch -r {} {to} || rm {to}; }} > {to})", quoted_path(path))
+fn unpack_command(path: &Path, print: &str) -> Option<String> {
+    // tar takes a relative path with a colon for the name of a host.
+    let path = quoted_path(&std::path::absolute(path).ok()?);
+    Some(format!("(f={path}; umask 077; set -C; {print} > {FILE}.db && touch -r {FILE} {FILE}.db)"))
 }
 
 #[cfg(test)]

@@ -133,12 +133,11 @@ impl Compression {
     /// Returns a shell command that unpacks the file into `FILE.db`.
     fn command(&self, path: &Path) -> String {
         let to = shell_quoted(&format!("{}.db", path.display()));
-        format!("(umask 077 && {} > {to})", self.print_command(path))
+        format!("(umask 077 && {} > {to})", self.print_command(&shell_quoted(&path.display().to_string())))
     }
 
-    /// Returns a shell command that writes the unpacked bytes to its standard output.
-    pub(super) fn print_command(&self, path: &Path) -> String {
-        let from = shell_quoted(&path.display().to_string());
+    /// Returns a shell command that writes the unpacked bytes to its standard output. `from` is already quoted.
+    pub(super) fn print_command(&self, from: &str) -> String {
         match self {
             Self::Gzip => format!("gzip -dc < {from}"),
             Self::Zstd => format!("zstd -dc < {from}"),

@@ -209,7 +209,10 @@ fn quorum_of_three_nodes_is_recovered_and_the_others_join_as_printed() {
         wait_for("etcd to stop", || node.try_run("! pgrep -x etcd").into_result());
     }
     wait_for_diagnosis(cp1, "quorum lost");
-    let result = cp1.run("etcdtop recover quorum --confirm cp1");
+    let plan = cp1.run("etcdtop recover quorum --dry-run 2>&1");
+    assert!(plan.split_whitespace().count() <= 150, "{plan}");
+    let result = cp1.run("etcdtop recover quorum --confirm cp1 2>&1");
+    println!("{result}");
     cp1.run("systemctl restart kubelet");
     wait_until_ready(cp1);
     for node in others {

@@ -62,6 +62,11 @@ fn draw_lines(canvas: &mut ThemedBuffer<'_>, area: Rect, title: &str, lines: &[S
     let inner = canvas.popup(area, text_columns(area) + 4, to_u16(lines.len() + 2), title);
     let first = canvas.scroll(scroll, lines.len(), inner.height);
     canvas.styled_lines(inner, 0, &lines[first..]);
+    if !inner.is_empty() && lines.len() - first > usize::from(inner.height) {
+        let border = Rect { y: inner.bottom(), height: 1, ..inner };
+        let mark: Row = vec![(" more below ".into(), canvas.theme.key)];
+        canvas.styled(border, 0, &mark);
+    }
 }
 
 type Row = Vec<StyledText>;

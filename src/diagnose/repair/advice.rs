@@ -310,6 +310,11 @@ fn initial_cluster(own: &OwnMember, members: &[MemberRecord]) -> String {
 pub(super) fn advise_new_cluster(evidence: &RepairEvidence, source: &RepairSource) -> NextStep {
     let kept = source.revision();
     let mut next = search_files(evidence, kept).then(search_members(evidence));
+    if matches!(source, RepairSource::File(_) | RepairSource::Unknown) {
+        next = next.then(NextStep::parse(
+            "if you have backups in another directory, compare them $ etcdtop diagnose --snapshot-dir=DIR",
+        ));
+    }
     if !next.steps().is_empty() {
         next = next.then("continue only if you have found nothing better");
     }

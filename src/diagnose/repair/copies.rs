@@ -107,10 +107,8 @@ pub(super) fn search_files(evidence: &RepairEvidence, kept: Option<Revision>) ->
     if let Some(copy) = unread.min_by_key(|copy| copy.unpack_command.is_none()) {
         let path = quoted_path(&copy.path);
         next = next.then(match &copy.unpack_command {
-            Some(command) => {
-                NextStep::shell(format!("unless you know that it is older, unpack {path}"), command)
-                    .then(diagnose_again())
-            }
+            Some(command) => NextStep::shell(format!("unpack {path}, which may be the newest copy"), command)
+                .then(diagnose_again()),
             None => format!("look for newer data in {path} ({})", copy.reason).into(),
         });
     }

@@ -282,7 +282,7 @@ fn check_left_out(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Ve
     let stopped = left_out().filter(|peer| peer.running().is_none()).map(Peer::label);
     let names = stopped.chain(request.former_names.iter().filter(is_left_out)).sorted().dedup().join(", ");
     if !names.is_empty() {
-        let next = "first look for newer data there, and stop etcd for good";
+        let next = "first look for newer data there, and keep etcd stopped";
         objections.push(Objection::warn(format!("not in the new cluster: {names}"), next));
     }
     objections

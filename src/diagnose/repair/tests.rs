@@ -331,7 +331,9 @@ fn advice_has_the_command_and_the_loss() {
             "start etcd on m2, m3 if the data is good\nif the data of m2, m3 is gone for good, the quorum cannot return: \
              [this host 12 readable] [/backup/last.db 18 valid] [m2, m3 ? stopped: not checked] \
              [seen earlier 19 no known copy has it] look for a better copy, because the cluster had revision 19; \
-             on m2, m3, look for a quorum or newer data: etcdtop diagnose; continue only if you have found nothing better; \
+             on m2, m3, look for a quorum or newer data: etcdtop diagnose; \
+             if you have backups in another directory, compare them: etcdtop diagnose --snapshot-dir=DIR; \
+             continue only if you have found nothing better; \
              on m2, m3, even if it seems down, stop etcd: systemctl stop etcd; on this host, stop etcd: systemctl stop etcd; \
              restore the snapshot, which loses writes after revision 18: \
              etcdtop snapshot restore /backup/last.db --initial-cluster=m1=https://m1:2380",

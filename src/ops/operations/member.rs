@@ -4,6 +4,7 @@ pub(in crate::ops) mod call;
 pub(crate) mod checks;
 mod instructions;
 mod learner;
+mod old_data;
 pub(in crate::ops) mod plan;
 
 use serde::{Deserialize, Serialize};

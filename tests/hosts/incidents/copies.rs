@@ -45,6 +45,8 @@ fn cluster_with_old_images(change: &str) -> EtcdHosts {
 fn follow_copy_and_start(m1: &Host) {
     let found = diagnose(m1).expect("m1 was stopped", "start it");
     assert!(found.next.starts_with("copy its data: it was not compared"), "{}", found.next);
+    let replace = m1.try_run("etcdtop member replace m1 --dry-run");
+    assert!(replace.code != Some(0) || replace.out.contains(&found.command_of("copy its data")), "{replace}");
     m1.run(&found.command_of("copy its data"));
     assert!(diagnose(m1).next.starts_with("start it"));
     m1.run(&found.command_of("start it"));

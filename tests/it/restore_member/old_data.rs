@@ -52,7 +52,8 @@ async fn snapshot_of_another_cluster_with_the_same_ids_is_a_warning() {
         member.host.expect(&format!("{} --dry-run --yes --explain", member.flags), code, text);
     };
     member.stop();
-    check(&member, "own.db", 0, "the same history as the snapshot, and ends at revision 4");
+    check(&member, "last.db", 0, "the same history as the snapshot, and ends at revision 4");
+    check(&member, "own.db", 3, "has revision 4, and the chosen data has only 3");
     check(&member, "other.db", 3, "another cluster: it differs from the old data at revision 2");
 
     member.restart().await;
@@ -69,8 +70,8 @@ async fn restore_with_wal_directory(version: &str) {
     member.put("key", "later");
     member.stop();
     member.host.expect(&format!("{} --confirm=m1", member.flags), 3, "Name that directory with --wal-dir");
-    member.host.expect(&format!("{} --wal-dir=@/mistyped --yes", member.flags), 3, "with a warning");
-    let (report, _) = member.restore("--wal-dir=@/wal --yes");
+    member.host.expect(&format!("{} --wal-dir=@/mistyped --yes", member.flags), 3, "has no WAL");
+    let (report, _) = member.restore("--wal-dir=@/wal --confirm=m1");
     member.restart().await;
     assert_eq!(member.get("key"), "saved");
     assert!(member.has_restored_data(&report));

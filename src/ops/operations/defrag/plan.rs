@@ -170,7 +170,7 @@ impl<'a> PlanBuilder<'a> {
                 "The others keep the quorum while one of them is defragmented".into()
             } else {
                 NextStep::from(format!(
-                    "Repair {names}, then run this again: the quorum could be lost while another member is defragmented"
+                    "Repair {names} first: until then, the quorum could be lost while another member is defragmented"
                 ))
             };
             let states = unhealthy.iter().map(|m| m.describe_state()).join(", ");

@@ -26,7 +26,7 @@ use crate::snapshot::{
 
 /// Only a running member keeps those without data from starting an empty cluster.
 const STOP_OTHERS_FIRST: &str =
-    "first stop etcd where it seems down or has no data (it can restart as an empty cluster)";
+    "first stop etcd on each host where it seems down, so that it starts no empty cluster";
 
 /// The results of the preflight checks, and what they have found for the run.
 #[derive(Default)]

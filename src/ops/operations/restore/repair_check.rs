@@ -85,7 +85,11 @@ impl MemberRestore {
         }
         let mut copies = list_copies(&evidence);
         if !request.is_recovery {
-            let taken_at = self.metadata.as_ref().map(|metadata| metadata.taken_at);
+            let taken_at = self
+                .metadata
+                .as_ref()
+                .map(|metadata| metadata.taken_at)
+                .or_else(|| self.file.metadata().ok()?.modified().ok()?.try_into().ok());
             let chosen = CopyRow::new(quoted_path(&self.file), Some(request.revision), "chosen");
             copies.retain(|row| row.place != chosen.place);
             copies.insert(0, chosen.written_at(taken_at, evidence.read_at));

@@ -59,7 +59,7 @@ impl RestoreReport {
         let mut notes = vec![format!("Kept: revision {revision} with {keys} keys. Lost: all later writes.")];
         if survivor.is_none() {
             let names = restore.members.iter().map(|(name, _)| name).join(", ");
-            notes.push(format!("New cluster: {names}. The old data stays on this host."));
+            notes.push(format!("New cluster: {names}. Any old data stays on this host."));
         }
         if restore.members.len() > 1 {
             notes.push("Restore each member. A member that is not restored cannot join.".into());

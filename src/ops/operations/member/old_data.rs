@@ -1,0 +1,99 @@
+//! Checks what a removal means for the data and the process of the old member.
+
+use super::checks::has_started;
+use crate::diagnose::repair::{
+    Repair, advise, advise_on_two_clusters, choose_repair, copy_first, list_copies, needs_private_copy,
+    repair_evidence,
+};
+use crate::model::copy_table::format_copies;
+use crate::model::installation::InstallationKind;
+use crate::model::next_step::NextStep;
+use crate::model::{MemberState, MemberView};
+use crate::ops::plan::PreflightCheck;
+use crate::ops::plan::builder::PlanBuilder;
+use crate::ops::plan::conditions::Refusal;
+
+impl PlanBuilder<'_> {
+    /// The member that is removed is on this host, so its data is known.
+    fn compare_with_repair(&mut self, name: &str) {
+        let view = &self.input.view;
+        let Some(evidence) = repair_evidence(view) else {
+            return;
+        };
+        let choice = choose_repair(&evidence);
+        let next = advise(&evidence, &choice);
+        let is_uncompared = needs_private_copy(&evidence, &choice.repair);
+        if choice.loses_own_writes || is_uncompared {
+            let table = format_copies(&list_copies(&evidence), true);
+            self.plan.consequences.splice(..0, table.iter().map(|line| format!(" {line}")));
+        }
+        match choice.repair {
+            Repair::Mount(_) => self.block(format!("the disk of {name} is not mounted"), next),
+            _ if is_uncompared => {
+                let copy = copy_first(&evidence, &choice.repair, NextStep::default());
+                let warning = Refusal::new(format!("{name} may have writes that the others lack"), copy);
+                self.plan.checks.push(PreflightCheck::warning(warning));
+            }
+            Repair::Start | Repair::Reconnect(_) | Repair::PutBack(_) => {
+                let diagnose = view.connection.etcdtop("diagnose");
+                self.warn(format!("{name} has valid files, and may need no new data. First run {diagnose}"));
+            }
+            _ if choice.loses_own_writes => self.warn(format!("writes that only {name} has are lost")),
+            _ => {}
+        }
+    }
+
+    /// A member without data crashes while the leader talks to it. After its removal it starts as an empty cluster that accepts
+    /// writes, if its `--initial-cluster` names only itself. That is so for the first member of kubeadm.
+    pub(super) fn stop_check(&mut self, m: &MemberView) {
+        if !has_started(m) {
+            return;
+        }
+        let view = &self.input.view;
+        let local =
+            view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd).is_some_and(|row| row.id == m.id));
+        let is_stopped = local.is_some_and(|etcd| {
+            !etcd.has_process
+                && (etcd.installation.is_manifest_moved
+                    || etcd.log.as_ref().is_some_and(|log| log.is_stopped))
+        });
+        let name = m.label();
+        let installation = view.installation_of(m);
+        let stop = match installation.kind {
+            InstallationKind::Unknown => format!("stop etcd on the host of {name}").into(),
+            _ if local.is_some() || !installation.row().can_inspect_host => installation.stop_advice(),
+            _ => installation.stop_advice().on(format!("the host of {name}")),
+        };
+        let is_down = !m.learner
+            && matches!(m.state, MemberState::Refused | MemberState::Restarting | MemberState::Starting);
+        if local.is_some() && !m.state.is_healthy() {
+            self.compare_with_repair(&name);
+        } else if m.client_urls.is_empty() {
+            self.warn(format!(
+                "{name} has never joined this cluster, and may have the data of an earlier one: first {}",
+                view.cause_advice(m)
+            ));
+        }
+        if view.is_ahead_with_different_data(m) {
+            let save = view.connection.etcdtop(&format!("snapshot save --member {}", m.argument()));
+            self.warn(format!("{name} may have writes that the others lack: first run {save}"));
+        }
+        if is_down && local.is_some_and(|etcd| etcd.installation.is_active_static_pod()) {
+            self.block(
+                format!(
+                    "the kubelet starts {name} again. After the removal it could start as an empty cluster"
+                ),
+                stop,
+            );
+        } else if m.separate.is_some_and(|other| !other.is_emptied) {
+            self.block(
+                format!("{name} runs as a separate cluster with writes of its own"),
+                advise_on_two_clusters(),
+            );
+        } else if m.separate.is_some() {
+            self.block(format!("{name} runs as a separate cluster"), stop);
+        } else if is_down && !is_stopped && installation.row().may_start_empty {
+            self.warn(format!("first {stop}: it could start as an empty cluster"));
+        }
+    }
+}
