@@ -110,7 +110,7 @@ fn k3s_without_a_quorum_gets_the_best_copy_and_the_manual() {
             .expect_code(code)
             .expect_text("from the db of this host")
             .expect_text("https://docs.k3s.io/")
-            .expect_text("its steps for k3s server --cluster-reset");
+            .expect_text("it describes k3s server --cluster-reset");
     }
 }
 

@@ -28,9 +28,7 @@ fn refuse_db(error: &SnapshotError) -> Refusal {
 }
 
 fn refuse_removed_member(others: &str) -> Refusal {
-    let next = NextStep::shell("check the cluster", "etcdtop diagnose")
-        .on("those hosts")
-        .after("stop and disable etcd here");
+    let next = NextStep::parse("stop etcd; disable it; on those hosts, check the cluster $ etcdtop diagnose");
     Refusal::new(format!("this member was removed from its cluster, which has {others}"), next)
 }
 
