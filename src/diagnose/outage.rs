@@ -195,8 +195,7 @@ fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         return;
     }
     let responding = join_labels(input.view.responding().filter(|m| m.is_voter()));
-    let cut_off = input.view.describe_cut_off();
-    let line = cut_off.clone().unwrap_or_else(|| format!("quorum lost: {outage}"));
+    let line = format!("quorum lost: {outage}");
     if responding.is_empty() {
         let next = "start the voters: without a quorum no learner can be promoted";
         found.add(Severity::Critical, None, line, next);
@@ -209,24 +208,28 @@ fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     } else {
         NextStep::with_action("save a snapshot now: it needs no quorum", Action::SaveSnapshot).then(repair)
     };
-    let next = match cut_off {
-        Some(_) => NextStep::shell("check whether the cluster works", "etcdtop diagnose")
-            .on("another member's host")
-            .then(format!("if it does, repair only the network of {responding}"))
-            .then(next.after("continue only if it does not")),
-        None => next,
-    };
+    let (line, next) = check_cut_off_first(input.view, line, next);
     let f = found.add(Severity::Critical, None, line, next);
     f.members = unhealthy(input.view);
     f.evidence =
         input.view.voters().map(|m| format!("{}{}", m.describe_state(), leadership(input.view, m))).collect();
 }
 
+/// Changes the line and the steps of an outage that may exist only on this side of a partition.
+fn check_cut_off_first(view: &ClusterView, line: String, next: NextStep) -> (String, NextStep) {
+    let Some(cut_off) = view.describe_cut_off() else { return (line, next) };
+    let check = NextStep::shell("check whether the cluster works", "etcdtop diagnose")
+        .on("another member's host")
+        .then(format!("if it does, repair only the network of {}", join_labels(view.responding())))
+        .then("continue only if it does not");
+    (cut_off, check.then(next))
+}
+
 fn no_leader(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     if let Some(outage @ Outage::NoLeader { .. }) = input.view.outage() {
         let next = NextStep::parse("wait some seconds; then check network and disks of the members");
-        found.add(Severity::Critical, None, format!("no leader: {outage}"), next).members =
-            unhealthy(input.view);
+        let (line, next) = check_cut_off_first(input.view, format!("no leader: {outage}"), next);
+        found.add(Severity::Critical, None, line, next).members = unhealthy(input.view);
     }
 }
 

@@ -173,10 +173,11 @@ impl ClusterView {
 
     /// Returns a sentence if the voters without any response are enough for a quorum. They may then still accept writes.
     pub(crate) fn describe_cut_off(&self) -> Option<String> {
-        let Some(Outage::QuorumLost { responding: 1.., quorum, .. }) = self.outage() else { return None };
-        let unseen = self.voters().filter(|m| m.state == MemberState::Unreachable || m.may_be_healthy());
-        let unseen: Vec<_> = unseen.filter(|m| !m.state.is_responding() && !m.is_in_pod()).collect();
-        if unseen.len() < quorum || self.is_from_prometheus {
+        self.outage()?;
+        let unseen =
+            self.voters().filter(|m| matches!(m.state, MemberState::Unreachable | MemberState::OutOfReach));
+        let unseen: Vec<_> = unseen.filter(|m| !m.is_in_pod()).collect();
+        if self.responding_voter_count() == 0 || unseen.len() < self.quorum()? || self.is_from_prometheus {
             return None;
         }
         let verb = if self.responding().count() == 1 { "is" } else { "are" };

@@ -389,3 +389,14 @@ fn removal_is_offered_only_if_the_peers_have_lost_the_member_too() {
         assert_eq!(found.iter().any(|f| f.next.to_string().contains("remove")), is_offered, "{found:?}");
     }
 }
+
+/// For some time after a partition, etcd still reports its peers as connected.
+#[test]
+fn member_that_reaches_no_other_host_may_be_cut_off() {
+    for (state, rule) in
+        [(MemberState::Unreachable, RuleId::QuorumLost), (MemberState::OutOfReach, RuleId::NoLeader)]
+    {
+        let view = with_state(with_state(leaderless(1), 1, state, "why"), 2, state, "why");
+        assert_eq!(first(&view, rule).line, "m1 is cut off, or m2, m3 are down");
+    }
+}

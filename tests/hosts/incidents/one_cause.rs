@@ -38,7 +38,9 @@ fn new_cluster_with_firewalls_and_copied_certificates() {
     only_problem(diagnose(m1)).expect("peer port is closed", "open the peer port 2380");
     only_problem(diagnose_from(&laptop)).expect("peer port seems closed", "open the peer port 2380");
     m1.run("systemctl stop etcd");
-    m1.try_run("etcdtop recover quorum --dry-run").expect_code(3).expect_text("etcd runs on m2, m3: open");
+    m1.try_run("etcdtop recover quorum --dry-run")
+        .expect_code(3)
+        .expect_text("etcd runs on m2, m3\n  1. Open the peer port");
     restart_after(m1, "true");
     wait_for_log(m1, "now serving peer");
     run_on(&cluster.hosts, "ip rule delete sport 2380 blackhole");
