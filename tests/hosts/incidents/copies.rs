@@ -1,4 +1,4 @@
-//! States in which the best copy of the data is not the one that etcdtop sees first.
+//! States in which etcdtop could miss the best copy of the data.
 
 use super::{
     WIPE, diagnose, expect_keys, expect_no_problem, expect_refusal, join_with, make_cluster, put_keys,
