@@ -14,6 +14,7 @@ macro_rules! usage_error {
 mod alarms;
 mod args;
 mod check;
+mod collector;
 mod compact;
 mod config_cmd;
 mod connect;
@@ -55,6 +56,7 @@ pub use output::install_error_reports;
 
 use color_eyre::{Report, Result};
 
+use crate::config::ConfigError;
 use crate::config::check_variables;
 use crate::model::text::shell_quoted;
 use crate::ops::plan::planner::PlanError;
@@ -72,7 +74,7 @@ pub fn run(cli: &Cli) -> Exit {
 /// Prints the error, notes it in `--metrics-file`, and returns its exit code.
 fn report_error(cli: &Cli, error: &Report) -> Exit {
     let text = format!("etcdtop: {error:#}");
-    if error.is::<SandboxError>() {
+    if error.is::<SandboxError>() || error.downcast_ref().is_some_and(ConfigError::has_lines) {
         // An error may contain several lines from the log of a member.
         text.lines().for_each(|line| stderr_line!("{line}"));
     } else if let Some(PlanError::Impossible(refusal)) = error.downcast_ref()

@@ -36,8 +36,8 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         meaning: "The state of the cluster; the worst problem counts. UNREACHABLE: no member responds to this host. \
             QUORUM LOST: no responding voter has a leader, and too few of the other voters can be healthy. NO \
             LEADER: the same, but enough voters may be healthy. CORRUPT and READ-ONLY: an alarm blocks writes. \
-            DEGRADED: the cluster works, but a member is unhealthy. WARNING: all members are healthy, and there is a \
-            finding.",
+            CRITICAL: there is a critical finding. DEGRADED: the cluster works, but a member is unhealthy. WARNING: all \
+            members are healthy, and there is a warning.",
         source: "Status and /metrics of each member",
         threshold: "",
         etcdctl: "etcdctl endpoint health --cluster",

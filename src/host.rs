@@ -23,6 +23,7 @@ mod holder;
 mod inspect;
 mod log;
 mod manifest;
+mod mentions;
 mod mounts;
 mod old_error;
 mod oom_kills;

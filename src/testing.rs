@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use proptest::test_runner::{Config as ProptestConfig, FileFailurePersistence};
 
-use crate::diagnose::{DiagnosisInput, findings};
+use crate::diagnose::{Diagnoser, Finding, Sources};
 use crate::model::coach::{ActionChoice, CoachEvent, CoachView, ScenarioState, WatcherView};
 use crate::model::cpu::CpuWait;
 use crate::model::fleet::{ClusterSummary, ContextRow};
@@ -25,6 +25,7 @@ use crate::ops::plan::DefragOptions;
 use crate::ops::plan::planner::{self, PlanInput};
 use crate::ops::{OperationEvent, Plan, PlanRequest, Progress};
 use crate::poll::history::ClusterHistory;
+
 use crate::recording::{RecordingEntry, RecordingMeta, UserAction};
 use crate::snapshot::{
     DirectoryListing, DirectorySpace, MetadataMember, SavedSnapshot, SnapshotMetadata, Verification,
@@ -111,7 +112,7 @@ pub(crate) fn with_state(
 
 /// The fleet row of a context with this view.
 pub(crate) fn context(name: &str, view: &ClusterView) -> ContextRow {
-    let found = findings(&DiagnosisInput::new(view, &ClusterHistory::default()));
+    let found = Diagnoser::once(view, &Sources::default()).findings;
     ContextRow {
         context: name.into(),
         summary: Ok(ClusterSummary { rate: Some(42.0), ..crate::diagnose::summary(view, &found) }),
@@ -162,7 +163,7 @@ pub(crate) fn contexts() -> Vec<ContextRow> {
         ContextRow { context: "payments-eu2".into(), summary: Err(password.into()) },
         ContextRow {
             context: "just-begun".into(),
-            summary: Ok(ClusterSummary::new(&ClusterView::empty(test_time()), None)),
+            summary: Ok(crate::diagnose::summary(&ClusterView::empty(test_time()), &[])),
         },
     ]
 }
@@ -448,11 +449,13 @@ pub(crate) fn with_host(
     change: impl FnOnce(&mut MemberHost),
 ) -> ClusterView {
     let mut host = MemberHost {
+        state: crate::model::holder::ProcessState::Running,
         pid: 812,
         disk: Ok(DataDisk {
             directory: "/var/lib/etcd".into(),
             free: Bytes(20 << 30),
             size: Bytes(50 << 30),
+            inode_use: None,
             wal_free: None,
             file_system: Some("ext4".into()),
             kind: Ok("SSD"),
@@ -484,4 +487,14 @@ pub(crate) fn free_disk(mib: u64) -> impl Fn(&mut MemberHost) {
 pub fn stored_cases(cases: u32) -> ProptestConfig {
     let directory = FileFailurePersistence::SourceParallel("tests/proptest-regressions");
     ProptestConfig { cases, ..ProptestConfig::with_failure_persistence(directory) }
+}
+
+/// Returns the findings after the views of `history`. An empty history gets `view`.
+pub fn findings_after(view: &ClusterView, history: &ClusterHistory, sources: Sources<'_>) -> Vec<Finding> {
+    let mut diagnoser = Diagnoser::default();
+    diagnoser.history = history.clone();
+    if history.started_at().is_none() {
+        diagnoser.history.push(view);
+    }
+    diagnoser.conclude(view, &sources).findings
 }

@@ -14,14 +14,14 @@ use crate::config::{
     HostFiles, Inputs, Origin, OutputFormat, Settings, env, journal_directory, load, load_for_pods,
     load_without_cluster,
 };
-use crate::diagnose::{self, DiagnosisInput, Finding};
+use crate::diagnose::{Diagnoser, Sources};
 use crate::etcd::ConnectionOptions;
 use crate::model::text::printable;
-use crate::model::{ClusterView, Conflict, Endpoint, MemberState, Verdict, VerdictKind};
+use crate::model::{ClusterView, Conflict, Endpoint, MemberState, Verdict};
 use crate::ops::journal::history::{self, OperationHistory, call_with_timeout};
 use crate::ops::plan::conditions::{self, Refusal, command_step};
 use crate::os::activity::Activity;
-use crate::poll::history::ClusterHistory;
+
 use crate::poll::{ClusterPoller, PollOptions, known_members};
 
 pub(super) fn inputs(global: &GlobalArgs) -> Inputs<'static> {
@@ -180,20 +180,9 @@ pub(super) fn describe_change(view: &ClusterView) -> Option<Refusal> {
     Some(Refusal::new(reason, conditions::diagnose(view).then(accept)))
 }
 
+/// Returns the verdict of one poll, for the message of a command that cannot go on.
 pub(super) fn first_verdict(view: &ClusterView) -> Verdict {
-    let history = ClusterHistory::default();
-    final_verdict(view, &diagnose::findings(&DiagnosisInput::new(view, &history)))
-}
-
-/// The verdict after the first poll. A member that has not responded counts as missing, not as "connecting".
-pub(super) fn final_verdict(view: &ClusterView, findings: &[Finding]) -> Verdict {
-    let verdict = diagnose::verdict(view, findings);
-    let kind = match verdict.kind {
-        VerdictKind::Connecting if is_reachable(view) => VerdictKind::Degraded,
-        VerdictKind::Connecting => VerdictKind::Unreachable,
-        _ => return verdict,
-    };
-    Verdict { kind, headline: kind.as_str().to_owned(), reason: verdict.reason }
+    Diagnoser::once(view, &Sources::default()).verdict
 }
 
 pub(super) fn verdict_line(verdict: &Verdict) -> String {

@@ -6,12 +6,14 @@ use color_eyre::Result;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::connect::{first_verdict, output_format, poll_cluster, settings_and_access, verdict_line};
+use super::collector::{Collector, Reach};
+use super::connect::{output_format, settings_and_access, verdict_line};
 use super::exit::{Exit, PluginStatus};
 use super::global_args::GlobalArgs;
 use super::output::{milliseconds, or_dash, print_result, table};
 use super::runtime::run_async;
 use crate::config::Settings;
+use crate::diagnose::Sources;
 use crate::etcd::{ConnectionOptions, Dialer, EtcdError};
 use crate::model::text::printable;
 use crate::model::units::latency;
@@ -51,17 +53,19 @@ pub(super) struct Health {
 
 pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
     let (settings, access) = settings_and_access(global)?;
-    let health = run_async(fetch(&settings, access))?;
+    let health = run_async(fetch(&settings, access, Reach::ClusterAndHost))?;
     print_result(output_format(&settings), &health.format_table(), &health.json())?;
     Ok(Exit::Plugin(health.status()))
 }
 
 /// Scrapes `/metrics` too: before 3.6 only they report the quota, and the verdict must be the same as in `status`.
-pub(super) async fn fetch(settings: &Settings, access: ConnectionOptions) -> Result<Health> {
+pub(super) async fn fetch(settings: &Settings, access: ConnectionOptions, reach: Reach) -> Result<Health> {
     let options = PollOptions::discover(settings, access).await?;
     let dialer = options.dialer.clone();
-    let (_poll, view) = poll_cluster(settings, options).await?;
-    Ok(Health { members: check_members(&view, &dialer).await, verdict: first_verdict(&view) })
+    let collector = Collector::once(settings, options, reach).await?;
+    collector.warn_if_incomplete();
+    let verdict = collector.diagnose(Sources::default()).verdict;
+    Ok(Health { members: check_members(&collector.view, &dialer).await, verdict })
 }
 
 /// All members are checked at the same time, because a hung one would delay the others.
@@ -78,7 +82,7 @@ async fn check_members(view: &ClusterView, dialer: &Dialer) -> Vec<MemberHealth>
                 let endpoint = endpoint.clone();
                 reads.spawn(async move { (i, time_read(&dialer, &endpoint).await) });
             }
-            _ => _ = health.error.get_or_insert_with(|| m.state.as_str().to_owned()),
+            _ => _ = health.error.get_or_insert_with(|| m.state.label().to_owned()),
         }
     }
     while let Some(Ok((i, read))) = reads.join_next().await {
@@ -155,13 +159,7 @@ impl Health {
         let is_served = matches!(self.verdict.kind, VerdictKind::Healthy | VerdictKind::Warning);
         let failed: Vec<_> =
             self.members.iter().filter(|m| is_served && !m.healthy && !m.is_exempt).collect();
-        let Some(first) = failed.first() else {
-            // The word must fit the exit code, which a critical finding does not raise.
-            return verdict_line(&Verdict {
-                headline: self.verdict.kind.as_str().into(),
-                ..self.verdict.clone()
-            });
-        };
+        let Some(first) = failed.first() else { return verdict_line(&self.verdict) };
         let error = first.error.as_ref().map_or_else(String::new, |e| format!(": {}", printable(e)));
         if failed.len() == self.members.len() {
             format!("no read succeeds{error}")

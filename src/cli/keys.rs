@@ -18,7 +18,7 @@ use super::output::key_groups::GroupRows;
 use super::output::{format_revision, print, print_json, print_result, section};
 use super::runtime::run_async;
 use crate::config::{OutputFormat, Settings};
-use crate::diagnose::{self, DiagnosisInput};
+use crate::diagnose::{Diagnoser, Finding, Sources};
 use crate::keys::{KeyLister, KeyReader, KeysError, MemberReader, TempDirectories, count_keys, read_sizes};
 use crate::model::keys::{GroupSizes, KeyLevel, share};
 use crate::model::next_step::Reader;
@@ -26,7 +26,6 @@ use crate::model::units::{percent, thousands};
 use crate::model::{Bytes, ClusterView, MemberId, Revision, Severity};
 use crate::os::activity::Activity;
 use crate::poll::PollOptions;
-use crate::poll::history::ClusterHistory;
 
 /// The length of the lists of single keys and of writers.
 const TOP_ROWS: usize = 10;
@@ -180,10 +179,10 @@ async fn print_sizes(
         ["MOST CHANGED KEYS", "REVISIONS"],
         revised.clone().map(|(key, n)| [key.to_string(), thousands(*n)]),
     );
-    let history = ClusterHistory::default();
+
     // The rules need the sizes of all keys.
     let key_sizes = prefix.is_empty().then_some(&sizes);
-    let findings = findings(&DiagnosisInput { key_sizes, ..DiagnosisInput::new(view, &history) });
+    let findings = findings(view, &Sources { key_sizes, ..Sources::default() });
     text += &format_findings(&findings);
     let json = SizesJson {
         keys: KeysJson { member_id: member.id, rows },
@@ -229,14 +228,14 @@ async fn print_names(member: &MemberReader, args: &KeysArgs, format: OutputForma
     Ok(())
 }
 
-fn findings(input: &DiagnosisInput<'_>) -> Vec<KeyFindingJson> {
-    let found = diagnose::findings(input).into_iter().filter(diagnose::is_about_keys);
+fn findings(view: &ClusterView, sources: &Sources<'_>) -> Vec<KeyFindingJson> {
+    let found = Diagnoser::once(view, sources).findings.into_iter().filter(Finding::is_about_keys);
     found
         .map(|f| KeyFindingJson {
             name: f.key.rule.as_str(),
             severity: f.severity,
-            next: f.next.print(Reader::Shell, &input.view.connection),
-            step_lines: f.next.lines(&input.view.connection),
+            next: f.next.print(Reader::Shell, &view.connection),
+            step_lines: f.next.lines(&view.connection),
             line: f.line,
         })
         .collect()

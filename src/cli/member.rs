@@ -5,6 +5,7 @@ use color_eyre::Result;
 use color_eyre::eyre::OptionExt;
 use itertools::Itertools;
 
+use super::collector::Reach;
 use super::connect::{access, output_format, read_journal, settings, verdict_line, warn};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
@@ -211,7 +212,7 @@ fn unfinished_replacement<'a>(
 
 fn list(settings: &Settings) -> Result<Exit> {
     warn(settings);
-    let report = run_async(status::fetch(settings, access(settings)?))?;
+    let report = run_async(status::fetch(settings, access(settings)?, Reach::ClusterAndHost))?;
     let status::StatusReport { view, verdict } = &report;
     let rows: Vec<_> = view.members.iter().filter(|m| m.listed).map(|m| member_row(view, m)).collect();
     let width = terminal_width(std::io::stdout());

@@ -126,7 +126,7 @@ async fn record_views(
         if status_printed_at.elapsed() >= STATUS_INTERVAL {
             status_printed_at = Instant::now();
             let written = recorder.written();
-            let verdict = assess_cluster(&view, None);
+            let verdict = assess_cluster(&view);
             stderr_line!("etcdtop: {} polls, {}: {}", written.views, Bytes(written.bytes), verdict.headline);
         }
         if let Some(by) = clock.was_set() {

@@ -6,14 +6,14 @@ use color_eyre::Result;
 use itertools::Itertools;
 use serde::Serialize;
 
-use super::connect::{
-    first_verdict, is_reachable, output_format, poll_cluster, settings_and_access, verdict_line,
-};
+use super::collector::{Collector, Reach};
+use super::connect::{is_reachable, output_format, settings_and_access, verdict_line};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::output::{fits_width, milliseconds, or_dash, print_result, table, terminal_width};
 use super::runtime::run_async;
 use crate::config::Settings;
+use crate::diagnose::Sources;
 use crate::etcd::ConnectionOptions;
 use crate::model::text::printable;
 use crate::model::units::{latency, percent, thousands};
@@ -71,7 +71,7 @@ pub(super) struct StatusReport {
 
 pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
     let (settings, access) = settings_and_access(global)?;
-    let report = run_async(fetch(&settings, access))?;
+    let report = run_async(fetch(&settings, access, Reach::ClusterAndHost))?;
     let StatusReport { view, verdict } = &report;
     let table = format_table(
         &settings.cluster_name(view.cluster_id),
@@ -84,9 +84,14 @@ pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
 }
 
 /// Polls a cluster once.
-pub(super) async fn fetch(settings: &Settings, access: ConnectionOptions) -> Result<StatusReport> {
-    let (_, view) = poll_cluster(settings, PollOptions::discover(settings, access).await?).await?;
-    Ok(StatusReport { verdict: first_verdict(&view), view })
+pub(super) async fn fetch(
+    settings: &Settings,
+    access: ConnectionOptions,
+    reach: Reach,
+) -> Result<StatusReport> {
+    let collector = Collector::once(settings, PollOptions::discover(settings, access).await?, reach).await?;
+    collector.warn_if_incomplete();
+    Ok(StatusReport { verdict: collector.diagnose(Sources::default()).verdict, view: collector.view })
 }
 
 impl StatusReport {
@@ -173,7 +178,7 @@ fn member_row(m: &MemberView) -> Vec<String> {
         or_dash(m.id),
         or_dash(m.endpoint.as_ref()),
         or_dash(m.role.label()),
-        m.state.as_str().into(),
+        m.state.label().into(),
         or_dash(m.latency.map(latency)),
         or_dash(s.map(|s| &s.version)),
         or_dash(s.and_then(|s| s.db_size)),
@@ -219,6 +224,7 @@ mod tests {
     use unicode_width::UnicodeWidthStr;
 
     use super::*;
+    use crate::cli::connect::first_verdict;
     use crate::model::Alarm;
     use crate::testing::{healthy, with_state};
 

@@ -25,7 +25,6 @@ use crate::model::upgrade::{MinorVersion, UpgradeCheck, members_below};
 use crate::model::{ClusterId, MemberView, Severity, UntrustedText};
 use crate::ops::SnapshotLister;
 use crate::poll::PollOptions;
-use crate::poll::history::ClusterHistory;
 
 #[derive(Args, Debug)]
 pub struct UpgradeCheckArgs {
@@ -64,7 +63,7 @@ pub(super) fn run(global: &GlobalArgs, args: &UpgradeCheckArgs) -> Result<Exit> 
             Some(target) => Box::pin(evidence::collect(&reader, &view, target, directories.as_ref())).await,
             None => UpgradeEvidence::default(),
         };
-        let checks = check_upgrade(&backup.input(&view, &ClusterHistory::default()), target, &evidence);
+        let checks = check_upgrade(&view, &backup.sources(), target, &evidence);
         let left = target.into_iter().flat_map(|to| members_below(&view, Release(to.0, to.1, 0)));
         Ok(UpgradeReport {
             at: view.at,

@@ -13,7 +13,18 @@ use crate::model::endpoint::EndpointError;
 #[error("{0}")]
 pub struct ConfigError(pub(crate) String);
 
+const SEVERAL_ETCDS: &str = "this host runs more than one etcd. Choose one with --endpoints:";
+
 impl ConfigError {
+    pub(crate) fn several_etcds(candidates: &[String]) -> Self {
+        Self(format!("{SEVERAL_ETCDS}\n  {}", candidates.join("\n  ")))
+    }
+
+    /// Returns whether etcdtop has written the line feeds in the text. Other texts can quote one from a file.
+    pub(crate) fn has_lines(&self) -> bool {
+        self.0.starts_with(SEVERAL_ETCDS)
+    }
+
     /// A certificate, key or password file cannot be used.
     pub(super) fn file(setting: &str, file: &Sourced<PathBuf>, reason: impl Display) -> Self {
         Self(format!("{setting} {} ({}): {reason}", file.value.display(), file.origin))

@@ -1,89 +1,68 @@
-//! What a maintainer would ask for if no rule knows the cause of a problem.
+//! The evidence that a maintainer would ask for if no rule knows the cause of a problem.
 
-use super::log::commonest_warnings;
-use super::totals::{has_disk_stalls, unusual_counters};
-use super::{DiagnosisInput, Finding, MemberKey, RuleId, slowness};
-use crate::model::member::join_labels;
+use std::cmp::Reverse;
+
+use itertools::Itertools;
+
+use super::evidence::Evidence;
+use super::finding::{Finding, Layer, MemberKey, RuleId};
+use super::log::JudgedLog;
 use crate::model::messages::Cause;
-use crate::model::next_step::NextStep;
-use crate::model::{MemberState, MemberView, Severity};
+use crate::model::{MemberState, MemberView};
 
-/// The limit applies to the warnings and to the counters of each member.
+/// The limit applies to the signals, and to the log of each member.
 const MAX_LINES: usize = 3;
 
-/// Returns whether a finding says only that something fails or is slow, and not why.
-fn is_symptom(finding: &Finding, members: &[&MemberView]) -> bool {
-    use Cause::{Internal, LateHeartbeats, RequestsTimeOut, SlowReads, SlowRequests};
-    use MemberState::{Hung, Starting};
-    let is_vague = finding.cause.is_none_or(|cause| {
-        [
-            Internal,
-            LateHeartbeats,
-            Cause::LeaderChanges,
-            Cause::NoLeader,
-            RequestsTimeOut,
-            SlowReads,
-            SlowRequests,
-        ]
-        .contains(&cause)
-    });
-    match finding.key.rule {
-        _ if !is_vague => false,
-        RuleId::MemberNotServing | RuleId::NoLeader | RuleId::Unreachable => {
-            members.iter().all(|m| matches!(m.state, Hung | MemberState::NoLeader | Starting))
-        }
-        RuleId::Lag
-        | RuleId::LeaderChanges
-        | RuleId::LogWarning
-        | RuleId::MemberSlow
-        | RuleId::Memory
-        | RuleId::PeerCut
-        | RuleId::ProposalsFailed
-        | RuleId::RequestsFailed
-        | RuleId::RequestsSlow => true,
-        _ => false,
+/// Says once that a cause is unknown, below the worst finding that is only a symptom.
+pub(super) fn add_clues(input: &Evidence<'_>, findings: &mut [Finding]) {
+    let has_cause = findings.iter().any(|f| f.is_problem() && f.layer == Some(Layer::Process));
+    let Some(finding) = findings.iter_mut().find(|f| !has_cause && is_symptom(input, f)) else { return };
+    let members = members_of(input, finding);
+    let mut clues = vec!["cause unknown".to_owned()];
+    let unusual = input.signals.iter().filter(|r| r.severity.is_some() && r.signal.layer < Layer::Raft);
+    for reading in unusual.sorted_by_key(|r| Reverse(r.severity)).unique_by(|r| r.signal.name).take(MAX_LINES)
+    {
+        clues.extend(
+            reading
+                .member
+                .find(input.view)
+                .map(|m| format!("{}: {}", m.label(), reading.describe(input.view))),
+        );
     }
+    for log in members.into_iter().filter_map(|m| JudgedLog::from_member(input, m)) {
+        // These messages have no text that a client has chosen.
+        let groups = log.recent_groups().into_iter().take(MAX_LINES);
+        clues.extend(
+            groups
+                .map(|recent| format!("log of {}: {} ({})", log.name, recent.group.message, recent.tally())),
+        );
+    }
+    finding.clues.splice(..0, clues);
 }
 
-/// Sets [`Finding::clues`]. If another finding explains this one, they disappear with it.
-pub(super) fn add_to(finding: &mut Finding, input: &DiagnosisInput<'_>) {
-    if finding.severity == Severity::Note {
-        return;
-    }
-    let is_affected =
-        |m: &&MemberView| finding.members.is_empty() || finding.members.contains(&MemberKey::of(m));
-    let members: Vec<_> = input.view.members.iter().filter(is_affected).collect();
-    let stopped = input.view.members.iter().filter(|m| m.state == MemberState::Refused);
-    let is_quorum_stopped = stopped.count() * 2 >= input.view.members.len();
-    let is_named = |m: &&MemberView| match finding.key.rule {
-        RuleId::Lag | RuleId::LeaderChanges | RuleId::MemberSlow | RuleId::RequestsSlow => {
-            slowness::has_cause(input, m)
-        }
-        RuleId::MemberNotServing if is_quorum_stopped && m.may_wait_for_peers() => true,
-        RuleId::MemberNotServing => {
-            m.state == MemberState::Hung && slowness::advise_on_cpu_limit(m).is_some()
+fn members_of<'a>(input: &Evidence<'a>, finding: &Finding) -> Vec<&'a MemberView> {
+    input.view.members.iter().filter(|m| finding.members.contains(&MemberKey::of(m))).collect()
+}
+
+/// Returns whether a finding says only that something fails or is slow, and not why.
+fn is_symptom(input: &Evidence<'_>, finding: &Finding) -> bool {
+    let is_quorum_stopped = input.view.outage().is_some() && input.view.has_member_in(MemberState::Refused);
+    match finding.key.rule {
+        _ if !finding.is_problem() => false,
+        RuleId::UnusualSignal | RuleId::LogWarning => finding.layer >= Some(Layer::Raft),
+        RuleId::MemberNotServing | RuleId::NoLeader | RuleId::Unreachable => {
+            let members = members_of(input, finding);
+            let is_vague = |m: &&MemberView| match m.state {
+                _ if m.may_wait_for_peers() && is_quorum_stopped => false,
+                MemberState::Hung | MemberState::NoLeader | MemberState::Starting => {
+                    input.stall_of(m).is_none()
+                }
+                _ => false,
+            };
+            finding.cause.is_none_or(|cause| cause == Cause::NoLeader)
+                && !members.is_empty()
+                && members.iter().all(is_vague)
         }
         _ => false,
-    };
-    if members.is_empty() || !is_symptom(finding, &members) || members.iter().any(is_named) {
-        return;
     }
-    let stalled = join_labels(members.iter().copied().filter(|m| has_disk_stalls(input, m)));
-    let mut clues = if stalled.is_empty() || finding.key.rule == RuleId::Memory {
-        vec!["not known to etcdtop".to_owned()]
-    } else {
-        // The counters do not say when the disk has stalled, so the general advice stays.
-        let first = NextStep::shell(format!("check the disk of {stalled}"), "iostat -x 1");
-        finding.next = first.then("continue only if it does not stall").then(finding.next.clone());
-        vec![format!("a slow disk (a guess, from the earlier stalls of {stalled})")]
-    };
-    for m in &members {
-        let warnings = commonest_warnings(input, m).into_iter().take(MAX_LINES);
-        clues.extend(warnings.map(|line| format!("log of {}: {line}", m.label())));
-        let counters = unusual_counters(input, m).into_iter().take(MAX_LINES);
-        clues.extend(counters.map(|line| format!("metrics of {}: {line}", m.label())));
-    }
-    let unread = join_labels(members.into_iter().filter(|m| input.log(m).is_none()));
-    clues.extend((!unread.is_empty()).then(|| format!("not read: the log of {unread}")));
-    finding.clues = clues;
 }

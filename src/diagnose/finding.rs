@@ -1,9 +1,121 @@
 //! Problems that a rule found: what is wrong, where, the evidence, and the next step.
 
-use super::RuleId;
+use jiff::Timestamp;
+
 use crate::model::messages::Cause;
 use crate::model::next_step::NextStep;
-use crate::model::{MemberId, MemberView, Severity};
+use crate::model::{ClusterView, MemberId, MemberView, Severity};
+
+/// Names the kind of a finding. JSON and the documentation use these names in snake case, so they must not change.
+///
+/// `Interrupted`, `Prometheus`, `Recording` and `Settings` have no rule. They are about etcdtop itself and its sources.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::EnumString, strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "snake_case")]
+pub enum RuleId {
+    AlarmCorrupt,
+    AlarmNospace,
+    ApiServerSetting,
+    CertificateExpires,
+    ClusterChanged,
+    DataDeleted,
+    DataDiffers,
+    DiskNearlyFull,
+    DominantWriter,
+    Fragmented,
+    HandshakeFails,
+    Interrupted,
+    KeyUsage,
+    Learner,
+    LocalMemberDown,
+    LogWarning,
+    MemberDefragmented,
+    MemberNotServing,
+    MemberOutOfReach,
+    MembersDisagree,
+    MetricsMissing,
+    NoBackup,
+    NoLeader,
+    NotRestored,
+    PeerCertificateWrong,
+    PeerPortClosed,
+    PeerUrlDiffers,
+    Prometheus,
+    QuorumLost,
+    QuorumRecovery,
+    QuotaNearlyFull,
+    QuotaSetting,
+    QuotaSoon,
+    Recording,
+    RestartLoop,
+    Restored,
+    RevisionsPileUp,
+    SeparateCluster,
+    SettingUnfit,
+    SettingUnused,
+    Settings,
+    SharedEndpoint,
+
+    StartedAlone,
+    StrayEndpoint,
+    TlsSetting,
+    Unreachable,
+    UnsafeSetting,
+    UnusualSignal,
+    UrlUnusable,
+    VersionKnownBad,
+    VersionsDiffer,
+    VoterCount,
+}
+
+impl RuleId {
+    /// Returns the name in JSON, such as `alarm_nospace`.
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+
+    /// Returns the first layer that such a problem disturbs.
+    const fn layer(self) -> Option<Layer> {
+        match self {
+            Self::LocalMemberDown | Self::RestartLoop | Self::PeerCertificateWrong | Self::PeerPortClosed => {
+                Some(Layer::Process)
+            }
+            Self::Unreachable
+            | Self::QuorumLost
+            | Self::NoLeader
+            | Self::MemberNotServing
+            | Self::MemberDefragmented => Some(Layer::Raft),
+            Self::AlarmCorrupt | Self::AlarmNospace => Some(Layer::Requests),
+            _ => None,
+        }
+    }
+}
+
+/// The order from cause to effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
+pub enum Layer {
+    Process,
+    Disk,
+    Cpu,
+    Memory,
+    Network,
+    Load,
+    Raft,
+    Requests,
+}
+
+/// When a finding appears and disappears.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FlapPolicy {
+    /// Appears and disappears at once.
+    Immediate,
+    /// Appears after it lasted a while, and disappears at once.
+    DelayShow,
+    /// Appears and disappears with a delay, because its value may cross the threshold often.
+    DelayShowAndHide,
+}
 
 /// Identifies a finding across polls. The same rule on the same member gives the same key when the values change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -16,15 +128,20 @@ pub struct FindingKey {
 }
 
 /// Identifies a member. The id of a member that has never responded can be unknown.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum MemberKey {
     Id(MemberId),
     Label(String),
 }
 
 impl MemberKey {
-    pub(super) fn of(m: &MemberView) -> Self {
+    pub fn of(m: &MemberView) -> Self {
         m.id.map_or_else(|| Self::Label(m.label()), Self::Id)
+    }
+
+    /// Returns the row of the member.
+    pub fn find<'a>(&self, view: &'a ClusterView) -> Option<&'a MemberView> {
+        view.members.iter().find(|m| Self::of(m) == *self)
     }
 }
 
@@ -68,13 +185,22 @@ pub struct Finding {
     pub chart: Chart,
     /// Values and thresholds, one line each.
     pub evidence: Vec<String>,
-    /// The cause that a log names.
+    /// The cause, in the terms of the table of log messages.
     pub cause: Option<Cause>,
+    /// `None` if it is neither the cause nor the effect of delays.
+    pub layer: Option<Layer>,
+    /// The highest severity that it can explain in the layers after its own.
+    pub explains_up_to: Option<Severity>,
+    /// The problem has lasted since this time, or longer.
+    pub since: Option<Timestamp>,
+    pub flap_policy: FlapPolicy,
+    /// Whether it is advice about how the cluster is set up, and not about its state now.
+    pub can_wait: bool,
     /// Whether the problem has ended a short time ago.
     pub is_over: bool,
     /// The meaning, and the source of the threshold.
     pub meaning: &'static str,
-    /// Empty unless the cause is unknown. Then it says so, and has the commonest warnings and the unusual counters.
+    /// The evidence that is always printed: what the host has, or that the cause is unknown and what is unusual.
     pub clues: Vec<String>,
     /// All members that it is about. `key.member` has at most one.
     pub members: Vec<MemberKey>,
@@ -104,6 +230,11 @@ impl Finding {
             chart: Chart::None,
             evidence: Vec::new(),
             cause: None,
+            layer: rule.layer(),
+            explains_up_to: Some(if severity > Severity::Note { Severity::Critical } else { severity }),
+            since: None,
+            flap_policy: FlapPolicy::Immediate,
+            can_wait: false,
             is_over: false,
             members: member.map(MemberKey::Id).into_iter().collect(),
             clues: Vec::new(),
@@ -118,10 +249,14 @@ impl Finding {
         if self.merged.is_empty() { std::slice::from_ref(self) } else { &self.merged }
     }
 
-    /// Returns whether it is advice about how the cluster is set up, and not about its state now.
-    pub(crate) fn can_wait(&self) -> bool {
-        let rules = [RuleId::EvenVoters, RuleId::NeverRestored, RuleId::QuotaLarge, RuleId::SingleVoter];
-        self.severity == Severity::Note && rules.contains(&self.key.rule)
+    /// Returns whether it is more than a note, and goes on.
+    pub(crate) fn is_problem(&self) -> bool {
+        self.severity > Severity::Note && !self.is_over
+    }
+
+    /// Returns whether it belongs to the Keys screen.
+    pub(crate) fn is_about_keys(&self) -> bool {
+        self.chart == Chart::KeysScreen
     }
 
     /// Sets [`FindingKey::subject`].

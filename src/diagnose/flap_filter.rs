@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{Finding, FindingKey, FlapPolicy, MemberKey, RuleId, explains};
+use super::finding::{Finding, FindingKey, FlapPolicy, MemberKey, RuleId};
+use crate::model::units::time_between;
 use crate::model::{ClusterView, Severity};
 
 /// A finding with this policy is shown after it lasted this long, which is two scrapes.
@@ -14,15 +15,6 @@ const SHOW_AFTER: Duration = Duration::from_secs(10);
 const HIDE_AFTER: Duration = Duration::from_secs(60);
 /// Notes disappear later. A value slightly above a good one returns often and does no harm on screen.
 const HIDE_NOTE_AFTER: Duration = Duration::from_secs(5 * 60);
-
-fn policy(finding: &Finding) -> FlapPolicy {
-    finding.key.rule.rule().map_or(FlapPolicy::Immediate, |rule| rule.flap_policy)
-}
-
-/// Returns whether the rule itself has waited for repeated stalls. A further delay would show their effects without the cause.
-fn has_lasted(finding: &Finding) -> bool {
-    finding.key.rule == RuleId::FsyncSlow && finding.severity > Severity::Note
-}
 
 const fn hide_delay(severity: Severity) -> Duration {
     match severity {
@@ -50,15 +42,25 @@ pub struct FlapFilter {
 }
 
 impl FlapFilter {
-    /// The findings to show for a view, worst first.
-    pub fn settle(&mut self, found: Vec<Finding>, view: &ClusterView) -> Vec<Finding> {
+    /// Returns the findings to show. Those of the first seconds after `started_at` may be old, so they have no delay.
+    pub fn settle(&mut self, found: Vec<Finding>, view: &ClusterView, started_at: Timestamp) -> Vec<Finding> {
         let at = view.at;
         // Each finding has its own delay, so a cause that is not shown yet hides nothing.
         let (mut shown, delayed): (Vec<_>, Vec<_>) =
-            explains::split(found).partition(|f| policy(f) == FlapPolicy::Immediate);
+            found.into_iter().partition(|f| f.flap_policy == FlapPolicy::Immediate);
         // After the clock was set back, an entry from the future would never expire.
         self.tracked.retain(|_, t| t.last <= at);
         for finding in delayed {
+            // A problem that is known to be over needs no delay. Its note names no member, so it has another key.
+            if finding.is_over {
+                let key = &finding.key;
+                self.tracked.retain(|old, t| {
+                    old == key
+                        || old.rule != key.rule
+                        || old.subject != key.subject
+                        || t.finding.members != finding.members
+                });
+            }
             self.track(finding, at);
         }
         self.tracked.retain(|_, t| {
@@ -66,21 +68,19 @@ impl FlapFilter {
             // If the member was removed or does not respond, it is unknown whether the finding still holds.
             let is_known =
                 t.finding.members.iter().all(|key| view.responding().any(|m| MemberKey::of(m) == *key));
-            // A finding that was never shown is not kept.
-            let is_kept = t.shown && is_known && policy(&t.finding) == FlapPolicy::DelayShowAndHide;
+            // A finding that has not lasted is not kept.
+            let is_kept = t.shown
+                && is_known
+                && time_between(t.since, t.last) >= SHOW_AFTER
+                && t.finding.flap_policy == FlapPolicy::DelayShowAndHide;
             absence.is_zero() || is_kept && absence < hide_delay(t.finding.severity)
         });
         for t in self.tracked.values_mut() {
-            t.shown |= at.duration_since(t.since).unsigned_abs() >= SHOW_AFTER || has_lasted(&t.finding);
+            t.shown |= at.duration_since(t.since).unsigned_abs() >= SHOW_AFTER
+                || time_between(started_at, t.since) < SHOW_AFTER;
         }
         shown.extend(self.tracked.values().filter(|t| t.shown).map(|t| t.with_absence(at)));
-        // A note about all members is hidden beside a worse finding of the same kind.
-        let worse: Vec<_> =
-            shown.iter().filter(|f| f.severity > Severity::Note).map(|f| f.key.rule).collect();
-        shown.retain(|f| {
-            f.severity > Severity::Note || f.key.member.is_some() || !worse.contains(&f.key.rule)
-        });
-        explains::merge(shown)
+        shown
     }
 
     /// Hides the findings of a rule without a delay, because their cause is known to be gone.
@@ -127,12 +127,34 @@ mod tests {
         test_time().checked_add(jiff::SignedDuration::from_secs(seconds)).unwrap()
     }
 
+    fn finding(
+        flap_policy: FlapPolicy,
+        member: Option<crate::model::MemberId>,
+        severity: Severity,
+    ) -> Vec<Finding> {
+        vec![Finding {
+            flap_policy,
+            ..Finding::new(RuleId::UnusualSignal, member, severity, "slow".into(), "", "")
+        }]
+    }
+
+    #[test]
+    fn finding_at_the_start_has_no_delay_and_is_not_kept_unless_it_lasts() {
+        let mut filter = FlapFilter::default();
+        assert_eq!(filter.settle(slow_disk(Severity::Warning), &ClusterView::empty(at(1)), at(0)).len(), 1);
+        assert_eq!(filter.settle(vec![], &ClusterView::empty(at(2)), at(0)), []);
+    }
+
     fn slow_disk(severity: Severity) -> Vec<Finding> {
-        vec![Finding::new(RuleId::CommitSlow, None, severity, "m1: slow".into(), "look", "meaning")]
+        finding(FlapPolicy::DelayShowAndHide, None, severity)
     }
 
     fn shown_severities(filter: &mut FlapFilter, seconds: i64, found: Vec<Finding>) -> Vec<Severity> {
-        filter.settle(found, &ClusterView::empty(at(seconds))).iter().map(|f| f.severity).collect()
+        filter
+            .settle(found, &ClusterView::empty(at(seconds)), Timestamp::UNIX_EPOCH)
+            .iter()
+            .map(|f| f.severity)
+            .collect()
     }
 
     #[test]
@@ -196,23 +218,21 @@ mod tests {
     #[test]
     fn delayed_finding_is_hidden_immediately_and_hung_member_loses_its_findings() {
         let mut filter = FlapFilter::default();
-        let missing =
-            || vec![Finding::new(RuleId::MetricsMissing, None, Severity::Note, "m1: none".into(), "", "")];
+        let missing = || finding(FlapPolicy::DelayShow, None, Severity::Note);
         assert_eq!(shown_severities(&mut filter, 0, missing()), [], "one failed scrape is not shown");
         assert_eq!(shown_severities(&mut filter, 10, missing()), [Severity::Note]);
         assert_eq!(shown_severities(&mut filter, 11, vec![]), []);
 
         let mut view = crate::testing::healthy(3);
         let member = view.members[1].id;
-        let slow =
-            || vec![Finding::new(RuleId::CommitSlow, member, Severity::Warning, "m2: slow".into(), "", "")];
-        filter.settle(slow(), &view);
+        let slow = || finding(FlapPolicy::DelayShowAndHide, member, Severity::Warning);
+        filter.settle(slow(), &view, Timestamp::UNIX_EPOCH);
         view.at = at(10);
-        assert_eq!(filter.settle(slow(), &view).len(), 1);
+        assert_eq!(filter.settle(slow(), &view, Timestamp::UNIX_EPOCH).len(), 1);
         view.at = at(12);
-        assert_eq!(filter.settle(vec![], &view).len(), 1);
+        assert_eq!(filter.settle(vec![], &view, Timestamp::UNIX_EPOCH).len(), 1);
         view.members[1].state = crate::model::MemberState::Refused;
-        assert_eq!(filter.settle(vec![], &view), []);
+        assert_eq!(filter.settle(vec![], &view, Timestamp::UNIX_EPOCH), []);
     }
 
     #[test]

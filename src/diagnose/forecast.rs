@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use crate::model::linear_fit::LinearFit;
 use crate::model::units::{age, bytes, time_between};
 use crate::model::{Bytes, ClusterView, MemberView};
-use crate::poll::history::{ClusterHistory, MemberHistory, Sample};
+use crate::poll::history::{ClusterHistory, MemberHistory};
 use crate::poll::past::PAST_SPAN;
 
 /// With less history there is no forecast.
@@ -63,31 +63,26 @@ pub enum ForecastResult {
 
 /// When the first member reaches its quota. `None` if the confidence is low or the time is too far away to plan for.
 pub fn time_to_quota(view: &ClusterView, history: &ClusterHistory) -> Option<Duration> {
-    let of = |m: &MemberView| match forecast(m, history, |s| s.db_size) {
+    let of = |m: &MemberView| match forecast(m, history) {
         ForecastResult::Grows(f) if f.confidence > Confidence::Low => Some(f.full_in),
         _ => None,
     };
     view.members.iter().filter_map(of).min().filter(|left| *left < Duration::from_secs(90 * 86_400))
 }
 
-/// `size_of` selects the db size or the size in use. etcd compares the db size with the quota. A defragmentation cannot
-/// reduce the size in use.
-pub fn forecast(
-    m: &MemberView,
-    history: &ClusterHistory,
-    size_of: fn(&Sample) -> Option<Bytes>,
-) -> ForecastResult {
+/// Predicts the db size, which etcd compares with the quota.
+pub fn forecast(m: &MemberView, history: &ClusterHistory) -> ForecastResult {
     use ForecastResult::{Grows, Steady};
     let Some((id, ring)) = m.id.and_then(|id| Some((id, history.ring(id)?))) else {
         return ForecastResult::Unknown;
     };
-    let newest = ring.fine().iter().rev().find_map(|s| Some((s.at, size_of(s)?)));
+    let newest = ring.fine().iter().rev().find_map(|s| Some((s.at, s.db_size?)));
     let Some(((now, size), quota)) = newest.zip(m.quota().bytes()) else { return ForecastResult::Unknown };
-    if let Some(fast) = fast_growth(ring, size_of, now, quota.saturating_sub(size)) {
+    if let Some(fast) = fast_growth(ring, now, quota.saturating_sub(size)) {
         return Grows(fast);
     }
     let past = history.past_samples(id);
-    let samples = || past.iter().chain(ring.coarse()).filter_map(|s| Some((s.at, size_of(s)?)));
+    let samples = || past.iter().chain(ring.coarse()).filter_map(|s| Some((s.at, s.db_size?)));
     let near = fit(points_within(samples(), now, WINDOW), size, quota);
     let is_clear = matches!(near, Grows(f) if f.is_full_soon || f.confidence > Confidence::Low);
     if is_clear || past.first().is_none_or(|first| time_between(first.at, now) <= WINDOW) {
@@ -150,18 +145,13 @@ fn fit(mut points: Vec<(f64, f64)>, size: Bytes, quota: Bytes) -> ForecastResult
 
 /// A line through hours of history is too flat for a client that has just started to write. So the last minute counts too, if the size
 /// has grown in each third of it and reaches the quota within 10 min. Kubernetes compacts every 5 min.
-fn fast_growth(
-    ring: &MemberHistory,
-    size_of: fn(&Sample) -> Option<Bytes>,
-    now: Timestamp,
-    left: Bytes,
-) -> Option<Forecast> {
+fn fast_growth(ring: &MemberHistory, now: Timestamp, left: Bytes) -> Option<Forecast> {
     const SPAN: Duration = Duration::from_secs(60);
     const MIN_FAST_SPAN: Duration = Duration::from_secs(20);
     const MAX_FULL_IN: Duration = Duration::from_secs(10 * 60);
     let recent = ring.fine().iter().rev().take_while(|s| time_between(s.at, now) <= SPAN);
     // The newest sample is first.
-    let samples: Vec<_> = recent.filter_map(|s| Some((s.at, size_of(s)?))).collect();
+    let samples: Vec<_> = recent.filter_map(|s| Some((s.at, s.db_size?))).collect();
     let last = samples.len().checked_sub(1)?;
     let [new, later, earlier, old] = [0, 1, 2, 3].map(|third| samples[last * third / 3]);
     let known = time_between(old.0, new.0);

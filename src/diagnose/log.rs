@@ -1,7 +1,4 @@
-//! Rules about the log of a member, or about a log that the user has named.
-
-mod recent;
-mod restarts;
+//! The log of a member as evidence: which lines still count, and how much.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -9,56 +6,51 @@ use std::time::Duration;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use self::recent::{RecentGroup, is_lost_peer, is_rejected_client};
-use super::FlapPolicy::Immediate;
-use super::finding::MemberKey;
-use super::thresholds::RECOVERY_TIME;
-
-use super::{Chart, DiagnosisInput, Finding, FindingCollector, Rule, RuleId};
+use super::evidence::Evidence;
+use super::finding::{Finding, MemberKey};
+use super::rule::FindingCollector;
 use crate::model::installation::Installation;
-use crate::model::log::{LogReport, Tally};
-use crate::model::messages::Cause;
+use crate::model::log::{LogEvent, LogReport, Tally, WarningGroup};
+use crate::model::messages::{Cause, CauseKind};
 use crate::model::next_step::{Means, NextStep};
-use crate::model::units::{age, time_between};
-use crate::model::{MemberView, Severity};
+use crate::model::units::time_between;
+use crate::model::{MemberState, MemberView, Severity};
+use crate::poll::maintenance::CATCH_UP_TIME;
 
-pub(super) use self::restarts::RULES as RESTART_RULES;
-
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: RuleId::LogWarning,
-        meaning: "etcd logs most problems itself. Lines from a start, a stop or a defragmentation do not count, and neither do \
-                  those about a peer, a leader or free space that is back.",
-        flap_policy: Immediate,
-        chart: Chart::None,
-        find: known_warnings,
-    },
-    Rule {
-        id: RuleId::LogUnknown,
-        meaning: "They may be harmless. If the cluster has a problem, put them into your report.",
-        flap_policy: Immediate,
-        chart: Chart::None,
-        find: unknown_warnings,
-    },
-];
+const MAX_AGE: Duration = Duration::from_secs(15 * 60);
+/// etcd repeats its warnings about a peer every 5 s, and those about a request every 7 s.
+const MAX_REPEAT_INTERVAL: Duration = Duration::from_secs(15);
+/// Lines of a running member within less time are a hiccup.
+const MIN_SPAN: Duration = Duration::from_secs(20);
+const MIN_PERIODS: usize = 3;
+/// etcd's default election timeout. etcd already logs delays of 100 ms, which most clusters have.
+const HARMFUL_DELAY: Duration = Duration::from_secs(1);
+/// Within [`RECOVERY_TIME`]. One large read in each minute is not enough.
+const MIN_HARMFUL_PERIODS: usize = 4;
+const MAX_STOP_TIME: Duration = Duration::from_secs(60);
+/// Requests time out during one such delay of the disk.
+const STALL: Duration = Duration::from_secs(5);
 
 const MAX_GROUPS: usize = 5;
 
+/// Delays often come in bursts. They are over after this time without one.
+const RECOVERY_TIME: Duration = Duration::from_secs(120);
+
 /// A log, and the member that has written it.
-struct JudgedLog<'a> {
-    input: &'a DiagnosisInput<'a>,
+pub struct JudgedLog<'a> {
+    pub input: &'a Evidence<'a>,
     /// `None` for a log that the user has named.
-    member: Option<&'a MemberView>,
-    name: String,
-    report: &'a LogReport,
+    pub member: Option<&'a MemberView>,
+    pub name: String,
+    pub report: &'a LogReport,
     /// Later lines are unknown.
-    read_at: Timestamp,
+    pub read_at: Timestamp,
 }
 
 impl<'a> JudgedLog<'a> {
     /// The inspection of a member that is not healthy needs no process, and is repeated more often.
-    fn from_member(input: &'a DiagnosisInput<'a>, m: &'a MemberView) -> Option<Self> {
-        if !input.judges_logs {
+    pub fn from_member(input: &'a Evidence<'a>, m: &'a MemberView) -> Option<Self> {
+        if input.sources.is_lab {
             return None;
         }
         let inspected = input.view.inspected_log(m).map(|report| (report, input.view.at));
@@ -69,28 +61,28 @@ impl<'a> JudgedLog<'a> {
         Some(Self { input, member: Some(m), name, report, read_at })
     }
 
-    fn from_named_file(input: &'a DiagnosisInput<'a>) -> Option<Self> {
+    pub fn from_named_file(input: &'a Evidence<'a>) -> Option<Self> {
         let etcd = input.view.local_etcd.as_deref().filter(|_| input.view.members.is_empty())?;
         let report = etcd.log.as_ref()?;
         Some(Self { input, member: None, name: etcd.name.to_string(), report, read_at: input.view.at })
     }
 
-    fn all(input: &'a DiagnosisInput<'a>) -> impl Iterator<Item = Self> {
+    pub fn all(input: &'a Evidence<'a>) -> impl Iterator<Item = Self> {
         let of_members = input.view.members.iter().filter_map(|m| Self::from_member(input, m));
         of_members.chain(Self::from_named_file(input))
     }
 
-    fn is_healthy(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         self.member.is_some_and(|m| m.state.is_healthy())
     }
 
-    fn installation(&self) -> Installation {
+    pub fn installation(&self) -> Installation {
         let view = self.input.view;
         self.member.map_or_else(|| view.installation(), |m| view.installation_of(m))
     }
 
     /// A log alone never leads to a repair that replaces data.
-    fn advise(&self, cause: Cause) -> NextStep {
+    pub fn advise(&self, cause: Cause) -> NextStep {
         let installation = self.installation();
         let failure = self.report.last_failure.as_ref().and_then(|error| error.known);
         if cause == Cause::QuotaFull
@@ -112,7 +104,7 @@ impl<'a> JudgedLog<'a> {
         advice
     }
 
-    fn add<'f>(
+    pub fn add<'f>(
         &self,
         found: &'f mut FindingCollector,
         severity: Severity,
@@ -125,7 +117,7 @@ impl<'a> JudgedLog<'a> {
         f
     }
 
-    fn headline(&self, cause: Cause) -> String {
+    pub fn headline(&self, cause: Cause) -> String {
         let (name, text) = (&self.name, cause.row().text);
         if is_lost_peer(cause) && !self.is_healthy() && self.report.has_leader == Some(false) {
             return format!("{name} has no leader: {text}");
@@ -134,7 +126,7 @@ impl<'a> JudgedLog<'a> {
     }
 
     /// Returns one line for each of the first groups.
-    fn describe(&self, groups: &[RecentGroup<'_>]) -> Vec<String> {
+    pub fn describe(&self, groups: &[RecentGroup<'_>]) -> Vec<String> {
         let describe = |recent: &RecentGroup<'_>| {
             format!("{}: {}", recent.tally(), recent.group.example(self.input.view))
         };
@@ -142,7 +134,7 @@ impl<'a> JudgedLog<'a> {
     }
 
     /// Returns the peers, or else the client or the key range of the worst example.
-    fn subject(&self, groups: &[RecentGroup<'_>]) -> Option<String> {
+    pub fn subject(&self, groups: &[RecentGroup<'_>]) -> Option<String> {
         let view = self.input.view;
         let peers =
             groups.iter().filter(|recent| recent.is_about_peer()).filter_map(|recent| recent.group.peer);
@@ -160,90 +152,197 @@ impl<'a> JudgedLog<'a> {
     }
 }
 
-impl DiagnosisInput<'_> {
-    /// Returns the newest report about the log of a member, whether it runs or not.
-    pub fn log<'s>(&'s self, m: &'s MemberView) -> Option<&'s LogReport> {
-        JudgedLog::from_member(self, m).map(|log| log.report)
+/// The periods of a group that count.
+pub(super) struct RecentGroup<'a> {
+    pub(super) group: &'a WarningGroup,
+    /// `Internal` for an unknown message too.
+    pub(super) cause: Cause,
+    periods: Vec<Tally>,
+}
+
+impl RecentGroup<'_> {
+    pub(super) fn tally(&self) -> Tally {
+        self.periods.iter().copied().sum()
+    }
+
+    /// A late heartbeat names its receiver, which is not to blame.
+    pub(super) fn is_about_peer(&self) -> bool {
+        self.cause != Cause::LateHeartbeats
     }
 }
 
-/// Returns the recent warnings of a member, the commonest first. They have no text that a client has chosen.
-pub(super) fn commonest_warnings(input: &DiagnosisInput<'_>, m: &MemberView) -> Vec<String> {
-    let Some(log) = JudgedLog::from_member(input, m) else { return Vec::new() };
-    let groups = log.recent_groups().into_iter();
-    groups.take(MAX_GROUPS).map(|recent| format!("{} ({})", recent.group.message, recent.tally())).collect()
+pub(super) const fn is_lost_peer(cause: Cause) -> bool {
+    matches!(cause, Cause::PeerRefuses | Cause::PeerUnreachable | Cause::PeerLost)
 }
 
-/// Returns the key range of the slowest recent request of a member.
-pub(super) fn slowest_range(input: &DiagnosisInput<'_>, m: &MemberView) -> Option<String> {
-    let log = JudgedLog::from_member(input, m)?;
-    let mut groups = log.recent_groups();
-    groups.retain(|recent| recent.cause == Cause::SlowRequests && recent.group.key.is_some());
-    log.subject(&groups)
+/// Returns whether a client needs another URL, CA or certificate.
+pub(super) const fn is_rejected_client(cause: Cause) -> bool {
+    matches!(
+        cause,
+        Cause::ClientScheme
+            | Cause::ClientDistrusts
+            | Cause::ClientWithoutCertificate
+            | Cause::ClientOfOtherCa
+            | Cause::ClientCertificate
+    )
 }
 
-/// Returns whether a member has logged a write of more than a second in the last half minute.
-pub(super) fn has_new_disk_stall(input: &DiagnosisInput<'_>, m: &MemberView) -> bool {
-    let is_new = |at| time_between(at, input.view.at) <= Duration::from_secs(30);
-    let groups = JudgedLog::from_member(input, m).map(|log| log.recent_groups()).unwrap_or_default();
-    groups.iter().any(|recent| recent.cause == Cause::SlowDisk && recent.tally().last_at.is_some_and(is_new))
+/// Returns whether etcd repeats the line for as long as the problem lasts.
+fn is_repeated(cause: Cause) -> bool {
+    matches!(cause.row().kind, CauseKind::Passing | CauseKind::Join)
 }
 
-/// Returns whether the log of a member warns about its disk, with a line from the last two minutes.
-pub(super) fn has_slow_disk(input: &DiagnosisInput<'_>, m: &MemberView) -> bool {
-    let Some(log) = JudgedLog::from_member(input, m) else { return false };
-    let is_new = |at| time_between(at, input.view.at) <= RECOVERY_TIME;
-    let mut groups = log.recent_groups();
-    groups.retain(|recent| recent.cause == Cause::SlowDisk && recent.tally().last_at.is_some_and(is_new));
-    log.severity(Cause::SlowDisk, &groups) > Some(Severity::Note)
+fn periods_of<'a>(groups: &'a [RecentGroup<'_>]) -> impl Iterator<Item = &'a Tally> {
+    groups.iter().flat_map(|recent| &recent.periods)
 }
 
-fn known_warnings(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for log in JudgedLog::all(input) {
-        let known = log.recent_groups().into_iter().filter(|recent| recent.cause != Cause::Internal);
-        for groups in
-            known.sorted_by_key(|recent| recent.cause).collect_vec().chunk_by(|a, b| a.cause == b.cause)
+/// Periods of several groups at the same time count once.
+fn count_periods<'a>(periods: impl Iterator<Item = &'a Tally>) -> usize {
+    let starts = periods.filter_map(|period| period.first_at);
+    starts.map(|at| at.as_second().unsigned_abs() / WarningGroup::PERIOD.as_secs()).unique().count()
+}
+
+impl<'a> JudgedLog<'a> {
+    /// Returns the groups with lines that count, the commonest first. Other rules explain a member that has exited.
+    pub(super) fn recent_groups(&self) -> Vec<RecentGroup<'a>> {
+        if self.report.exit_error.is_some() && !self.is_healthy()
+            || self.member.is_some_and(|m| m.state == MemberState::Refused)
         {
-            add_cause(&log, groups[0].cause, groups, found);
+            return Vec::new();
+        }
+        let groups = self.report.warnings.iter().filter_map(|group| self.recent_part(group));
+        groups.sorted_by_cached_key(|recent| Reverse(recent.tally().count)).collect()
+    }
+
+    fn recent_part(&self, group: &'a WarningGroup) -> Option<RecentGroup<'a>> {
+        let cause = match group.cause.unwrap_or(Cause::Internal) {
+            Cause::ClusterIdMismatch if self.has_leader() => Cause::ForeignPeer,
+            // A probe or a scanner at the peer port.
+            Cause::PeerScheme if self.has_leader() && group.peer.is_none() => Cause::ClientScheme,
+            cause => cause,
+        };
+        let is_recent = |at| time_between(at, self.input.view.at) <= MAX_AGE;
+        if !group.total.last_at.is_none_or(is_recent) || self.has_ended(cause, group) {
+            return None;
+        }
+        let solved_at = self.solved_at(cause, group);
+        let counts = |at| is_recent(at) && Some(at) > solved_at && !self.is_expected_at(at);
+        let mut periods =
+            group.periods.iter().filter(|period| period.last_at.is_none_or(counts)).copied().collect_vec();
+        if is_repeated(cause) && self.member.is_some() {
+            periods = periods
+                .chunk_by(|a, b| (*a + *b).span() <= a.span() + b.span() + MAX_REPEAT_INTERVAL)
+                .next_back()?
+                .to_vec();
+        }
+        (!periods.is_empty()).then_some(RecentGroup { group, cause, periods })
+    }
+
+    fn has_leader(&self) -> bool {
+        self.member.map_or(self.report.has_leader == Some(true), |m| m.state.is_healthy())
+    }
+
+    /// Returns whether the state now contradicts the lines.
+    fn has_ended(&self, cause: Cause, group: &WarningGroup) -> bool {
+        let view = self.input.view;
+        // Users cut lines out of a log.
+        let max_silence = if self.member.is_some() { MAX_REPEAT_INTERVAL } else { 4 * MAX_REPEAT_INTERVAL };
+        let is_silent = group.total.last_at.is_some_and(|at| time_between(at, self.read_at) > max_silence);
+        let is_back = |id| view.member(id).is_some_and(|m| m.state.is_healthy() && m.since > self.read_at);
+        match cause {
+            Cause::NoLeader if self.has_leader() => true,
+            Cause::QuotaFull => view.has_responses() && !view.has_no_space(),
+            _ if is_lost_peer(cause)
+                && view.member_count() > 0
+                && group.peer.is_some_and(|id| view.member(id).is_none()) =>
+            {
+                true
+            }
+            _ => {
+                is_repeated(cause)
+                    && (is_silent
+                        || group.peer.into_iter().chain(self.member.and_then(|m| m.id)).any(is_back))
+            }
         }
     }
-}
 
-fn add_cause(log: &JudgedLog<'_>, cause: Cause, groups: &[RecentGroup<'_>], found: &mut FindingCollector) {
-    let Some(severity) = log.severity(cause, groups) else { return };
-    let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
-    let ended_at = tally.last_at.filter(|_| log.has_faded(cause, groups));
-    let details = [
-        ended_at
-            .map(|at| format!("until {} ago", age(time_between(at, log.input.view.at))))
-            .or_else(|| log.subject(groups)),
-        (tally.count > 1 || tally.worst > Some(Duration::ZERO)).then(|| tally.to_string()),
-    ];
-    let details = details.into_iter().flatten().join("; ");
-    let line =
-        if details.is_empty() { log.headline(cause) } else { format!("{} ({details})", log.headline(cause)) };
-    let f =
-        log.add(found, if ended_at.is_some() { Severity::Note } else { severity }, line, log.advise(cause));
-    f.key.subject = Some(<&str>::from(cause).into());
-    (f.cause, f.is_over) = (Some(cause), ended_at.is_some());
-    f.peers = groups.iter().filter_map(|recent| recent.group.peer).unique().map(MemberKey::Id).collect();
-    f.evidence.extend(
-        tally.first_at.zip(tally.last_at).map(|(first, last)| format!("from {first:.0} to {last:.0}")),
-    );
-    f.evidence.extend(log.describe(groups));
-}
+    /// Returns the time of the last event that makes earlier lines void.
+    fn solved_at(&self, cause: Cause, group: &WarningGroup) -> Option<Timestamp> {
+        let solves = |event| match event {
+            // A restart makes no disk faster, and can be the effect of a slow one.
+            LogEvent::Started | LogEvent::Ready
+                if matches!(cause, Cause::SlowDisk | Cause::LateHeartbeats) =>
+            {
+                false
+            }
+            LogEvent::Started => true,
+            LogEvent::Ready => cause.row().kind != CauseKind::Advice,
+            LogEvent::LeaderFound => cause == Cause::NoLeader,
+            LogEvent::AlarmDisarmed => matches!(cause, Cause::QuotaFull | Cause::Corruption),
+            LogEvent::PeerSettled(peer) => is_repeated(cause) && group.peer == Some(peer),
+            _ => false,
+        };
+        self.report.events.iter().rfind(|(_, event)| solves(*event)).map(|(at, _)| *at)
+    }
 
-fn unknown_warnings(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for log in JudgedLog::all(input) {
-        let mut groups = log.recent_groups();
-        groups.retain(|recent| recent.cause == Cause::Internal);
-        let Some(commonest) = groups.first() else { continue };
+    /// Returns whether the member was stopping, was being defragmented, or took part in an operation.
+    fn is_expected_at(&self, at: Timestamp) -> bool {
+        let mut earlier = self.report.events.iter().rev().filter(|(time, _)| *time <= at);
+        let is_busy = earlier.find_map(|(time, event)| match event {
+            // The line that ends these can be in a part of a long log that was not read.
+            LogEvent::Stopped => Some(time_between(*time, at) <= MAX_STOP_TIME),
+            LogEvent::DefragmentationStarted => Some(time_between(*time, at) <= MAX_AGE),
+            LogEvent::DefragmentationEnded => Some(time_between(*time, at) <= CATCH_UP_TIME),
+            LogEvent::Started | LogEvent::Ready | LogEvent::DefragmentationFailed => Some(false),
+            _ => None,
+        });
+        is_busy == Some(true) || self.input.history.has_maintenance_at(at)
+    }
+
+    /// A busy cluster logs short delays all day, and sometimes a long one.
+    fn has_harmful_delays(&self, groups: &[RecentGroup<'_>]) -> bool {
+        let harmful = || periods_of(groups).filter(|period| period.worst >= Some(HARMFUL_DELAY));
+        let is_new = |at| time_between(at, self.read_at) <= RECOVERY_TIME;
+        count_periods(harmful().filter(|period| period.last_at.is_some_and(is_new))) >= MIN_HARMFUL_PERIODS
+            || self.member.is_none() && 4 * harmful().count() >= periods_of(groups).count()
+    }
+
+    /// Returns `None` if the lines are not worth a finding. A log that the user has named can be a short excerpt, so it needs less.
+    pub(super) fn severity(&self, cause: Cause, groups: &[RecentGroup<'_>]) -> Option<Severity> {
+        let row = cause.row();
         let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
-        let message: String = commonest.group.message.to_string().chars().take(70).collect();
-        let line = format!("{} logs warnings without a known cause ({tally}), such as: {message}", log.name);
-        let next = NextStep::parse(
-            "if something fails, list them $ etcdtop diagnose --explain; search etcd's issues for them",
-        );
-        log.add(found, Severity::Note, line, next).evidence.extend(log.describe(&groups));
+        let is_frequent = tally.count >= u64::from(row.min_lines);
+        if matches!(cause, Cause::SlowRequests | Cause::LateHeartbeats) && !self.has_harmful_delays(groups) {
+            let is_constant = count_periods(periods_of(groups)) >= 10 * MIN_PERIODS;
+            let severity =
+                if is_constant && cause == Cause::LateHeartbeats { row.severity } else { Severity::Note };
+            return (is_frequent && (self.member.is_none() || tally.span() >= MIN_SPAN)).then_some(severity);
+        }
+        let is_stall = cause == Cause::SlowDisk && tally.worst >= Some(STALL);
+
+        if self.member.is_none() {
+            return Some(if is_frequent || is_stall { row.severity } else { Severity::Note });
+        }
+        let is_sick = |id| self.input.view.member(id).is_some_and(|m| m.state.has_problem());
+        let is_shown_by_polls =
+            !self.is_healthy() || groups.iter().all(|recent| recent.group.peer.is_some_and(is_sick));
+        if row.kind == CauseKind::Advice || row.kind == CauseKind::Passing && is_shown_by_polls {
+            return None;
+        }
+        let is_lasting = tally.span() >= MIN_SPAN && count_periods(periods_of(groups)) >= MIN_PERIODS;
+        if is_stall || is_frequent && (is_lasting || row.min_lines <= 1 && !is_repeated(cause)) {
+            return Some(if self.is_healthy() { row.severity.min(Severity::Warning) } else { row.severity });
+        }
+        (row.kind != CauseKind::Passing
+            && (is_frequent || is_rejected_client(cause) || tally.worst >= Some(HARMFUL_DELAY)))
+        .then_some(Severity::Note)
+    }
+
+    /// Returns whether a running member has stopped logging such lines.
+    pub(super) fn has_faded(&self, groups: &[RecentGroup<'_>]) -> bool {
+        let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
+        let Some((_, last_at)) = self.member.zip(tally.last_at) else { return false };
+        let usual_pause = tally.span() / u32::try_from(count_periods(periods_of(groups))).unwrap_or(1).max(1);
+        time_between(last_at, self.read_at) > RECOVERY_TIME.max(3 * usual_pause)
     }
 }

@@ -4,33 +4,35 @@ mod advice;
 mod causes;
 mod history;
 mod incidents;
-pub(super) mod installations;
+mod installations;
 mod log;
 mod mixin;
-mod operations;
+
 pub(super) mod rule_table;
 mod settings;
+mod signals;
 mod sizes;
-mod slowness;
 mod steady;
-mod totals;
+mod verdicts;
 
 use std::time::Duration;
 
-use super::{DiagnosisInput, findings, verdict};
+use super::Sources;
+use super::verdict::verdict;
 use crate::model::host::MemberHost;
 use crate::model::member::{ClockOffset, PeerCertificate};
 use crate::model::next_step::Action;
+use crate::testing::findings_after;
 
 use crate::model::{
-    Alarm, AlarmKind, Bytes, ClusterId, ClusterView, Conflict, Endpoint, MemberState, MemberView, RaftIndex,
-    Revision, Role, Severity, Term, VerdictKind,
+    Alarm, AlarmKind, Bytes, ClusterId, ClusterView, Conflict, Endpoint, MemberState, MemberView, Revision,
+    Role, Severity, Term, VerdictKind,
 };
 use crate::poll::history::ClusterHistory;
 use crate::testing::{free_disk, healthy, test_time, with_host, with_state};
 
 fn diagnosed(view: &ClusterView) -> Vec<crate::diagnose::Finding> {
-    findings(&DiagnosisInput::new(view, &ClusterHistory::default()))
+    findings_after(view, &ClusterHistory::default(), Sources::default())
 }
 
 /// Three members without a finding. (The first member of the usual test view is fragmented.)
@@ -78,7 +80,7 @@ fn expires_in(days: i64) -> ClusterView {
     changed(|v| {
         let not_after = test_time().checked_add(jiff::SignedDuration::from_hours(24 * days)).unwrap();
         v.members[0].certificate =
-            Some(PeerCertificate { subject: "CN=m1".into(), not_after, authority: None });
+            Some(PeerCertificate { subject: "CN=m1".into(), not_before: None, not_after, authority: None });
     })
 }
 
@@ -159,9 +161,8 @@ fn each_rule_finds_its_problem() {
             Severity::Warning,
             with_state(clean(), 1, MemberState::Defragmenting, "since 3 s"),
         ),
-        ("sizes_contradict", Severity::Warning, changed(|v| size(v, 2, 200 * MIB, 250 * MIB))),
-        ("even_voters", Severity::Note, changed(|v| v.members.truncate(2))),
-        ("single_voter", Severity::Note, changed(|v| v.members.truncate(1))),
+        ("voter_count", Severity::Note, changed(|v| v.members.truncate(2))),
+        ("voter_count", Severity::Note, changed(|v| v.members.truncate(1))),
         (
             "learner",
             Severity::Note,
@@ -170,7 +171,7 @@ fn each_rule_finds_its_problem() {
         ("versions_differ", Severity::Warning, changed(|v| version(v, 1, "3.5.20"))),
         ("version_known_bad", Severity::Warning, all_versions("3.5.4")),
         (
-            "leaders_differ",
+            "members_disagree",
             Severity::Warning,
             changed(|v| v.conflicts.push(Conflict::LeadersDiffer { term: Term(7) })),
         ),
@@ -183,23 +184,10 @@ fn each_rule_finds_its_problem() {
         ),
         ("quota_nearly_full", Severity::Warning, changed(|v| size(v, 0, 1_750 * MIB, 1_700 * MIB))),
         ("quota_nearly_full", Severity::Critical, changed(|v| size(v, 0, 2_000 * MIB, 1_900 * MIB))),
-        ("quotas_differ", Severity::Warning, changed(|v| quota(v, 1, 1 << 30))),
-        ("quota_large", Severity::Note, changed(|v| (0..3).for_each(|i| quota(v, i, 9 << 30)))),
+        ("quota_setting", Severity::Warning, changed(|v| quota(v, 1, 1 << 30))),
+        ("quota_setting", Severity::Note, changed(|v| (0..3).for_each(|i| quota(v, i, 9 << 30)))),
         ("fragmented", Severity::Warning, changed(|v| size(v, 0, 500 * MIB, 200 * MIB))),
-        ("sizes_differ", Severity::Note, changed(|v| size(v, 0, 900 * MIB, 800 * MIB))),
-        ("lag", Severity::Warning, changed(|v| v.members[1].lag = Some(1_001))),
-        ("lag", Severity::Critical, changed(|v| v.members[1].lag = Some(10_001))),
-        // The leader does not respond, but the member's own apply queue shows it.
-        (
-            "lag",
-            Severity::Warning,
-            changed(|v| {
-                v.members[1].lag = None;
-                if let Some(s) = &mut v.members[1].status {
-                    s.raft_index = RaftIndex(s.raft_applied_index.0 + 1_500);
-                }
-            }),
-        ),
+        ("unusual_signal", Severity::Warning, changed(|v| v.members[1].lag = Some(2_001))),
         (
             "alarm_nospace",
             Severity::Critical,
@@ -208,7 +196,7 @@ fn each_rule_finds_its_problem() {
             }),
         ),
         (
-            "other_cluster",
+            "stray_endpoint",
             Severity::Critical,
             changed(|v| {
                 v.conflicts.push(Conflict::OtherCluster {
@@ -218,7 +206,7 @@ fn each_rule_finds_its_problem() {
             }),
         ),
         (
-            "grpc_proxy",
+            "shared_endpoint",
             Severity::Note,
             changed(|v| {
                 v.conflicts.push(Conflict::Proxy { endpoint: Endpoint::parse("10.9.9.9:23790").unwrap() });
@@ -226,7 +214,7 @@ fn each_rule_finds_its_problem() {
         ),
         ("member_out_of_reach", Severity::Warning, with_state(clean(), 1, MemberState::OutOfReach, "why")),
         (
-            "member_lists_differ",
+            "members_disagree",
             Severity::Critical,
             changed(|v| {
                 v.conflicts.push(Conflict::MemberListsDiffer { member: v.members[1].id.unwrap() });
@@ -242,40 +230,10 @@ fn each_rule_finds_its_problem() {
             }),
         ),
         (
-            "downgrade",
+            "versions_differ",
             Severity::Warning,
             changed(|v| {
                 v.members[0].status.as_mut().unwrap().downgrade_target = Some("3.5.0".into());
-            }),
-        ),
-        (
-            "open_files",
-            Severity::Warning,
-            changed(|v| {
-                let metrics = v.members[0].metrics_mut();
-                (metrics.open_fds, metrics.max_fds) = (Some(840), Some(1_024));
-            }),
-        ),
-        (
-            "memory",
-            Severity::Warning,
-            changed(|v| {
-                v.members[0].metrics_mut().resident_memory = Some(Bytes(3 << 30));
-            }),
-        ),
-        (
-            "proposals_pending",
-            Severity::Note,
-            changed(|v| {
-                v.members[0].metrics_mut().proposals_pending = Some(101);
-            }),
-        ),
-        (
-            "clocks_differ",
-            Severity::Warning,
-            changed(|v| {
-                v.members[0].clock = Some(ClockOffset { low: -0.2, high: 0.3 });
-                v.members[1].clock = Some(ClockOffset { low: 1.5, high: 1.7 });
             }),
         ),
         (
@@ -323,7 +281,7 @@ fn value_below_its_threshold_gives_no_finding() {
         changed(|v| v.members[1].lag = Some(1_000)),
         changed(|v| {
             let metrics = v.members[0].metrics_mut();
-            (metrics.open_fds, metrics.max_fds) = (Some(800), Some(1_000));
+            (metrics.open_fds, metrics.max_fds) = (Some(600), Some(1_000));
             metrics.proposals_pending = Some(100);
             // Much more than in use, but not enough to matter.
             metrics.resident_memory = Some(Bytes(1 << 30));
@@ -390,10 +348,8 @@ fn only_defragmentation_by_another_client_is_a_warning() {
     let view = with_state(clean(), 1, MemberState::Defragmenting, "being defragmented for 3 s");
     let found = diagnosed(&view);
     assert_eq!(verdict(&view, &found).reason, "m2 does not respond: another client defragments it");
-    let history = ClusterHistory::default();
-    let ours =
-        DiagnosisInput { defragmented_by_us: view.members[1].id, ..DiagnosisInput::new(&view, &history) };
-    assert_eq!(findings(&ours), []);
+    let ours = Sources { defragmented_by_us: view.members[1].id, ..Sources::default() };
+    assert_eq!(findings_after(&view, &ClusterHistory::default(), ours), []);
 }
 
 /// `health` and `status` poll once and have no history.
@@ -446,9 +402,9 @@ fn host_rules_find_full_disk_memory_limit_and_missing_compaction() {
     assert_eq!(found(&|host| host.memory_limit = Ok(Some(Bytes(130 << 20)))), []);
     assert_eq!(
         found(&|host| host.memory_limit = Ok(Some(Bytes(120 << 20)))),
-        [("memory_near_limit", Severity::Warning)]
+        [("unusual_signal", Severity::Warning)]
     );
-    for (retention, expected) in [("0", &[("compaction_off", Severity::Note)][..]), ("10m", &[])] {
+    for (retention, expected) in [("0", &[("revisions_pile_up", Severity::Note)][..]), ("10m", &[])] {
         let flags = |host: &mut MemberHost| {
             host.api_server_interval = Ok("0m0s".into());
             host.flags.as_mut().unwrap().compaction_retention = Some(retention.into());

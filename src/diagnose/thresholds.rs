@@ -1,10 +1,9 @@
-//! Thresholds that both the rules and the charts use. The table of each rule names the source.
+//! Thresholds that signals, rules and charts share.
 
 use std::time::Duration;
 
 use crate::model::member::MAX_LAG;
-use crate::model::metrics::LatencySummary;
-use crate::model::units::latency;
+
 use crate::model::{Bytes, Severity};
 
 /// Db size above which a finding is a warning, in percent of the quota. From etcd-defrag.
@@ -35,15 +34,10 @@ pub fn fragmentation(size: Bytes, in_use: Bytes, quota: Option<Bytes>) -> Option
     (is_worth_it || size.share_of(quota) > limit && free.share_of(quota) > 0.05).then_some(Severity::Note)
 }
 
-/// Entries above which a growing lag is a warning.
-pub const GROWING_LAG_WARNING: u64 = 100;
 /// Entries above which any lag is a warning.
 pub const LAG_WARNING: u64 = MAX_LAG;
 /// Entries above which a lag is critical.
 pub const LAG_CRITICAL: u64 = 10_000;
-
-/// Delays often come in bursts. They are over after this time without one.
-pub(super) const RECOVERY_TIME: Duration = Duration::from_secs(120);
 
 pub fn to_share(percent: u8) -> f64 {
     f64::from(percent) / 100.0
@@ -76,32 +70,4 @@ pub struct LatencyThresholds {
     pub note: Duration,
     pub warning: Duration,
     pub critical: Duration,
-}
-
-impl LatencyThresholds {
-    /// Returns `None` if the latency is good. More than a note needs a minute of history, a hundred observations or a slow
-    /// median, and at least three slow observations. On a quiet cluster the p99 is one single stall.
-    pub(super) fn severity(&self, spread: &LatencySummary) -> Option<Severity> {
-        // A disk that takes a second for each write never gives a hundred observations in a short run.
-        let is_mostly_slow = spread.count >= 5 && spread.p50 > Duration::from_secs(1);
-        let known_well = spread.count >= 100 || spread.span >= Duration::from_secs(60) || is_mostly_slow;
-        let severity = self.severity_of(spread.p99)?;
-        let lasting = spread.third_slowest.filter(|_| known_well).and_then(|took| self.severity_of(took));
-        Some(severity.min(lasting.unwrap_or(Severity::Note)))
-    }
-
-    fn severity_of(&self, took: Duration) -> Option<Severity> {
-        match took {
-            took if took > self.critical => Some(Severity::Critical),
-            took if took > self.warning => Some(Severity::Warning),
-            took if took > self.note => Some(Severity::Note),
-            _ => None,
-        }
-    }
-
-    pub(super) fn describe(&self) -> String {
-        let (note, warning, critical) = (latency(self.note), latency(self.warning), latency(self.critical));
-        let text = format!("note above {note}, warning above {warning}");
-        if self.critical == Duration::MAX { text } else { format!("{text}, critical above {critical}") }
-    }
 }

@@ -1,44 +1,40 @@
 //! The checks before an upgrade. A check that lacks data says so, and never counts as passed.
 
+mod evidence;
 mod flags;
 mod from_3_5;
 mod from_3_6;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
 use itertools::Itertools;
 
+pub use self::evidence::UpgradeEvidence;
+use self::from_3_5::MIN_3_5;
 pub use self::from_3_5::{MemberLists, MemberStores, V2Store, members_to_read};
-use super::{DiagnosisInput, Finding, LatestSnapshot, RuleId, findings};
-use crate::model::host::HostValue;
+use super::diagnoser::Diagnoser;
+use super::evidence::{LatestSnapshot, Sources};
+use super::finding::{Finding, RuleId};
+
 use crate::model::known_defects::{Release, UPGRADE_TO_3_6, defects_of, is_supported, last_fix_for};
 use crate::model::member::join_labels;
 use crate::model::next_step::{Action, NextStep};
 use crate::model::upgrade::{
-    LocalMember, MinorVersion, UpgradeCheck, UpgradeFinding, V3_5, V3_7, cluster_version, downgrade_target,
-    minor_of, release_of,
+    MinorVersion, UpgradeCheck, UpgradeFinding, V3_5, V3_7, cluster_version, downgrade_target, minor_of,
+    release_of,
 };
-use crate::model::{ClusterView, MemberId, Severity};
+use crate::model::{ClusterView, Severity};
 
-/// The releases that etcd's upgrade guides ask for.
-const MIN_3_5: Release = Release(3, 5, 32);
+/// The release that etcd's upgrade guide asks for.
 const MIN_3_6: Release = Release(3, 6, 11);
 
-/// What the checks know beyond a poll.
-#[derive(Debug, Default)]
-pub struct UpgradeEvidence {
-    /// One entry for each of [`members_to_read`], and for the upgraded members beside them.
-    pub stores: Vec<MemberStores>,
-    /// Members that run on this host, and do not have the new version yet.
-    pub local: BTreeMap<MemberId, HostValue<LocalMember>>,
-    /// Whether authentication is known to be on. It is read only for the upgrade to 3.5.
-    pub has_auth: bool,
-}
-
 fn add_finding(check: &mut UpgradeCheck, view: &ClusterView, f: Finding) {
-    check.add(f.key.rule.as_str(), f.severity, f.line, f.next.with_flags(&view.connection));
+    let name = if f.key.rule == RuleId::VersionsDiffer && f.key.subject.is_some() {
+        "downgrade"
+    } else {
+        f.key.rule.as_str()
+    };
+    check.add(name, f.severity, f.line, f.next.with_flags(&view.connection));
 }
 
 /// The minor version after that of the oldest member. `None` if no member has reported a version.
@@ -48,33 +44,34 @@ pub fn default_target(view: &ClusterView) -> Option<MinorVersion> {
 
 /// Runs the checks of `upgrade-check`. Without a `target`, only those of health, versions and backup.
 pub fn check_upgrade(
-    input: &DiagnosisInput<'_>,
+    view: &ClusterView,
+    sources: &Sources<'_>,
     target: Option<MinorVersion>,
     evidence: &UpgradeEvidence,
 ) -> Vec<UpgradeCheck> {
-    let mut health = check_voters(input.view);
-    let mut versions = check_versions(input.view, target, evidence);
+    let mut health = check_voters(view);
+    let mut versions = check_versions(view, target, evidence);
     let mut backup = UpgradeCheck::new("backup", "a verified snapshot of the last 24 h on this host");
-    if input.backup == LatestSnapshot::Unknown {
+    if sources.backup == LatestSnapshot::Unknown {
         backup.not_checked.push("the cluster id is unknown, or the snapshot directory cannot be read".into());
     }
-    for f in findings(input) {
+    for f in Diagnoser::once(view, sources).findings {
         match f.key.rule {
-            RuleId::NoBackup => {
+            RuleId::NoBackup if !f.can_wait => {
                 let next = NextStep::with_action("save a snapshot", Action::SaveSnapshot);
-                add_finding(&mut backup, input.view, Finding { severity: Severity::Warning, next, ..f });
+                add_finding(&mut backup, view, Finding { severity: Severity::Warning, next, ..f });
             }
             _ if f.severity == Severity::Note => {}
-            RuleId::Downgrade => {
-                add_finding(&mut versions, input.view, Finding { severity: Severity::Critical, ..f });
+            RuleId::VersionsDiffer if f.key.subject.is_some() => {
+                add_finding(&mut versions, view, Finding { severity: Severity::Critical, ..f });
             }
-            RuleId::VersionsDiffer | RuleId::VersionKnownBad => add_finding(&mut versions, input.view, f),
-            _ => add_finding(&mut health, input.view, f),
+            RuleId::VersionsDiffer | RuleId::VersionKnownBad => add_finding(&mut versions, view, f),
+            _ => add_finding(&mut health, view, f),
         }
     }
-    add_release_notes(&mut versions, input.view);
+    add_release_notes(&mut versions, view);
     let mut checks = vec![health, versions, backup];
-    checks.extend(target.into_iter().flat_map(|target| check_members(input.view, target, evidence)));
+    checks.extend(target.into_iter().flat_map(|target| check_members(view, target, evidence)));
     // The rule `versions_differ` knows nothing of the other checks, and may advise to go on.
     let next = if checks.iter().any(|check| check.severity() == Some(Severity::Critical)) {
         "resolve the critical findings before you upgrade another member"

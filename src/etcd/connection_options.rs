@@ -104,10 +104,7 @@ impl ConnectionOptions {
         prompt: impl FnOnce(&Sourced<String>) -> Result<String, E>,
     ) -> Result<Self, E> {
         if !settings.host_candidates.is_empty() {
-            let candidates = settings.host_candidates.join(", ");
-            let error =
-                format!("this host runs more than one etcd: {candidates}. Choose one with --endpoints");
-            return Err(ConfigError(error).into());
+            return Err(ConfigError::several_etcds(&settings.host_candidates).into());
         }
         let path = |p: &Option<Sourced<PathBuf>>| p.as_ref().map(|p| p.value.clone());
         let mut options = Self {

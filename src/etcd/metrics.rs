@@ -41,7 +41,10 @@ pub fn parse(body: &[u8]) -> Result<MetricsSample, &'static str> {
         start = end + 1;
         if line.starts_with(b"etcd_") {
             is_etcd |= parse_line(line, &mut sample).is_some();
-        } else if line.starts_with(b"process_") || line.starts_with(b"go_goroutines") {
+        } else if line.starts_with(b"process_")
+            || line.starts_with(b"go_goroutines")
+            || line.starts_with(b"go_sched_gomaxprocs")
+        {
             // Every Go program exports these.
             let _ = parse_line(line, &mut sample);
         } else if let Some(rest) = line.strip_prefix(b"grpc_server_hand") {
@@ -105,7 +108,9 @@ fn parse_line(line: &[u8], sample: &mut MetricsSample) -> Option<()> {
         b"etcd_debugging_mvcc_pending_events_total" => return counter(&mut sample.pending_events),
         b"etcd_debugging_lease_granted_total" => return counter(&mut sample.leases_granted),
         b"etcd_debugging_lease_revoked_total" => return counter(&mut sample.leases_revoked),
-        b"etcd_network_disconnected_peers_total" => add(&mut sample.lost_peers, count(rest)?),
+        b"etcd_network_disconnected_peers_total" => {
+            peer_counter(&mut sample.lost_connections, rest, b"Remote")?;
+        }
         b"etcd_network_snapshot_receive_success" => add(&mut sample.received_snapshots, count(rest)?),
         b"etcd_network_snapshot_send_failures" | b"etcd_network_snapshot_receive_failures" => {
             add(&mut sample.failed_transfers, count(rest)?);
@@ -134,6 +139,7 @@ fn parse_line(line: &[u8], sample: &mut MetricsSample) -> Option<()> {
             sample.cpu_millis = Duration::try_from_secs_f64(value(rest)?).ok()?.as_millis().try_into().ok();
         }
         b"go_goroutines" => return counter(&mut sample.goroutines),
+        b"go_sched_gomaxprocs_threads" => return counter(&mut sample.max_cores),
         b"process_open_fds" => return counter(&mut sample.open_fds),
         b"process_max_fds" => return counter(&mut sample.max_fds),
         b"process_start_time_seconds" => sample.started_at = value(rest).and_then(unix_time),

@@ -20,7 +20,7 @@ use super::unit::parse_variables;
 use crate::model::Endpoint;
 use crate::model::installation::InstallationKind;
 use crate::model::installation::layout::Credentials;
-use crate::model::text::printable;
+use crate::model::text::{printable, shell_quoted};
 use crate::os::{files, is_caller, is_own_user};
 
 /// Without a scheme, `--cacert` can turn TLS on.
@@ -181,9 +181,24 @@ impl HostFiles {
         match choose(&stored, running)[..] {
             [only] if only.url.is_none() && only.data_dir().is_none() => {}
             [only] => self.add_candidate(&mut access, only),
-            ref several => access.candidates = several.iter().map(|candidate| candidate.describe()).collect(),
+            ref several => {
+                access.candidates =
+                    several.iter().map(|candidate| self.describe_with_command(candidate)).collect();
+            }
         }
         access
+    }
+
+    fn describe_with_command(&self, candidate: &Candidate) -> String {
+        let mut access = ClientAccess::default();
+        self.add_candidate(&mut access, candidate);
+        let flags = access.values.iter().sorted_by_key(|(name, _)| **name != "endpoints");
+        let flags =
+            flags.map(|(name, value)| format!("--{name}={}", shell_quoted(&printable(value)))).join(" ");
+        match candidate.url {
+            Some(_) => format!("{}:\n    etcdtop {flags} diagnose", candidate.describe()),
+            None => candidate.describe(),
+        }
     }
 
     /// Each member needs an endpoint, because the URLs in the member list work only in the network of the containers.

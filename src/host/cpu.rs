@@ -63,7 +63,6 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::model::cpu::CpuShortage;
 
     #[test]
     fn shares_come_from_two_readings() {
@@ -84,7 +83,6 @@ mod tests {
         };
         let wait = read(2).since(&read(1), Duration::from_secs(1));
         assert_eq!(wait.describe(), "etcd 20%, host 30%, steal 10%");
-        assert_eq!(wait.shortage(), Some(CpuShortage::Throttled(0.4)));
-        assert_eq!(CpuWait { throttled: None, ..wait }.shortage(), None);
+        assert_eq!(wait.throttled, Some(0.4));
     }
 }

@@ -9,11 +9,11 @@ use jiff::Timestamp;
 use super::data_dir::DataDir;
 use super::files::{HostFiles, entries, is_same_file};
 use super::inspect::{DEFAULT_CLIENT_URL, EtcdSetup};
-use super::process::{HostProcess, OpenFile, is_server_name, number_after};
+use super::process::{HostProcess, OpenFile, is_server_name};
 use super::sockets::tcp_sockets;
 use crate::model::Endpoint;
 use crate::model::endpoint::Address;
-use crate::model::holder::{Holder, ProcessState};
+use crate::model::holder::Holder;
 use crate::model::log::{LogEvent, LogReport};
 use crate::model::messages::Cause;
 use crate::model::settings::DEFAULT_PEER_URL;
@@ -101,7 +101,7 @@ impl HostFiles {
 }
 
 fn holder(process: &HostProcess, port: Option<u16>, cause: Cause) -> Holder {
-    Holder { pid: process.pid, name: process.name.as_str().into(), state: state_of(process), port, cause }
+    Holder { pid: process.pid, name: process.name.as_str().into(), state: process.state(), port, cause }
 }
 
 /// etcd accepts no other name than `localhost` in a URL at which it listens.
@@ -122,12 +122,4 @@ fn opened(process: &HostProcess, paths: &[PathBuf]) -> impl Iterator<Item = Open
 fn has_lock(process: &HostProcess, file: &OpenFile) -> bool {
     let number = file.link.file_name().unwrap_or_default().to_string_lossy();
     process.read(&format!("fdinfo/{number}")).contains("\nlock:")
-}
-
-fn state_of(process: &HostProcess) -> ProcessState {
-    match number_after(&process.read("status"), "State:") {
-        Some('T' | 't') => ProcessState::Suspended,
-        Some('D') => ProcessState::WaitsForIo,
-        _ => ProcessState::Running,
-    }
 }

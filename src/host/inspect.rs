@@ -19,7 +19,7 @@ use super::seen_process::SeenProcess;
 use super::settings::EtcdSettings;
 use super::static_pods::{API_SERVER, MANIFEST_DIRECTORY, STOPPED_DIRECTORY, StaticPods};
 use super::trust::HostTrust;
-use super::values::free_space;
+use super::values::{free_space, lacks_inodes};
 use crate::model::endpoint::Transport;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::local_etcd::{
@@ -133,11 +133,17 @@ impl EtcdSetup {
 
     /// Returns the path on the host that a setting names. It is `None` for a relative path.
     pub fn path(&self, setting: &str) -> Option<PathBuf> {
-        if let Some(container) = &self.container {
-            return container.host_path(self.settings.get(setting)?.as_ref());
+        self.host_path(self.settings.get(setting)?.as_ref())
+    }
+
+    /// Returns the path on the host for a path as etcd sees it.
+    pub(super) fn host_path(&self, path: &Path) -> Option<PathBuf> {
+        match (&self.container, &self.pod) {
+            (Some(container), _) => container.host_path(path),
+            _ if !path.is_absolute() => None,
+            (None, Some(pod)) => pod.host_path(path),
+            (None, None) => Some(path.into()),
         }
-        let path = Some(Path::new(self.settings.get(setting)?)).filter(|path| path.is_absolute())?;
-        self.pod.as_ref().map_or_else(|| Some(path.into()), |pod| pod.host_path(path))
     }
 }
 
@@ -224,9 +230,12 @@ impl HostFiles {
         if etcd.holder.is_none() && (row.state.is_responding() || row.separate.is_some()) {
             etcd.holder = self.find_other_etcd(&setup, view.alarming_change().is_some());
         }
-        let Some((data, file_times)) = data.zip(file_times) else { return Some(etcd) };
+        let Some((data, file_times)) = data.zip(file_times) else {
+            return Some(self.with_mentions(&setup, etcd));
+        };
         let wal = self.wal_of(&setup, &data);
         etcd.disk_free = [&data.path, &wal].into_iter().filter_map(|path| free_space(path)).min();
+        etcd.lacks_inodes = [&data.path, &wal].into_iter().any(|path| lacks_inodes(path));
         etcd.has_deleted_db =
             process.is_some() && !data.database().exists() && data.has_etcd_with_deleted_database();
         etcd.restore_directories = data.restore_directories();
@@ -270,7 +279,15 @@ impl HostFiles {
             }
             etcd.repair = Some(evidence);
         }
-        Some(etcd)
+        Some(self.with_mentions(&setup, etcd))
+    }
+
+    fn with_mentions(&self, setup: &EtcdSetup, etcd: LocalEtcd) -> LocalEtcd {
+        let error = etcd.log.as_ref().and_then(|log| log.exit_error.as_ref());
+        LocalEtcd {
+            mentions: error.map(|error| self.describe_mentions(setup, error)).unwrap_or_default(),
+            ..etcd
+        }
     }
 
     /// Tries the stored settings, the containers, the processes, and last the process of an earlier run. The flag in the result is

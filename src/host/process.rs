@@ -12,6 +12,7 @@ use procfs_core::process::Stat;
 
 use super::files::{entries, has_extension, read_end, read_text};
 use super::settings::{EtcdSettings, SettingsError};
+use crate::model::holder::ProcessState;
 use crate::model::installation::InstallationKind;
 use crate::os::{files, time_since_boot};
 
@@ -63,6 +64,14 @@ pub(super) fn number_after<T: std::str::FromStr>(text: &str, label: &str) -> Opt
 }
 
 impl HostProcess {
+    pub(super) fn state(&self) -> ProcessState {
+        match number_after(&self.read("status"), "State:") {
+            Some('T' | 't') => ProcessState::Suspended,
+            Some('D') => ProcessState::WaitsForIo,
+            _ => ProcessState::Running,
+        }
+    }
+
     pub(super) fn from_directory(directory: PathBuf) -> Option<Self> {
         let stat = Stat::from_file(directory.join("stat")).ok().filter(|stat| stat.state != 'Z')?;
         let uid = number_after(&read_text(directory.join("status")), "Uid:")?;

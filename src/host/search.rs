@@ -1,6 +1,7 @@
 //! Finds the process of a member. URLs in flags prove nothing: a tunnel can have the port, and a process can claim any URL.
 
 use std::collections::HashSet;
+use std::net::SocketAddr;
 use std::path::Path;
 
 use itertools::Itertools;
@@ -57,7 +58,18 @@ impl SoughtMember {
         let addresses = resolve_blocking(host, *port).into_iter().flatten();
         // With `IP_FREEBIND` any user can listen on the address of another host, but gets no connection there.
         let serving = sockets.iter().filter(|s| !s.is_listening || s.local.ip().is_loopback());
-        let inodes = |address| serving.clone().filter(|s| s.local == address).map(|s| s.inode).collect();
+        let inodes = |address: SocketAddr| {
+            let mut inodes: HashSet<_> =
+                serving.clone().filter(|s| s.local == address).map(|s| s.inode).collect();
+            // A suspended process accepts no connection. Such a connection has no inode, and belongs to the listener.
+            if inodes.contains(&0) {
+                let listeners = sockets.iter().filter(|s| s.is_listening && s.local.port() == address.port());
+                let covering =
+                    listeners.filter(|s| s.local.ip() == address.ip() || s.local.ip().is_unspecified());
+                inodes.extend(covering.min_by_key(|s| s.local.ip().is_unspecified()).map(|s| s.inode));
+            }
+            inodes
+        };
         addresses.map(inodes).filter(|inodes: &HashSet<u64>| !inodes.is_empty()).collect()
     }
 

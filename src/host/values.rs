@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use procfs_core::process::MountInfos;
 use procfs_core::{FromRead, Meminfo};
-use rustix::fs::{major, minor, stat, statvfs};
+use rustix::fs::{StatVfs, major, minor, stat, statvfs};
 
 use super::cgroup::{CGROUP_ROOT, cpu_limits, memory_limit};
 use super::cpu::CpuCounters;
@@ -73,6 +73,7 @@ impl ValueReader {
         let cpu_limits = cpu_limits(&cgroups, Path::new(CGROUP_ROOT));
         MemberHost {
             pid: self.process.pid,
+            state: self.process.state(),
             disk: self.disk(),
             memory: memory(&self.process).ok_or("/proc does not show it"),
             memory_limit: memory_limit(&cgroups, Path::new(CGROUP_ROOT)),
@@ -126,6 +127,7 @@ impl ValueReader {
             wal_free: wal.and_then(|wal| free_space(&wal)),
             free: Bytes(blocks.saturating_mul(space.f_frsize)),
             size: Bytes(space.f_blocks.saturating_mul(space.f_frsize)),
+            inode_use: inode_use(&space),
             file_system: self.file_system.clone(),
             kind: match self.file_system.as_ref().map(UntrustedText::raw) {
                 Some("tmpfs") => Ok("memory"),
@@ -175,6 +177,15 @@ impl ValueReader {
 
 pub(super) fn free_space(path: &Path) -> Option<Bytes> {
     Some(DirectorySpace::from(statvfs(path).ok()?).free)
+}
+
+#[allow(clippy::cast_precision_loss)] // a share
+fn inode_use(space: &StatVfs) -> Option<f64> {
+    (space.f_files > 0).then(|| 1.0 - space.f_favail as f64 / space.f_files as f64)
+}
+
+pub(super) fn lacks_inodes(path: &Path) -> bool {
+    statvfs(path).is_ok_and(|space| space.f_files > 0 && space.f_favail == 0)
 }
 
 fn short(value: &str) -> UntrustedText {

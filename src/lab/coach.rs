@@ -290,7 +290,7 @@ impl Coach {
     /// Adds what changed since the last view, and the effect on clients.
     fn report_changes(&mut self, view: &ClusterView, observation: &LabObservation) {
         let Some(before) = self.now.clone() else { return };
-        let verdicts = (assess_cluster(&before, None), assess_cluster(view, None));
+        let verdicts = (assess_cluster(&before), assess_cluster(view));
         for event in diff_views(&before, view, (&verdicts.0, &verdicts.1)) {
             self.add_change(view.at, event.line);
         }

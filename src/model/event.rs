@@ -90,8 +90,10 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
 
 fn verdict_event(view: &ClusterView, verdict: &Verdict, other_events: &[Event]) -> Event {
     let Verdict { kind, headline, reason } = verdict;
-    // Other events of the same time explain the verdict. But the cause of WARNING is a finding, which may be older.
-    let is_explained = *kind != VerdictKind::Warning && !other_events.is_empty() || reason.is_empty();
+    // Other events of the same time explain the verdict. But the cause of WARNING and CRITICAL is a finding, which may be older.
+    let is_explained = !matches!(kind, VerdictKind::Warning | VerdictKind::Critical)
+        && !other_events.is_empty()
+        || reason.is_empty();
     let line = match view.outage() {
         _ if !is_explained => format!("{headline}: {reason}"),
         Some(outage @ Outage::QuorumLost { .. }) => format!("{headline}: {outage}"),
@@ -185,8 +187,7 @@ mod tests {
         ] {
             let (before, mut after) = (healthy(1), healthy(1));
             (after.leader, after.members[0].state) = (None, state);
-            let events =
-                diff_views(&before, &after, (&assess_cluster(&before, None), &assess_cluster(&after, None)));
+            let events = diff_views(&before, &after, (&assess_cluster(&before), &assess_cluster(&after)));
             assert_eq!(events.iter().any(|e| e.kind == EventKind::Leader), is_lost, "{events:#?}");
         }
     }

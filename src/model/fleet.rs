@@ -10,7 +10,7 @@ use super::cluster::ClusterView;
 
 use super::ids::{Bytes, Revision};
 use super::units::time_between;
-use super::verdict::{NO_DATA, Verdict, VerdictKind, assess_cluster};
+use super::verdict::{NO_DATA, Verdict, VerdictKind};
 
 /// Verdict of a cluster in the fleet, or why it has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -118,7 +118,7 @@ pub(crate) const NOT_IN_METRICS: &str = "latency, lag, hashes of the data, certi
 
 impl ClusterSummary {
     /// Summarises a view. The caller sets `rate`, `interval` and `selector`.
-    pub fn new(view: &ClusterView, advice: Option<(String, String)>) -> Self {
+    pub fn new(view: &ClusterView, verdict: Verdict, advice: Option<(String, String)>) -> Self {
         let share = |m: &super::MemberView| {
             m.db_size().zip(m.quota().bytes()).map_or(0.0, |(size, quota)| size.share_of(quota))
         };
@@ -126,7 +126,7 @@ impl ClusterSummary {
         let fullest = known.max_by(|a, b| share(a).total_cmp(&share(b)).then(a.db_size().cmp(&b.db_size())));
 
         Self {
-            verdict: assess_cluster(view, advice.as_ref().map(|(line, _)| line.as_str())),
+            verdict,
             advice,
             healthy_count: view.healthy_count(),
             members: Some(view.member_count()).filter(|n| *n > 0),
@@ -208,7 +208,10 @@ mod tests {
     use crate::testing::{healthy, with_state};
 
     fn row(context: &str, view: &ClusterView) -> ContextRow {
-        ContextRow { context: context.into(), summary: Ok(ClusterSummary::new(view, None)) }
+        ContextRow {
+            context: context.into(),
+            summary: Ok(ClusterSummary::new(view, crate::model::verdict::assess_cluster(view), None)),
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::cpu::{CpuWait, describe_limit};
+use super::holder::ProcessState;
 use super::ids::Bytes;
 use super::settings::MemberSettings;
 use super::text::UntrustedText;
@@ -21,6 +22,7 @@ pub const TIMED_OUT: &str = "the read timed out; a disk may hang";
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberHost {
     pub pid: u32,
+    pub state: ProcessState,
     pub disk: HostValue<DataDisk>,
     pub memory: HostValue<HostMemory>,
     pub memory_limit: HostValue<Option<Bytes>>,
@@ -41,6 +43,8 @@ pub struct DataDisk {
     pub directory: UntrustedText,
     pub free: Bytes,
     pub size: Bytes,
+    /// Share of the inodes that are in use. `None` if the file system has no fixed number.
+    pub inode_use: Option<f64>,
     /// `None` if the WAL is on the same file system.
     pub wal_free: Option<Bytes>,
     pub file_system: Option<UntrustedText>,

@@ -44,6 +44,8 @@ pub struct LocalEtcd {
     pub data_dir: Option<PathBuf>,
     /// The disks of the data directory and of the WAL have at least this much free space.
     pub disk_free: Option<Bytes>,
+    /// Whether one of these disks has no free inode.
+    pub lacks_inodes: bool,
     /// Set if etcdtop has restored the data within the last days.
     pub restore: Option<LocalRestore>,
     pub interrupted_restore: Option<InterruptedRestore>,
@@ -64,6 +66,8 @@ pub struct LocalEtcd {
     pub manifest_error: Option<UntrustedText>,
     pub unmounted_files: Vec<UnmountedFile>,
     pub denied_file: Option<DeniedFile>,
+    /// What this host has at the paths, addresses and settings that the error in the log names.
+    pub mentions: Vec<UntrustedText>,
     /// Empty while the member is healthy.
     pub setting_places: Vec<SettingPlace>,
     /// The containers of all members on this host. Empty unless this etcd has one.

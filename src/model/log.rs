@@ -65,6 +65,7 @@ pub enum LogEvent {
     LeaderMoved,
     DefragmentationStarted,
     DefragmentationEnded,
+    DefragmentationFailed,
     /// It has a connection to this peer again, or the peer is no longer a member.
     PeerSettled(MemberId),
     AlarmDisarmed,

@@ -186,6 +186,9 @@ impl ClockOffset {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerCertificate {
     pub subject: UntrustedText,
+    /// `None` in old recordings.
+    #[serde(default)]
+    pub not_before: Option<Timestamp>,
     pub not_after: Timestamp,
     /// Of the authorities in the handshake and in `--cacert`, this one expires first.
     pub authority: Option<CertificateAuthority>,
@@ -198,7 +201,7 @@ pub struct CertificateAuthority {
     pub not_after: Timestamp,
 }
 
-/// A certificate with less time left is a finding.
+/// A certificate with less time left is a finding, unless its whole life is short.
 pub const EXPIRES_SOON: Duration = Duration::from_secs(30 * 86_400);
 
 impl PeerCertificate {
@@ -222,11 +225,13 @@ pub struct SeparateCluster {
 
 /// State of one member, or of an endpoint that has never responded.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[allow(clippy::struct_excessive_bools)] // independent facts
 pub struct MemberView {
     pub id: Option<MemberId>,
     /// The name is empty if it is unknown or the member was never started.
     pub name: UntrustedText,
-    /// If another member has the same name, this is host and port of the client URL, or the id. Otherwise it is `None`.
+    /// If another member has the same name, this is host and port of the client URL, or the id. Without a member list, it is the
+    /// name in the settings of this host. Otherwise it is `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub distinct_name: Option<UntrustedText>,
     /// `None` for a member that was never started, because it has no client URL.
@@ -257,6 +262,9 @@ pub struct MemberView {
     /// The etcd at the URLs of this member belongs to another cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub separate: Option<SeparateCluster>,
+    /// Another member has answered the last scrape at its endpoint.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_shared_endpoint: bool,
     /// The open connection works, but a new one fails for this reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handshake_error: Option<UntrustedText>,

@@ -44,9 +44,14 @@ impl ClusterView {
         local.and_then(|etcd| etcd.log.as_ref()).or_else(|| self.pod_report_of(m)?.log.as_ref())
     }
 
+    /// Returns the newest report about the log of a member, whether it runs or not.
+    pub(crate) fn log_of<'a>(&'a self, m: &'a MemberView) -> Option<&'a LogReport> {
+        self.inspected_log(m).or_else(|| Some(&m.known_log()?.report))
+    }
+
     /// Returns one line for each of the newest groups of warnings, or `None` if the log was not read.
     pub(crate) fn logged_warnings(&self, m: &MemberView) -> Option<Vec<String>> {
-        let report = self.inspected_log(m).or_else(|| Some(&m.known_log()?.report))?;
+        let report = self.log_of(m)?;
         let describe = |group: &WarningGroup| {
             // Seconds would repaint the screen all the time.
             let ago = group.total.last_at.map(|at| match time_between(at, self.at).as_secs() / 60 {

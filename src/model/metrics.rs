@@ -41,8 +41,8 @@ pub struct MetricsSample {
     pub heartbeat_failures: Option<u64>,
     /// Failed requests for `/health`.
     pub health_failures: Option<u64>,
-    /// `etcd_network_disconnected_peers_total` of all peers.
-    pub lost_peers: Option<u64>,
+    /// `etcd_network_disconnected_peers_total` by label `Remote`.
+    pub lost_connections: Vec<(MemberId, u64)>,
     /// Snapshots that the member has failed to send to a peer, or to receive.
     pub failed_transfers: Option<u64>,
     pub received_snapshots: Option<u64>,
@@ -64,6 +64,8 @@ pub struct MetricsSample {
     pub resident_memory: Option<Bytes>,
     /// `process_cpu_seconds_total`, in milliseconds.
     pub cpu_millis: Option<u64>,
+    /// `go_sched_gomaxprocs_threads`: the cores that etcd can use at the same time.
+    pub max_cores: Option<u64>,
     pub goroutines: Option<u64>,
     pub open_fds: Option<u64>,
     pub max_fds: Option<u64>,
@@ -242,6 +244,15 @@ impl Histogram {
             (lower, below) = (le, count);
         }
         None
+    }
+
+    /// Returns the lower bound of the slowest bucket that has grown since `earlier`, in seconds.
+    pub fn slowest_since(&self, earlier: Option<&Self>) -> Option<f64> {
+        let earlier = earlier.filter(|e| e.buckets.len() == self.buckets.len() && e.count() <= self.count());
+        let count_in = |i: usize| self.buckets[i].1.saturating_sub(earlier.map_or(0, |e| e.buckets[i].1));
+        let all = count_in(self.buckets.len().checked_sub(1)?);
+        let slowest = (0..self.buckets.len()).find(|i| all > 0 && count_in(*i) == all)?;
+        Some(self.buckets[slowest.saturating_sub(1)].0)
     }
 
     /// Returns `None` if nothing was observed within `span`.

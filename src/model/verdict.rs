@@ -23,6 +23,8 @@ pub enum VerdictKind {
     Warning,
     /// A member is unhealthy, or the members contradict each other.
     Degraded,
+    /// There is a critical finding, and it is more than a member that is down.
+    Critical,
     /// The NOSPACE alarm is raised: puts fail, reads and deletes work.
     #[strum(to_string = "READ-ONLY (NOSPACE)")]
     ReadOnly,
@@ -42,7 +44,7 @@ impl VerdictKind {
         self.into_str()
     }
 
-    /// Returns critical if writes fail or no member responds.
+    /// Returns how bad the state is. `health` exits with it.
     pub const fn severity(self) -> Severity {
         match self {
             Self::Healthy | Self::Connecting => Severity::Note,
@@ -58,7 +60,7 @@ impl VerdictKind {
 
     /// Returns whether writes work, as far as this verdict shows.
     pub const fn is_writable(self) -> bool {
-        matches!(self, Self::Healthy | Self::Warning | Self::Degraded)
+        matches!(self, Self::Healthy | Self::Warning | Self::Degraded | Self::Critical)
     }
 }
 
@@ -75,14 +77,13 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    fn new(kind: VerdictKind, reason: String) -> Self {
+    pub(crate) fn new(kind: VerdictKind, reason: String) -> Self {
         Self { kind, headline: kind.as_str().to_owned(), reason }
     }
 }
 
-/// Returns the verdict for a view.
-/// `warning` is the line of the worst finding that is more than a note. It matters only if the view shows nothing worse.
-pub fn assess_cluster(view: &ClusterView, warning: Option<&str>) -> Verdict {
+/// Returns the state that the polls alone show. The findings can make the verdict worse: see `diagnose::Diagnoser`.
+pub fn assess_cluster(view: &ClusterView) -> Verdict {
     if view.is_gap() {
         let reason = "Prometheus has no current samples of this cluster".into();
         return Verdict { kind: VerdictKind::Connecting, headline: NO_DATA.into(), reason };
@@ -128,9 +129,7 @@ pub fn assess_cluster(view: &ClusterView, warning: Option<&str>) -> Verdict {
     if view.voter_count() == 0 || view.has_member_in(MemberState::Connecting) {
         return Verdict::new(VerdictKind::Connecting, waiting_for(view));
     }
-    if let Some(line) = warning {
-        return Verdict::new(VerdictKind::Warning, line.to_owned());
-    }
+
     let hidden = view.out_of_reach_names();
     let reason = if hidden.is_empty() { hidden } else { format!("{hidden} not reachable from this host") };
     Verdict::new(VerdictKind::Healthy, reason)
@@ -248,6 +247,6 @@ mod tests {
     #[test]
     fn members_with_different_errors_are_called_failing() {
         let fail = |view, i| with_state(view, i, MemberState::Failing, &format!("error {i}"));
-        assert_eq!(assess_cluster(&(0..3).fold(healthy(3), fail), None).reason, "m1, m2, m3 failing");
+        assert_eq!(assess_cluster(&(0..3).fold(healthy(3), fail)).reason, "m1, m2, m3 failing");
     }
 }

@@ -176,6 +176,7 @@ impl EndpointState {
                 None => Ok(sample),
             }
         });
+        self.row.has_shared_endpoint = matches!(accepted, Err(ScrapeError::OtherMember(_)));
         match accepted {
             Ok(mut sample) => {
                 let received = std::mem::take(&mut sample.peer_received);

@@ -12,12 +12,14 @@ use super::past::PastHistory;
 use super::phases::{MemberPhase, PhaseHistory};
 pub use super::sample::Sample;
 pub use super::scrapes::COARSE_SPAN;
-use super::scrapes::{LatencyPoint, MIXIN_WINDOW, ScrapeHistory, ScrapeWindow, shift_time};
+use super::scrapes::{
+    LatencyPoint, MAX_SCRAPE_AGE, MIN_SCRAPE_AGE, MIXIN_WINDOW, ScrapeHistory, ScrapeWindow, shift_time,
+};
 use crate::model::linear_fit::LinearFit;
 use crate::model::metrics::LatencySummary;
-use crate::model::totals::{ClusterTotals, ProcessTotals};
+use crate::model::totals::{ClusterTotals, Scrape};
 use crate::model::units::time_between;
-use crate::model::{AlarmKind, ClusterView, MemberId, MemberState, MemberView, Revision};
+use crate::model::{ClusterView, MemberId, MemberState, MemberView, Revision};
 
 /// The samples are in the order of their time.
 #[derive(Clone, Debug, Default)]
@@ -33,8 +35,10 @@ const FINE_STEP: Duration = Duration::from_millis(900);
 
 /// An older sample does not count as current.
 const MAX_SAMPLE_AGE: Duration = Duration::from_secs(5);
-/// Leader changes are counted in this window, which is that of the etcd mixin.
-pub(crate) const LEADERS_SPAN: Duration = Duration::from_secs(15 * 60);
+/// Leader changes are kept this long.
+const LEADERS_SPAN: Duration = Duration::from_secs(3_600);
+/// The distance of the samples in a brief history.
+const BRIEF_STEP: Duration = Duration::from_secs(14);
 const COARSE_STEP: Duration = Duration::from_secs(60);
 
 impl MemberHistory {
@@ -117,10 +121,11 @@ pub struct ClusterHistory {
     started_at: Option<Timestamp>,
     latest: Option<Timestamp>,
     leader: Option<MemberId>,
-    /// Times of leader changes within [`LEADERS_SPAN`].
-    leader_changes: VecDeque<Timestamp>,
-    /// Time of the last view with a NOSPACE alarm.
-    nospace_at: Option<Timestamp>,
+    /// Each new leader within [`LEADERS_SPAN`], with its time.
+    leader_changes: VecDeque<(Timestamp, MemberId)>,
+    /// Time of the last view with an alarm, or with a member that was not healthy.
+    trouble_at: Option<Timestamp>,
+    is_brief: bool,
     /// Each member has the time of the last view in which it did not respond.
     silent_at: BTreeMap<MemberId, Timestamp>,
     /// Amount by which the host's clock was last set, and a time that separates old times from new ones.
@@ -130,14 +135,19 @@ pub struct ClusterHistory {
 }
 
 impl ClusterHistory {
+    /// Returns a history without charts and with few samples, for hundreds of members that are scraped rarely.
+    pub(crate) fn brief() -> Self {
+        Self { is_brief: true, ..Self::default() }
+    }
+
     /// The host's clock was set. All samples move with it, so that their age and the rates stay right.
     pub(crate) fn set_clock(&mut self, by: SignedDuration) {
         let Some(latest) = self.latest else { return };
         self.clock_set = Some((by, shift_time(latest, by / 2)));
         let samples = self.rings.values_mut().flat_map(|r| r.fine.iter_mut().chain(&mut r.coarse));
-        let times = [&mut self.started_at, &mut self.latest, &mut self.nospace_at];
+        let times = [&mut self.started_at, &mut self.latest, &mut self.trouble_at];
         let times = times.into_iter().flatten().chain(self.silent_at.values_mut());
-        let others = times.chain(&mut self.leader_changes);
+        let others = times.chain(self.leader_changes.iter_mut().map(|(at, _)| at));
         for at in samples.map(|s| &mut s.at).chain(others) {
             *at = shift_time(*at, by);
         }
@@ -163,9 +173,9 @@ impl ClusterHistory {
         }
         before.phases.forget_from(at);
         before.maintenance.forget_from(at);
-        before.leader_changes.retain(|t| *t < at);
+        before.leader_changes.retain(|(t, _)| *t < at);
         before.started_at = before.started_at.filter(|t| *t < at);
-        before.nospace_at = before.nospace_at.filter(|t| *t < at);
+        before.trouble_at = before.trouble_at.filter(|t| *t < at);
         before.silent_at.retain(|_, t| *t < at);
         (before.latest, before.leader) = (None, None);
         before
@@ -197,21 +207,22 @@ impl ClusterHistory {
     pub fn push(&mut self, view: &ClusterView) {
         self.latest = Some(view.at);
         self.started_at.get_or_insert(view.at);
-        if view.alarm_member_ids(AlarmKind::NoSpace).next().is_some() {
-            self.nospace_at = Some(view.at);
+        if !view.alarms.is_empty()
+            || view.members.iter().any(|m| m.state.has_problem() && !m.state.is_healthy())
+        {
+            self.trouble_at = Some(view.at);
         }
         if let Some(leader) = view.leader
             && self.leader.replace(leader).is_some_and(|before| before != leader)
         {
-            self.leader_changes.push_back(view.at);
+            self.leader_changes.push_back((view.at, leader));
         }
         // After the clock was set back, changes in the future do not count.
-        self.leader_changes.retain(|t| *t <= view.at);
-        while self.leader_changes.front().is_some_and(|t| time_between(*t, view.at) > LEADERS_SPAN) {
-            self.leader_changes.pop_front();
-        }
+        self.leader_changes.retain(|(t, _)| *t <= view.at && time_between(*t, view.at) <= LEADERS_SPAN);
         self.phases.push(view);
-        self.totals.push(view);
+        if !self.is_brief {
+            self.totals.push(view);
+        }
         if let Some(stored) = &view.stored_totals {
             self.totals.prepend(stored);
         }
@@ -226,10 +237,18 @@ impl ClusterHistory {
                 let scrapes = self.scrapes.entry(id).or_default();
                 scrapes.is_irregular = view.is_from_prometheus;
                 scrapes.push(at, sample, serves);
+                if self.is_brief {
+                    scrapes.shorten();
+                }
             }
             if let Some((id, sample)) = m.id.zip(Sample::from_member(view, m)) {
                 let at = self.on_this_clock(sample.at, view.at);
-                self.rings.entry(id).or_default().push(Sample { at, ..sample });
+                let ring = self.rings.entry(id).or_default();
+                if self.is_brief {
+                    push_into(&mut ring.fine, Sample { at, ..sample }, BRIEF_STEP, FINE_SPAN);
+                } else {
+                    ring.push(Sample { at, ..sample });
+                }
             }
         }
         // Without this, a cluster that replaces members often would use more and more memory.
@@ -293,9 +312,22 @@ impl ClusterHistory {
         self.rings.get(&id)
     }
 
-    /// Returns the readings of the newest process of a member, with those of earlier runs.
-    pub(crate) fn totals(&self, id: MemberId) -> Option<&ProcessTotals> {
-        self.totals.of(id)
+    /// Returns all scrapes of a member, the oldest first. The old ones are far apart, and can be from earlier runs.
+    pub(crate) fn all_scrapes(&self, id: MemberId) -> impl Iterator<Item = &Scrape> {
+        let kept = self.scrapes.get(&id).map_or(&[][..], ScrapeHistory::kept);
+        let older =
+            self.totals.of(id).iter().take_while(|old| kept.first().is_some_and(|first| old.at < first.at));
+        older.chain(kept)
+    }
+
+    /// Returns whether the last scrape of a member is recent enough to describe it at `now`.
+    pub(crate) fn has_current_scrape(&self, m: &MemberView, now: Timestamp) -> bool {
+        let max_age = match m.id.and_then(|id| self.scrapes.get(&id)) {
+            _ if self.is_brief => MAX_SCRAPE_AGE,
+            Some(scrapes) => scrapes.max_age(),
+            None => MIN_SCRAPE_AGE,
+        };
+        m.metrics_at.is_some_and(|at| now.duration_since(at).unsigned_abs() <= max_age)
     }
 
     /// Returns `None` for a member that was never scraped.
@@ -323,9 +355,9 @@ impl ClusterHistory {
         self.latest.is_some_and(|now| self.has_maintenance_at(now))
     }
 
-    /// Returns [`Self::window`] without the measurements from the time of an operation.
-    pub(crate) fn undisturbed_window(&self, id: MemberId, span: Duration) -> Option<ScrapeWindow<'_>> {
-        Some(self.window(id, span)?.without(&self.maintenance))
+    /// Returns whether an operation slowed the cluster down between two times.
+    pub(crate) fn has_maintenance_between(&self, from: Timestamp, to: Timestamp) -> bool {
+        self.maintenance.overlaps(from, to)
     }
 
     /// Returns the cores that the process of a member has used in the last half minute.
@@ -357,9 +389,9 @@ impl ClusterHistory {
         silent_at.max(started_at).is_some_and(|at| time_between(at, latest) < span)
     }
 
-    /// Returns the time since a NOSPACE alarm was last raised. The result is zero while it is.
-    pub(crate) fn time_since_nospace(&self) -> Option<Duration> {
-        Some(time_between(self.nospace_at?, self.latest?))
+    /// Returns the time of the last view with an alarm, or with a member that was not healthy.
+    pub(crate) const fn trouble_at(&self) -> Option<Timestamp> {
+        self.trouble_at
     }
 
     /// Returns the time of the first view.
@@ -410,9 +442,9 @@ impl ClusterHistory {
             .and_then(|r| r.rate(window, |s| s.revision.map(|r| i128::from(r.0))))
     }
 
-    /// Returns the number of leader changes within [`LEADERS_SPAN`], without those during operations.
-    pub(crate) fn leader_changes(&self) -> usize {
-        self.leader_changes.iter().filter(|at| !self.has_maintenance_at(**at)).count()
+    /// Returns the new leaders of the last hour, each with the time of the first view that has shown it.
+    pub(crate) fn leader_changes(&self) -> impl Iterator<Item = (Timestamp, MemberId)> {
+        self.leader_changes.iter().copied()
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use itertools::Itertools;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -156,6 +157,9 @@ impl LocalPoller {
         let evidence = self.evidence();
         view.connection.installation = self.options.kind_of(view, view.connection.installation);
         view.local_etcd.clone_from(&evidence.etcd);
+        if let Some(etcd) = &evidence.etcd {
+            name_rows(view, etcd);
+        }
         view.pod_reports.clone_from(&evidence.pod_reports);
         view.change.clone_from(&evidence.change);
         view.stored_totals.clone_from(&evidence.totals);
@@ -384,6 +388,26 @@ impl LocalPoller {
                 self.check_memory(views.clone()).await;
             }
         }
+    }
+}
+
+/// Without a member list, the settings of this host have the names of the members.
+fn name_rows(view: &mut ClusterView, etcd: &LocalEtcd) {
+    let entries = etcd.settings.settings.get("initial-cluster").unwrap_or_default().split(',');
+    let peers = entries
+        .filter_map(|entry| entry.trim().split_once('='))
+        .filter_map(|(name, url)| Some((name, Endpoint::parse(url).ok()?)));
+    let peers: Vec<_> = peers.filter(|(_, url)| !url.is_loopback()).collect();
+    let has_list = view.member_count() > 0;
+    for m in view.members.iter_mut().filter(|m| !has_list && m.name.is_empty()) {
+        let on_its_host =
+            peers.iter().filter(|(_, url)| m.endpoint.as_ref().is_some_and(|own| own.host() == url.host()));
+        let name = match on_its_host.map(|(name, _)| *name).all_equal_value() {
+            _ if etcd.has_endpoint_of(m) => etcd.name.raw(),
+            Ok(name) if peers.iter().filter(|(other, _)| *other == name).count() == 1 => name,
+            _ => continue,
+        };
+        m.distinct_name = Some(name.into());
     }
 }
 

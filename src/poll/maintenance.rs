@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::scrapes::{SCRAPES_SPAN, shift_time};
+use super::scrapes::{COARSE_SPAN, shift_time};
 use crate::model::units::time_between;
 
 /// After an operation, a member answers the calls that have waited, and catches up.
 pub(crate) const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 
-/// Periods of the last 15 minutes, the oldest first. They do not overlap.
+/// Periods of the last day, the oldest first. They do not overlap.
 #[derive(Clone, Debug, Default)]
 pub struct MaintenancePeriods(Vec<RangeInclusive<Timestamp>>);
 
@@ -20,7 +20,7 @@ impl MaintenancePeriods {
         while let Some(last) = self.0.pop_if(|last| from <= *last.end()) {
             (from, to) = (from.min(*last.start()), to.max(*last.end()));
         }
-        self.0.retain(|period| time_between(*period.end(), to) <= SCRAPES_SPAN);
+        self.0.retain(|period| time_between(*period.end(), to) <= COARSE_SPAN);
         self.0.push(from..=to);
     }
 

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::{SignedDuration, Timestamp};
 
-use super::maintenance::MaintenancePeriods;
 use crate::model::metrics::{Histogram, LatencySummary, MetricsSample};
+use crate::model::totals::Scrape;
 use crate::model::units::time_between;
 use crate::model::{MemberId, Revision};
 
@@ -19,12 +20,7 @@ pub const COARSE_SPAN: Duration = Duration::from_secs(24 * 3600);
 pub const MIXIN_WINDOW: Duration = Duration::from_secs(5 * 60);
 /// An older scrape does not count as current, unless the scrape interval is long.
 pub(crate) const MIN_SCRAPE_AGE: Duration = Duration::from_secs(20);
-
-#[derive(Clone, Debug)]
-struct Scrape {
-    at: Timestamp,
-    sample: Arc<MetricsSample>,
-}
+pub(super) const MAX_SCRAPE_AGE: Duration = Duration::from_secs(180);
 
 /// Charts show these p99 values, each measured between two scrapes.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -148,7 +144,7 @@ impl ScrapeHistory {
         let scrapes = &self.kept[first..];
         let is_current =
             scrapes.last().is_some_and(|s| now.duration_since(s.at).unsigned_abs() < self.max_age());
-        (is_current && scrapes.len() > 1).then_some(ScrapeWindow { scrapes, skipped: None })
+        (is_current && scrapes.len() > 1).then_some(ScrapeWindow { scrapes })
     }
 
     /// Returns the time between the last two scrapes. The result is zero with only one.
@@ -159,7 +155,18 @@ impl ScrapeHistory {
 
     /// Returns the largest age of a scrape that counts as current.
     pub(crate) fn max_age(&self) -> Duration {
-        (self.interval() * 3).clamp(MIN_SCRAPE_AGE, Duration::from_secs(180))
+        (self.interval() * 3).clamp(MIN_SCRAPE_AGE, MAX_SCRAPE_AGE)
+    }
+
+    /// Returns the scrapes, the oldest first.
+    pub(crate) fn kept(&self) -> &[Scrape] {
+        &self.kept
+    }
+
+    /// Forgets the points, and all but the last scrapes.
+    pub(super) fn shorten(&mut self) {
+        self.points.clear();
+        self.kept.drain(..self.kept.len().saturating_sub(4));
     }
 
     /// Returns all points, the oldest first.
@@ -198,56 +205,25 @@ pub(super) fn latency_point(
 #[derive(Clone, Copy, Debug)]
 pub struct ScrapeWindow<'a> {
     scrapes: &'a [Scrape],
-    skipped: Option<&'a MaintenancePeriods>,
 }
 
 impl<'a> ScrapeWindow<'a> {
-    /// Ignores each interval between two scrapes that overlaps one of the periods, or a defragmentation by any tool.
-    pub(super) const fn without(self, periods: &'a MaintenancePeriods) -> Self {
-        Self { skipped: Some(periods), ..self }
-    }
-
-    fn is_skipped(&self, from: &Scrape, to: &Scrape) -> bool {
-        let counts = from.sample.defragmentations.zip(to.sample.defragmentations);
-        let is_defragmented =
-            to.sample.defrag_inflight == Some(true) || counts.is_some_and(|(before, after)| after > before);
-        self.skipped.is_some_and(|periods| is_defragmented || periods.overlaps(from.at, to.at))
-    }
-
-    /// Returns a window for each two scrapes in a row.
-    pub(crate) fn intervals(self) -> impl ExactSizeIterator<Item = Self> {
-        self.scrapes.windows(2).map(move |scrapes| Self { scrapes, ..self })
-    }
-
-    /// Returns the part of [`Self::span`] that is ignored.
-    pub(crate) fn skipped_time(&self) -> Duration {
-        let pairs = self.scrapes.iter().zip(&self.scrapes[1..]);
-        pairs.filter(|(a, b)| self.is_skipped(a, b)).map(|(a, b)| time_between(a.at, b.at)).sum()
-    }
-
     /// Returns the time from the first scrape to the last one.
     pub fn span(&self) -> Duration {
         let [first, .., last] = self.scrapes else { return Duration::ZERO };
         time_between(first.at, last.at)
     }
 
-    /// Returns the last scrape, even if its interval is ignored.
+    /// Returns the last scrape.
     pub fn newest(&self) -> Option<&'a MetricsSample> {
         self.scrapes.last().map(|s| &*s.sample)
     }
 
     /// After a restart of the process, the counter starts at 0 again.
     pub(crate) fn increase(&self, counter: impl Fn(&MetricsSample) -> Option<u64>) -> Option<u64> {
-        let mut values = self.scrapes.iter().filter_map(|s| Some((s, counter(&s.sample)?)));
-        let (mut previous, mut last) = values.next()?;
-        let mut grown = None;
-        for (scrape, now) in values {
-            let more =
-                if self.is_skipped(previous, scrape) { 0 } else { now.checked_sub(last).unwrap_or(now) };
-            grown = Some(grown.unwrap_or(0_u64).saturating_add(more));
-            (previous, last) = (scrape, now);
-        }
-        grown
+        let values = self.scrapes.iter().filter_map(|s| counter(&s.sample));
+        let steps = values.tuple_windows().map(|(last, now)| now.checked_sub(last).unwrap_or(now));
+        steps.reduce(u64::saturating_add)
     }
 
     /// Returns the increase per second. `None` unless two scrapes have the counter.
@@ -264,25 +240,19 @@ impl<'a> ScrapeWindow<'a> {
     }
 
     /// Returns what a histogram has gained within the window.
-    pub(crate) fn observations(
-        &self,
-        histogram: impl Fn(&MetricsSample) -> Option<&Histogram>,
-    ) -> Option<Histogram> {
-        let mut values = self.scrapes.iter().filter_map(|s| Some((s, histogram(&s.sample)?)));
-        let (mut previous, mut first) = values.next()?;
+    fn observations(&self, histogram: impl Fn(&MetricsSample) -> Option<&Histogram>) -> Option<Histogram> {
+        let mut values = self.scrapes.iter().filter_map(|s| histogram(&s.sample));
+        let mut first = values.next()?;
         let mut last = first;
         let mut sum = Histogram::default();
-        // Between two restarts of the process or two skipped periods, the first and the last scrape are enough.
-        for (scrape, now) in values {
-            let is_skipped = self.is_skipped(previous, scrape);
-            if is_skipped || now.count() < last.count() {
+        // Between two restarts of the process, the first and the last scrape are enough.
+        for now in values {
+            if now.count() < last.count() {
                 sum.add(&last.since(first));
-                if !is_skipped {
-                    sum.add(now);
-                }
+                sum.add(now);
                 first = now;
             }
-            (previous, last) = (scrape, now);
+            last = now;
         }
         sum.add(&last.since(first));
         Some(sum)

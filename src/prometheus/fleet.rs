@@ -18,10 +18,9 @@ use super::cluster::{MemberKey, ScrapedCluster, clusters};
 use super::error::{PrometheusError, SET_CLUSTER_LABELS};
 use super::search::{QueryTime, instances_of, is_other_process, no_metrics};
 use crate::config::PrometheusSettings;
-use crate::diagnose::{self, DiagnosisInput, Finding, RuleId};
+use crate::diagnose::{self, Diagnoser, Finding, RuleId, Sources};
 use crate::model::fleet::ClusterSummary;
 use crate::model::{ClusterView, Severity};
-use crate::poll::history::ClusterHistory;
 
 /// Each running query holds its response in memory.
 pub const PARALLEL_QUERIES: usize = 2;
@@ -110,7 +109,7 @@ impl ScrapedFleet {
             answers.scraped_at.filter(|_| answers.members.iter().any(|(_, m)| m.failed_at.is_none()));
         let scraped_at = scraped_at.or(failed_at);
         let (view, label_problem) = answers.view(self.at, scraped_at.unwrap_or(self.at));
-        let mut findings = diagnose::findings(&DiagnosisInput::new(&view, &ClusterHistory::default()));
+        let mut findings = Diagnoser::once(&view, &Sources::default()).findings;
         if let Some(line) = label_problem {
             let meaning =
                 "etcd has no metric with its cluster id. Only labels identify a cluster and its members.";

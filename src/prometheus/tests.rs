@@ -54,7 +54,7 @@ impl Samples {
         targets.add(response, &cluster, None, [at(0), at(100)]).unwrap();
         let (mut before, mut events) = (ClusterView::default(), Vec::new());
         for_each_view(&targets.members(&cluster).unwrap(), [at(0), at(100)], |view, _| {
-            let verdicts = (&assess_cluster(&before, None), &assess_cluster(view, None));
+            let verdicts = (&assess_cluster(&before), &assess_cluster(view));
             let second = view.at.duration_since(at(0)).as_secs();
             events.extend(
                 diff_views(&before, view, verdicts)
@@ -217,11 +217,9 @@ fn forecast_uses_days_from_prometheus_and_rules_do_not() {
     let (mut past, mut history, now) = (PastHistory::default(), ClusterHistory::default(), view(144));
     (0..144).for_each(|hours| past.push(&view(hours), Duration::from_secs(5_400)));
     history.push(&now);
-    assert!(matches!(forecast(&now.members[0], &history, |s| s.db_size), ForecastResult::TooShort(_)));
+    assert!(matches!(forecast(&now.members[0], &history), ForecastResult::TooShort(_)));
     history.past = Some(past.into());
-    let ForecastResult::Grows(found) = forecast(&now.members[0], &history, |s| s.db_size) else {
-        panic!("no growth")
-    };
+    let ForecastResult::Grows(found) = forecast(&now.members[0], &history) else { panic!("no growth") };
     assert_eq!(((found.full_in.as_secs() + 1_800) / 3_600, found.confidence), (830, Confidence::High));
     assert_eq!(
         (history.span(), history.ring(now.members[0].id.unwrap()).unwrap().fine().len()),

@@ -8,6 +8,7 @@ mod one_cause;
 mod random_recoveries;
 mod recovery;
 mod settings;
+mod signals;
 mod slow_cluster;
 mod wrong_data;
 
@@ -15,6 +16,7 @@ use serde_json::Value;
 
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::Host;
+use crate::terminal::HostTerminal;
 use crate::wait_for;
 
 const UNDO_SETTING: &str = "sed -i '$d' /etc/default/etcd";
@@ -29,10 +31,44 @@ pub struct Diagnosis {
     copies: Vec<Value>,
 }
 
-/// Returns the first finding, which must be critical.
+/// Returns the first finding, which must be critical. `status` and the dashboard must have the same verdict.
 #[track_caller]
 pub fn diagnose(host: &Host) -> Diagnosis {
-    Diagnosis::new(host.try_run("etcdtop diagnose --for 0s -o json").expect_code(2).json())
+    let found = Diagnosis::new(host.try_run("etcdtop diagnose --for 0s -o json").expect_code(2).json());
+    expect_one_verdict(host);
+    found
+}
+
+/// Returns the verdict when `status`, `diagnose` and the dashboard agree. A broken cluster changes between two commands, so they are
+/// repeated. Returns `None` if only `diagnose` can run, because the TLS files are unusable.
+#[track_caller]
+fn expect_one_verdict(host: &Host) -> Option<String> {
+    let mut dashboard = None;
+    let verdict = wait_for("the same verdict", || {
+        let status = host.try_run("etcdtop status -o json");
+        if status.out.is_empty() {
+            assert!(
+                ["cert", "key", ".crt", ".pem"].iter().any(|word| status.err.contains(word)),
+                "{}",
+                status.err
+            );
+            return Ok(None);
+        }
+        let terminal = dashboard.get_or_insert_with(|| HostTerminal::start(host, "etcdtop"));
+        let [status, diagnosis] = [status.json(), host.try_run("etcdtop diagnose --for 0s -o json").json()];
+        let verdict = diagnosis["verdict"].as_str().unwrap();
+        let header =
+            terminal.screen().lines().next().unwrap_or_default().to_lowercase().replace([' ', '-'], "_");
+        if status["verdict"] == verdict && header.contains(&format!("_{verdict}_")) {
+            return Ok(Some(verdict.to_owned()));
+        }
+        Err(format!("status: {}, diagnose: {verdict}, dashboard: {}", status["verdict"], terminal.screen()))
+    });
+    if let Some(terminal) = dashboard {
+        terminal.type_text("q");
+        terminal.wait("exit code");
+    }
+    verdict
 }
 
 impl Diagnosis {

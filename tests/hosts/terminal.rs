@@ -40,11 +40,15 @@ impl<'a> HostTerminal<'a> {
     #[track_caller]
     pub fn wait(&self, text: &str) -> String {
         wait_for(text, || {
-            let mut terminal = vt100::Parser::new(40, 120, 0);
-            terminal.process(self.0.run("cat screen").as_bytes());
-            let screen = terminal.screen().contents();
+            let screen = self.screen();
             if screen.contains(text) { Ok(screen) } else { Err(screen) }
         })
+    }
+
+    pub fn screen(&self) -> String {
+        let mut terminal = vt100::Parser::new(40, 120, 0);
+        terminal.process(self.output().as_bytes());
+        terminal.screen().contents()
     }
 
     /// Returns everything that the program has drawn so far, with escape sequences.

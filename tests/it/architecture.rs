@@ -266,6 +266,7 @@ fn with_sections(name: &str, sections: &str) -> String {
 fn generated_pages_are_current() {
     for (name, text) in [
         ("reference/findings.md", with_sections("reference/findings.md", &sections::findings())),
+        ("reference/signals.md", with_sections("reference/signals.md", &sections::signals())),
         ("reference/metrics.md", with_sections("reference/metrics.md", &crate::metric_table::sections())),
         ("reference/values.md", with_sections("reference/values.md", &sections::values())),
         ("guides/changes.md", with_table("guides/changes.md", &etcdtop::ops::plan::hazards::markdown())),

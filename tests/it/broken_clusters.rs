@@ -23,7 +23,7 @@ async fn suspended_member_is_hung_until_it_is_resumed() {
     watch.wait_for_state("m2", MemberState::Hung).await;
     // If m2 was the leader, the others must elect a new one first.
     let view = watch.wait_for_verdict(VerdictKind::Degraded).await;
-    let verdict = assess_cluster(&view, None);
+    let verdict = assess_cluster(&view);
     assert_eq!(view.tolerated_failures(), Some(0), "{verdict:?}");
     assert!(verdict.reason.contains("m2 hung: accepts TCP, no response for"), "{}", verdict.reason);
     let m2 = view.members.iter().find(|m| m.label() == "m2").unwrap();
@@ -42,7 +42,7 @@ async fn quorum_is_lost_with_two_dead_members_and_returns() {
     cluster.kill(1);
     cluster.kill(2);
     let view = watch.wait_for_verdict(VerdictKind::QuorumLost).await;
-    let verdict = assess_cluster(&view, None);
+    let verdict = assess_cluster(&view);
     assert_eq!(verdict.headline, "QUORUM LOST");
     assert!(verdict.reason.starts_with("1 of 3 voters responds"), "{verdict:?}");
     assert!(
@@ -70,7 +70,7 @@ async fn killed_leader_is_replaced_in_a_higher_term() {
             v.leader_view().is_some_and(|m| m.label() != leader) && v.term > term
         })
         .await;
-    assert_eq!(assess_cluster(&view, None).kind, VerdictKind::Degraded);
+    assert_eq!(assess_cluster(&view).kind, VerdictKind::Degraded);
 }
 
 /// Fills the database up to its quota. On 3.5, etcdtop reads the quota from `/metrics`, and on 3.7 from `Status`.
@@ -92,14 +92,10 @@ async fn check_nospace(version: &str) {
             v.members.iter().all(|m| m.status.as_ref().is_some_and(|status| !status.errors.is_empty()))
         })
         .await;
-    assert_eq!(assess_cluster(&view, None).headline, "READ-ONLY (NOSPACE)");
+    assert_eq!(assess_cluster(&view).headline, "READ-ONLY (NOSPACE)");
     let alarm = view.alarms.iter().find(|a| a.kind == AlarmKind::NoSpace).unwrap();
     let raiser = view.member(alarm.member).unwrap();
-    assert!(
-        assess_cluster(&view, None).reason.contains(&raiser.label()),
-        "{}",
-        assess_cluster(&view, None).reason
-    );
+    assert!(assess_cluster(&view).reason.contains(&raiser.label()), "{}", assess_cluster(&view).reason);
     assert!(raiser.status.as_ref().unwrap().db_size.unwrap() >= Bytes(12 << 20));
     // `status` and etcdctl report the same.
     let report = json(&run(&["status", "-o", "json", "--endpoints", &cluster.endpoints_text()]));
@@ -213,11 +209,7 @@ async fn endpoints_of_two_clusters_are_an_error() {
     let watch = PollWatch::start(&ConnectionOptions::default(), &endpoints);
     let view = watch.wait_until("the conflict", |v| !v.conflicts.is_empty()).await;
     assert_eq!(view.members.len(), 1);
-    assert!(
-        assess_cluster(&view, None).reason.contains("another cluster"),
-        "{}",
-        assess_cluster(&view, None).reason
-    );
+    assert!(assess_cluster(&view).reason.contains("another cluster"), "{}", assess_cluster(&view).reason);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -256,7 +248,7 @@ async fn partitioned_cluster_is_not_shown_as_unreachable() {
     }
     let view = watch.wait_for_verdict(VerdictKind::NoLeader).await;
     assert_eq!((view.responding_voter_count(), view.tolerated_failures()), (3, Some(0)));
-    assert!(assess_cluster(&view, None).reason.starts_with("3 of 3 voters respond, none has a leader"));
+    assert!(assess_cluster(&view).reason.starts_with("3 of 3 voters respond, none has a leader"));
     for proxy in &proxies {
         proxy.set(ProxyFault::Pass);
     }

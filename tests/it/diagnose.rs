@@ -24,9 +24,11 @@ async fn diagnose_prints_table_and_json() {
     let endpoints = cluster.endpoints_text();
     let output = run_blocking(&["diagnose", "--endpoints", &endpoints, "--for", "1s", "--explain"]).await;
     assert_eq!(output.code, 0, "notes do not change the exit code: {}", output.all());
-    for words in
-        ["HEALTHY\n", "note      one voter: the cluster tolerates no failure\n", "name: single_voter"]
-    {
+    for words in [
+        "1 of 1 members healthy, leader m1\n",
+        "note      one voter: the cluster tolerates no failure\n",
+        "name: voter_count",
+    ] {
         assert!(output.out.contains(words), "{words}: {}", output.out);
     }
     assert!(!output.out.contains("out of support"), "{}", output.out);
@@ -138,8 +140,9 @@ async fn dashboard_shows_latencies_and_runs_a_hash_check() {
             s.lines().any(|l| l.contains("fsync") && l.contains(" ms") && !l.contains("grep"))
         });
         p.keys("e");
-        p.wait("VALUES ON");
+        p.wait("values on this screen");
         p.resize(120, 200);
+        p.wait("VALUES ON");
         p.wait("wal_fsync_duration_seconds");
         p.keys("\u{1b}");
         p.wait("LATENCY P99");

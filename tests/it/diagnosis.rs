@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::support::diagnosis_watch::name_of;
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client, Compare, Txn, TxnOp};
 use etcdtop::diagnose::Finding;
 use etcdtop::model::hashes::HashCheckResult;
@@ -254,8 +255,6 @@ async fn fragmented_and_skipped_members_are_found() {
     diagnosis_watch
         .wait_for_finding("fragmented", |f| !f.line.contains("m1") && f.line.contains("too"))
         .await;
-    let findings = &diagnosis_watch.findings;
-    assert!(findings.iter().all(|f| f.key.rule.as_str() != "sizes_differ"), "{findings:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -339,14 +338,14 @@ async fn slow_disk_is_found_before_its_member_fails() {
     let words = format!("{leader}, the leader");
     let is_about_leader =
         |f: &Finding| f.severity >= Severity::Warning && f.line.contains(&words) && f.next.action().is_some();
-    let slow = diagnosis_watch.wait_for_finding("fsync_slow", is_about_leader).await;
+    let slow = diagnosis_watch.wait_for_finding("fsync", is_about_leader).await;
     let mut followers = view.members.iter().filter(|m| m.id != view.leader);
     assert!(
         followers.any(|m| slow.next.action() == Some(&Action::MoveLeader(m.name.to_string()))),
         "{slow:?}"
     );
     let is_expected = |f: &Finding| f.parts().iter().any(|effect| effect.line.contains("KV/Put takes"));
-    diagnosis_watch.wait_for_finding("fsync_slow", is_expected).await;
+    diagnosis_watch.wait_for_finding("fsync", is_expected).await;
     drop(stop);
     disk_thread.join().unwrap();
 }
@@ -364,9 +363,14 @@ async fn cut_peer_connection_is_found() {
         proxies[member].set(ProxyFault::Cut);
     }
     let [leader, follower] = pair.map(|member| &cluster.members()[member].name);
-    let words = format!("from {leader} to {follower}");
-    let cut = diagnosis_watch.wait_for_finding("peer_cut", |f| f.line.contains(&words)).await;
-    assert_eq!(cut.severity, Severity::Warning);
+    let names_both =
+        |f: &Finding| f.severity == Severity::Warning && f.line.contains(leader) && f.line.contains(follower);
+    // The follower loses its leader, and the failed messages are the evidence.
+    diagnosis_watch
+        .wait_for_finding("member_not_serving", |f| {
+            f.parts().iter().any(|part| name_of(part) == "failed_messages" && names_both(part))
+        })
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -412,8 +416,8 @@ async fn expiring_certificate_is_found_until_it_is_renewed() {
     let soon = diagnosis_watch.wait_for_finding("certificate_expires", |_| true).await;
     assert_eq!(soon.severity, Severity::Critical, "{soon:?}");
     assert!(soon.line.contains("expires in 4 d"), "{soon:?}");
-    diagnosis_watch.wait_for_finding("single_voter", |f| f.severity == Severity::Note).await;
-    diagnosis_watch.wait_for_finding("quota_large", |f| f.line.contains("no quota")).await;
+    diagnosis_watch.wait_for_finding("voter_count", |f| f.severity == Severity::Note).await;
+    diagnosis_watch.wait_for_finding("quota_setting", |f| f.line.contains("no quota")).await;
     // etcd uses the new certificate for new connections, and the existing connection of the poller stays open.
     let renewed = certs.issue("renewed", &["localhost", "127.0.0.1"], 2099);
     std::fs::rename(renewed.key, pair.key).unwrap();
@@ -456,7 +460,7 @@ async fn failed_transaction_comparison_is_not_a_failed_request() {
         diagnosis_watch.next_view().await;
     }
     assert!(
-        !diagnosis_watch.findings.iter().any(|f| f.key.rule.as_str() == "requests_failed"),
+        !diagnosis_watch.findings.iter().any(|f| name_of(f) == "failed_calls"),
         "{:#?}",
         diagnosis_watch.findings
     );

@@ -308,7 +308,7 @@ async fn failure_of_kubectl_is_not_a_failure_of_etcd() {
     wait_for("two members out of reach", || {
         let output = laptop.expect("plugin status", 0, &[]);
         assert!(!output.contains("QUORUM"), "{output}");
-        (output.matches("out_of_reach").count() == 2 && !output.contains("DEGRADED")).then_some(())
+        (output.matches("not visible").count() == 2 && !output.contains("DEGRADED")).then_some(())
     });
 
     // The leader knows more than kubectl.

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use etcdtop::diagnose::RuleId;
+use etcdtop::diagnose::signals::all_signals;
 use etcdtop::etcd::http::HttpConnection;
 use etcdtop::etcd::{ConnectionOptions, Dialer, metrics};
 use etcdtop::host::binaries::cache_directory;
@@ -112,10 +113,11 @@ fn is_read_from_prometheus(name: &str) -> bool {
 fn check(name: &str, row: &MetricRow) -> Option<String> {
     let fields = parsed_fields(name);
     let rules = row.text.split('`').skip(1).step_by(2).collect_vec();
-    if rules.iter().any(|rule| *rule != "upgrade-check" && rule.parse::<RuleId>().is_err())
-        || row.usage.starts_with("judged") && rules.is_empty()
+    if rules.iter().any(|rule| {
+        *rule != "upgrade-check" && rule.parse::<RuleId>().is_err() && all_signals().all(|s| s.name != *rule)
+    }) || row.usage.starts_with("judged") && rules.is_empty()
     {
-        return Some("name the rules that judge it".into());
+        return Some("name the rules or signals that judge it".into());
     }
     if is_read_from_prometheus(name) != matches!(row.usage, "judged" | "shown") {
         return Some("the query for Prometheus disagrees".into());

@@ -46,7 +46,7 @@ async fn member_with_a_small_quota_and_the_name_of_another_is_named_by_its_addre
     cluster.wait_ready(wait_timeout()).await.unwrap();
     let address = cluster.members()[2].client.raw().trim_start_matches("http://");
     let mut watch = DiagnosisWatch::start(cluster.access(), &cluster.endpoints());
-    watch.wait_for_finding("quotas_differ", |f| f.line.contains(&format!("{address} has 16 MiB"))).await;
+    watch.wait_for_finding("quota_setting", |f| f.line.contains(&format!("{address} has 16 MiB"))).await;
     fill(&cluster, 128, 1, 256);
     let advice = format!("set --quota-backend-bytes of {address} to 2.00 GiB");
     watch.wait_for_finding("alarm_nospace", |f| f.next.to_string().starts_with(&advice)).await;

@@ -5,7 +5,7 @@
 
 use std::io::Read;
 
-use etcdtop::diagnose::{DiagnosisInput, Finding, findings};
+use etcdtop::diagnose::{Diagnoser, Finding, Sources};
 use etcdtop::etcd::metrics::parse;
 use etcdtop::model::metrics::{GrpcMethod, LatencySummary};
 use etcdtop::model::{
@@ -16,6 +16,8 @@ use etcdtop::poll::history::ClusterHistory;
 use etcdtop::poll::scrapes::{MIXIN_WINDOW, ScrapeWindow};
 use itertools::Itertools;
 use jiff::Timestamp;
+
+use crate::support::diagnosis_watch::name_of;
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
@@ -110,12 +112,12 @@ fn quantiles_match_prometheus() {
 #[test]
 fn findings_match_the_alerts_that_fire() {
     const RULES: [&str; 9] = [
-        "fsync_slow",
-        "commit_slow",
-        "rtt_slow",
-        "requests_failed",
-        "requests_slow",
-        "proposals_failed",
+        "fsync",
+        "commit",
+        "round_trip",
+        "failed_calls",
+        "call_time",
+        "failed_proposals",
         "leader_changes",
         "quota_nearly_full",
         "fragmented",
@@ -125,25 +127,24 @@ fn findings_match_the_alerts_that_fire() {
         ("restart", ""),
         // The mixin also fires for two slow compactions on m1. etcdtop needs 20 calls.
         // It calls requests critical from 150 ms on. etcdtop has the limits of OpenShift.
-        ("slow-disk", "Warning commit_slow m3, Warning fsync_slow m3, Warning requests_slow m3"),
-        ("slower-disk", "Critical fsync_slow m3, Warning commit_slow m3, Warning requests_slow m3"),
-        ("slow-link", "Warning rtt_slow m1, Warning rtt_slow m2"),
+        ("slow-disk", "Warning call_time m3, Warning commit m3, Warning fsync m3"),
+        ("slower-disk", "Critical fsync m3, Warning call_time m3, Warning commit m3"),
+        // The mixin fires for m1 and m2, which measure the round trips to m3.
+        ("slow-link", "Warning round_trip m3"),
         // The mixin also fires for the fragmentation. The finding about the quota has that cause already.
-        (
-            "failing",
-            "Critical quota_nearly_full, Critical requests_failed m1, Critical requests_failed m2, \
-                Critical requests_failed m3",
-        ),
+        ("failing", "Critical failed_calls, Critical quota_nearly_full"),
         ("churn", "Warning leader_changes"),
     ] {
         let (view, history) = history(name);
         let describe = |f: &Finding| match f.key.member {
-            Some(id) => format!("{:?} {} {}", f.severity, f.key.rule.as_str(), view.name_of(id)),
-            None => format!("{:?} {}", f.severity, f.key.rule.as_str()),
+            Some(id) => format!("{:?} {} {}", f.severity, name_of(f), view.name_of(id)),
+            None => format!("{:?} {}", f.severity, name_of(f)),
         };
         // The mixin has no notes.
-        let is_alert = |f: &&Finding| f.severity > Severity::Note && RULES.contains(&f.key.rule.as_str());
-        let found = findings(&DiagnosisInput::new(&view, &history));
+        let is_alert = |f: &&Finding| f.severity > Severity::Note && RULES.contains(&name_of(f));
+        let mut diagnoser = Diagnoser::default();
+        diagnoser.history = history;
+        let found = diagnoser.conclude(&view, &Sources::default()).findings;
         assert_eq!(
             found.iter().flat_map(Finding::parts).filter(is_alert).map(describe).sorted().dedup().join(", "),
             expected,

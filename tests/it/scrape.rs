@@ -239,9 +239,9 @@ async fn clock_differences_of_seconds_are_found() {
     }
     let endpoints: Vec<_> = fakes.iter().map(|(_, proxy)| Endpoint::parse(&proxy.address).unwrap()).collect();
     let mut diagnosis_watch = DiagnosisWatch::start(&access(Some(&format!("*:{port}"))), &endpoints);
-    let finding = diagnosis_watch.wait_for_finding("clocks_differ", |_| true).await;
+    let finding = diagnosis_watch.wait_for_finding("clock", |_| true).await;
     assert!(
-        finding.line.contains("m2 is at least") && finding.line.ends_with("ahead of that of m1"),
+        finding.line.starts_with("m1: its clock differs") && finding.line.ends_with("m2 too"),
         "{finding:?}"
     );
     // With more responses, the estimate gets more exact. It starts above one second, and the real difference is three seconds.
@@ -251,7 +251,7 @@ async fn clock_differences_of_seconds_are_found() {
         let line = diagnosis_watch
             .findings
             .iter()
-            .find(|f| f.key.rule.as_str() == "clocks_differ")
+            .find(|f| crate::support::diagnosis_watch::name_of(f) == "clock")
             .map(|f| f.line.clone())
             .unwrap();
         let difference: f64 = line.split(' ').find_map(|w| w.parse().ok()).unwrap();
@@ -264,7 +264,7 @@ async fn clock_differences_of_seconds_are_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trouble_since_the_start_is_a_warning_until_a_run_shows_a_quiet_day() {
+async fn trouble_since_the_start_is_a_note_until_a_run_shows_a_quiet_day() {
     let now = jiff::Timestamp::now();
     let body = format!(
         "process_start_time_seconds {}\netcd_server_leader_changes_seen_total 69\n",
@@ -274,8 +274,9 @@ async fn trouble_since_the_start_is_a_warning_until_a_run_shows_a_quiet_day() {
     let etcd = member().await;
     let job = JobHost::new(etcd.address.clone());
     let diagnose = ["diagnose", "--for", "0s", "--metrics-url", &format!("http://{}", server.address)];
-    let first = job.expect_exit(1, &diagnose).await;
-    assert!(first.out.contains("warning   m1 in 7 d: 69 leader changes\n"), "{}", first.out);
+    let note = "note      the leader has changed 69 times since its start 6 d 22 h ago\n";
+    let first = job.expect_exit(0, &diagnose).await;
+    assert!(first.out.contains(note), "{}", first.out);
 
     // Makes the first run a day old.
     let files = std::fs::read_dir(job.directory().join("state/etcdtop/clusters")).unwrap();
@@ -285,8 +286,8 @@ async fn trouble_since_the_start_is_a_warning_until_a_run_shows_a_quiet_day() {
     totals.set_clock(jiff::SignedDuration::from_hours(-24));
     std::fs::write(&file, serde_json::to_vec(&totals).unwrap()).unwrap();
     let second = job.expect_exit(0, &diagnose).await;
-    assert!(second.out.contains("69 leader changes; none for 1 d\n"), "{}", second.out);
+    assert!(!second.out.contains("leader has changed"), "{}", second.out);
 
     std::fs::write(&file, "damaged").unwrap();
-    job.expect_exit(1, &diagnose).await;
+    assert!(job.expect_exit(0, &diagnose).await.out.contains(note));
 }

@@ -127,7 +127,11 @@ async fn save_removes_only_old_snapshots_of_its_own_cluster() {
     };
     let has_backup_finding = |cluster: &TestCluster| {
         let diagnosis = stdout_json(&run(cluster, &["diagnose", "--for", "0s", "-o", "json"]));
-        diagnosis["findings"].as_array().unwrap().iter().any(|f| f["name"] == "no_backup")
+        diagnosis["findings"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|f| f["name"] == "no_backup" && f["subject"] != "drill")
     };
     assert!(has_backup_finding(own) && has_backup_finding(other), "there is no snapshot yet");
     let other_snapshots = [save(other), save(other)];

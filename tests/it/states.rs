@@ -59,18 +59,12 @@ const fn members_down(
 }
 
 const START: &str = "start etcd there (e: all 2 steps)";
-const HUNG: &str = "read etcd's log (e: all 2 steps)";
+const HUNG: &str = "continue the process";
 const NO_QUORUM: &str = "save a snapshot now: it needs no quorum";
 
 const STATES: [ClusterState; 16] = [
     members_down("All members run.", &[], &[], "HEALTHY 3/3 healthy", "s: save a snapshot"),
-    members_down(
-        "A follower is stopped: SIGSTOP, or a disk that is stuck.",
-        &[Follower],
-        &[],
-        "DEGRADED 2/3 healthy",
-        HUNG,
-    ),
+    members_down("A follower is stopped with SIGSTOP.", &[Follower], &[], "DEGRADED 2/3 healthy", HUNG),
     members_down("The process of a follower has ended.", &[], &[Follower], "DEGRADED 2/3 healthy", START),
     members_down(
         "The leader is stopped; another member leads.",
@@ -114,19 +108,13 @@ const STATES: [ClusterState; 16] = [
         "UNREACHABLE",
         "nothing listens there: start etcd, or correct --endpoints",
     ),
+    members_down("Every member is stopped.", &[Leader, Follower, OtherFollower], &[], "UNREACHABLE", HUNG),
     members_down(
-        "Every member is stopped.",
-        &[Leader, Follower, OtherFollower],
-        &[],
-        "UNREACHABLE",
-        "etcd runs and has stopped responding, as with a disk that hangs",
-    ),
-    members_down(
-        "The process of one member has ended, and two members do not respond.",
+        "The process of one member has ended, and two members are stopped.",
         &[Follower, OtherFollower],
         &[Leader],
         "UNREACHABLE",
-        "start the refused members: the others may wait for a quorum",
+        HUNG,
     ),
     ClusterState {
         description: "The database is full: more was written than the quota allows.",

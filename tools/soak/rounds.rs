@@ -116,7 +116,7 @@ impl Route {
             Self::Members | Self::Balancer => &[],
             // Behind a proxy, members cannot be distinguished: docs/reference/findings.md documents a warning.
             Self::GrpcProxy => &[Allowed {
-                rule: "grpc_proxy",
+                rule: "shared_endpoint",
                 text: "is a gRPC proxy",
                 max_severity: Severity::Warning,
                 max_duration: Duration::MAX,

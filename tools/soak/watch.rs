@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use color_eyre::Result;
-use etcdtop::diagnose::{DiagnosisInput, Finding, FindingKey, FlapFilter, findings};
+use etcdtop::diagnose::{Diagnoser, Finding, FindingKey, Sources};
 use etcdtop::etcd::{ConnectionOptions, Dialer};
 use etcdtop::model::next_step::ConnectionFlags;
 use etcdtop::model::{Endpoint, Severity};
-use etcdtop::poll::history::ClusterHistory;
+
 use etcdtop::poll::{ClusterPoller, HUNG_TIMEOUT, HostDemand, PollOptions};
 use tokio::time::{Instant, timeout};
 
@@ -93,15 +93,13 @@ pub async fn watch(
     });
     poll.wait_complete(Duration::from_secs(10)).await;
     let _host_tasks = poll.handle().follow_host(HostDemand::Findings);
-    let (mut history, mut flap_filter, mut report) =
-        (ClusterHistory::default(), FlapFilter::default(), Report::default());
+    let (mut diagnoser, mut report) = (Diagnoser::default(), Report::default());
     let mut views = poll.views();
     let mut previous: BTreeMap<FindingKey, Shown> = BTreeMap::new();
     let end = Instant::now() + length;
     while let Ok(Ok(())) = timeout(end.saturating_duration_since(Instant::now()), views.changed()).await {
         let view = views.borrow_and_update().clone();
-        history.push(&view);
-        let found = flap_filter.settle(findings(&DiagnosisInput::new(&view, &history)), &view);
+        let found = diagnoser.follow(&view, &Sources::default()).findings;
         report.views += 1;
         let mut current = BTreeMap::new();
         for f in found {
@@ -112,7 +110,7 @@ pub async fn watch(
             let is_expected = f.severity == Severity::Note
                 || allowed.iter().copied().flatten().any(|a| a.covers(&f, since.elapsed()));
             if unchanged.is_none_or(|shown| shown.is_expected != is_expected) {
-                report.add(&f, before.is_none(), is_expected, history.span());
+                report.add(&f, before.is_none(), is_expected, diagnoser.history.span());
             }
             current.insert(f.key, Shown { summary, since, is_expected });
         }

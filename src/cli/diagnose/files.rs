@@ -11,13 +11,15 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::{DiagnoseArgs, FindingJson, format_findings};
+use super::DiagnoseArgs;
+use super::json::FindingJson;
+use super::text::format_findings;
 use crate::cli::connect::{output_format, settings_without_cluster};
 use crate::cli::exit::{Exit, PluginStatus};
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::print_result;
 use crate::dashboard::keymap;
-use crate::diagnose::{DiagnosisInput, Finding, findings};
+use crate::diagnose::{Diagnoser, Finding, Sources};
 use crate::host::{inspect_files, read_named_log};
 use crate::model::installation::InstallationKind;
 use crate::model::local_etcd::{DataReport, LocalEtcd};
@@ -25,7 +27,6 @@ use crate::model::log::{LogEvent, LogReport, Tally};
 use crate::model::units::{latency, thousands};
 use crate::model::{ClusterView, Severity, UntrustedText};
 use crate::os::activity::Activity;
-use crate::poll::history::ClusterHistory;
 
 #[derive(Serialize)]
 struct FilesJson<'a> {
@@ -113,7 +114,7 @@ fn view_of(etcd: LocalEtcd) -> ClusterView {
 }
 
 fn judge(etcd: LocalEtcd) -> Vec<Finding> {
-    findings(&DiagnosisInput::new(&view_of(etcd), &ClusterHistory::default()))
+    Diagnoser::once(&view_of(etcd), &Sources::default()).findings
 }
 
 fn describe_extent(name: &UntrustedText, log: &LogReport) -> String {

@@ -2,11 +2,9 @@
 
 use serde::Serialize;
 
-use crate::model::cpu::cores;
 use crate::model::host::HostValue;
 use crate::model::{Bytes, ClusterView, MemberId, MemberView, UntrustedText};
 use crate::os::require_linux;
-use crate::poll::history::ClusterHistory;
 
 #[derive(Default, Serialize)]
 pub(super) struct HostJson<'a> {
@@ -76,27 +74,13 @@ fn rounded(share: f64) -> f64 {
     (share * 100.0).round() / 100.0
 }
 
-/// Returns a line with the CPU use of all members, also of those on other hosts. It needs two scrapes.
-pub(super) fn format_cpu(view: &ClusterView, history: &ClusterHistory) -> String {
-    let describe = |m: &MemberView| Some(format!("{} {}", m.label(), cores(history.cpu_cores(m.id?)?)));
-    let used: Vec<_> = view.members.iter().filter_map(describe).collect();
-    if used.is_empty() {
-        String::new()
-    } else {
-        format!("\nCPU{}: {}\n", view.process_scope(), used.join(", "))
-    }
-}
-
-/// Returns the lines that say how to check a log, unless one was read. The findings about members that are down say that already.
-pub(super) fn describe_unread_logs(view: &ClusterView) -> Option<String> {
-    if view.members.iter().any(|m| m.known_log().is_some() || view.inspected_log(m).is_some()) {
+/// Returns how to check a log, unless one was read. The findings about members that are down say that already.
+pub(super) fn advise_on_unread_logs(view: &ClusterView) -> Option<String> {
+    if view.members.iter().any(|m| view.log_of(m).is_some()) {
         return None;
     }
     let m = view.responding().min_by_key(|m| (m.log.is_none(), m.host.is_none(), m.id != view.leader))?;
-    let failure = m.log.as_deref().and_then(|log| log.as_ref().err());
-    let failure = failure.or_else(|| m.host.as_deref()?.as_ref().err());
-    let reason = failure.unwrap_or(&"no member was found on this host");
-    Some(format!("not checked: etcd's log ({reason})\n  {}\n", view.log_check_advice(m)))
+    Some(format!("  {}\n", view.log_check_advice(m)))
 }
 
 pub(super) fn format_table(view: &ClusterView) -> String {

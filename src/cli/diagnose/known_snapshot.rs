@@ -8,13 +8,13 @@ use tokio::time::timeout;
 
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
 use crate::config::{Settings, snapshot_dir, state_directory};
-use crate::diagnose::{DiagnosisInput, LatestSnapshot};
+use crate::diagnose::{LatestSnapshot, Sources};
 use crate::model::units::time_between;
 use crate::model::{ClusterView, Revision};
 use crate::ops::journal::history;
 use crate::ops::{SnapshotLister, last_good_snapshot};
 use crate::os::files::directory_of;
-use crate::poll::history::ClusterHistory;
+
 use crate::snapshot::last_drill;
 
 /// The newest known snapshot of the cluster, and its file.
@@ -26,18 +26,12 @@ pub(in crate::cli) struct KnownSnapshot {
 }
 
 impl KnownSnapshot {
-    pub(in crate::cli) fn input<'a>(
-        &'a self,
-        view: &'a ClusterView,
-        history: &'a ClusterHistory,
-    ) -> DiagnosisInput<'a> {
-        let backup_file = self.file.as_deref();
-        let backup_revision = self.verified_revision;
-        DiagnosisInput {
+    pub(in crate::cli) fn sources(&self) -> Sources<'_> {
+        Sources {
             backup: self.latest,
-            backup_file,
-            backup_revision,
-            ..DiagnosisInput::new(view, history)
+            backup_file: self.file.as_deref(),
+            backup_revision: self.verified_revision,
+            ..Sources::default()
         }
     }
 }

@@ -9,18 +9,21 @@ use jiff::Timestamp;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{FindingJson, latest_snapshot};
-use crate::cli::connect::{final_verdict, first_poll_timeout, output_format, verdict_line};
+use super::json::FindingJson;
+use super::known_snapshot::latest_snapshot;
+use super::text::format_steps;
+use crate::cli::collector::{Collector, Reach};
+use crate::cli::connect::{output_format, verdict_line};
 use crate::cli::exit::Exit;
 use crate::cli::output::{print, print_result};
 use crate::config::{OutputFormat, Settings};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{self, Finding, FlapFilter, RuleId};
+use crate::diagnose::{Diagnosis, Finding, RuleId};
 use crate::etcd::ConnectionOptions;
-use crate::model::VerdictKind;
+use crate::model::{MemberState, VerdictKind};
 use crate::ops::SnapshotLister;
-use crate::poll::history::ClusterHistory;
-use crate::poll::{ClusterPoller, HostDemand, PollOptions};
+
+use crate::poll::{HostDemand, PollOptions};
 
 /// How often the snapshot directory is read.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
@@ -46,36 +49,34 @@ struct ChangeJson<'a> {
 /// Prints new, changed and resolved findings until it is stopped.
 pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: &Keymap) -> Result<Exit> {
     let options = PollOptions::discover(settings, access).await?;
-    let limit = first_poll_timeout(&options);
-    let poll = ClusterPoller::start(options);
-    let mut views = poll.views();
-    poll.wait_complete(limit).await;
-    let _host_task = poll.handle().follow_host(HostDemand::Findings);
-    let mut history = ClusterHistory::default();
-    let mut filter = FlapFilter::default();
+    let mut collector = Collector::once(settings, options, Reach::ClusterAndHost).await?;
+    let poll = collector.poll.handle();
+    let mut views = collector.poll.views();
+    let _host_task = poll.follow_host(HostDemand::Findings);
     let mut shown: Vec<Finding> = Vec::new();
     let mut shown_verdict: Option<VerdictKind> = None;
-    let lister = SnapshotLister::new(poll.handle());
-    let first_view = Arc::clone(&views.borrow());
-    let mut snapshot = latest_snapshot(settings, &first_view, &lister).await;
+    let lister = SnapshotLister::new(poll);
+    let mut snapshot = latest_snapshot(settings, &collector.view, &lister).await;
     let mut listed_at = Instant::now();
     let format = output_format(settings);
     loop {
-        let view = Arc::clone(&views.borrow_and_update());
+        let view = Arc::clone(&collector.view);
         let time = view.at.strftime("%Y-%m-%dT%H:%M:%SZ");
-        history.push(&view);
         if listed_at.elapsed() > SNAPSHOT_INTERVAL {
             (snapshot, listed_at) = (latest_snapshot(settings, &view, &lister).await, Instant::now());
         }
-        let findings = filter.settle(diagnose::findings(&snapshot.input(&view, &history)), &view);
-        let verdict = final_verdict(&view, &findings);
+        if view.has_member_in(MemberState::Defragmenting) {
+            collector.read_operations().await;
+        }
+        let sources = collector.complete(snapshot.sources());
+        let Diagnosis { verdict, findings, .. } = collector.diagnoser.follow(&view, &sources);
         if shown_verdict.replace(verdict.kind) != Some(verdict.kind) && format == OutputFormat::Table {
             print(&format!("{time}  {}\n", verdict_line(&verdict)))?;
         }
         for (event, finding) in changes_between(&shown, &findings) {
             let next = match event {
                 FindingChange::Over => String::new(),
-                _ => super::format_steps(&view, &finding.next, keys),
+                _ => format_steps(&view, &finding.next, keys),
             };
             let text =
                 format!("{time}  {event:<7}  {:<8}  {}\n{next}", finding.severity.as_str(), finding.line);
@@ -86,6 +87,7 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
         if views.changed().await.is_err() {
             return Err(eyre!("polling stopped after an internal error"));
         }
+        collector.view = Arc::clone(&views.borrow_and_update());
     }
 }
 

@@ -16,8 +16,9 @@ use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::timeout;
 
 use super::{FleetContext, FleetContexts, FleetReport, warn};
+use crate::cli::collector::Reach;
 use crate::cli::connect::output_format;
-use crate::cli::diagnose::{self, DiagnoseArgs, Diagnosis, Evidence};
+use crate::cli::diagnose::{self, DiagnoseArgs, DiagnosisReport};
 use crate::cli::exit::Exit;
 use crate::cli::output::{format_revision, or_dash, print, print_json, table};
 use crate::cli::runtime::run_async;
@@ -88,9 +89,8 @@ pub(super) fn status(contexts: FleetContexts) -> Result<Exit> {
         None,
         |s| Some(context_timeout(s)),
         &async |settings: &Settings, access| {
-            let status = status::fetch(settings, access).await?;
-            let summary =
-                ClusterSummary { verdict: status.verdict.clone(), ..ClusterSummary::new(&status.view, None) };
+            let status = status::fetch(settings, access, Reach::Cluster).await?;
+            let summary = ClusterSummary::new(&status.view, status.verdict.clone(), None);
             let cells = vec![
                 or_dash(summary.members.map(|n| format!("{}/{n}", summary.healthy_count))),
                 or_dash(summary.tolerated_failures),
@@ -115,7 +115,7 @@ pub(super) fn health(contexts: FleetContexts) -> Result<Exit> {
     };
     let limit = |s: &Settings| Some(context_timeout(s) + s.command_timeout.value);
     run_for_all(contexts, &format, None, limit, &async |settings: &Settings, access| {
-        let health = health::fetch(settings, access).await?;
+        let health = health::fetch(settings, access, Reach::Cluster).await?;
         let status = health.status();
         let healthy = health.members.iter().filter(|m| m.healthy).count();
         let cells = vec![
@@ -140,11 +140,11 @@ pub(super) fn diagnose(contexts: FleetContexts, args: &DiagnoseArgs) -> Result<E
     // The duration of a hash check depends on the size of the keys, so there is no timeout for it here.
     let limit = |s: &Settings| (!args.hashkv).then(|| context_timeout(s) + args.duration);
     run_for_all(contexts, &format, Some(&keys), limit, &async |settings: &Settings, access| {
-        diagnosis_report(diagnose::observe(settings, access, args, &keys, Evidence::Cluster).await?)
+        diagnosis_report(diagnose::observe(settings, access, args, &keys, Reach::Cluster, |_| Ok(())).await?)
     })
 }
 
-fn diagnosis_report(diagnosis: Diagnosis<'_>) -> Result<ContextReport> {
+fn diagnosis_report(diagnosis: DiagnosisReport<'_>) -> Result<ContextReport> {
     let worst = diagnosis.findings.first();
     let cells = vec![or_dash(worst.map(|f| f.severity.as_str())), diagnosis.findings.len().to_string()];
     let reason = worst.map_or_else(|| diagnosis.verdict.reason.clone(), |f| f.line.clone());
@@ -179,7 +179,7 @@ fn prometheus_results<'a>(
     let shown: BTreeSet<_> = views.filter_map(|view| fleet.position_of(view)).collect();
     let others = fleet.diagnoses().enumerate().filter(|(position, _)| !shown.contains(position));
     let report = |(_, FleetDiagnosis { cluster, view, findings, summary })| {
-        let report = diagnosis_report(Diagnosis::from_findings(keys, view, summary.verdict, findings));
+        let report = diagnosis_report(DiagnosisReport::from_findings(keys, view, summary.verdict, findings));
         result(Some(cluster.name.clone()), summary.selector, summary.answered, report)
     };
     let problem = fleet.problem.clone().map(|error| result(None, None, None, Err(error.into())));

@@ -18,7 +18,7 @@ use crate::cli::runtime::DIRECTORY_TIMEOUT;
 use crate::config::{Settings, journal_directory, snapshot_dir};
 use crate::dashboard::keymap;
 use crate::dashboard::state::ActionId;
-use crate::diagnose::{DiagnosisInput, findings};
+use crate::diagnose::{Diagnoser, Sources};
 use crate::etcd::Dialer;
 use crate::model::units::short_duration;
 use crate::model::{ClusterId, ClusterView};
@@ -36,7 +36,7 @@ use crate::ops::table::StepKind;
 use crate::ops::table::properties::Scope;
 use crate::ops::{ConfirmError, ConfirmedPlan, SnapshotLister, confirm, dispatch};
 use crate::os::activity::Activity;
-use crate::poll::history::ClusterHistory;
+
 use crate::poll::{ClusterPoller, PollHandle, PollOptions};
 use crate::snapshot;
 
@@ -289,7 +289,7 @@ async fn plan(
     let listing = timeout(DIRECTORY_TIMEOUT, lister.list_known(snapshot_directory.clone())).await;
     let evidence = PlanInput::collect(EvidenceSources {
         view,
-        findings: &findings(&DiagnosisInput::new(view, &ClusterHistory::default())),
+        findings: &Diagnoser::once(view, &Sources::default()).findings,
         cluster_name: &settings.cluster_name(view.cluster_id),
         endpoints: &settings.given_endpoints(),
         test_key: &format!("{}proof", settings.test_key_prefix.value),

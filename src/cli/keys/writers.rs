@@ -18,7 +18,7 @@ use crate::cli::output::key_groups::GroupRows;
 use crate::cli::output::{self, MAX_NAME, or_dash, print_result, table};
 use crate::cli::runtime::wait_for_end_without_suspend;
 use crate::config::{OutputFormat, Settings, parse_positive_duration};
-use crate::diagnose::DiagnosisInput;
+use crate::diagnose::Sources;
 use crate::keys::{KeyReader, KeysError, TempDirectories, WriteTally, WriteWatcher, read_kept_writes};
 use crate::model::keys::{KeyLevel, UnknownCause, WriteCounts, WriteReport, WriterName, share};
 use crate::model::text::shortened;
@@ -26,7 +26,6 @@ use crate::model::units::{percent, span, thousands};
 use crate::model::{Bytes, ClusterView, UntrustedText};
 use crate::os::activity::Activity;
 use crate::os::signals::Signals;
-use crate::poll::history::ClusterHistory;
 
 #[derive(Args, Debug)]
 pub struct WritersArgs {
@@ -183,13 +182,12 @@ fn print_reports(
         );
         json
     });
-    let history = ClusterHistory::default();
-    let mut input = DiagnosisInput::new(view, &history);
+    let mut sources = Sources::default();
     // The rules need the writes to all keys.
     if args.prefix.is_empty() {
-        (input.writes, input.kept_writes) = (Some(report), kept);
+        (sources.writes, sources.kept_writes) = (Some(report), kept);
     }
-    let findings = findings(&input);
+    let findings = findings(view, &sources);
     text += &format_findings(&findings);
     let seconds = report.span.as_secs_f64();
     let missed_revisions = report.missed;

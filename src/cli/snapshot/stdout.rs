@@ -17,14 +17,13 @@ use crate::cli::members::find_member;
 use crate::cli::output::{activity_line, write_refusal};
 use crate::cli::runtime::{Interruption, deadline_after, run_async, unless_interrupted, wait_for_end};
 use crate::config::Settings;
-use crate::diagnose::{DiagnosisInput, findings};
+use crate::diagnose::{Diagnoser, Sources};
 use crate::keys::KeyReader;
 use crate::ops::operations::snapshot::stream::write_to_output;
 use crate::ops::plan::planner::{PlanError, PlanInput, plan};
 use crate::ops::plan::{CheckResult, PlanRequest, VerifyLevel};
 use crate::os::signals::Signals;
 use crate::poll::PollOptions;
-use crate::poll::history::ClusterHistory;
 
 const NOT_SAVED: &str = "no snapshot was saved";
 
@@ -90,7 +89,7 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let request =
         PlanRequest::Snapshot { member, directory: ".".into(), name: None, verify: VerifyLevel::Fast };
     let view = add_host_evidence(&poll.handle(), view, &request).await;
-    let findings = findings(&DiagnosisInput::new(&view, &ClusterHistory::default()));
+    let findings = Diagnoser::once(&view, &Sources::default()).findings;
     let history = read_journal(&view).unwrap_or_default();
     let name = settings.cluster_name(view.cluster_id);
     let input =

@@ -24,7 +24,7 @@ use crate::dashboard::tasks::prometheus_fleet::PrometheusFleet;
 use crate::etcd::ConnectionOptions;
 use crate::model::ClusterView;
 use crate::model::ListedMember;
-use crate::model::fleet::{ClusterSummary, ContextRow};
+use crate::model::fleet::ContextRow;
 use crate::model::text::printable;
 
 /// While the dashboard of one context is open, the others are polled at most this often.
@@ -92,7 +92,7 @@ fn first_state(contexts: &FleetContexts, display: &DisplayOptions) -> State {
 /// Returns the row of a context that has not been polled yet.
 fn first_row(context: &FleetContext, now: Timestamp) -> ContextRow {
     let summary = match &context.settings {
-        Ok(_) => Ok(ClusterSummary::new(&ClusterView::empty(now), None)),
+        Ok(_) => Ok(crate::diagnose::summary(&ClusterView::empty(now), &[])),
         Err(error) => Err(printable(&error.to_string()).into_owned()),
     };
     ContextRow { context: printable(&context.name).into_owned(), summary }

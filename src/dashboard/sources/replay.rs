@@ -55,7 +55,7 @@ pub async fn show(
     let (start, notices) = (recording.start_time(), recording.notices());
     let notice = notices.first().cloned();
     let mut state = new_state(recording.meta(), start, notices, display.style, display.keymap);
-    state.shown.history.past = past;
+    state.shown.diagnoser.history.past = past;
     let thread = ReplayThread::start(recording.clone(), MAX_MEMORY, state.clone())?;
     state.replay = Some(Box::new(Replay {
         length: recording.length(),

@@ -12,7 +12,7 @@ use tui_input::Input;
 
 use super::bindings::Keymap;
 use super::demo::DemoGuide;
-use super::evidence::Evidence;
+use super::evidence::ShownFinding;
 use super::fleet::{Fleet, FleetAccess};
 use super::frame::FrameLayout;
 use super::keys::KeysState;
@@ -165,7 +165,7 @@ impl Lists {
 pub struct ChartsState {
     /// The user chose this span of the time axis with `z`.
     pub(super) zoom: Option<Duration>,
-    pub evidence: Option<Evidence>,
+    pub evidence: Option<ShownFinding>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -361,14 +361,14 @@ impl State {
     pub(super) fn growing_span(&self) -> Duration {
         // While the user looks back, the axis still ends now.
         let observation = if self.replay.is_some() { self.newest() } else { &self.shown };
-        let known = observation.history.chart_span();
+        let known = observation.history().chart_span();
         let wanted = if self.screen == Screen::Storage { known } else { known.min(FINE_SPAN) };
         let spans = self.chart_spans();
         spans.iter().find(|span| wanted <= **span).copied().unwrap_or(spans[spans.len() - 1])
     }
 
     pub(super) fn chart_spans(&self) -> &'static [Duration] {
-        if self.newest().history.past.is_some() {
+        if self.newest().history().past.is_some() {
             &CHART_SPANS
         } else {
             &CHART_SPANS[..CHART_SPANS.len() - 1]

@@ -8,7 +8,7 @@ use crate::diagnose::{Chart, Finding};
 
 /// The chart of this finding is on screen. Esc returns to the origin.
 #[derive(Clone, Debug)]
-pub struct Evidence {
+pub struct ShownFinding {
     pub finding: Finding,
     pub origin: EvidenceOrigin,
 }
@@ -22,7 +22,7 @@ pub struct EvidenceOrigin {
     pub findings: Vec<(Finding, Option<Timestamp>)>,
 }
 
-impl Evidence {
+impl ShownFinding {
     /// Returns whether this screen gets a chart for the finding. For some findings, the screen itself is the evidence.
     pub fn has_chart_on(&self, screen: Screen) -> bool {
         use Chart::{Commit, Fsync, Lag, MemberStates, RaftStates, RoundTrip, Sizes};

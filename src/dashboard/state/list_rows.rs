@@ -216,7 +216,7 @@ impl ListRow for MemberView {
             SortColumn::Quota => quota_share(self.db_size(), self.quota().bytes()),
             SortColumn::Lag => SortValue::number(self.lag),
             SortColumn::Fsync => {
-                let fsync = self.id.and_then(|id| state.shown.history.fsync(id, LATENCY_WINDOW));
+                let fsync = self.id.and_then(|id| state.shown.history().fsync(id, LATENCY_WINDOW));
                 SortValue::number(fsync.map(|fsync| fsync.p99.as_micros()))
             }
             _ => SortValue::Text(self.label()),

@@ -10,7 +10,7 @@ use super::keys::KeyData;
 use super::message::LeaseResult;
 use super::operations::OperationsState;
 use super::snapshot_directory::SnapshotDirectory;
-use crate::diagnose::{Finding, FindingKey, FlapFilter};
+use crate::diagnose::{Diagnoser, Finding, FindingKey};
 use crate::model::coach::CoachView;
 use crate::model::event::EventKind;
 use crate::model::hashes::HashCheck;
@@ -33,13 +33,13 @@ pub struct Observation {
     pub findings_since: BTreeMap<FindingKey, Timestamp>,
     /// A finding stays here for a minute, so that it gives no second event if it returns.
     pub recent_findings: BTreeMap<FindingKey, (Timestamp, Finding)>,
-    pub flap_filter: FlapFilter,
+    pub diagnoser: Diagnoser,
     /// The first member reaches its quota after this time. It is `None` without a reliable forecast.
     pub time_to_quota: Option<Duration>,
     /// The largest db size of this cluster since etcdtop was started. The scale of the bars depends on it.
     pub largest_db: Bytes,
     pub hashes: Option<HashCheck>,
-    pub history: ClusterHistory,
+
     pub timeline: VecDeque<Event>,
     /// Number of events at the start of the timeline that come from Prometheus.
     pub(super) past_event_count: usize,
@@ -67,15 +67,15 @@ pub struct Observation {
 impl Observation {
     pub(super) fn new(view: Arc<ClusterView>, interval: Duration) -> Self {
         Self {
-            verdict: assess_cluster(&view, None),
+            verdict: assess_cluster(&view),
             findings: Vec::new(),
             findings_since: BTreeMap::new(),
             recent_findings: BTreeMap::new(),
-            flap_filter: FlapFilter::default(),
+            diagnoser: Diagnoser::default(),
             time_to_quota: None,
             largest_db: Bytes(0),
             hashes: None,
-            history: ClusterHistory::default(),
+
             timeline: VecDeque::new(),
             past_event_count: 0,
             past_findings: None,
@@ -92,6 +92,10 @@ impl Observation {
             clock_ahead: SignedDuration::ZERO,
             view,
         }
+    }
+
+    pub const fn history(&self) -> &ClusterHistory {
+        &self.diagnoser.history
     }
 
     /// Updates [`Self::largest_db`] with a view that is not shown yet.

@@ -302,7 +302,7 @@ fn slowest_other(
     [from, to]: [Timestamp; 2],
 ) -> Option<Duration> {
     let others = observation.view.members.iter().filter_map(|m| m.id).filter(|id| *id != member);
-    let samples = others.filter_map(|id| observation.history.ring(id)).flat_map(|ring| {
+    let samples = others.filter_map(|id| observation.history().ring(id)).flat_map(|ring| {
         // Most samples are older than the operation.
         ring.fine().iter().rev().take_while(|s| s.at >= from).filter(|s| s.at <= to)
     });

@@ -74,7 +74,7 @@ mod tests {
     async fn failed_lookup_is_repeated_and_shown() {
         let (now, lookups, shown) = (Arc::new(Notify::new()), Cell::new(0), Cell::new(0));
         let show = |error: &Report| {
-            let verdict = assess_cluster(&failure_view("example.com", error), None);
+            let verdict = assess_cluster(&failure_view("example.com", error));
             assert!(verdict.reason.starts_with("example.com unreachable: --discovery-srv: "), "{verdict:?}");
             shown.set(shown.get() + 1);
             now.notify_one();

@@ -10,12 +10,12 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::config::{FleetContext, Settings};
-use crate::diagnose::{self, DiagnosisInput, FlapFilter, ReclaimablePeaks};
+use crate::diagnose::{self, Diagnoser, Sources};
 use crate::etcd::ConnectionOptions;
 use crate::model::fleet::{ClusterSummary, ContextRow};
 use crate::model::text::printable;
 use crate::model::{ClusterView, ListedMember, Revision};
-use crate::poll::history::ClusterHistory;
+
 use crate::poll::{ClusterPoller, PollOptions};
 
 /// The first polls start one after the other, because hundreds of TLS handshakes at once would make each member look slow. This
@@ -26,8 +26,6 @@ const MAX_START_TIME: Duration = Duration::from_secs(1);
 /// A context whose certificates or endpoints could not be used is tried again this often.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const METRICS_INTERVAL: Duration = Duration::from_secs(60);
-/// Two scrapes may fail before findings from `/metrics` disappear.
-const MAX_SCRAPE_AGE: Duration = Duration::from_secs(180);
 /// The rate of writes is computed over at least this time.
 const MIN_RATE_TIME: Duration = Duration::from_secs(5);
 
@@ -151,7 +149,7 @@ async fn follow(name: &str, settings: &Settings, updates: &RowUpdates, mut rate:
         options.interval = last.interval(own);
         let poll = ClusterPoller::start(options);
         let mut views = poll.views();
-        let mut tracker = ContextTracker::default();
+        let mut tracker = ContextTracker::new();
         loop {
             tokio::select! {
                 changed = views.changed() => {
@@ -183,24 +181,18 @@ async fn follow(name: &str, settings: &Settings, updates: &RowUpdates, mut rate:
     }
 }
 
-#[derive(Default)]
 struct ContextTracker {
-    flap_filter: FlapFilter,
-    reclaimable_peaks: ReclaimablePeaks,
+    diagnoser: Diagnoser,
     revisions: VecDeque<(Timestamp, Revision)>,
 }
 
 impl ContextTracker {
+    fn new() -> Self {
+        Self { diagnoser: Diagnoser::brief(), revisions: VecDeque::new() }
+    }
+
     fn summarize(&mut self, view: &ClusterView) -> ClusterSummary {
-        let history = ClusterHistory::default();
-        self.reclaimable_peaks.push(view);
-        let input = DiagnosisInput {
-            max_scrape_age: MAX_SCRAPE_AGE,
-            reclaimable_peaks: Some(&self.reclaimable_peaks),
-            ..DiagnosisInput::new(view, &history)
-        };
-        let found = diagnose::findings(&input);
-        let found = self.flap_filter.settle(found, view);
+        let found = self.diagnoser.follow(view, &Sources::default()).findings;
         ClusterSummary { rate: self.rate(view), ..diagnose::summary(view, &found) }
     }
 
@@ -232,7 +224,7 @@ mod tests {
 
     #[test]
     fn warning_from_metrics_stays_until_the_next_scrape() {
-        let mut tracker = ContextTracker::default();
+        let mut tracker = ContextTracker::new();
         let mut view = cluster_without_findings(3);
         for m in &mut view.members {
             m.metrics_at = Some(test_time());
@@ -251,11 +243,13 @@ mod tests {
     /// Kubernetes compacts every 5 min. Here 47% to 53% of the file are in use between two compactions.
     #[test]
     fn fragmentation_near_its_threshold_is_a_warning_until_its_cause_ends() {
-        let mut tracker = ContextTracker::default();
+        let mut tracker = ContextTracker::new();
         let mut verdict = |seconds: u64, size: u64, in_use: u64| {
             let mut view = cluster_without_findings(3);
             view.at = test_time() + Duration::from_secs(seconds);
-            for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
+            for m in &mut view.members {
+                m.status_at = Some(view.at);
+                let status = m.status.as_mut().unwrap();
                 (status.db_size, status.db_size_in_use) =
                     (Some(Bytes(size << 20)), Some(Bytes(in_use << 20)));
             }

@@ -131,7 +131,7 @@ pub(super) fn diagnose_again() -> NextStep {
     NextStep::new("get the new advice", Means::Etcdtop("diagnose".into()))
 }
 
-pub(super) fn diagnose_on(host: impl std::fmt::Display, text: &str) -> NextStep {
+pub fn diagnose_on(host: impl std::fmt::Display, text: &str) -> NextStep {
     NextStep::shell(text, "etcdtop diagnose").on(host)
 }
 

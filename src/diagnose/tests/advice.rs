@@ -1,6 +1,7 @@
 //! The next step of a finding follows from its cause.
 
-use crate::diagnose::{DiagnosisInput, Finding, findings};
+use crate::diagnose::Finding;
+use crate::diagnose::Sources;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::local_etcd::LocalEtcd;
 use crate::model::member::{CertificateAuthority, PeerCertificate};
@@ -9,6 +10,7 @@ use crate::model::next_step::Action;
 use crate::model::verdict::assess_cluster;
 use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, Endpoint, MemberState, Revision, Role, Severity};
 use crate::poll::history::ClusterHistory;
+use crate::testing::findings_after;
 use crate::testing::{cluster_without_findings, test_time};
 
 const MIB: u64 = 1 << 20;
@@ -32,7 +34,7 @@ fn raise_nospace(view: &mut ClusterView, index: usize) {
 }
 
 fn found(view: &ClusterView, rule: &str) -> Finding {
-    let all = findings(&DiagnosisInput::new(view, &ClusterHistory::default()));
+    let all = findings_after(view, &ClusterHistory::default(), Sources::default());
     let of_rule = all.iter().find(|f| f.key.rule.as_str() == rule);
     of_rule.unwrap_or_else(|| panic!("no {rule}: {all:#?}")).clone()
 }
@@ -46,9 +48,9 @@ fn nospace_with_a_small_quota_recommends_raising_it() {
         assert!(f.next.to_string().contains("--quota-backend-bytes of m2 to 2.00 GiB"), "{f:?}");
         assert_eq!(f.next.action(), None, "no compaction helps: {f:?}");
     }
-    let critical = findings(&DiagnosisInput::new(&view, &ClusterHistory::default()));
+    let critical = findings_after(&view, &ClusterHistory::default(), Sources::default());
     assert_eq!(critical.iter().filter(|f| f.severity == Severity::Critical).count(), 1, "{critical:#?}");
-    let differ = found(&view, "quotas_differ");
+    let differ = found(&view, "quota_setting");
     assert_eq!(differ.line, "quotas differ: m2 has 16 MiB, m3 has 2.00 GiB");
 }
 
@@ -77,7 +79,7 @@ fn nospace_names_the_member_with_free_pages() {
 #[test]
 fn learner_changes_the_advice_on_voters() {
     let mut view = cluster_without_findings(3);
-    for (index, rule) in [(2, "even_voters"), (1, "single_voter")] {
+    for (index, rule) in [(2, "voter_count"), (1, "voter_count")] {
         (view.members[index].learner, view.members[index].role) = (true, Role::Learner);
         assert!(found(&view, rule).next.to_string().starts_with("finish adding m"));
     }
@@ -92,7 +94,7 @@ fn nospace_of_a_member_that_is_down_is_not_over() {
     let f = found(&view, "alarm_nospace");
     assert_eq!(f.next.to_string(), "start and defragment m2 first, then disarm the alarm");
     assert_eq!(f.next.action(), None, "it would be raised again");
-    let verdict = assess_cluster(&view, None);
+    let verdict = assess_cluster(&view);
     assert!(!verdict.reason.contains("below"), "{verdict:?}");
 }
 
@@ -137,13 +139,13 @@ fn negative_quota_means_no_limit() {
             m.metrics_mut().has_unlimited_quota = true;
         }
     });
-    let f = found(&view, "quota_large");
+    let f = found(&view, "quota_setting");
     assert!(f.severity == Severity::Note && f.line.contains("no quota"), "{f:?}");
     let one = changed(|v| {
         v.members[2].status.as_mut().unwrap().db_quota = None;
         v.members[2].metrics_mut().has_unlimited_quota = true;
     });
-    assert_eq!(found(&one, "quotas_differ").line, "quotas differ: m1 has 2.00 GiB, m3 has no limit");
+    assert_eq!(found(&one, "quota_setting").line, "quotas differ: m1 has 2.00 GiB, m3 has no limit");
 }
 
 #[test]
@@ -165,12 +167,10 @@ fn fragmented_learner_is_promoted_first() {
 
 #[test]
 fn no_defragmentation_is_recommended_while_a_member_is_hung() {
-    for (rule, in_use) in [("fragmented", 300), ("sizes_differ", 1_100)] {
-        let mut view = changed(|v| sizes(v, 0, 1_200, in_use, 2_048));
-        for (state, action) in [(MemberState::Ok, Some(&Action::Defragment)), (MemberState::Hung, None)] {
-            view.members[1].state = state;
-            assert_eq!(found(&view, rule).next.action(), action, "{rule}, {state:?}");
-        }
+    let mut view = changed(|v| sizes(v, 0, 1_200, 300, 2_048));
+    for (state, action) in [(MemberState::Ok, Some(&Action::Defragment)), (MemberState::Hung, None)] {
+        view.members[1].state = state;
+        assert_eq!(found(&view, "fragmented").next.action(), action, "{state:?}");
     }
 }
 
@@ -192,7 +192,7 @@ fn reclaimable_space_of_an_earlier_poll_is_an_upper_limit() {
     let mut history = ClusterHistory::default();
     history.push(&changed(|v| sizes(v, 0, 1_000, 200, 2_048)));
     let view = changed(|v| sizes(v, 0, 1_000, 400, 2_048));
-    let all = findings(&DiagnosisInput::new(&view, &history));
+    let all = findings_after(&view, &history, Sources::default());
     assert!(all.iter().any(|f| f.line == "m1: up to 80% of the db size is reclaimable (800 MiB)"), "{all:?}");
 }
 
@@ -213,10 +213,10 @@ fn moving_a_slow_leader_is_recommended_only_with_a_faster_disk() {
             }
             history.push(&view);
         }
-        let all = findings(&DiagnosisInput::new(&view, &history));
+        let all = findings_after(&view, &history, Sources::default());
         let leader = all
             .iter()
-            .find(|f| f.key.rule.as_str() == "fsync_slow" && f.line.contains("the leader"))
+            .find(|f| f.key.subject.as_deref() == Some("fsync") && f.line.contains("the leader"))
             .unwrap();
         assert_eq!(matches!(leader.next.action(), Some(Action::MoveLeader(_))), moves_leader, "{leader:?}");
     }
@@ -227,8 +227,10 @@ fn learner_that_catches_up_has_no_lag_finding() {
     let view = changed(|v| {
         (v.members[2].learner, v.members[2].role, v.members[2].lag) = (true, Role::Learner, Some(50_000));
     });
-    let worst =
-        findings(&DiagnosisInput::new(&view, &ClusterHistory::default())).iter().map(|f| f.severity).max();
+    let worst = findings_after(&view, &ClusterHistory::default(), Sources::default())
+        .iter()
+        .map(|f| f.severity)
+        .max();
     assert_eq!(worst, Some(Severity::Note));
 }
 
@@ -248,9 +250,9 @@ fn mixed_versions_finding_names_upgrade_or_downgrade() {
         m.status.as_mut().unwrap().downgrade_target = Some("3.6.0".into());
     }
     assert_eq!(found(&view, "versions_differ").next.to_string(), "finish or cancel the downgrade");
-    let downgrades = findings(&DiagnosisInput::new(&view, &ClusterHistory::default()));
+    let downgrades = findings_after(&view, &ClusterHistory::default(), Sources::default());
     assert_eq!(
-        downgrades.iter().filter(|f| f.key.rule.as_str() == "downgrade").count(),
+        downgrades.iter().filter(|f| f.key.subject.as_deref() == Some("downgrade")).count(),
         1,
         "it is one for all members"
     );
@@ -266,14 +268,14 @@ fn only_a_release_that_corrupts_data_is_a_finding() {
     assert!(f.next.to_string().contains("newest 3.5 patch release, not to a later minor version"), "{f:?}");
 
     for version in ["3.4.23", "3.5.6", "3.6.4", "3.7.0"] {
-        let all = findings(&DiagnosisInput::new(&versions([version; 3]), &ClusterHistory::default()));
+        let all = findings_after(&versions([version; 3]), &ClusterHistory::default(), Sources::default());
         assert_eq!(all, [], "{version}");
     }
 }
 
 fn certificate(days: i64, authority: Option<CertificateAuthority>) -> PeerCertificate {
     let not_after = test_time().checked_add(jiff::SignedDuration::from_hours(24 * days)).unwrap();
-    PeerCertificate { subject: "CN=m1".into(), not_after, authority }
+    PeerCertificate { subject: "CN=m1".into(), not_before: None, not_after, authority }
 }
 
 #[test]
@@ -285,7 +287,7 @@ fn expiring_ca_is_one_finding_for_all_members() {
             m.certificate = Some(certificate(300, Some(authority.clone())));
         }
     });
-    let all = findings(&DiagnosisInput::new(&view, &ClusterHistory::default()));
+    let all = findings_after(&view, &ClusterHistory::default(), Sources::default());
     let [f] = all.as_slice() else { panic!("{all:#?}") };
     assert_eq!((f.key.rule.as_str(), f.severity), ("certificate_expires", Severity::Critical));
     assert_eq!(f.line, "the certificate authority CN=etcd-ca expires in 5 d");
@@ -347,7 +349,7 @@ fn quota_advice_for_a_static_pod_names_kubeadm_config() {
     {
         view.local_etcd =
             Some(LocalEtcd { installation: installation.clone(), ..LocalEtcd::default() }.into());
-        for rule in ["quota_nearly_full", "quotas_differ"] {
+        for rule in ["quota_nearly_full", "quota_setting"] {
             assert_eq!(
                 found(&view, rule).next.to_string().contains("kubeadm-config"),
                 installation.kind == InstallationKind::Kubeadm
@@ -362,6 +364,7 @@ fn memory_of_all_of_k3s_is_no_finding() {
         let cluster = super::history::history_of(0, 1, |_, view| {
             view.connection.installation = kind.parse().unwrap();
             view.members[0].metrics_mut().resident_memory = Some(Bytes(3 << 30));
+            view.members[0].metrics_mut().db_size = Some(Bytes(300 << 20));
         });
         assert_eq!(super::history::found(&cluster).len(), count, "{kind}");
     }

@@ -3,8 +3,9 @@
 use jiff::SignedDuration;
 
 use super::{changed, clean, diagnosed, quota, size};
-use crate::diagnose::explains::merge;
-use crate::diagnose::{DiagnosisInput, Finding, FlapFilter, MemberKey, RuleId, findings};
+use crate::diagnose::Sources;
+use crate::diagnose::merge::merge;
+use crate::diagnose::{Diagnoser, Finding, Layer, MemberKey, RuleId};
 use crate::model::MemberState::{Hung, NoLeader, Refused};
 use crate::model::Severity::{Critical, Note, Warning};
 use crate::model::keys::{KeyGroup, SizeEstimate};
@@ -16,6 +17,7 @@ use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterView, Endpoint, MemberId, MemberState, Revision, Severity,
 };
 use crate::poll::history::ClusterHistory;
+use crate::testing::findings_after;
 use crate::testing::{test_time, with_host, with_state};
 
 const HEALTHY: MemberState = MemberState::Ok;
@@ -26,38 +28,6 @@ fn finding(rule: RuleId, member: u64, severity: Severity) -> Finding {
 
 fn rules(findings: &[Finding]) -> Vec<RuleId> {
     findings.iter().filter(|f| f.severity > Note).map(|f| f.key.rule).collect()
-}
-
-#[test]
-fn cause_gets_the_severity_of_its_effect_and_keeps_both_parts() {
-    let parts = [finding(RuleId::CommitSlow, 1, Warning), finding(RuleId::MemberSlow, 1, Critical)];
-    let merged = merge(parts.to_vec());
-    assert_eq!((rules(&merged), merged[0].severity), (vec![RuleId::CommitSlow], Critical));
-    assert_eq!(merged[0].evidence, ["explains: member_slow"]);
-    assert_eq!(merged[0].parts(), parts);
-}
-
-#[test]
-fn slow_fsync_and_slow_commit_are_one_finding_if_they_share_a_member() {
-    for (of_fsync, of_commit, member, count) in [
-        (Warning, Warning, 2, 1),
-        (Warning, Warning, 3, 2),
-        (Note, Note, 2, 1),
-        (Note, Note, 3, 2),
-        (Note, Warning, 2, 2),
-    ] {
-        let mut commit = finding(RuleId::CommitSlow, 1, of_commit);
-        commit.members.push(MemberKey::Id(MemberId(2)));
-        let merged = merge(vec![finding(RuleId::FsyncSlow, member, of_fsync), commit]);
-        assert_eq!(merged.len(), count, "{merged:#?}");
-    }
-}
-
-#[test]
-fn note_or_cause_on_another_member_hides_no_warning() {
-    for cause in [finding(RuleId::CommitSlow, 1, Note), finding(RuleId::CommitSlow, 2, Warning)] {
-        assert_eq!(merge(vec![cause, finding(RuleId::MemberSlow, 1, Warning)]).len(), 2);
-    }
 }
 
 /// A hung member has never responded.
@@ -119,25 +89,28 @@ fn each_failure_of_a_probe_has_its_own_cause() {
 }
 
 #[test]
-fn known_cause_is_first_and_leaves_no_unknown_one() {
-    let symptom = |rule| Finding { clues: vec!["not known".into()], ..finding(rule, 1, Critical) };
-    for cause in [Cause::PortInUse, Cause::DbLocked, Cause::PeerNameUnknown, Cause::PeerDistrust] {
-        let mut outage = symptom(RuleId::NoLeader);
-        outage.members.push(MemberKey::Id(MemberId(2)));
-        let logged = Finding { cause: Some(cause), ..finding(RuleId::LogWarning, 1, Warning) };
-        let merged = merge(vec![outage, symptom(RuleId::MemberNotServing), logged]);
-        assert_eq!(rules(&merged), [RuleId::LogWarning, RuleId::NoLeader]);
-        assert!(merged.iter().all(|f| f.clues.is_empty()));
-    }
+fn logged_cause_replaces_the_outage_of_its_member_and_stands_before_that_of_others() {
+    let mut outage = finding(RuleId::NoLeader, 1, Critical);
+    outage.members.push(MemberKey::Id(MemberId(2)));
+    let logged = Finding {
+        cause: Some(Cause::PeerDistrust),
+        layer: Some(Layer::Process),
+        ..finding(RuleId::LogWarning, 1, Warning)
+    };
+    let merged = merge(&clean(), vec![outage, finding(RuleId::MemberNotServing, 1, Critical), logged]);
+    assert_eq!(rules(&merged), [RuleId::LogWarning, RuleId::NoLeader]);
+    assert_eq!((merged[0].severity, merged[0].parts().len()), (Critical, 2));
 }
 
 #[test]
 fn outage_is_shown_until_its_cause_has_lasted() {
+    let mut diagnoser = Diagnoser::default();
+    diagnoser.follow(&clean(), &Sources::default());
     let mut view = probed([NoLeader; 3], [Unreachable; 3], None);
-    let mut filter = FlapFilter::default();
-    assert_eq!(rules(&filter.settle(diagnosed(&view), &view)), [RuleId::NoLeader]);
-    view.at += SignedDuration::from_secs(10);
-    assert_eq!(rules(&filter.settle(diagnosed(&view), &view)), [RuleId::PeerPortClosed]);
+    for expected in [RuleId::NoLeader, RuleId::PeerPortClosed] {
+        view.at += SignedDuration::from_secs(10);
+        assert_eq!(rules(&diagnoser.follow(&view, &Sources::default()).findings), [expected]);
+    }
 }
 
 #[test]
@@ -146,7 +119,7 @@ fn guessed_peer_url_needs_a_certificate_that_fits() {
     for probe in &mut view.peer_probes {
         (probe.is_guessed, probe.certificate) = (true, Some(CertificateState::LacksAddress));
     }
-    assert_eq!(diagnosed(&view)[0].clues, ["not known to etcdtop", "not read: the log of m1, m2, m3"]);
+    assert_eq!(diagnosed(&view)[0].clues, ["cause unknown"]);
     view.peer_probes[0].certificate = Some(CertificateState::Fits);
     let found = diagnosed(&view);
     assert_eq!(rules(&found), [RuleId::PeerCertificateWrong]);
@@ -176,7 +149,7 @@ fn retention_is_compared_with_the_quota() {
     for (percent, mode, retention, expected) in [
         (100, "periodic", "24", Some((RuleId::AlarmNospace, "retention=45m "))),
         (85, "periodic", "24h", Some((RuleId::QuotaNearlyFull, "retention=52m "))),
-        (60, "revision", "1000000", Some((RuleId::RetentionTooLong, "retention=10000 "))),
+        (85, "revision", "1000000", Some((RuleId::QuotaNearlyFull, "retention=10000 "))),
         (5, "revision", "1h", Some((RuleId::RevisionsPileUp, "counts revisions"))),
         (60, "revision", "250000", None),
         (60, "periodic", "24h", None),
@@ -197,11 +170,7 @@ fn contents_of_a_full_db_are_inferred_from_the_metrics() {
     assert_eq!(live[0].next.action(), Some(&Action::ShowSizes), "{live:#?}");
     assert_eq!(rules(&live), [RuleId::AlarmNospace]);
 
-    let mut view = filled(100, 10);
-    assert!(diagnosed(&view).iter().all(|f| !f.next.to_string().contains("API server")));
-    let metrics = view.members[0].metrics_mut();
-    (metrics.compactions, metrics.compacted_at) = (Some(9), Some(test_time()));
-    assert!(diagnosed(&view)[0].line.contains("compactions leave 200,000 revisions"));
+    assert!(diagnosed(&filled(100, 10)).iter().all(|f| !f.next.to_string().contains("API server")));
 }
 
 #[test]
@@ -210,8 +179,8 @@ fn estimate_names_a_prefix_only_if_it_fits_the_db() {
     for (mib, expected) in [(90, "about 90% is /a/"), (1, "on every member"), (900, "199,000 live keys")] {
         let groups = vec![(KeyGroup::prefix("/a/"), Bytes(mib << 20))];
         let estimate = SizeEstimate { groups, others: Bytes(10 << 20) };
-        let input = DiagnosisInput { size_estimate: Some(&estimate), ..DiagnosisInput::new(&view, &history) };
-        let found = findings(&input);
+        let found =
+            findings_after(&view, &history, Sources { size_estimate: Some(&estimate), ..Sources::default() });
         assert!(found[0].line.contains(expected), "{found:#?}");
     }
 }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::diagnose::{DiagnosisInput, Finding, LatestSnapshot, findings};
+use crate::diagnose::Sources;
+use crate::diagnose::{Finding, LatestSnapshot};
 use crate::model::hashes::{HashCheck, MemberHash};
-use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
-use crate::model::{
-    Alarm, AlarmKind, Bytes, ClusterView, MemberState, MetricsSample, RaftIndex, Revision, Severity,
-};
+use crate::model::metrics::Histogram;
+use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, MemberState, RaftIndex, Revision, Severity};
 use crate::poll::history::ClusterHistory;
+use crate::testing::findings_after;
 use crate::testing::{healthy, test_time, with_state};
 
 pub(super) fn at(seconds: i64) -> Timestamp {
@@ -42,35 +42,27 @@ pub(super) fn history_of(
 }
 
 pub(super) fn found((view, history): &(ClusterView, ClusterHistory)) -> Vec<Finding> {
-    findings(&DiagnosisInput::new(view, history))
+    findings_after(view, history, Sources::default())
 }
 
+/// `rule` can also be the name of a signal.
 pub(super) fn severities(found: &[Finding], rule: &str) -> Vec<Severity> {
-    found.iter().filter(|f| f.key.rule.as_str() == rule).map(|f| f.severity).collect()
+    let has_name = |f: &&Finding| {
+        f.key.rule.as_str() == rule
+            || f.key.subject.as_deref().and_then(|s| s.split(' ').next()) == Some(rule)
+    };
+    found.iter().filter(has_name).map(|f| f.severity).collect()
 }
 
 /// A histogram with `count` equal observations.
-fn always(took: Duration, count: u64) -> Histogram {
+pub(super) fn always(took: Duration, count: u64) -> Histogram {
     let bounds = [0.005, 0.02, 0.1, 0.3, 0.6, 1.2, f64::INFINITY];
     let buckets = bounds.map(|le| (le, if took.as_secs_f64() <= le { count } else { 0 })).to_vec();
     Histogram { buckets }
 }
 
-const fn ms(n: u64) -> Duration {
+pub(super) const fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
-}
-
-/// Adds a number of equal observations per second on the second member.
-fn with_latency(
-    took: Duration,
-    per_second: f64,
-    set: impl Fn(&mut MetricsSample, Histogram),
-) -> (ClusterView, ClusterHistory) {
-    history_of(300, 5, |s, view| {
-        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
-        let count = (s as f64 * per_second) as u64;
-        set(view.members[1].metrics_mut(), always(took, count));
-    })
 }
 
 #[test]
@@ -88,168 +80,31 @@ fn healthy_history_has_no_finding() {
     assert_eq!(found(&calm), []);
 }
 
-type SetHistogram = fn(&mut MetricsSample, Histogram);
-
-#[test]
-fn latency_thresholds_match_docs_and_mixin() {
-    let fsync = |s: &mut MetricsSample, h| s.wal_fsync = Some(h);
-    let commit = |s: &mut MetricsSample, h| s.backend_commit = Some(h);
-    let rtt = |s: &mut MetricsSample, h| s.peer_rtt = vec![(healthy(1).members[0].id.unwrap(), h)];
-    for (rule, set, took, expected) in [
-        ("fsync_slow", fsync as SetHistogram, ms(4), None),
-        ("fsync_slow", fsync, ms(18), Some(Severity::Note)),
-        ("fsync_slow", fsync, ms(590), Some(Severity::Warning)),
-        ("fsync_slow", fsync, ms(1_190), Some(Severity::Critical)),
-        ("commit_slow", commit, ms(18), None),
-        ("commit_slow", commit, ms(90), Some(Severity::Note)),
-        ("commit_slow", commit, ms(290), Some(Severity::Warning)),
-        ("rtt_slow", rtt, ms(4), None),
-        ("rtt_slow", rtt, ms(18), Some(Severity::Note)),
-        ("rtt_slow", rtt, ms(290), Some(Severity::Warning)),
-    ] {
-        let found = found(&with_latency(took, 10.0, set));
-        assert_eq!(severities(&found, rule).first().copied(), expected, "{rule} {took:?}: {found:#?}");
-        if let Some(f) = found.first() {
-            // A note is one finding for all members.
-            let member = healthy(3).members[1].id.filter(|_| f.severity > Severity::Note);
-            assert!(f.key.member == member && f.line.contains("m2"), "{f:?}");
-            assert!(f.evidence[0].contains("p99"), "{f:?}");
-        }
-    }
-}
-
-/// One slow fsync among ten in the first seconds is not a trend.
-#[test]
-fn short_history_gives_only_a_note() {
-    let moment = history_of(10, 5, |s, view| {
-        let slow = if s == 0 { 0 } else { 3 };
-        view.members[1].metrics_mut().wal_fsync = Some(always(ms(1_190), slow));
-    });
-    assert_eq!(severities(&found(&moment), "fsync_slow"), [Severity::Note]);
-}
-
-/// On a quiet cluster the p99 is the slowest fsync.
-#[test]
-fn single_slow_fsync_of_an_idle_disk_is_a_note() {
-    for (stalls, expected) in [(1, Severity::Note), (2, Severity::Note), (3, Severity::Warning)] {
-        let quiet = history_of(300, 5, |s, view| {
-            let mut fsyncs = always(ms(4), s.unsigned_abs() / 10);
-            fsyncs.add(&always(ms(1_190), (s.unsigned_abs() / 90).min(stalls)));
-            view.members[1].metrics_mut().wal_fsync = Some(fsyncs);
-        });
-        assert_eq!(severities(&found(&quiet), "fsync_slow"), [expected], "{stalls} stalls");
-    }
-}
-
-fn calls(handled: u64, failed: u64, handling: Option<Histogram>) -> Vec<(GrpcMethod, MethodStats)> {
-    vec![(GrpcMethod("KV/Put".into()), MethodStats { handled, failed, handling, stream: false })]
-}
-
-#[test]
-fn failed_requests_are_reported_by_share_above_a_minimum_count() {
-    for (failed_of_hundred, total, expected) in [
-        (1, 30_000, None),
-        (2, 30_000, Some(Severity::Warning)),
-        (6, 30_000, Some(Severity::Critical)),
-        (6, 100, Some(Severity::Note)),
-    ] {
-        let history = history_of(300, 5, |s, view| {
-            let handled = total * s.unsigned_abs() / 300;
-            view.members[1].metrics_mut().methods = calls(handled, handled * failed_of_hundred / 100, None);
-        });
-        let found = found(&history);
-        let input = format!("{failed_of_hundred}% of {total}: {found:#?}");
-        assert_eq!(severities(&found, "requests_failed").first().copied(), expected, "{input}");
-    }
-}
-
-#[test]
-fn failed_streams_and_old_failures_are_only_a_note() {
-    for (stream, failing_for) in [(true, 300), (false, 200)] {
-        let history = history_of(300, 5, |s, view| {
-            let mut methods = calls(s.unsigned_abs() * 10, s.min(failing_for).unsigned_abs() * 10, None);
-            methods[0].1.stream = stream;
-            view.members[1].metrics_mut().methods = methods;
-        });
-        let found = found(&history);
-        assert_eq!(severities(&found, "requests_failed"), [Severity::Note], "stream: {stream}");
-        assert_eq!(found[0].line.contains("none in the last 30 s"), !stream, "{found:#?}");
-    }
-}
-
-#[test]
-fn slow_requests_are_a_warning_above_a_minimum_count() {
-    for (count, expected) in [(300, vec![Severity::Warning]), (3, vec![])] {
-        let history = history_of(300, 5, |s, view| {
-            let n = count * s.unsigned_abs() / 300;
-            view.members[1].metrics_mut().methods = calls(n, 0, Some(always(ms(1_190), n)));
-        });
-        assert_eq!(severities(&found(&history), "requests_slow"), expected);
-    }
-}
-
 #[test]
 fn failed_proposals_are_reported_above_a_rate_and_until_they_stop() {
     for (rate, failing_for, now, expected) in [
         (5, 900, 900, vec![]),
         (6, 900, 900, vec![Severity::Warning]),
         (100, 120, 120, vec![Severity::Warning]),
-        (100, 120, 180, vec![]),
+        (100, 120, 170, vec![Severity::Note]),
+        (100, 120, 240, vec![]),
     ] {
         let history = history_of(now, 5, |s, view| {
             view.members[0].metrics_mut().proposals_failed = Some(rate * s.min(failing_for).unsigned_abs());
         });
-        assert_eq!(severities(&found(&history), "proposals_failed"), expected, "{rate}/s, at {now} s");
+        assert_eq!(severities(&found(&history), "failed_proposals"), expected, "{rate}/s, at {now} s");
     }
 }
 
 #[test]
-fn four_leader_changes_in_15_minutes_are_a_finding() {
-    for (changes, expected) in [(3, vec![]), (4, vec![Severity::Warning])] {
+fn four_leader_changes_are_a_warning() {
+    for (changes, expected) in [(1, vec![]), (3, vec![Severity::Note]), (4, vec![Severity::Warning])] {
         let counted = history_of(600, 5, |s, view| {
             let m = view.members[2].metrics_mut();
             m.leader_changes = Some(7 + u64::try_from(s / 100).unwrap().min(changes));
         });
         assert_eq!(severities(&found(&counted), "leader_changes"), expected, "counted {changes}");
-        let seen = history_of(600, 5, |s, view| {
-            let turn = usize::try_from(u64::try_from(s / 100).unwrap().min(changes)).unwrap();
-            view.leader = view.members[turn % 3].id;
-        });
-        assert_eq!(severities(&found(&seen), "leader_changes"), expected, "seen {changes}");
     }
-}
-
-#[test]
-fn growing_lag_is_reported_early() {
-    for (per_second, expected) in [(0, vec![]), (12, vec![Severity::Warning])] {
-        let history =
-            history_of(60, 1, |s, view| view.members[1].lag = Some(150 + per_second * s.unsigned_abs()));
-        let found = found(&history);
-        assert_eq!(severities(&found, "lag"), expected, "{found:#?}");
-    }
-}
-
-#[test]
-fn failed_sends_to_a_peer_are_reported_until_they_stop() {
-    let failing = |until: i64| {
-        history_of(300, 5, move |s, view| {
-            let (to, failures) = (view.members[1].id.unwrap(), s.min(until).unsigned_abs() / 2);
-            view.members[0].metrics_mut().send_failures = vec![(to, failures)];
-        })
-    };
-    let still = found(&failing(300));
-    assert_eq!(severities(&still, "peer_cut"), [Severity::Warning], "{still:#?}");
-    assert!(still[0].line.contains("m1") && still[0].line.contains("m2"), "{still:#?}");
-    // The member recovered a minute ago. The mixin's window still contains the failures, but they are over.
-    assert_eq!(found(&failing(240)), []);
-    // The member restarted half a minute ago. Messages that failed until then are over.
-    let (mut view, history) = failing(300);
-    view.members[1].since = at(270);
-    assert_eq!(severities(&findings(&DiagnosisInput::new(&view, &history)), "peer_cut"), []);
-    // A member that is down has its own finding.
-    let (view, history) = failing(300);
-    let down = (with_state(view, 1, MemberState::Refused, "why"), history);
-    assert_eq!(severities(&found(&down), "peer_cut"), []);
 }
 
 #[test]
@@ -337,7 +192,7 @@ fn many_revisions_without_compaction_are_a_warning() {
     // Without `/metrics`, compactions are unknown.
     let (mut view, history) = piling(9);
     view.at = at(3 * 3600);
-    assert_eq!(severities(&findings(&DiagnosisInput::new(&view, &history)), "revisions_pile_up"), []);
+    assert_eq!(severities(&findings_after(&view, &history, Sources::default()), "revisions_pile_up"), []);
 }
 
 /// With `--auto-compaction-retention=1h`, etcd compacts every hour.
@@ -360,21 +215,13 @@ fn hourly_compaction_gives_no_revision_finding() {
 }
 
 #[test]
-fn slow_applies_are_a_note() {
-    let history = history_of(300, 5, |s, view| {
-        view.members[0].metrics_mut().slow_applies = Some(s.unsigned_abs() / 10);
-    });
-    assert_eq!(severities(&found(&history), "slow_applies"), [Severity::Note]);
-}
-
-#[test]
 fn current_snapshot_without_a_recent_drill_is_a_finding() {
     let (view, history) = history_of(0, 1, |_, _| {});
     let days = |n: u64| Duration::from_secs(n * 86_400);
     for (age, drill_age, count) in [(0, None, 1), (0, Some(31), 1), (0, Some(29), 0), (2, None, 0)] {
         let backup = LatestSnapshot::Taken { age: days(age), verified: true, drill_age: drill_age.map(days) };
-        let found = findings(&DiagnosisInput { backup, ..DiagnosisInput::new(&view, &history) });
-        assert_eq!(severities(&found, "never_restored").len(), count, "{backup:?}");
+        let found = findings_after(&view, &history, Sources { backup, ..Sources::default() });
+        assert_eq!(severities(&found, "drill").len(), count, "{backup:?}");
     }
 }
 
@@ -385,11 +232,11 @@ fn old_unverified_and_missing_snapshots_are_findings() {
     for (backup, words) in [
         (LatestSnapshot::Unknown, None),
         (LatestSnapshot::None, Some("no known snapshot")),
-        (LatestSnapshot::Taken { age: hours(23), verified: true, drill_age: None }, None),
+        (LatestSnapshot::Taken { age: hours(23), verified: true, drill_age: Some(hours(1)) }, None),
         (LatestSnapshot::Taken { age: hours(25), verified: true, drill_age: None }, Some("1 d 1 h old")),
         (LatestSnapshot::Taken { age: hours(1), verified: false, drill_age: None }, Some("is not verified")),
     ] {
-        let found = findings(&DiagnosisInput { backup, ..DiagnosisInput::new(&view, &history) });
+        let found = findings_after(&view, &history, Sources { backup, ..Sources::default() });
         assert_eq!(severities(&found, "no_backup").len(), usize::from(words.is_some()), "{backup:?}");
         if let (Some(words), Some(f)) = (words, found.first()) {
             assert!(f.severity == Severity::Note && f.line.contains(words), "{f:?}");
@@ -410,11 +257,11 @@ fn different_data_is_critical_and_names_the_member() {
     let check = |view: &ClusterView, hashes: [u32; 3]| {
         let answers = hashes.into_iter().enumerate().map(|(i, hash)| answer(i, hash)).collect();
         let hashes = HashCheck { revision: Revision(9), at: test_time(), answers };
-        findings(&DiagnosisInput { hashes: Some(&hashes), ..DiagnosisInput::new(view, &history) })
+        findings_after(view, &history, Sources { hashes: Some(&hashes), ..Sources::default() })
     };
     assert_eq!(check(&view, [7, 7, 7]), []);
     let found = check(&view, [7, 8, 7]);
-    assert_eq!(severities(&found, "hash_differs"), [Severity::Critical]);
+    assert_eq!(severities(&found, "data_differs"), [Severity::Critical]);
     assert_eq!((found[0].key.member, found[0].evidence.len()), (view.members[1].id, 4), "{found:#?}");
     assert!(found[0].line.starts_with("m2 has different data"), "{found:#?}");
     let mut corrupt = view.clone();
@@ -429,7 +276,7 @@ fn different_data_is_critical_and_names_the_member() {
     for (replaced, expected) in [(1, vec![]), (2, vec![Severity::Critical])] {
         let mut later = view.clone();
         later.members[replaced].id = Some(crate::model::MemberId(77));
-        assert_eq!(severities(&check(&later, [7, 8, 7]), "hash_differs"), expected, "replaced: {replaced}");
+        assert_eq!(severities(&check(&later, [7, 8, 7]), "data_differs"), expected, "replaced: {replaced}");
     }
 }
 
@@ -453,9 +300,9 @@ fn repeated_slow_responses_are_a_finding_and_a_single_one_is_not() {
         })
     };
     let slow = found(&late(6));
-    assert_eq!(severities(&slow, "member_slow"), [Severity::Warning], "{slow:#?}");
-    assert!(slow[0].line.starts_with("m1, the leader, is slow"), "{slow:#?}");
-    assert_eq!(severities(&found(&late(50)), "member_slow"), []);
+    assert_eq!(severities(&slow, "response_time"), [Severity::Warning], "{slow:#?}");
+    assert!(slow[0].line.starts_with("m1: it is slow"), "{slow:#?}");
+    assert_eq!(severities(&found(&late(50)), "response_time"), []);
 }
 
 /// etcd smooths this value, so an outage stays in it for minutes. But slow round trips also cause elections, and then they must
@@ -478,7 +325,7 @@ fn slow_round_trips_are_ignored_after_downtime_but_not_after_an_election() {
                 view.members[0].since = at(110);
             }
         });
-        assert_eq!(severities(&found(&cluster), "rtt_slow"), expected, "{state:?}");
+        assert_eq!(severities(&found(&cluster), "round_trip"), expected, "{state:?}");
     }
 }
 
@@ -489,7 +336,7 @@ fn another_failed_member_does_not_change_existing_findings() {
         let refused =
             |view, i| with_state(view, i, MemberState::Refused, &format!("nothing listens on 10.0.0.{i}"));
         let view = (0..count).fold(view.clone(), refused);
-        let found = findings(&DiagnosisInput::new(&view, &history));
+        let found = findings_after(&view, &history, Sources::default());
         let of = found.into_iter().filter(|f| f.key.rule.as_str() == "member_not_serving");
         of.map(|f| (f.key.member, f.line)).collect::<Vec<_>>()
     };

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use super::{changed, clean, diagnosed, leaderless};
-use crate::diagnose::{Finding, RuleId, verdict};
+use crate::diagnose::Sources;
+use crate::diagnose::verdict::verdict;
+use crate::diagnose::{Finding, RuleId};
 use crate::model::cluster_change::{ClusterChange, ClusterRecord};
 use crate::model::installation::supervisor::{SupervisorReport, UnitState};
 use crate::model::local_etcd::{
@@ -17,6 +19,7 @@ use crate::model::next_step::Reader;
 use crate::model::repair::{OwnData, OwnMember, PeerState, RepairEvidence};
 use crate::model::upgrade::MemberRecord;
 use crate::model::{Bytes, ClusterId, ClusterView, Conflict, MemberState, Revision, Severity, VerdictKind};
+use crate::testing::findings_after;
 use crate::testing::{test_time, with_state};
 
 fn first(view: &ClusterView, rule: RuleId) -> Finding {
@@ -114,9 +117,7 @@ fn member_with_different_data_is_saved_first_if_it_is_ahead() {
             v.conflicts.push(Conflict::RevisionsDiffer { member: v.members[2].id });
             v.members[2].status.as_mut().unwrap().revision.0 += difference;
         });
-        assert!(
-            first(&view, RuleId::RevisionsDiffer).next.command(&view.connection).unwrap().ends_with(command)
-        );
+        assert!(first(&view, RuleId::DataDiffers).next.command(&view.connection).unwrap().ends_with(command));
     }
 }
 
@@ -211,7 +212,7 @@ fn expired_certificate_of_the_api_server_is_critical_on_a_healthy_cluster() {
         missing_host: None,
     };
     let view = with_local(clean(), LocalEtcd { certificates: vec![file], ..LocalEtcd::default() });
-    let found = first(&view, RuleId::CertificateFileExpires);
+    let found = first(&view, RuleId::CertificateExpires);
     assert_eq!(found.severity, Severity::Critical);
     assert_eq!(found.next.to_string(), "renew it (kubeadm certs renew apiserver-etcd-client)");
 }
@@ -221,7 +222,7 @@ fn changed_cluster_is_only_a_note_for_typed_endpoints() {
     let record =
         |revision| ClusterRecord { at: test_time(), cluster_id: ClusterId(1), members: Vec::new(), revision };
     for (is_alarm, severity, kind) in
-        [(true, Severity::Critical, VerdictKind::Degraded), (false, Severity::Note, VerdictKind::Healthy)]
+        [(true, Severity::Critical, VerdictKind::Critical), (false, Severity::Note, VerdictKind::Healthy)]
     {
         let change = ClusterChange { before: record(Revision(334)), after: record(Revision(28)), is_alarm };
         let view = ClusterView { change: Some(Arc::new(change)), ..clean() };
@@ -302,15 +303,15 @@ fn waiting_member_names_the_missing_voters() {
         (vec![("m1", PeerState::Unreachable, false)], "m3 waits for a quorum: m1 does not respond"),
     ] {
         let text = waiting(&peers);
-        assert!(text.contains(expected) && !text.contains("not known"), "{text}");
+        assert!(text.contains(expected) && !text.contains("cause unknown"), "{text}");
     }
-    assert!(waiting(&[("", PeerState::Stopped, true)]).contains("not known"), "a learner has no vote");
+    assert!(waiting(&[("", PeerState::Stopped, true)]).contains("cause unknown"), "a learner has no vote");
 }
 
 #[test]
 fn responding_members_can_have_a_problem() {
     let other_revision = changed(|v| v.conflicts.push(Conflict::RevisionsDiffer { member: v.members[2].id }));
-    assert!(first(&other_revision, RuleId::RevisionsDiffer).line.starts_with("m3 has different data"));
+    assert!(first(&other_revision, RuleId::DataDiffers).line.starts_with("m3 has different data"));
     first(&changed(|v| v.members[0].handshake_error = Some("why".into())), RuleId::HandshakeFails);
     let watchers = |slow| {
         changed(|v| {
@@ -318,7 +319,7 @@ fn responding_members_can_have_a_problem() {
             (metrics.watchers, metrics.slow_watchers) = (Some(100_000), Some(slow));
         })
     };
-    first(&watchers(54_000), RuleId::SlowWatchers);
+    first(&watchers(54_000), RuleId::UnusualSignal);
     assert_eq!(diagnosed(&watchers(500)), []);
 }
 
@@ -329,7 +330,7 @@ fn slow_round_trips_are_found_without_a_new_sample() {
         let to = v.members[1].id.unwrap();
         v.members[0].metrics_mut().peer_rtt = vec![(to, crate::model::metrics::Histogram { buckets })];
     });
-    assert_eq!(first(&view, RuleId::RttSlow).severity, Severity::Warning);
+    assert_eq!(first(&view, RuleId::UnusualSignal).severity, Severity::Warning);
 }
 
 #[test]
@@ -343,7 +344,7 @@ fn fast_growth_is_found_within_half_a_minute() {
             super::quota(&mut view, 0, 128 << 20);
             history.push(&view);
         }
-        let found = crate::diagnose::findings(&crate::diagnose::DiagnosisInput::new(&view, &history));
+        let found = findings_after(&view, &history, Sources::default());
         found.iter().any(|f| f.key.rule == RuleId::QuotaSoon)
     };
     assert!(is_found(|second| 900_000 * second));

@@ -7,7 +7,9 @@ use itertools::iproduct;
 use strum::IntoEnumIterator;
 
 use super::{clean, diagnosed, leaderless};
-use crate::diagnose::{DiagnosisInput, Finding, FindingCollector, RULE_GROUPS, RuleId};
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::rule::Rule;
+use crate::diagnose::{Finding, RULE_GROUPS, RuleId};
 use crate::model::installation::word_check::{assert_fit, foreign_words};
 use crate::model::installation::{InstallationKind, Procedure};
 use crate::model::local_etcd::LocalEtcd;
@@ -21,18 +23,16 @@ use crate::testing::with_state;
 pub(super) const ALL_KINDS_VARIABLE: &str = "TEST_ALL_INSTALLATIONS";
 
 /// Runs a rule that has found something again for each kind, and checks its next steps.
-pub(in crate::diagnose) fn repeat_for_each_kind(input: &DiagnosisInput<'_>, found: &FindingCollector) {
+pub(super) fn repeat_for_each_kind(rule: &'static Rule, input: &Evidence<'_>, found: &[Finding]) {
     thread_local!(static CHECKED: RefCell<HashSet<(RuleId, String)>> = RefCell::default());
     let is_new = |f: &Finding| CHECKED.with_borrow_mut(|checked| checked.insert((f.key.rule, print(f))));
-    let is_on = !found.list.is_empty() && std::env::var_os(ALL_KINDS_VARIABLE).is_some();
-    if !is_on || input.view.connection.pods.is_some() || !found.list.iter().any(is_new) {
+    let is_on = !found.is_empty() && std::env::var_os(ALL_KINDS_VARIABLE).is_some();
+    if !is_on || input.view.connection.pods.is_some() || !found.iter().any(is_new) {
         return;
     }
     assert_fit(InstallationKind::iter().flat_map(|kind| {
         let view = with_kind(input.view.clone(), kind);
-        let mut again = FindingCollector { rule: found.rule, list: Vec::new() };
-        (found.rule.find)(&DiagnosisInput { view: &view, ..*input }, &mut again);
-        again.list.into_iter().map(move |f| (kind, print(&f)))
+        rule.run(&Evidence { view: &view, ..*input }).into_iter().map(move |f| (kind, print(&f)))
     }));
 }
 

@@ -34,7 +34,7 @@ fn findings_start_at_the_thresholds_of_the_mixin() {
     let request: SetValue = |m, ms, s| set_calls(m, s * 10, 0, Some(histogram(ms, s)));
     let failed: SetValue = |m, per_mille, s| set_calls(m, s * 1_000, s * per_mille, None);
     let proposals: SetValue = |m, per_second, s| m.metrics_mut().proposals_failed = Some(s * per_second);
-    let elections: SetValue = |m, count, s| m.metrics_mut().leader_changes = Some(1 + (s / 100).min(count));
+    let elections: SetValue = |m, count, s| m.metrics_mut().leader_changes = Some(1 + (s / 200).min(count));
     let db_size: SetValue = |m, mib, _| set_sizes(m, mib, mib);
     let free: SetValue = |m, mib, _| set_sizes(m, 600, 600 - mib);
     // The mixin needs more than 100 MiB in use, so its smallest file has 200 MiB. etcdtop also warns if less is in use.
@@ -42,15 +42,15 @@ fn findings_start_at_the_thresholds_of_the_mixin() {
     // The alert of the mixin, the rule, its severity, the highest value without it, and the lowest value with it.
     for (alert, rule, severity, set_value, below, above) in [
         // The mixin warns from 500 ms on. etcdtop warns earlier if most fsyncs are slow.
-        ("etcdHighFsyncDurations", "fsync_slow", Warning, fsync, 100, 101),
-        ("etcdHighFsyncDurations", "fsync_slow", Critical, fsync, 1_000, 1_001),
-        ("etcdHighCommitDurations", "commit_slow", Warning, commit, 250, 251),
-        ("etcdMemberCommunicationSlow", "rtt_slow", Warning, rtt, 150, 151),
-        ("etcdGRPCRequestsSlow", "requests_slow", Severity::Note, request, 150, 151),
-        ("slow writes in OpenShift", "requests_slow", Critical, request, 5_000, 5_001),
-        ("etcdHighNumberOfFailedGRPCRequests", "requests_failed", Warning, failed, 10, 11),
-        ("etcdHighNumberOfFailedGRPCRequests", "requests_failed", Critical, failed, 50, 51),
-        ("etcdHighNumberOfFailedProposals", "proposals_failed", Warning, proposals, 5, 6),
+        ("etcdHighFsyncDurations", "fsync_median", Warning, fsync, 100, 101),
+        ("etcdHighFsyncDurations", "fsync", Critical, fsync, 1_000, 1_001),
+        ("etcdHighCommitDurations", "commit", Warning, commit, 250, 251),
+        ("etcdMemberCommunicationSlow", "round_trip", Warning, rtt, 150, 151),
+        ("etcdGRPCRequestsSlow", "call_time", Severity::Note, request, 150, 151),
+        ("slow writes in OpenShift", "call_time", Critical, request, 5_000, 5_001),
+        ("etcdHighNumberOfFailedGRPCRequests", "failed_calls", Warning, failed, 10, 11),
+        ("etcdHighNumberOfFailedGRPCRequests", "failed_calls", Critical, failed, 50, 51),
+        ("etcdHighNumberOfFailedProposals", "failed_proposals", Warning, proposals, 5, 6),
         ("etcdHighNumberOfLeaderChanges", "leader_changes", Warning, elections, 3, 4),
         ("etcdDatabaseQuotaLowSpace", "quota_nearly_full", Critical, db_size, 950, 951),
         ("etcdDatabaseHighFragmentationRatio", "fragmented", Warning, free, 300, 301),
@@ -59,7 +59,7 @@ fn findings_start_at_the_thresholds_of_the_mixin() {
         for (value, is_expected) in [(below, false), (above, true)] {
             let history =
                 history_of(900, 15, |s, view| set_value(&mut view.members[1], value, s.unsigned_abs()));
-            let found = found(&history);
+            let found: Vec<_> = found(&history).iter().flat_map(|f| f.parts().to_vec()).collect();
             assert_eq!(
                 severities(&found, rule).contains(&severity),
                 is_expected,

@@ -2,12 +2,24 @@
 
 use std::collections::BTreeSet;
 
-use crate::diagnose::RULE_GROUPS;
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::rule::Rule;
+use crate::diagnose::{Finding, RULE_GROUPS};
 use crate::model::next_step::{Action, ConnectionFlags, NextStep, Reader};
 
-/// The dashboard prints `press KEY: ` before the text, so the text must start with what the key does. Each finding of a test is
-/// checked.
-pub(in crate::diagnose) fn assert_key_matches_text(next: &NextStep) {
+/// Checks what a rule has found in any test.
+pub(in crate::diagnose) fn check(rule: &'static Rule, input: &Evidence<'_>, found: &[Finding]) {
+    for finding in found {
+        // `each_rule_is_triggered_by_a_test` reads this line.
+        println!("triggered {:?};", rule.id);
+        assert_key_matches_text(&finding.next);
+        finding.next.assert_short_steps();
+    }
+    super::installations::repeat_for_each_kind(rule, input, found);
+}
+
+/// The dashboard prints `press KEY: ` before the text, so the text must start with what the key does.
+fn assert_key_matches_text(next: &NextStep) {
     let starts: &[&str] = match next.action() {
         None => return,
         Some(Action::Compact(_) | Action::Recover) => &["compact"],
@@ -59,4 +71,5 @@ fn each_rule_is_triggered_by_a_test() {
         );
         assert!(!rule.meaning.is_empty(), "{:?} has no meaning", rule.id);
     }
+    assert!(names.len() <= 50, "add a signal or evidence, and no further rule");
 }

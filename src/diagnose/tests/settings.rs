@@ -1,11 +1,12 @@
 //! Settings against the state of a healthy cluster.
 
 use super::{clean, diagnosed};
-use crate::diagnose::{RuleId, settings};
+use crate::diagnose::RuleId;
+use crate::diagnose::rules::settings;
 use crate::model::Severity::{self, Note, Warning};
 use crate::model::installation::InstallationKind::{K0s, K3s, Rke2};
 use crate::model::local_etcd::LocalEtcd;
-use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
+
 use crate::model::settings::{
     ApiServerProblem, ApiServerReport, DEFAULT_PEER_URL, IgnoreReason, SettingsReport, TlsProblem,
 };
@@ -113,44 +114,6 @@ fn unused_setting_is_a_note_unless_it_moves_the_data() {
 }
 
 #[test]
-fn timers_are_compared_with_the_round_trip() {
-    let far = |view: &mut ClusterView, _: &mut SettingsReport| {
-        let rtt = Histogram { buckets: vec![(0.1, 0), (0.2, 10), (f64::INFINITY, 10)] };
-        view.members[0].metrics_mut().peer_rtt = vec![(view.members[1].id.unwrap(), rtt)];
-        view.members[0].metrics_at = Some(view.at);
-    };
-    assert_eq!(found(&[], far), [(RuleId::SettingUnfit, Note)]);
-    assert_eq!(found(&[("election-timeout", "2000")], far), []);
-}
-
-#[test]
-fn limits_are_compared_with_their_use() {
-    for (limit, version, started, invalid, expected) in [
-        ("250", "3.5.5", 350, 0, Some(Warning)),
-        ("250", "3.5.5", 250, 1, None),
-        ("250", "3.5.5", 900, 0, Some(Note)),
-        ("", "3.5.5", 350, 0, None),
-        ("", "3.5.4", 350, 0, Some(Note)),
-        ("", "3.5.5", 100, 3, Some(Note)),
-    ] {
-        let findings = found(&[("max-concurrent-streams", limit)], |view, _| {
-            let m = &mut view.members[0];
-            let sample = m.metrics_mut();
-            let ended = MethodStats { handled: 100, ..MethodStats::default() };
-            sample.methods = vec![(GrpcMethod("Watch/Watch".into()), ended)];
-            (sample.streams_started, sample.invalid_writes) = (Some(started), Some(invalid));
-            m.metrics_at = Some(view.at);
-            m.status.as_mut().unwrap().version = version.into();
-        });
-        assert_eq!(
-            findings,
-            Vec::from_iter(expected.map(|s| (RuleId::ClientLimit, s))),
-            "{limit} {version} {started}"
-        );
-    }
-}
-
-#[test]
 fn address_that_a_distribution_chooses_must_be_the_listed_one() {
     let moved =
         ["initial-advertise-peer-urls", "listen-peer-urls"].map(|name| (name, "https://10.0.0.7:2380"));
@@ -195,4 +158,10 @@ fn local_client_urls_of_several_hosts_share_one_finding() {
         view.connection.installation = K0s;
         assert!(diagnosed(&view).iter().all(|f| f.key.rule != RuleId::UrlUnusable));
     }
+}
+
+#[test]
+fn members_need_different_names() {
+    let same_name = found(&[], |view, _| view.members[1].name = view.members[0].name.clone());
+    assert_eq!(same_name, [(RuleId::SettingUnfit, Note)]);
 }

@@ -76,11 +76,10 @@ fn failures_under_nospace_end_with_the_alarm() {
         (190, "KV/Put", vec![]),
         (205, "KV/Put", vec![Severity::Note]),
         (190, "Lease/LeaseGrant", vec![]),
-        (205, "Lease/LeaseGrant", vec![]),
-        (260, "Lease/LeaseGrant", vec![]),
+        (300, "Lease/LeaseGrant", vec![]),
     ] {
         let found = found(&cluster(seconds, method));
-        assert_eq!(severities(&found, "requests_failed"), expected, "{method} after {seconds} s: {found:#?}");
+        assert_eq!(severities(&found, "failed_calls"), expected, "{method} after {seconds} s: {found:#?}");
     }
 }
 
@@ -88,9 +87,7 @@ fn failures_under_nospace_end_with_the_alarm() {
 fn failed_calls_are_part_of_the_finding_that_explains_them() {
     for (alarm, method, cause) in [
         (Some(AlarmKind::NoSpace), "KV/Put", "alarm_nospace"),
-        (Some(AlarmKind::NoSpace), "KV/DeleteRange", "requests_failed"),
         (Some(AlarmKind::Corrupt), "KV/DeleteRange", "alarm_corrupt"),
-        (Some(AlarmKind::Corrupt), "Maintenance/Status", "requests_failed"),
         (None, "KV/Range", "no_leader"),
     ] {
         let found = found(&history_of(60, 5, |s, view| {

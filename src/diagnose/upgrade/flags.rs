@@ -1,6 +1,6 @@
 //! Checks the flags of the members on this host.
 
-use super::UpgradeEvidence;
+use super::evidence::UpgradeEvidence;
 use crate::model::next_step::NextStep;
 use crate::model::upgrade::flags::unsupported_flags;
 use crate::model::upgrade::{FlagInUse, MinorVersion, UpgradeCheck, minor_of};

@@ -7,10 +7,13 @@ use std::collections::BTreeMap;
 
 use itertools::Itertools;
 
-use super::MIN_3_5;
+use crate::model::known_defects::Release;
 use crate::model::next_step::NextStep;
 use crate::model::upgrade::{MemberRecord, MinorVersion, UpgradeCheck, V3_6, release_of};
 use crate::model::{ClusterView, MemberView, Severity};
+
+/// The release that etcd's upgrade guide asks for.
+pub(super) const MIN_3_5: Release = Release(3, 5, 32);
 
 /// The default of `--max-learners` in 3.6.
 const MAX_LEARNERS: usize = 1;

@@ -5,7 +5,7 @@
 
 use itertools::Itertools;
 
-use super::UpgradeEvidence;
+use super::evidence::UpgradeEvidence;
 use crate::model::member::join_labels;
 use crate::model::upgrade::{UpgradeCheck, V3_6, minor_of};
 use crate::model::{ClusterView, MemberView, Severity};

@@ -1,8 +1,10 @@
 use super::*;
+use crate::model::MemberId;
 use crate::model::MemberState;
 use crate::model::metrics::Histogram;
 use crate::model::upgrade::MemberRecord;
 use crate::poll::history::ClusterHistory;
+use crate::testing::findings_after;
 use crate::testing::{cluster_without_findings, with_state};
 
 /// The first member is the leader.
@@ -17,7 +19,7 @@ fn cluster(versions: [&str; 3]) -> ClusterView {
 
 fn check(view: &ClusterView, target: &str, stores: Vec<MemberStores>) -> Vec<UpgradeCheck> {
     let evidence = UpgradeEvidence { stores, ..UpgradeEvidence::default() };
-    check_upgrade(&DiagnosisInput::new(view, &ClusterHistory::default()), target.parse().ok(), &evidence)
+    check_upgrade(view, &Sources::default(), target.parse().ok(), &evidence)
 }
 
 /// Lists the findings that change the exit code.
@@ -98,7 +100,7 @@ fn wrong_list_on_one_member_stops_a_running_upgrade() {
 #[test]
 fn next_member_is_a_follower_and_needs_a_healthy_cluster() {
     let next = |view: &ClusterView| {
-        let all = findings(&DiagnosisInput::new(view, &ClusterHistory::default()));
+        let all = findings_after(view, &ClusterHistory::default(), Sources::default());
         all.into_iter().find(|f| f.key.rule.as_str() == "versions_differ").unwrap().next.to_string()
     };
     let mut view = cluster(["3.6.9", "3.6.9", "3.6.17"]);

@@ -121,9 +121,8 @@ fn change_of_etcd(words: [&str; 5]) -> Option<Change> {
         ["defragmenting", "", ..] | ["starting", "to", "defragment", ..] => {
             Event(LogEvent::DefragmentationStarted)
         }
-        ["finished", "defragmenting", ..] | ["defragmented", "", ..] | ["failed", "to", "defragment", ..] => {
-            Event(LogEvent::DefragmentationEnded)
-        }
+        ["finished", "defragmenting", ..] | ["defragmented", "", ..] => Event(LogEvent::DefragmentationEnded),
+        ["failed", "to", "defragment", ..] => Event(LogEvent::DefragmentationFailed),
         ["alarm", "disarmed", ..] => Event(LogEvent::AlarmDisarmed),
         ["peer", "became", "active", ..]
         | ["peer", _, "became", "active", _]

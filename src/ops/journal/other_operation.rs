@@ -11,9 +11,9 @@ use super::history::{OperationHistory, PastStep};
 use crate::config::env;
 use crate::etcd::{Connection, EtcdError};
 use crate::host::host_name;
-use crate::model::AlarmKind;
 use crate::model::next_step::ConnectionFlags;
 use crate::model::text::printable;
+use crate::model::{AlarmKind, ClusterView, MemberId, MemberState};
 use crate::ops::engine::announcement::{AnnouncedState, AnnouncedStep, Announcement};
 use crate::ops::engine::lock::{advise_on_held_lock, is_from_snapshot, reachable_voters};
 use crate::ops::journal;
@@ -28,6 +28,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const NEXT_VOTER_DELAY: Duration = Duration::from_millis(200);
 /// A read waits for the end of a defragmentation.
 const MAX_READ_TIME: Duration = Duration::from_secs(120);
+/// The lock of a killed process can stay, and any client can write it.
+const MAX_AGE: Duration = Duration::from_secs(15 * 60);
 /// Any client can write the key, so the rest of a longer value is ignored.
 const MAX_VALUE_CHARS: usize = 500;
 /// The defragmentations of about 50 members fit into this many bytes.
@@ -93,6 +95,22 @@ impl OtherOperation {
             other.since = since.split(',').next().and_then(|time| time.parse().ok());
         }
         other
+    }
+
+    /// Returns the member that it defragments now.
+    pub(crate) fn defragmented_member(&self, view: &ClusterView) -> Option<MemberId> {
+        let mut members = self.announcement.defragmentations.iter().map(|step| step.member);
+        members.find(|id| view.member(*id).is_some_and(|m| m.state == MemberState::Defragmenting))
+    }
+
+    /// Returns since when it loads the cluster, at the latest since `last_poll`. A plan about members only waits for the user.
+    pub(crate) fn busy_since(&self, view: &ClusterView, last_poll: Timestamp) -> Option<Timestamp> {
+        let started_at = self.since.filter(|_| !self.announcement.is_member_operation)?;
+        if view.at.duration_since(started_at).unsigned_abs() < MAX_AGE {
+            // The start is on the clock of another host, which may be ahead.
+            return Some(started_at.min(last_poll));
+        }
+        self.defragmented_member(view).map(|_| last_poll)
     }
 
     /// Returns the operation that another process runs now. The lock and the journal are read with a delay, so they can still show the

@@ -11,6 +11,7 @@ use super::conditions::{
 };
 use super::{Plan, StepAction};
 use crate::diagnose::{Finding, MemberKey, RuleId};
+use crate::model::messages::Cause;
 use crate::model::next_step::NextStep;
 use crate::model::verdict::conflict_line;
 use crate::model::{ClusterView, Conflict, MemberId, MemberView, Severity};
@@ -115,20 +116,28 @@ impl Hazard {
     }
 
     /// A finding with at least this severity is a hazard. The other hazards come from the view, so that the engine can check them too.
-    const RULES: [(RuleId, Severity, Self); 12] = [
+    const RULES: [(RuleId, Severity, Self); 9] = [
         (RuleId::SeparateCluster, Severity::Critical, Self::Split),
         (RuleId::NotRestored, Severity::Critical, Self::Split),
-        (RuleId::MemberListsDiffer, Severity::Critical, Self::Split),
+        (RuleId::MembersDisagree, Severity::Critical, Self::Split),
         (RuleId::UnsafeSetting, Severity::Warning, Self::UnsafeSetting),
         (RuleId::PeerUrlDiffers, Severity::Warning, Self::UnsafeSetting),
         (RuleId::StartedAlone, Severity::Critical, Self::Split),
-        (RuleId::PeerCut, Severity::Warning, Self::PeerCut),
         (RuleId::CertificateExpires, Severity::Critical, Self::Certificate),
-        (RuleId::CertificateFileExpires, Severity::Critical, Self::Certificate),
         (RuleId::HandshakeFails, Severity::Warning, Self::Certificate),
         (RuleId::DiskNearlyFull, Severity::Critical, Self::FullDisk),
-        (RuleId::FsyncSlow, Severity::Warning, Self::SlowDisk),
     ];
+
+    fn of(f: &Finding) -> Option<Self> {
+        match (f.key.rule, f.cause) {
+            (RuleId::UnusualSignal, Some(Cause::SlowDisk)) if f.is_problem() => Some(Self::SlowDisk),
+            (RuleId::UnusualSignal, Some(Cause::PeerUnreachable)) if f.is_problem() => Some(Self::PeerCut),
+            _ => Self::RULES
+                .iter()
+                .find(|(rule, min, _)| *rule == f.key.rule && f.severity >= *min)
+                .map(|row| row.2),
+        }
+    }
 }
 
 struct FoundHazard {
@@ -206,8 +215,7 @@ fn advise_repair(view: &ClusterView, m: &MemberView, different_data: &[MemberId]
 fn find(input: &PlanInput) -> Vec<FoundHazard> {
     let mut found = find_in_view(&input.view, &input.different_data);
     for f in input.findings.iter().flat_map(Finding::parts) {
-        let row = Hazard::RULES.iter().find(|(rule, min, _)| *rule == f.key.rule && f.severity >= *min);
-        let Some(&(.., hazard)) = row else { continue };
+        let Some(hazard) = Hazard::of(f) else { continue };
         let refusal = Refusal::new(&f.line, f.next.clone().with_flags(&input.view.connection));
         // A broken connection is a problem of both of its ends.
         let peers = if hazard == Hazard::PeerCut { f.peers.as_slice() } else { &[] };

@@ -1,5 +1,6 @@
 use super::*;
 use crate::model::Alarm;
+use crate::model::AlarmKind;
 use crate::testing::{healthy, test_time, with_state};
 
 /// Adds one view per second. The revision grows by ten each time.
@@ -36,10 +37,10 @@ fn history_before_an_alarm_does_not_have_it() {
     let mut view = ClusterView { at: at(20), ..healthy(1) };
     view.alarms = vec![Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace }];
     history.push(&view);
-    assert_eq!(history.time_since_nospace(), Some(Duration::ZERO));
+    assert_eq!(history.trouble_at(), Some(at(20)));
     let mut before = history.before(at(15), SignedDuration::ZERO);
     seconds(&mut before, 15, 1);
-    assert_eq!(before.time_since_nospace(), None);
+    assert_eq!(before.trouble_at(), None);
 }
 
 #[test]

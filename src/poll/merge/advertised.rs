@@ -73,6 +73,10 @@ impl Merger {
             Some((u, source.member()?))
         });
         if let Some((url, member)) = taken {
+            // k0s does that on purpose.
+            if url.is_loopback() {
+                return format!("it advertises {url}, which leads to another member from this host");
+            }
             return format!(
                 "its advertised URL {url} belongs to member {member}: each member needs its own --advertise-client-urls"
             );

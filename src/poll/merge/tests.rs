@@ -112,7 +112,7 @@ fn one_endpoint_is_enough_to_find_all_members() {
     assert_eq!(view.members.iter().map(|m| m.name.raw()).collect::<Vec<_>>(), ["m1", "m2", "m3"]);
     assert_eq!(view.leader, Some(MemberId(1)));
     assert_eq!((view.healthy_voter_count(), view.tolerated_failures()), (3, Some(1)));
-    assert_eq!(assess_cluster(&view, None).kind, VerdictKind::Healthy);
+    assert_eq!(assess_cluster(&view).kind, VerdictKind::Healthy);
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn known_members_are_polled_until_a_member_list_arrives() {
     w.responds("http://10.0.0.2:2379", status(2, 2)).responds("http://10.0.0.3:2379", status(3, 2));
     let view = w.view();
     assert_eq!(view.members.iter().map(|m| m.name.raw()).collect::<Vec<_>>(), ["m1", "m2", "m3"]);
-    assert_eq!(assess_cluster(&view, None).kind, VerdictKind::Degraded);
+    assert_eq!(assess_cluster(&view).kind, VerdictKind::Degraded);
     // Once a member returns a list, only that list counts.
     w.lists("http://10.0.0.2:2379", three()[1..].to_vec());
     let view = w.view();
@@ -184,7 +184,7 @@ fn endpoint_of_another_cluster_is_reported_and_ignored() {
         view.conflicts,
         [Conflict::OtherCluster { endpoint: endpoint("b:2"), cluster_id: ClusterId(0xc2) }]
     );
-    assert_eq!(assess_cluster(&view, None).kind, VerdictKind::Degraded);
+    assert_eq!(assess_cluster(&view).kind, VerdictKind::Degraded);
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn quorum_is_not_lost_while_a_member_has_a_leader() {
     }
     assert_eq!(w.view().outage(), None, "m1 still follows m3: it may live, unseen from here");
     w.responds("http://10.0.0.1:2379", status(1, 0));
-    let verdict = assess_cluster(&w.view(), None);
+    let verdict = assess_cluster(&w.view());
     assert_eq!((verdict.kind, verdict.headline.as_str()), (VerdictKind::QuorumLost, "QUORUM LOST"));
     assert!(verdict.reason.starts_with("1 of 3 voters responds"), "{verdict:?}");
     assert!(verdict.reason.contains("m2 refused"), "{}", verdict.reason);
@@ -225,7 +225,7 @@ fn quorum_without_a_leader_is_reported_as_no_leader() {
     w.responds("http://10.0.0.1:2379", status(1, 0)).lists("http://10.0.0.1:2379", three());
     w.responds("http://10.0.0.2:2379", status(2, 0));
     w.report("http://10.0.0.3:2379", ReportBody::Failed(EtcdError::Hung { after: Duration::from_secs(3) }));
-    assert_eq!(assess_cluster(&w.view(), None).kind, VerdictKind::NoLeader);
+    assert_eq!(assess_cluster(&w.view()).kind, VerdictKind::NoLeader);
 }
 
 #[test]
@@ -258,12 +258,8 @@ fn alarm_reported_by_all_members_is_listed_once() {
     w.responds("http://10.0.0.2:2379", second).responds("http://10.0.0.3:2379", status(3, 1));
     let view = w.view();
     assert_eq!(view.alarms.len(), 1);
-    assert_eq!(assess_cluster(&view, None).kind, VerdictKind::ReadOnly);
-    assert!(
-        assess_cluster(&view, None).reason.contains("raised by m2"),
-        "{}",
-        assess_cluster(&view, None).reason
-    );
+    assert_eq!(assess_cluster(&view).kind, VerdictKind::ReadOnly);
+    assert!(assess_cluster(&view).reason.contains("raised by m2"), "{}", assess_cluster(&view).reason);
     // A member that stopped responding keeps its last values, but not its old alarms.
     w.responds("http://10.0.0.1:2379", status(1, 1));
     w.report("http://10.0.0.2:2379", ReportBody::Failed(refused()));
@@ -299,7 +295,7 @@ fn members_with_the_same_advertised_url_are_separate_rows() {
     assert_eq!(labels[1], ("m2".into(), MemberState::OutOfReach));
     assert_eq!(labels[2].1, MemberState::Unstarted, "those without a name come last");
     let detail = view.members[1].detail.as_ref().unwrap();
-    assert!(detail.raw().contains("belongs to member 1"), "{detail}");
+    assert!(detail.raw().contains("leads to another member"), "{detail}");
     assert!(w.0.is_complete(false, HUNG_TIMEOUT), "there is nothing to wait for");
 }
 
@@ -323,7 +319,7 @@ fn member_that_is_being_defragmented_is_not_hung() {
     w.report("localhost:1", scrape(true, 1));
     let view = w.view();
     assert_eq!(view.members[0].state, MemberState::Defragmenting);
-    assert!(assess_cluster(&view, None).reason.is_empty(), "{:?}", assess_cluster(&view, None));
+    assert!(assess_cluster(&view).reason.is_empty(), "{:?}", assess_cluster(&view));
     // The member freezes during its defragmentation, and its scrapes fail. One lost scrape is allowed.
     w.1 += 1_000;
     w.report("localhost:1", ReportBody::Metrics(Err(ScrapeError::UnusableUrl)));
@@ -372,7 +368,7 @@ fn voter_with_a_certificate_error_may_be_healthy() {
     w.responds("http://10.0.0.1:2379", status(1, 0)).lists("http://10.0.0.1:2379", three());
     w.report("http://10.0.0.2:2379", ReportBody::Failed(EtcdError::tls("expired", None)));
     w.report("http://10.0.0.3:2379", ReportBody::Failed(refused()));
-    assert_eq!(assess_cluster(&w.view(), None).kind, VerdictKind::NoLeader);
+    assert_eq!(assess_cluster(&w.view()).kind, VerdictKind::NoLeader);
 }
 
 #[test]
@@ -385,7 +381,7 @@ fn partitioned_member_does_not_change_the_term() {
     w.responds("http://10.0.0.3:2379", cut_off);
     let view = w.view();
     assert_eq!((view.leader, view.term), (Some(MemberId(1)), Some(status(1, 1).raft_term)));
-    assert_eq!(assess_cluster(&view, None).kind, VerdictKind::Degraded);
+    assert_eq!(assess_cluster(&view).kind, VerdictKind::Degraded);
 }
 
 #[test]
@@ -401,7 +397,7 @@ fn refused_member_list_is_shown_with_its_reason() {
     let mut w = TestMembers::typed(&["localhost:1"]);
     w.responds("localhost:1", status(1, 1))
         .report("localhost:1", ReportBody::Members(Err(EtcdError::Learner)));
-    let verdict = assess_cluster(&w.view(), None);
+    let verdict = assess_cluster(&w.view());
     assert!(verdict.reason.contains("the endpoint of a voter"), "{verdict:?}");
 }
 
@@ -461,7 +457,7 @@ proptest! {
                     prop_assert_eq!(Some(s.cluster_id), view.cluster_id);
                 }
             }
-            let _ = assess_cluster(&view, None);
+            let _ = assess_cluster(&view);
         }
     }
 }

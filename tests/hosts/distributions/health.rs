@@ -32,9 +32,9 @@ fn count_defragmentations(host: &Host) -> String {
 fn k3s_member_is_defragmented_behind_a_firewall_unless_another_is_off() {
     let cluster = DistributionHosts::start(Distribution::K3s);
     let [leader, follower, other] = leader_first(&cluster);
-    let healthy = leader.try_run("etcdtop diagnose --for 0s").expect_text("not checked: /metrics of m");
-    assert!(!healthy.out.contains("no /metrics"), "{}", healthy.out);
-    let line = healthy.out.lines().find(|line| line.contains("/metrics of")).unwrap();
+    let healthy = leader.try_run("etcdtop diagnose --for 0s").expect_text("not read: metrics of m");
+    assert!(!healthy.out.contains("no /metrics") && !healthy.out.contains("UNUSUAL"), "{}", healthy.out);
+    let line = healthy.out.lines().find(|line| line.contains("metrics of")).unwrap();
     assert!(!line.contains(&leader.name), "{line}");
 
     for host in &cluster.hosts {

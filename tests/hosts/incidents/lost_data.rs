@@ -206,7 +206,7 @@ fn member_with_another_revision_is_named_and_gives_no_snapshot() {
     }
     wait_until_healthy(&cluster.hosts);
     let found = diagnose(m1).expect("m3 has different data", "replace it");
-    assert!(column(&found.report["findings"], "name").contains(&"revisions_differ"));
+    assert!(column(&found.report["findings"], "name").contains(&"data_differs"));
     let file = save_snapshot(m3);
     assert_eq!(m3.run(&format!("etcdtop snapshot get {file} key10 --raw")), "value");
     join_with(m1, m3, &found.command);

@@ -6,13 +6,13 @@ use crate::host::Host;
 use crate::{column, wait_for};
 
 /// Runs `command` again and again, until `stop_client`.
-fn start_client(host: &Host, command: &str) {
+pub fn start_client(host: &Host, command: &str) {
     host.run(&format!(
         "(until [ -e stop ]; do {command} || true; done; rm stop) </dev/null >/dev/null 2>&1 &"
     ));
 }
 
-fn stop_client(host: &Host) {
+pub fn stop_client(host: &Host) {
     host.run("touch stop; while [ -e stop ]; do sleep 0.1; done");
 }
 
@@ -30,7 +30,7 @@ fn wait_for_watch(host: &Host, text: &str) -> String {
 }
 
 /// Afterwards the disk is slow while `/run/slow` exists.
-fn prepare_slow_disk(host: &Host) {
+pub fn prepare_slow_disk(host: &Host) {
     host.write("/root/slow_disk.c", include_str!("slow_disk.c"));
     restart_after(
         host,
@@ -74,8 +74,9 @@ fn slow_disk_of_the_leader_is_one_finding_and_its_command_moves_the_leader() {
     let report = m2.try_run("etcdtop diagnose --for 10s -o json").json();
     stop_client(m2);
     let findings = report["findings"].as_array().unwrap();
-    let problems: Vec<_> = findings.iter().filter(|f| f["severity"] != "note").map(|f| &f["name"]).collect();
-    assert_eq!(problems, ["fsync_slow"], "{report:#}");
+    let problems: Vec<_> =
+        findings.iter().filter(|f| f["severity"] != "note").map(|f| &f["subject"]).collect();
+    assert_eq!(problems, ["fsync"], "{report:#}");
     m2.run(&format!("{} --yes", findings[0]["command"].as_str().unwrap()));
     m1.run("rm /run/slow");
     wait_until_healthy(&cluster.hosts);
@@ -105,5 +106,5 @@ fn refused_promotions_are_no_finding() {
     start_client(m1, &promote);
     let report = m1.try_run("etcdtop diagnose --for 10s -o json").json();
     assert_eq!(report["measured"], true, "{report:#}");
-    assert!(!column(&report["findings"], "name").contains(&"requests_failed"), "{report:#}");
+    assert!(!report["findings"].to_string().contains("failed_calls"), "{report:#}");
 }

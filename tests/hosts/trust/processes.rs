@@ -134,7 +134,12 @@ fn two_candidates_are_named_and_a_job_reports_another_cluster() {
     m1.try_run(SAVE).expect_code(0).expect_text("at http://127.0.0.1:4001; to use that one");
     m1.run("rm /etc/default/etcd");
     let refused = m1.try_run(SAVE).expect_code(2).expect_text("more than one etcd");
-    refused.expect_text("https://10.77.0.1:2379").expect_text("http://127.0.0.1:4001");
+    let commands: Vec<_> =
+        refused.err.lines().filter(|line| line.starts_with("    etcdtop --endpoints=")).collect();
+    assert!(commands.len() == 2 && commands.concat().contains(":4001"), "{}", refused.err);
+    for command in commands {
+        m1.try_run(&format!("{command} --for 0s")).expect_text("1 of 1 members healthy");
+    }
 
     m1.run("systemctl stop etcd");
     m1.run("for value in a b; do etcdctl --endpoints http://127.0.0.1:4001 put key $value; done");

@@ -57,7 +57,7 @@ async fn leases_expire_during_defragmentation_of_leader(cluster: &TestCluster) {
     renewing.abort();
 }
 
-/// Explanation of `slow_applies`: etcd also counts slow reads. In this test all requests count as slow, and nothing is written.
+/// Explanation of `slow_requests`: etcd also counts slow reads. In this test all requests count as slow, and nothing is written.
 async fn slow_reads_count_as_slow_applies(cluster: &TestCluster) {
     let follower = cluster.follower();
     let (endpoint, dialer) = (&cluster.endpoints()[follower], dialer(cluster));

@@ -1,5 +1,6 @@
 //! Generates the sections of three pages from the tables of rules and values. The dashboard shows the same texts with `e`.
 
+use etcdtop::diagnose::signals::all_signals;
 use etcdtop::diagnose::{FlapPolicy, RULE_GROUPS};
 use etcdtop::glossary::GLOSSARY;
 use etcdtop::model::installation::InstallationKind;
@@ -45,6 +46,25 @@ pub fn findings() -> String {
         let when = Some(defect.condition.describe()).filter(|w| !w.is_empty()).unwrap_or("always");
         let Defect { what, source, since, .. } = defect;
         out.push_str(&format!("| {what} | {when} | {source} | {since} | {} |\n", fixed.join(", ")));
+    }
+    out
+}
+
+/// Lists every signal, for `docs/reference/signals.md`.
+pub fn signals() -> String {
+    let mut out = String::new();
+    for (layer, signals) in &all_signals().chunk_by(|signal| signal.layer) {
+        out += &format!("\n## {layer:?}\n\n| signal | meaning | limits | source |\n|---|---|---|---|\n")
+            .replace("Cpu", "CPU");
+        for signal in signals {
+            out += &format!(
+                "| `{}` | {} | {} | {} |\n",
+                signal.name,
+                signal.meaning,
+                signal.describe_limits(),
+                signal.source
+            );
+        }
     }
     out
 }

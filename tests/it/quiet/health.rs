@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::support::diagnosis_watch::name_of;
 use etcdtop::diagnose::Finding;
 use etcdtop::lab::{Load, LoadKind};
 use etcdtop::model::Severity;
@@ -51,8 +52,8 @@ async fn only_the_slow_peer_connections_are_found() {
     // The proxy delays requests and responses.
     proxies[2].set(ProxyFault::Delay(Duration::from_millis(100)));
     let is_about_m3 = |f: &Finding| f.severity == Severity::Warning && f.line.contains("m3");
-    diagnosis_watch.wait_for_finding("rtt_slow", is_about_m3).await;
-    let is_warning = |f: &&Finding| f.key.rule.as_str() == "rtt_slow" && f.severity >= Severity::Warning;
+    diagnosis_watch.wait_for_finding("round_trip", is_about_m3).await;
+    let is_warning = |f: &&Finding| name_of(f) == "round_trip" && f.severity >= Severity::Warning;
     for warning in diagnosis_watch.findings.iter().filter(is_warning) {
         assert!(!warning.line.contains("m1 to m2") && !warning.line.contains("m2 to m1"), "{warning:?}");
     }

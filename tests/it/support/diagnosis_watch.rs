@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use etcdtop::diagnose::{DiagnosisInput, Finding, FlapFilter, findings};
+use etcdtop::diagnose::signals::all_signals;
+use etcdtop::diagnose::{Diagnoser, Finding, RuleId, Sources};
 use etcdtop::etcd::{ConnectionOptions, Dialer};
 use etcdtop::model::next_step::ConnectionFlags;
 use etcdtop::model::{ClusterView, Endpoint};
-use etcdtop::poll::history::ClusterHistory;
+
 use etcdtop::poll::{ClusterPoller, PollOptions};
 use tokio::sync::watch::Receiver;
 
@@ -17,8 +18,7 @@ use super::wait_timeout;
 pub struct DiagnosisWatch {
     poll: ClusterPoller,
     views: Receiver<Arc<ClusterView>>,
-    history: ClusterHistory,
-    flap_filter: FlapFilter,
+    diagnoser: Diagnoser,
     /// The findings in the last view.
     pub findings: Vec<Finding>,
 }
@@ -38,8 +38,8 @@ impl DiagnosisWatch {
             connection: ConnectionFlags::default(),
         });
         let views = poll.views();
-        let (history, flap_filter) = (ClusterHistory::default(), FlapFilter::default());
-        Self { poll, views, history, flap_filter, findings: Vec::new() }
+
+        Self { poll, views, diagnoser: Diagnoser::default(), findings: Vec::new() }
     }
 
     pub const fn poll(&self) -> &ClusterPoller {
@@ -49,18 +49,20 @@ impl DiagnosisWatch {
     pub async fn next_view(&mut self) -> Arc<ClusterView> {
         tokio::time::timeout(wait_timeout(), self.views.changed()).await.unwrap().unwrap();
         let view = Arc::clone(&self.views.borrow_and_update());
-        self.history.push(&view);
-        self.findings = self.flap_filter.settle(findings(&DiagnosisInput::new(&view, &self.history)), &view);
+        self.findings = self.diagnoser.follow(&view, &Sources::default()).findings;
         view
     }
 
     /// Polls until the rule has a finding for which `is_expected` is true.
     pub async fn wait_for_finding(&mut self, rule: &str, is_expected: impl Fn(&Finding) -> bool) -> Finding {
-        assert!(rule.parse::<etcdtop::diagnose::RuleId>().is_ok(), "no rule {rule}");
+        assert!(
+            rule.parse::<RuleId>().is_ok() || all_signals().any(|s| s.name == rule),
+            "no rule or signal {rule}"
+        );
         let deadline = Instant::now() + wait_timeout();
         loop {
             self.next_view().await;
-            if let Some(f) = self.findings.iter().find(|f| f.key.rule.as_str() == rule && is_expected(f)) {
+            if let Some(f) = self.findings.iter().find(|f| name_of(f) == rule && is_expected(f)) {
                 return f.clone();
             }
             assert!(
@@ -74,7 +76,7 @@ impl DiagnosisWatch {
     /// Polls until the rule has no finding.
     pub async fn wait_resolved(&mut self, rule: &str) {
         let deadline = Instant::now() + wait_timeout();
-        while self.findings.iter().any(|f| f.key.rule.as_str() == rule) {
+        while self.findings.iter().any(|f| name_of(f) == rule) {
             self.next_view().await;
             assert!(Instant::now() < deadline, "{rule} still has a finding: {:#?}", self.findings);
         }
@@ -91,5 +93,13 @@ impl DiagnosisWatch {
             }
             assert!(Instant::now() < deadline, "timed out waiting for healthy members: {view:#?}");
         }
+    }
+}
+
+/// Returns the name of the signal, or else that of the rule.
+pub fn name_of(finding: &Finding) -> &str {
+    match &finding.key.subject {
+        Some(subject) if finding.key.rule == RuleId::UnusualSignal => subject.split(' ').next().unwrap(),
+        _ => finding.key.rule.as_str(),
     }
 }

@@ -68,7 +68,7 @@ impl PollWatch {
     }
 
     pub async fn wait_for_verdict(&self, kind: VerdictKind) -> Arc<ClusterView> {
-        self.wait_until(&format!("the verdict {kind:?}"), |v| assess_cluster(v, None).kind == kind).await
+        self.wait_until(&format!("the verdict {kind:?}"), |v| assess_cluster(v).kind == kind).await
     }
 
     pub async fn wait_for_state(&self, name: &str, state: MemberState) -> Arc<ClusterView> {

@@ -1,7 +1,7 @@
 //! `f`: from a finding to the screen with its evidence, at the time when it began.
 
 use super::{list, replay};
-use crate::dashboard::state::evidence::{Evidence, EvidenceOrigin, screen_of};
+use crate::dashboard::state::evidence::{EvidenceOrigin, ShownFinding, screen_of};
 use crate::dashboard::state::list::{ListId, RowKey, SortColumn, SortValue};
 use crate::dashboard::state::list_rows::ListRow;
 use crate::dashboard::state::{Screen, State};
@@ -41,12 +41,12 @@ pub(super) fn show(state: &mut State) {
     } else if let Some(since) = since {
         replay::show_time(state, state.shown.recorded_time(since));
     }
-    state.charts.evidence = Some(Evidence { finding, origin });
+    state.charts.evidence = Some(ShownFinding { finding, origin });
 }
 
 /// Selects the member to show for a finding about the whole cluster.
 fn worst_member(state: &State, chart: Chart) -> Option<MemberId> {
-    let history = &state.shown.history;
+    let history = state.shown.history();
     let members = &state.shown.view.members;
     let p99 = |latency: Option<LatencySummary>| SortValue::number(latency.map(|l| l.p99.as_micros()));
     let rank = |m: &MemberView| {
@@ -71,7 +71,7 @@ pub(super) fn close(state: &mut State) -> bool {
         return false;
     }
     replay::back_to_live(state);
-    if let Some(Evidence { origin, .. }) = evidence {
+    if let Some(ShownFinding { origin, .. }) = evidence {
         if state.replay.is_some() {
             replay::show_time(state, origin.time);
         }

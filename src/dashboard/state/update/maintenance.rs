@@ -19,9 +19,6 @@ const MAX_COMMIT_TIME: Duration = Duration::from_secs(10);
 const MAX_BUSY_TIME: Duration = Duration::from_secs(60);
 /// A member that does not respond is scraped every second or two.
 const MAX_SCRAPE_AGE: Duration = Duration::from_secs(3);
-/// The lock of a killed process can stay, and any client can write it.
-const MAX_OTHER_OPERATION_AGE: Duration = Duration::from_secs(15 * 60);
-
 /// An operation that has loaded the cluster since the view on screen.
 struct Maintenance {
     since: Timestamp,
@@ -36,7 +33,7 @@ pub(super) fn explain_states(shown: &mut Observation, view: Arc<ClusterView>) ->
     let Some(maintenance) = other_operation(shown, &view).or_else(|| own_operation(shown, view.at)) else {
         return view;
     };
-    shown.history.add_maintenance(maintenance.since, maintenance.until);
+    shown.diagnoser.history.add_maintenance(maintenance.since, maintenance.until);
     // If a member has no leader, the others have failed and are not only busy.
     let has_outage = view.members.iter().any(|m| m.state == MemberState::NoLeader);
     let now = view.at;
@@ -68,19 +65,9 @@ fn own_operation(shown: &Observation, now: Timestamp) -> Option<Maintenance> {
 }
 
 fn other_operation(shown: &Observation, view: &ClusterView) -> Option<Maintenance> {
-    let other = shown.operations.elsewhere().filter(|other| !other.announcement.is_member_operation)?;
-    let started_at = other.since?;
-    let is_defragmenting = defragmented_member(shown, view).is_some();
-    let since = if view.at.duration_since(started_at).unsigned_abs() < MAX_OTHER_OPERATION_AGE {
-        // The start is on the clock of another host, which may be ahead.
-        started_at.min(shown.view.at)
-    } else if is_defragmenting {
-        shown.view.at
-    } else {
-        return None;
-    };
+    let other = shown.operations.elsewhere()?;
     Some(Maintenance {
-        since,
+        since: other.busy_since(view, shown.view.at)?,
         until: view.at,
         loads_all_members: other.announcement.defragmentations.is_empty(),
     })
@@ -126,14 +113,12 @@ pub(super) fn defragmented_member(shown: &Observation, view: &ClusterView) -> Op
     if let Some(own) = shown.operations.running() {
         return own.defragmented_member();
     }
-    let announced = shown.operations.elsewhere()?.announcement.defragmentations;
-    let mut members = announced.iter().map(|step| step.member);
-    members.find(|id| view.member(*id).is_some_and(|m| m.state == MemberState::Defragmenting))
+    shown.operations.elsewhere()?.defragmented_member(view)
 }
 
 /// Returns whether an operation explains an event of `view`: a slow member, or a new leader while no member fails.
 pub(super) fn is_caused_by_operation(shown: &Observation, view: &ClusterView, event: &Event) -> bool {
-    shown.history.is_in_maintenance()
+    shown.history().is_in_maintenance()
         && event.severity == Severity::Warning
         && matches!(event.kind, EventKind::Member | EventKind::Leader)
         && view.members.iter().all(|m| m.state.is_healthy() || !m.state.has_problem())

@@ -61,7 +61,7 @@ fn on_past(state: &mut State, past: PastObservation) {
     for event in events.into_iter().rev().take(MAX_PAST_EVENTS) {
         shown.timeline.push_front(event);
     }
-    (shown.history.past, shown.past_findings) = (Some(history), Some((end, findings_since)));
+    (shown.diagnoser.history.past, shown.past_findings) = (Some(history), Some((end, findings_since)));
     let starts =
         shown.findings_since.iter().map(|(key, since)| (key.clone(), shown.start_of_finding(key, *since)));
     shown.findings_since = starts.collect();

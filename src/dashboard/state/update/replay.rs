@@ -73,14 +73,15 @@ pub(crate) fn start_of_last_hour(state: &State, recording: &Recording) -> State 
     let mut start =
         new_state(meta, recording.start_time(), Vec::new(), state.display.style, (*state.keymap).clone());
     if meta.prometheus.is_some() {
-        start.shown.history.past.clone_from(&live.history.past);
+        start.shown.diagnoser.history.past.clone_from(&live.history().past);
         return start;
     }
     let mut cursor = Cursor::default();
     let mut entries = std::iter::from_fn(|| cursor.next(recording));
     if let Some((at, view_at)) = entries.find_map(|(record, entry)| Some((record.at, entry.at()?))) {
         start.shown.clock_ahead = view_at.duration_since(at);
-        start.shown.history = live.history.before(view_at, live.clock_ahead - start.shown.clock_ahead);
+        start.shown.diagnoser.history =
+            live.history().before(view_at, live.clock_ahead - start.shown.clock_ahead);
     }
     start
 }
@@ -136,7 +137,7 @@ fn last_hour(state: &State) -> Replay {
     let clock = state.shown.recorded_time(state.shown.view.at);
     let end = live.recorded_time(live.view.at);
     // Prometheus also has the time between its past and the last hour.
-    let history = &live.history;
+    let history = live.history();
     let span = if history.past.is_some() { history.chart_span() } else { history.span().min(recent::SPAN) };
     let start = end.checked_sub(span).unwrap_or(end).min(clock);
     let at = time_between(start, clock);
@@ -148,7 +149,7 @@ fn last_hour(state: &State) -> Replay {
 /// Extends the last hour to the newest data of the live cluster.
 fn extend(replay: &mut Replay, live: &Observation) {
     // More of the past may have arrived from Prometheus.
-    let past_start = live.history.past.as_ref().and_then(|past| past.start());
+    let past_start = live.history().past.as_ref().and_then(|past| past.start());
     let earlier = past_start.map_or(Duration::ZERO, |at| time_between(at, replay.start()));
     for position in [&mut replay.player.at, &mut replay.read].into_iter().chain(&mut replay.seeking) {
         *position += earlier;
@@ -347,7 +348,7 @@ pub(super) fn go_to(state: &mut State, target: SeekTarget, typed: &str) {
         seek(state, position);
     } else if state.is_showing_recording() {
         state.show_error(format!("the recording has no {typed}"));
-    } else if state.newest().history.past.is_some() {
+    } else if state.newest().history().past.is_some() {
         let start = state.format_event_time(replay.start());
         state.show_error(format!("no data for {typed}: it starts at {start}"));
     } else {

@@ -207,7 +207,7 @@ fn new_and_resolved_findings_are_in_the_timeline() {
     let at = |s: &mut State, second: i64, lag: u64| {
         let mut view = healthy(3);
         view.at = view.at.checked_add(jiff::SignedDuration::from_secs(second)).unwrap();
-        view.members[1].lag = Some(lag);
+        (view.members[1].lag, view.members[1].status_at) = (Some(lag), Some(view.at));
         update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
         s.shown
             .timeline
@@ -217,12 +217,13 @@ fn new_and_resolved_findings_are_in_the_timeline() {
             .collect::<Vec<_>>()
     };
     assert!(at(&mut s, 1, 0).is_empty(), "what was there from the start did not come");
-    assert!(at(&mut s, 2, 5_000).is_empty(), "it may be over in a moment");
-    assert_eq!(at(&mut s, 12, 5_000), ["m2 has a lag of 5,000 entries"]);
-    at(&mut s, 13, 0);
-    at(&mut s, 14, 6_000);
-    assert_eq!(at(&mut s, 60, 0).len(), 1, "at the threshold");
-    assert_eq!(at(&mut s, 75, 0).last().unwrap(), "ended: m2 has a lag of 6,000 entries");
+    at(&mut s, 20, 5_000);
+    assert!(at(&mut s, 21, 5_000).is_empty(), "it may be over in a moment");
+    assert_eq!(at(&mut s, 31, 5_000), ["m2: it has a lag of 5,000 entries"]);
+    at(&mut s, 32, 0);
+    at(&mut s, 33, 5_000);
+    assert_eq!(at(&mut s, 40, 0).len(), 1, "at the threshold");
+    assert_eq!(at(&mut s, 45, 0).last().unwrap(), "ended: m2: it has a lag of 5,000 entries");
 }
 
 #[test]
@@ -230,13 +231,14 @@ fn finding_that_changes_the_verdict_is_one_event() {
     let mut view = crate::testing::cluster_without_findings(3);
     let mut s = state_with(view.clone());
     view.members[1].lag = Some(50_000);
-    for _ in 0..3 {
+    for _ in 0..4 {
         view.at += Duration::from_secs(10);
+        view.members[1].status_at = Some(view.at);
         update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view.clone()))));
     }
     let of_lag = s.shown.timeline.iter().filter(|e| e.line.contains("lag"));
     let events: Vec<_> = of_lag.map(|e| (e.line.as_str(), e.member, e.severity.as_str())).collect();
-    assert_eq!(events, [("WARNING: m2 has a lag of 50,000 entries", view.members[1].id, "critical")]);
+    assert_eq!(events, [("CRITICAL: m2: it has a lag of 50,000 entries", view.members[1].id, "critical")]);
 }
 
 #[test]

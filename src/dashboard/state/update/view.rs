@@ -7,12 +7,12 @@ use jiff::SignedDuration;
 
 use super::{follow_up, interrupted, list, maintenance};
 use crate::dashboard::state::State;
-use crate::diagnose::{self, DiagnosisInput, Finding, FindingKey, FlapPolicy, RuleId};
+use crate::diagnose::{self, Diagnosis, Finding, FindingKey, FlapPolicy, RuleId, Sources};
 use crate::model::event::{EventKind, diff_views};
 use crate::model::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::age;
 
-use crate::model::{ClusterView, Event, Severity, VerdictKind};
+use crate::model::{ClusterView, Event, Severity};
 use crate::ops::newest_good_snapshot;
 use crate::poll::history::MemberHistory;
 
@@ -23,7 +23,7 @@ pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     state.shown.clock_ahead = state.shown.clock_ahead.saturating_add(by);
     // Otherwise the message would stay until the old time is reached again.
     state.toasts.current = None;
-    state.shown.history.set_clock(by);
+    state.shown.diagnoser.history.set_clock(by);
     // The age of these values is not known any more.
     (state.shown.keys.writes, state.shown.keys.sizes) = (None, None);
     for since in state.shown.findings_since.values_mut() {
@@ -44,18 +44,17 @@ pub(super) fn on_view(state: &mut State, view: Arc<ClusterView>) {
     if state.replay.is_none() {
         state.set_wall_time(view.at);
     }
-    let view = state.shown.history.correct_since(view);
+    let view = state.shown.history().correct_since(view);
     let view = maintenance::explain_states(&mut state.shown, view);
     state.shown.display_time = view.at;
-    state.shown.history.push(&view);
+
     state.shown.track_largest_db(&view);
-    let found = find_problems(state, &view);
+
     if has_smaller_db(&state.shown.view, &view) {
-        state.shown.flap_filter.forget(RuleId::QuotaSoon);
+        state.shown.diagnoser.forget(RuleId::QuotaSoon);
     }
-    let findings = state.shown.flap_filter.settle(found, &view);
-    let verdict = diagnose::verdict(&view, &findings);
-    state.shown.time_to_quota = diagnose::forecast::time_to_quota(&view, &state.shown.history);
+    let Diagnosis { verdict, findings, .. } = diagnose_view(state, &view);
+    state.shown.time_to_quota = diagnose::forecast::time_to_quota(&view, state.shown.history());
     // The first view after a gap shows what has changed during the gap.
     let before = state.shown.before_gap.take().unwrap_or_else(|| Arc::clone(&state.shown.view));
     state.shown.before_gap = view.is_gap().then(|| Arc::clone(&before));
@@ -63,7 +62,7 @@ pub(super) fn on_view(state: &mut State, view: Arc<ClusterView>) {
     let appeared = remember_findings(state, &view, &findings);
     // Findings of the first view are not new.
     if before.member_count() > 0 {
-        let reasons = findings_in_verdict_event(&events, verdict.kind, &view, &findings);
+        let reasons = findings_in_verdict_event(&events, &findings);
         for f in appeared {
             if reasons.contains(&&f.key) {
                 events[0].member = f.key.member;
@@ -81,7 +80,7 @@ pub(super) fn on_view(state: &mut State, view: Arc<ClusterView>) {
         add_event(state, event);
     }
     for id in view.members.iter().filter_map(|m| m.id) {
-        if let Some(ping) = state.shown.history.ring(id).and_then(MemberHistory::ping) {
+        if let Some(ping) = state.shown.history().ring(id).and_then(MemberHistory::ping) {
             let shown = state.shown.pings.entry(id).or_insert(ping);
             *shown = if has_moved(*shown, ping) { ping } else { *shown };
         }
@@ -105,14 +104,14 @@ pub(super) fn on_view(state: &mut State, view: Arc<ClusterView>) {
     follow_up::on_view(state);
 }
 
-fn find_problems(state: &State, view: &ClusterView) -> Vec<Finding> {
+fn diagnose_view(state: &mut State, view: &ClusterView) -> Diagnosis {
     let snapshots = &state.shown.snapshots;
     // `diagnose` also looks in the directory of the last snapshot in the journal, which may have a newer one.
     let last_file = state.shown.operations.history.last_snapshot_file.as_deref();
     let is_complete = last_file.is_none_or(|file| file.parent() == Some(&state.session.snapshot_path));
     let lost = view.lost_cluster().filter(|lost| is_complete && view.cluster_id.is_none_or(|id| id == *lost));
     let good = |cluster| newest_good_snapshot(snapshots.saved(), cluster, view.alarming_change());
-    let case = DiagnosisInput {
+    let sources = Sources {
         backup: snapshots.backup(view.cluster_id.filter(|_| view.lost_cluster().is_none()), view.at),
         backup_file: lost.and_then(good).map(|saved| saved.path.as_path()),
         backup_revision: view.cluster_id.and_then(|cluster| snapshots.verified_revision(cluster)),
@@ -120,47 +119,23 @@ fn find_problems(state: &State, view: &ClusterView) -> Vec<Finding> {
         key_sizes: state.shown.keys.sizes.as_deref(),
         writes: state.shown.keys.writes.as_deref(),
         defragmented_by_us: maintenance::defragmented_member(&state.shown, view),
-        // The lines about a fault would outlast its repair, and the user restarts members on purpose.
-        judges_logs: !state.session.lab,
-        is_replay: state.replay.is_some(),
-        ..DiagnosisInput::new(view, &state.shown.history)
+        is_lab: state.session.lab,
+        ..Sources::default()
     };
-    let mut found = diagnose::findings(&case);
+    let mut diagnosis = state.shown.diagnoser.follow(view, &sources);
     if state.session.lab || state.shown.coach.is_some() {
         // No lesson is about this advice, and the user did not set up the cluster.
-        found.retain(|f| !f.can_wait());
+        diagnosis.findings.retain(|f| !f.can_wait);
     }
-    found
+    diagnosis
 }
 
-/// Returns the findings that the event of a new verdict gives as its reason. They need no event of their own.
-fn findings_in_verdict_event<'a>(
-    events: &[Event],
-    verdict: VerdictKind,
-    view: &ClusterView,
-    findings: &'a [Finding],
-) -> Vec<&'a FindingKey> {
-    use RuleId::{
-        ClusterChanged, GrpcProxy, LeadersDiffer, MemberListsDiffer, OtherCluster, RevisionsDiffer,
+/// Returns the finding that the event of a new verdict gives as its reason. It needs no event of its own.
+fn findings_in_verdict_event<'a>(events: &[Event], findings: &'a [Finding]) -> Vec<&'a FindingKey> {
+    let Some(event) = events.first().filter(|event| event.kind == EventKind::Verdict) else {
+        return Vec::new();
     };
-    let [Event { kind: EventKind::Verdict, .. }, other_events @ ..] = events else { return Vec::new() };
-    let keys = findings.iter().map(|f| &f.key);
-    match verdict {
-        VerdictKind::Warning if view.blocking_proxy().is_some() => {
-            keys.filter(|key| key.rule == GrpcProxy).take(1).collect()
-        }
-        VerdictKind::Warning => keys.take(1).collect(),
-        // If other events explain this verdict, it gives no reason.
-        VerdictKind::Degraded if other_events.is_empty() => keys
-            .filter(|key| match key.rule {
-                OtherCluster | MemberListsDiffer | LeadersDiffer | RevisionsDiffer => true,
-                // The finding about an empty cluster says more than the verdict.
-                ClusterChanged => view.alarming_change().is_some_and(|change| !change.is_emptied()),
-                _ => false,
-            })
-            .collect(),
-        _ => Vec::new(),
-    }
+    findings.iter().filter(|f| event.line.contains(&f.line)).map(|f| &f.key).collect()
 }
 
 /// Returns whether a member was defragmented between the two views.
@@ -220,7 +195,7 @@ fn ended_findings(state: &mut State, view: &ClusterView, findings: &[Finding]) -
             return true;
         }
         // The flap filter has delayed these already.
-        let is_delayed = key.rule.rule().is_some_and(|r| r.flap_policy == FlapPolicy::DelayShowAndHide);
+        let is_delayed = finding.flap_policy == FlapPolicy::DelayShowAndHide;
         let min_absence = if is_delayed { Duration::ZERO } else { MIN_ABSENCE };
         let absence = view.at.duration_since(*seen).unsigned_abs();
         let is_gone = absence > min_absence;

@@ -299,7 +299,7 @@ fn chart_of_a_finding_is_shown_when_it_began() {
     d.press("esc");
     assert_eq!((d.state.screen, d.shown(), d.state.is_paused()), (Screen::Storage, 360, false));
     // Again: the next finding, and the first one after the last.
-    let count = d.state.shown.findings.iter().filter(|f| f.key.rule.rule().is_some()).count();
+    let count = d.state.shown.findings.iter().filter(|f| f.chart != crate::diagnose::Chart::None).count();
     assert!(count > 1, "{:?}", d.state.shown.findings);
     d.press("f");
     let first = d.state.charts.evidence.clone().unwrap().finding;

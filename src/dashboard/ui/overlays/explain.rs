@@ -13,7 +13,7 @@ use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::findings::{connection, current_steps, is_counted_only};
 use crate::dashboard::ui::widgets::operation::instructions;
 use crate::dashboard::ui::widgets::rows::scroll_keys;
-use crate::diagnose::{self, Finding};
+use crate::diagnose::Finding;
 use crate::glossary::{GLOSSARY, GlossaryEntry};
 use crate::model::copy_table::format_copies;
 use crate::model::next_step::Reader;
@@ -25,8 +25,7 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
         lines.push((instructions::HEADING.into(), theme.strong));
         lines.extend(instructions.into_iter().chain([String::new()]).map(|line| (line, theme.text)));
     }
-    let findings =
-        state.shown.findings.iter().filter(|f| state.screen != Screen::Keys || diagnose::is_about_keys(f));
+    let findings = state.shown.findings.iter().filter(|f| state.screen != Screen::Keys || f.is_about_keys());
     let (notes, current): (Vec<_>, Vec<_>) = findings.partition(|f| is_counted_only(state, f));
     for f in current.into_iter().chain(notes) {
         lines.extend(wrap_styled(&f.line, columns, theme.severity(f.severity)));
@@ -38,7 +37,7 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
             }
         }
         add_steps(&mut lines, state, f, theme, columns);
-        labelled(&mut lines, "cause", &f.clues, columns, theme.text);
+        labelled(&mut lines, "found", &f.clues, columns, theme.text);
         labelled(&mut lines, "evidence", &f.evidence, columns, theme.text);
         if state.shown.findings.first() == Some(f) {
             labelled(&mut lines, "why", &[f.meaning.to_owned()], columns, theme.muted);

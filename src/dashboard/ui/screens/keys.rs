@@ -14,7 +14,7 @@ use crate::dashboard::ui::widgets::fields::{self, Field, FieldGroup};
 use crate::dashboard::ui::widgets::findings::{connection, explained_finding, first_step};
 use crate::dashboard::ui::widgets::rows::{possible_key, scroll_keys};
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
-use crate::diagnose::is_about_keys;
+
 use crate::model::keys::{KeyGroup, WriteCounts, WriteReport, share};
 use crate::model::units::{age, percent, thousands};
 use crate::model::{Bytes, MemberView};
@@ -155,7 +155,7 @@ fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, locatio
     let inexact = inexact
         .map(|_| warning("there are too many prefixes: the sizes of small ones may be too low".into()));
     let findings =
-        state.shown.findings.iter().filter(|f| is_about_keys(f) && Some(*f) != explained_finding(state));
+        state.shown.findings.iter().filter(|f| f.is_about_keys() && Some(*f) != explained_finding(state));
     let findings = findings.map(|f| {
         // This text is wrapped later, so it gets no row for a command.
         let next = first_step(state, f, u16::MAX, 0).concat();

@@ -113,7 +113,7 @@ impl MemberFields<'_> {
         let is_unstarted = m.state == MemberState::Unstarted;
         // The state may be older than the part of the past that was read.
         let is_older =
-            state.shown.view.is_from_prometheus && Some(m.since) <= state.shown.history.started_at();
+            state.shown.view.is_from_prometheus && Some(m.since) <= state.shown.history().started_at();
         let since = if is_unstarted || is_older {
             String::new()
         } else {
@@ -144,7 +144,7 @@ impl MemberFields<'_> {
         });
         let scope = state.shown.view.process_scope();
         let memory = metrics.and_then(|x| x.resident_memory);
-        let cpu = m.id.and_then(|id| state.shown.history.cpu_cores(id));
+        let cpu = m.id.and_then(|id| state.shown.history().cpu_cores(id));
         let cpu = cpu.map_or_else(|| self.glyphs.dash.to_owned(), cores);
         let files = metrics.and_then(|x| Some((thousands(x.open_fds?), thousands(x.max_fds?))));
         fields.extend([

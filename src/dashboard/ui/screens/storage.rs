@@ -13,7 +13,7 @@ use crate::dashboard::ui::widgets::table::Column;
 use crate::dashboard::ui::widgets::{bar, evidence, members, size_chart, sizes, space_events};
 use crate::diagnose::SizeThreshold;
 use crate::diagnose::forecast::{Confidence, ForecastResult, forecast};
-use crate::diagnose::{DiagnosisInput, kept_revisions};
+use crate::diagnose::kept_revisions;
 use crate::model::revisions::format_revision;
 use crate::model::units::{age, bytes, thousands};
 use crate::model::{Bytes, MemberView, Quota, Revision};
@@ -87,7 +87,7 @@ fn field(canvas: &ThemedBuffer<'_>, label: &str, value: Option<impl ToString>) -
 }
 
 fn kept(state: &State) -> Option<(u64, Revision)> {
-    kept_revisions(&DiagnosisInput::new(&state.shown.view, &state.shown.history))
+    kept_revisions(&state.shown.view, state.shown.history())
 }
 
 /// Returns the operations that free space, with their keys, and what they remove.
@@ -116,14 +116,14 @@ fn what_helps(state: &State, canvas: &ThemedBuffer<'_>) -> FieldGroup {
 fn revisions(state: &State, canvas: &ThemedBuffer<'_>, member: Option<&MemberView>) -> FieldGroup {
     let compact = state.shown.revisions().and_then(|r| r.compact_revision).map(|compact| {
         let members = state.shown.view.members.iter();
-        let known = members.filter_map(|m| state.shown.history.scrapes(m.id?)?.compact_revision());
+        let known = members.filter_map(|m| state.shown.history().scrapes(m.id?)?.compact_revision());
         let moved =
             known.filter(|known| known.moved && known.revision == compact).map(|known| known.since).min();
         let when = moved.map_or_else(String::new, |at| format!(", {} ago", age(state.shown.time_since(at))));
         if compact.0 <= 0 { "none".to_owned() } else { format_revision(compact) + &when }
     });
     let kept = kept(state).map(|(kept, floor)| {
-        let oldest = state.shown.history.age_of(Revision(floor.0.saturating_add(1))).filter(|_| kept > 0);
+        let oldest = state.shown.history().age_of(Revision(floor.0.saturating_add(1))).filter(|_| kept > 0);
         let oldest = oldest.map_or_else(String::new, |(old, is_exact)| {
             format!(", oldest {}{}", age(old), if is_exact { "" } else { " or more" })
         });
@@ -142,13 +142,13 @@ fn revisions(state: &State, canvas: &ThemedBuffer<'_>, member: Option<&MemberVie
 
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // rates for people
 fn growth(state: &State, canvas: &ThemedBuffer<'_>, member: Option<&MemberView>) -> FieldGroup {
-    let history = member.and_then(|m| state.shown.history.ring(m.id?));
+    let history = member.and_then(|m| state.shown.history().ring(m.id?));
     let received = state.shown.view.members.iter().filter_map(|m| {
-        state.shown.history.window(m.id?, Duration::from_secs(60))?.rate(|s| s.client_received)
+        state.shown.history().window(m.id?, Duration::from_secs(60))?.rate(|s| s.client_received)
     });
     let received = received.reduce(|a, b| a + b);
     let received = received.map_or_else(String::new, |r| format!(", {}/s", bytes(r.round() as u64)));
-    let writes = state.shown.history.revision_rate();
+    let writes = state.shown.history().revision_rate();
     let writes = writes.map(|rate| format!("{}/s{received}", per_second(rate)));
     let fields = vec![
         field(canvas, "writes", writes),
@@ -168,7 +168,7 @@ fn hourly_growth(history: &MemberHistory, size: fn(&Sample) -> Option<Bytes>) ->
 
 /// Returns the forecast in a few words. The finding has the details.
 fn time_to_quota(state: &State, m: &MemberView) -> Option<String> {
-    Some(match forecast(m, &state.shown.history, |s| s.db_size) {
+    Some(match forecast(m, state.shown.history()) {
         ForecastResult::Unknown => return None,
         ForecastResult::TooShort(_) => "unknown: too little data".into(),
         ForecastResult::Steady(known) => format!("no growth in {}", age(known)),

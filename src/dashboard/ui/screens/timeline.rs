@@ -48,13 +48,13 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 
 /// Returns why there are no earlier events, and where to find them.
 fn describe_start(state: &State) -> String {
-    if let Some(start) = state.newest().history.past.as_ref().and_then(|past| past.start()) {
+    if let Some(start) = state.newest().history().past.as_ref().and_then(|past| past.start()) {
         return format!(
             "the samples from Prometheus start at {}",
             state.format_time(start, "%Y-%m-%d %H:%M:%S")
         );
     }
-    let Some(at) = state.shown.history.started_at() else { return String::new() };
+    let Some(at) = state.shown.history().started_at() else { return String::new() };
     let at = state.format_time(at, "%H:%M:%S");
     if state.replay.is_some() && !state.is_paused() {
         return format!("the recording starts at {at}");

@@ -90,7 +90,7 @@ fn findings(s: &State) -> Vec<(&str, &str)> {
     s.shown
         .findings
         .iter()
-        .filter(|f| crate::diagnose::is_about_keys(f))
+        .filter(|f| f.is_about_keys())
         .map(|f| (f.key.rule.as_str(), f.line.as_str()))
         .collect()
 }
@@ -172,7 +172,7 @@ fn findings_name_the_writer_and_end_when_their_numbers_are_old() {
     poll_after(&mut s, 180);
     assert_eq!(
         findings(&s),
-        [("large_resource", "listing all pods costs the API server at least 190 MiB (3 min ago)")]
+        [("key_usage", "listing all pods costs the API server at least 190 MiB (3 min ago)")]
     );
     poll_after(&mut s, 900);
     assert!(findings(&s).is_empty());
@@ -259,7 +259,7 @@ fn kept_writes_name_the_writer_only_under_nospace() {
     view.alarms.push(Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace });
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
     let line = "hot wrote 100% of the kept bytes (2.9 MiB), to pods, mostly a/1";
-    assert_eq!(findings(&s), [("filled_by_writer", line)]);
+    assert_eq!(findings(&s), [("dominant_writer", line)]);
     let recorded = KeyReport::Sizes(s.shown.keys.sizes.unwrap()).by_resource();
     let json = serde_json::to_string(&recorded).unwrap();
     assert!(json.contains("hot") && !json.contains("pods/a"), "{json}");
@@ -276,7 +276,7 @@ fn many_events_are_a_finding_and_node_leases_are_not() {
     );
     assert_eq!(
         findings(&s),
-        [("many_events", "events are 45% of the writes (45/s) and 75% of the data: 30 MiB")]
+        [("key_usage", "events are 45% of the writes (45/s) and 75% of the data: 30 MiB")]
     );
 }
 
@@ -286,20 +286,20 @@ fn thousand_leases_without_keys_are_a_finding() {
     assert_eq!(findings(&s), []);
     Arc::make_mut(s.shown.keys.sizes.as_mut().unwrap()).leases_without_keys += 1;
     poll_after(&mut s, 1);
-    assert_eq!(findings(&s), [("leases_without_keys", "1,000 etcd leases have no key")]);
+    assert_eq!(findings(&s), [("key_usage", "1,000 etcd leases have no key")]);
 }
 
 #[test]
 fn high_write_rate_leads_to_the_screen_without_a_watch() {
     for (rate, is_found) in [(100, false), (400, true)] {
-        let views = (0..120).map(|second| {
-            let (mut view, revision) = (healthy(3), crate::model::Revision(2_000_000 + second * rate));
-            view.revision = Some(revision);
-            view.members.iter_mut().for_each(|m| m.status.as_mut().unwrap().revision = revision);
-            view
-        });
-        let mut s = state(&views.collect::<Vec<_>>());
-        assert_eq!(findings(&s) == [("many_writes", "400 writes a second")], is_found);
+        let mut s = state(&[healthy(3)]);
+        for second in 1..60 {
+            let mut view = ClusterView { at: s.shown.view.at + Duration::from_secs(1), ..healthy(3) };
+            view.members[0].metrics_at = Some(view.at);
+            view.members[0].metrics_mut().proposals_committed = Some(second * rate);
+            update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+        }
+        assert_eq!(findings(&s) == [("unusual_signal", "the cluster commits writes at 400/s")], is_found);
         let screen = text(&mut s, 120, 40);
         assert_eq!(screen.contains("press 8: see who writes"), is_found, "{screen}");
     }

@@ -81,14 +81,13 @@ fn latency_matches_stored_screens() {
 fn slow_disk_is_shown_with_its_latency_and_next_step() {
     let s = slow_disk();
     let worst = &s.shown.findings[0];
-    assert_eq!(worst.key.rule.as_str(), "fsync_slow", "{:#?}", s.shown.findings);
-    let names: Vec<_> =
-        s.shown.findings.iter().flat_map(Finding::parts).map(|f| f.key.rule.as_str()).collect();
-    for rule in ["requests_slow", "rtt_slow", "commit_slow"] {
+    assert_eq!(name_of(worst), "fsync", "{:#?}", s.shown.findings);
+    let names: Vec<_> = s.shown.findings.iter().flat_map(Finding::parts).map(name_of).collect();
+    for rule in ["call_time KV/Put", "round_trip", "commit"] {
         assert!(names.contains(&rule), "{names:?}");
     }
-    let fsync = s.shown.findings.iter().find(|f| f.key.rule.as_str() == "fsync_slow").unwrap();
-    assert!(fsync.line.starts_with("m2: fsync of its WAL takes 1.0 s"), "{fsync:?}");
+    let fsync = s.shown.findings.iter().find(|f| name_of(f) == "fsync").unwrap();
+    assert!(fsync.line.starts_with("m2: fsync takes 1.0 s"), "{fsync:?}");
 }
 
 #[test]
@@ -108,11 +107,11 @@ fn explanation_of_a_plan_returns_to_the_plan() {
 fn chart_of_a_finding_has_its_threshold_on_a_small_terminal() {
     let mut s = slow_disk();
     for (rule, label) in
-        [("fsync_slow", "threshold 1.0 s"), ("rtt_slow", "threshold 150 ms"), ("fragmented", "50% of db")]
+        [("fsync", "threshold 1.0 s"), ("round_trip", "threshold 150 ms"), ("fragmented", "50% of db")]
     {
         let is_shown = (0..s.shown.findings.len()).any(|_| {
             press(&mut s, "f");
-            s.charts.evidence.as_ref().unwrap().finding.key.rule.as_str() == rule
+            name_of(&s.charts.evidence.as_ref().unwrap().finding) == rule
         });
         let screen = text(&mut s, 80, 24);
         assert!(
@@ -129,4 +128,8 @@ fn narrow_overview_has_no_cut_value_and_no_empty_events() {
     let notes: Vec<_> = screens.iter().flat_map(|s| s.lines()).filter(|l| l.starts_with(" fsync ")).collect();
     assert!(!notes.is_empty() && notes.iter().all(|l| !l.ends_with('…')), "{notes:#?}");
     assert_eq!(screens.iter().find(|s| s.contains("EVENTS\n 1 Overview")), None);
+}
+
+fn name_of(finding: &Finding) -> &str {
+    finding.key.subject.as_deref().unwrap_or(finding.key.rule.as_str())
 }

@@ -173,7 +173,7 @@ fn time_axis_stays_where_z_chose_and_grows_again_after_a_full_round() {
     for (keys, title) in [("z z", "LAST 5 MIN"), ("z z z z z z", "LAST 2 MIN")] {
         let mut s = state(&[healthy(3)]);
         press(&mut s, keys);
-        s.shown.history = state(&vec![healthy(3); 90]).shown.history;
+        s.shown.diagnoser = state(&vec![healthy(3); 90]).shown.diagnoser;
         assert!(text(&mut s, 120, 40).contains(title), "{keys}");
     }
 }

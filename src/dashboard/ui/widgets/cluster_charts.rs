@@ -26,7 +26,7 @@ pub const MIN_HEIGHT: u16 = 4;
 
 /// Draws as many charts as fit. Returns the number of used rows.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
-    if area.width < 50 || area.height < 3 || state.shown.history.member_ids().is_empty() {
+    if area.width < 50 || area.height < 3 || state.shown.history().member_ids().is_empty() {
         return 0;
     }
     let axis = TimeAxis::new(state, area.width);
@@ -69,7 +69,7 @@ pub fn revisions(history: &ClusterHistory, from: Timestamp) -> Vec<(Timestamp, f
 
 fn writes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
     let values = axis.rate(revisions(axis.history, axis.time_at(0)).into_iter());
-    let now = state.shown.history.early_revision_rate().filter(|_| state.shown.verdict.kind.is_writable());
+    let now = state.shown.history().early_revision_rate().filter(|_| state.shown.verdict.kind.is_writable());
     let highest = peak(&values);
     draw_rates(canvas, axis.plot(area), &values, highest);
     let notes = [rate_note(now, axis.now_label()), rate_note(highest, "highest")];

@@ -8,16 +8,16 @@ use super::latency_chart::{LatencyKind, slowest_peer};
 use super::size_chart;
 use super::time_chart::{TimeAxis, Values, draw_values, members_with_phases, peak};
 use crate::dashboard::state::State;
-use crate::dashboard::state::evidence::Evidence;
+use crate::dashboard::state::evidence::ShownFinding;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
 use crate::diagnose::Chart;
-use crate::diagnose::thresholds::{GROWING_LAG_WARNING, LAG_CRITICAL, LAG_WARNING};
+use crate::diagnose::thresholds::{LAG_CRITICAL, LAG_WARNING};
 use crate::model::units::{latency, thousands};
 use crate::model::{MemberView, Severity};
 
 const MAX_ROWS: u16 = 10;
 
-pub fn on_screen(state: &State) -> Option<&Evidence> {
+pub fn on_screen(state: &State) -> Option<&ShownFinding> {
     state.charts.evidence.as_ref().filter(|e| e.has_chart_on(state.screen))
 }
 
@@ -55,7 +55,7 @@ struct ThresholdChart {
 
 impl ThresholdChart {
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)] // for a chart
-    fn new(state: &State, axis: &TimeAxis, evidence: &Evidence, m: &MemberView) -> Option<Self> {
+    fn new(state: &State, axis: &TimeAxis, evidence: &ShownFinding, m: &MemberView) -> Option<Self> {
         let id = m.id?;
         let severity = evidence.finding.severity;
         let (name, kind) = match evidence.finding.chart {
@@ -64,11 +64,8 @@ impl ThresholdChart {
             Chart::RoundTrip => ("RTT p99", slowest_peer(state, m)?),
             _ => {
                 let points = axis.samples(id).filter_map(|s| Some((s.at, s.lag? as f64)));
-                let threshold = match (severity, m.lag) {
-                    (Severity::Critical, _) => LAG_CRITICAL,
-                    (_, Some(..=LAG_WARNING)) => GROWING_LAG_WARNING,
-                    _ => LAG_WARNING,
-                } as f64;
+                let threshold =
+                    if severity == Severity::Critical { LAG_CRITICAL } else { LAG_WARNING } as f64;
                 let values = axis.highest(points, state.shown.interval * 3);
                 return Some(Self { name: "lag", values, threshold, format: |lag| thousands(lag as u64) });
             }

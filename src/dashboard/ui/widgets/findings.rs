@@ -37,12 +37,12 @@ pub fn is_being_repaired(state: &State, finding: &Finding) -> bool {
 
 /// The other verdicts name their cause.
 pub const fn needs_reason(verdict: VerdictKind) -> bool {
-    matches!(verdict, VerdictKind::Warning | VerdictKind::Degraded)
+    matches!(verdict, VerdictKind::Warning | VerdictKind::Degraded | VerdictKind::Critical)
 }
 
 /// Returns whether the pane only counts a finding. In an incident, an old snapshot can wait too.
 pub fn is_counted_only(state: &State, finding: &Finding) -> bool {
-    finding.can_wait() || finding.key.rule == RuleId::NoBackup && state.shown.verdict.kind.is_incident()
+    finding.can_wait || finding.key.rule == RuleId::NoBackup && state.shown.verdict.kind.is_incident()
 }
 
 fn note_count(state: &State) -> usize {

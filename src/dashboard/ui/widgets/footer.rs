@@ -11,6 +11,7 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width, wrap_to};
 use crate::dashboard::ui::screens;
 use crate::dashboard::ui::widgets::{findings, operation};
+use crate::model::verdict::assess_cluster;
 use crate::model::{MemberView, VerdictKind};
 
 pub const HEIGHT: u16 = 2;
@@ -115,7 +116,7 @@ fn can_help(state: &State, action: &Action) -> bool {
         ActionId::Snapshot => verdict != VerdictKind::Unreachable,
         _ if state.shown.view.outage().is_some() => false,
         ActionId::Compact | ActionId::Defragment | ActionId::RollingDefrag => {
-            !matches!(verdict, VerdictKind::Degraded | VerdictKind::Corrupt)
+            !matches!(assess_cluster(&state.shown.view).kind, VerdictKind::Degraded | VerdictKind::Corrupt)
         }
         ActionId::MoveLeader => state.members().selected().is_none_or(|m| m.state.is_healthy()),
         _ => true,

@@ -233,7 +233,7 @@ fn verdict_notes(state: &State) -> Vec<String> {
     }
     // The members do not respond, and only the operation explains why they do not count as hung yet.
     let waiting = view.members.iter().filter(|m| m.state == MemberState::Slow && m.latency.is_none()).count();
-    if waiting > 0 && state.shown.history.is_in_maintenance() {
+    if waiting > 0 && state.shown.history().is_in_maintenance() {
         return vec![
             format!("{waiting} of {listed} members busy with the operation"),
             format!("{waiting}/{listed} busy"),
@@ -261,7 +261,7 @@ fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         facts.push(format!("leader {}{since}", view.name_of(leader)));
     }
     facts.extend(
-        state.shown.history.early_revision_rate().map(|rate| format!("{} writes/s", per_second(rate))),
+        state.shown.history().early_revision_rate().map(|rate| format!("{} writes/s", per_second(rate))),
     );
     if let Some((size, quota)) = view.fullest_db() {
         let full =

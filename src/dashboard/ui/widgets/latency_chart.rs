@@ -58,11 +58,23 @@ impl LatencyKind {
     pub fn spread(self, state: &State, m: &MemberView, span: Duration) -> Option<LatencySummary> {
         let id = m.id?;
         match self {
-            Self::Fsync => state.shown.history.fsync(id, span),
-            Self::Commit => state.shown.history.commit(id, span),
-            Self::RoundTrip(to) => state.shown.history.rtt(id, to),
+            Self::Fsync => state.shown.history().fsync(id, span),
+            Self::Commit => state.shown.history().commit(id, span),
+            Self::RoundTrip(to) => state.shown.history().rtt(id, to),
             Self::Ping => None,
         }
+    }
+
+    /// The first scrape has this value. It is not the p99, because the totals also contain old outages.
+    pub fn median_since_start(self, m: &MemberView) -> Option<Duration> {
+        let metrics = m.metrics.as_ref()?;
+        let histogram = match self {
+            Self::Fsync => metrics.wal_fsync.as_ref(),
+            Self::Commit => metrics.backend_commit.as_ref(),
+            Self::RoundTrip(to) => metrics.rtt_to(to),
+            Self::Ping => None,
+        };
+        histogram?.quantile(0.5)
     }
 
     /// Returns the p99 of the last minute, or the last ping. Returns `None` if the member does not respond.
@@ -125,10 +137,13 @@ impl LatencyKind {
 /// Returns the visible peer with the slowest round trip.
 pub fn slowest_peer(state: &State, m: &MemberView) -> Option<LatencyKind> {
     let peers = state.shown.view.members.iter().filter_map(|peer| peer.id.filter(|id| Some(*id) != m.id));
-    let measured = peers
-        .map(LatencyKind::RoundTrip)
-        .filter_map(|kind| Some((kind, kind.spread(state, m, MIXIN_WINDOW)?)));
-    measured.max_by_key(|(_, spread)| spread.p99).map(|(kind, _)| kind)
+    let measured = peers.map(LatencyKind::RoundTrip).filter_map(|kind| {
+        Some((
+            kind,
+            kind.spread(state, m, MIXIN_WINDOW).map(|spread| spread.p99).or(kind.median_since_start(m))?,
+        ))
+    });
+    measured.max_by_key(|(_, took)| *took).map(|(kind, _)| kind)
 }
 
 pub struct LatencyChart<'a> {

@@ -116,7 +116,7 @@ fn problem_time(state: &State, m: &MemberView) -> Option<String> {
     let unnoticed = if m.state == MemberState::Hung { HUNG_AFTER } else { Duration::ZERO };
     let time = time_between(m.since, state.shown.view.at) + unnoticed;
     let is_older =
-        m.status.is_none() || state.shown.history.started_at().is_some_and(|start| m.since <= start);
+        m.status.is_none() || state.shown.history().started_at().is_some_and(|start| m.since <= start);
     (time.as_secs() > 0).then(|| format!("{}{}", if is_older { ">" } else { "" }, age(time)))
 }
 
@@ -154,16 +154,20 @@ impl MemberRow<'_> {
         self.row.status.as_ref()
     }
 
-    /// Shows the p99 of the last minute (five minutes for round trips), in the colour of its threshold.
+    /// Shows the p99 of the last minute (five minutes for round trips), in the colour of its threshold. Until there is one, it shows
+    /// the median since the start of etcd, after a `~`.
     fn latency(&self, kind: Option<LatencyKind>) -> StyledText {
-        let p99 = kind.and_then(|kind| Some((kind, kind.spread(self.state, self.row, LATENCY_WINDOW)?.p99)));
-        let (text, style) = self.value(p99.map(|(_, p99)| latency(p99)));
-        match p99 {
-            Some((kind, p99)) if self.row.state.is_responding() && p99 > kind.thresholds()[0] => {
-                (text, kind.style(self.theme, p99))
-            }
-            _ => (text, style),
-        }
+        let Some(kind) = kind else { return self.value(None::<String>) };
+        let Some(p99) = kind.spread(self.state, self.row, LATENCY_WINDOW).map(|spread| spread.p99) else {
+            let usual = kind
+                .median_since_start(self.row)
+                .filter(|_| self.row.state.is_responding())
+                .map(|median| format!("~{}", latency(median)));
+            return (self.value(usual).0, self.theme.muted);
+        };
+        let (text, style) = self.value(Some(latency(p99)));
+        let is_high = self.row.state.is_responding() && p99 > kind.thresholds()[0];
+        (text, if is_high { kind.style(self.theme, p99) } else { style })
     }
 }
 

@@ -41,7 +41,7 @@ const COLUMNS: &[Column<RequestStats>] = &[
 ///
 /// etcd counts a stream when it ends, and its duration says nothing. So streams are left out.
 pub fn of_member(state: &State, m: &MemberView) -> Vec<RequestStats> {
-    let window = m.id.and_then(|id| state.shown.history.window(id, MIXIN_WINDOW));
+    let window = m.id.and_then(|id| state.shown.history().window(id, MIXIN_WINDOW));
     let Some((window, newest)) = window.and_then(|w| Some((w, w.newest()?))) else { return Vec::new() };
     let unary = newest.methods.iter().filter(|(_, calls)| !calls.stream);
     let mut requests: Vec<_> = unary

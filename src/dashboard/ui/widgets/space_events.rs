@@ -33,7 +33,7 @@ struct SpaceChange {
 pub fn newest_first(state: &State) -> Vec<SpaceEvent> {
     let mut changes: Vec<SpaceChange> = Vec::new();
     for (id, name) in state.shown.view.members.iter().filter_map(|m| Some((m.id?, m.label()))) {
-        for event in pages::member_events(&state.shown.history, id) {
+        for event in pages::member_events(state.shown.history(), id) {
             let freed = match event.change {
                 PageChange::Freed => -event.in_use,
                 PageChange::Rewritten => -event.size,

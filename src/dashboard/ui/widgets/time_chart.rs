@@ -89,7 +89,7 @@ impl<'a> TimeAxis<'a> {
         let end = Timestamp::from_millisecond(end).unwrap_or(data.display_time);
         let columns = columns.min(u16::try_from(span_ms.div_ceil(cell)).unwrap_or(u16::MAX));
         Self {
-            history: &data.history,
+            history: data.history(),
             cursor: None,
             end,
             cell: Duration::from_millis(cell),
@@ -397,7 +397,7 @@ pub fn round_scale(most: f64) -> f64 {
 /// Returns the members of the view. If no member has responded, Prometheus may know them.
 pub fn chart_members(state: &State) -> Vec<MemberId> {
     let ids: Vec<_> = state.shown.view.members.iter().filter_map(|m| m.id).collect();
-    if ids.is_empty() { state.shown.history.member_ids() } else { ids }
+    if ids.is_empty() { state.shown.history().member_ids() } else { ids }
 }
 
 /// Returns the members with a line of their phases: all up to five, else the leader and those with a problem. If the rows are

@@ -2,7 +2,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
-use crate::diagnose::{DiagnosisInput, findings};
+use crate::diagnose::Sources;
 use crate::model::cluster_change::{ClusterChange, ClusterRecord};
 use crate::model::local_etcd::LocalEtcd;
 use crate::model::member::SeparateCluster;
@@ -14,6 +14,7 @@ use crate::ops::operations::perf::{ClusterUsage, PerfLoad, PerfOptions};
 use crate::ops::plan::planner::plan;
 use crate::ops::plan::{CheckResult, DefragOptions, KeepRevisions, Plan, PlanRequest, VerifyLevel};
 use crate::poll::history::ClusterHistory;
+use crate::testing::findings_after;
 use crate::testing::{delete_request, free_disk, healthy, replace_request, with_host};
 
 /// m1 is the leader, and m6 is a learner in a plan that promotes it.
@@ -130,7 +131,7 @@ fn cause(hazard: Hazard, view: &mut ClusterView, index: usize) -> &'static str {
         }
         Hazard::PeerCut => {
             view.members[index].metrics_mut().send_failures = vec![(id(view, 4), seconds)];
-            "to m5 fail"
+            "messages to or from"
         }
         Hazard::Certificate => {
             view.members[index].handshake_error = Some("expired".into());
@@ -143,7 +144,7 @@ fn cause(hazard: Hazard, view: &mut ClusterView, index: usize) -> &'static str {
         Hazard::SlowDisk => {
             let buckets = vec![(0.256, 0), (0.512, seconds), (f64::INFINITY, seconds)];
             view.members[index].metrics_mut().wal_fsync = Some(Histogram { buckets });
-            "fsync of its WAL"
+            "fsync takes"
         }
     }
 }
@@ -167,7 +168,7 @@ fn check_of(request: &PlanRequest, column: Column, hazard: Hazard, faulty: &[usi
     if column == Column::Disarm && view.alarms.is_empty() {
         view.alarms.push(Alarm { member: id(&view, 0), kind: AlarmKind::NoSpace });
     }
-    let findings = findings(&DiagnosisInput::new(&view, &history));
+    let findings = findings_after(&view, &history, Sources::default());
     worst_check(&plan(request, &PlanInput { findings, ..PlanInput::new(&view, "prod", "k") }).unwrap(), text)
 }
 

@@ -14,13 +14,13 @@ fn disarmed_alarm_of_an_unreachable_member_is_removed() {
     cut_off.raft_applied_index = RaftIndex(90);
     cut_off.errors = vec!["etcdserver: no leader".into(), "memberID:2 alarm:NOSPACE ".into()];
     w.responds("http://10.0.0.3:2379", cut_off.clone());
-    assert_eq!((w.view().alarms, assess_cluster(&w.view(), None).kind), (vec![], VerdictKind::Degraded));
+    assert_eq!((w.view().alarms, assess_cluster(&w.view()).kind), (vec![], VerdictKind::Degraded));
     // A new alarm counts even if not every member knows it yet.
     let mut raised = status(1, 1);
     raised.raft_applied_index = RaftIndex(101);
     raised.errors = vec!["memberID:1 alarm:NOSPACE ".into()];
     w.responds("http://10.0.0.1:2379", raised);
-    assert_eq!(assess_cluster(&w.view(), None).kind, VerdictKind::ReadOnly);
+    assert_eq!(assess_cluster(&w.view()).kind, VerdictKind::ReadOnly);
 }
 
 /// etcd does not print an id of 0.
@@ -30,7 +30,7 @@ fn corrupt_alarm_without_a_member_belongs_to_the_cluster() {
     let mut corrupt = status(1, 1);
     corrupt.errors = vec!["alarm:CORRUPT ".into()];
     w.responds("http://10.0.0.1:2379", corrupt).lists("http://10.0.0.1:2379", three()[..1].to_vec());
-    let verdict = assess_cluster(&w.view(), None);
+    let verdict = assess_cluster(&w.view());
     assert_eq!(verdict.kind, VerdictKind::Corrupt);
     assert_eq!(verdict.reason, "CORRUPT alarm raised by the whole cluster: writes fail");
 }
@@ -50,7 +50,7 @@ fn running_removed_member_is_shown_as_removed() {
     let view = w.view();
     let states: Vec<_> = view.members.iter().map(|m| m.state).collect();
     assert_eq!(states, [MemberState::Ok, MemberState::Ok, MemberState::Removed], "{view:#?}");
-    assert_eq!((assess_cluster(&view, None).kind, view.conflicts.len()), (VerdictKind::Healthy, 0));
+    assert_eq!((assess_cluster(&view).kind, view.conflicts.len()), (VerdictKind::Healthy, 0));
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn responding_learner_does_not_hide_unreachable_voters() {
     w.responds("http://10.0.0.4:2379", learner)
         .report("http://10.0.0.4:2379", ReportBody::Members(Err(EtcdError::Learner)));
     w.report("http://10.0.0.1:2379", ReportBody::Failed(refused()));
-    assert_eq!(assess_cluster(&w.view(), None).kind, VerdictKind::Unreachable);
+    assert_eq!(assess_cluster(&w.view()).kind, VerdictKind::Unreachable);
     // With an earlier list of a voter, the voters can be counted.
     let mut list = three();
     list.push(ListedMember { learner: true, ..listed(4, "l4", "http://10.0.0.4:2379") });
@@ -109,7 +109,7 @@ fn running_defragmentation_does_not_hide_dead_members() {
     for dead in [1, 2] {
         view = with_state(view, dead, MemberState::Refused, "nothing listens");
     }
-    assert_eq!(assess_cluster(&view, None).kind, VerdictKind::Unreachable);
+    assert_eq!(assess_cluster(&view).kind, VerdictKind::Unreachable);
 }
 
 /// `m1` was the leader in term 3 until its disk froze. The others follow `m2` in term 4.
@@ -127,10 +127,10 @@ fn former_leader_with_a_frozen_disk_is_not_healthy() {
     w.lists("http://10.0.0.1:2379", three());
     let mut detector = FormerLeaderDetector::default();
     let view = detector.correct(frozen_leader(&mut w));
-    assert_eq!(assess_cluster(&view, None).kind, VerdictKind::Healthy, "it may be a normal election");
+    assert_eq!(assess_cluster(&view).kind, VerdictKind::Healthy, "it may be a normal election");
     w.1 += 60_000;
     let view = detector.correct(frozen_leader(&mut w));
-    let verdict = assess_cluster(&view, None);
+    let verdict = assess_cluster(&view);
     assert_eq!(verdict.kind, VerdictKind::Degraded, "{verdict:?}");
     assert!(verdict.reason.contains("m1 has no leader: follows a former leader"), "{verdict:?}");
 }

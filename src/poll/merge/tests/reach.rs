@@ -31,7 +31,7 @@ fn members_behind_a_load_balancer_are_not_down() {
     // The scrape reaches another member.
     w.report("balancer:2379", scrape(2, &[(1, true), (3, true)]));
     assert_eq!(hidden(&w), [(MemberState::OutOfReach, Some(true)); 2]);
-    let verdict = assess_cluster(&w.view(), None);
+    let verdict = assess_cluster(&w.view());
     assert_eq!(verdict.kind, VerdictKind::Healthy, "{verdict:?}");
     assert_eq!(verdict.reason, "m2, m3 not reachable from this host");
     assert_eq!(w.view().tolerated_failures(), None, "it is not known");
@@ -47,8 +47,7 @@ fn reconnect_to_another_member_removes_no_member() {
     let after = w.view();
     assert_eq!(after.member_count(), 3, "{after:#?}");
     let events = |before: &ClusterView, after: &ClusterView| {
-        let events =
-            event::diff_views(before, after, (&assess_cluster(before, None), &assess_cluster(after, None)));
+        let events = event::diff_views(before, after, (&assess_cluster(before), &assess_cluster(after)));
         events.into_iter().map(|e| e.line).filter(|l| l.contains("removed")).collect::<Vec<_>>()
     };
     assert_eq!(events(&before, &after), [""; 0]);
@@ -67,7 +66,7 @@ fn leader_without_a_tunnel_is_not_down() {
     let view = w.view();
     assert_eq!(view.members[1].state, MemberState::OutOfReach);
     assert_eq!(view.leader, Some(MemberId(2)));
-    assert_eq!(assess_cluster(&view, None).reason, "m2 not reachable from this host");
+    assert_eq!(assess_cluster(&view).reason, "m2 not reachable from this host");
 }
 
 #[test]
@@ -80,7 +79,7 @@ fn member_without_peer_connections_is_down() {
     let view = w.view();
     assert_eq!(view.members[1].state, MemberState::Refused);
     assert!(view.members[1].detail.as_ref().unwrap().raw().contains("no other member is connected to it"));
-    assert_eq!(assess_cluster(&view, None).kind, VerdictKind::Degraded);
+    assert_eq!(assess_cluster(&view).kind, VerdictKind::Degraded);
 }
 
 #[test]
@@ -100,7 +99,7 @@ fn proxy_is_a_warning_and_hides_member_ids() {
     for member in [2, 3, 1] {
         w.responds("proxy:23790", status(member, 1));
         let view = w.view();
-        let verdict = assess_cluster(&view, None);
+        let verdict = assess_cluster(&view);
         assert_eq!(verdict.kind, VerdictKind::Warning, "{verdict:?}");
         assert_eq!(verdict.reason, "proxy:23790 is a gRPC proxy: use the members' own endpoints");
         let labels: Vec<_> = view.members.iter().map(|m| (m.label(), m.id)).collect();
@@ -109,12 +108,12 @@ fn proxy_is_a_warning_and_hides_member_ids() {
     // This proxy also returns the member list, so its members are polled.
     w.lists("proxy:23790", three());
     refuse_advertised(&mut w);
-    assert_ne!(assess_cluster(&w.view(), None).kind, VerdictKind::NoLeader);
+    assert_ne!(assess_cluster(&w.view()).kind, VerdictKind::NoLeader);
     assert!(w.view().blocking_proxy().is_some());
     for member in 1..=3 {
         w.responds(&format!("http://10.0.0.{member}:2379"), status(member, 1));
     }
-    assert_eq!(assess_cluster(&w.view(), None).kind, VerdictKind::Healthy);
+    assert_eq!(assess_cluster(&w.view()).kind, VerdictKind::Healthy);
     assert!(w.view().blocking_proxy().is_none(), "the members themselves answer");
 }
 
@@ -170,7 +169,7 @@ fn advertised_url_without_our_certificates_is_no_outage() {
         for url in ["http://10.0.0.2:2379", "http://10.0.0.3:2379"] {
             w.report(url, ReportBody::Failed(error.clone()));
         }
-        let verdict = assess_cluster(&w.view(), None);
+        let verdict = assess_cluster(&w.view());
         assert_eq!(verdict.reason, "m2, m3 not reachable from this host", "{error}");
     }
 }
@@ -184,7 +183,7 @@ fn another_typed_cluster_never_replaces_the_dead_one() {
     w.report("http://prod:2379", ReportBody::Failed(refused())).responds("http://staging:2379", staging);
     let view = w.view();
     assert_eq!(view.cluster_id, Some(ClusterId(0xc1)), "{view:#?}");
-    assert_eq!(assess_cluster(&view, None).kind, VerdictKind::Unreachable);
+    assert_eq!(assess_cluster(&view).kind, VerdictKind::Unreachable);
 }
 
 /// The first run on a control-plane host whose own member is down. Its configuration still names a removed member.
@@ -238,9 +237,9 @@ fn connected_member_that_sends_nothing_is_down() {
         assert!(w.0.awaits_messages(&w.view()));
         receive(&mut w, bytes);
         assert!(!w.0.awaits_messages(&w.view()));
-        assert_eq!(assess_cluster(&w.view(), None).kind, expected, "{leader} {bytes:?}");
+        assert_eq!(assess_cluster(&w.view()).kind, expected, "{leader} {bytes:?}");
         w.responds("tunnel:1", status(1, 3));
-        assert_eq!(assess_cluster(&w.view(), None).kind, Healthy, "an election needs messages");
+        assert_eq!(assess_cluster(&w.view()).kind, Healthy, "an election needs messages");
     }
 }
 

@@ -67,7 +67,7 @@ fn describe_last_event(state: &State, m: &MemberView, theme: &Theme) -> (Vec<Str
     if let Some(old) = old(state, m) {
         return (vec![old, m.state.label().to_owned()], theme.warning);
     }
-    let events = m.id.map(|id| pages::member_events(&state.shown.history, id)).unwrap_or_default();
+    let events = m.id.map(|id| pages::member_events(state.shown.history(), id)).unwrap_or_default();
     let is_maintenance = |e: &PageEvent| matches!(e.change, PageChange::Freed | PageChange::Rewritten);
     let is_fresh = |e: &PageEvent| state.shown.time_since(e.to) < MIN_VISIBLE_TIME;
     let Some(event) = events.iter().rfind(|e| is_maintenance(e) && is_fresh(e)).or(events.last()) else {

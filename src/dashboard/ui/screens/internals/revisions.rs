@@ -177,7 +177,7 @@ fn zones_in_words(state: &State, line: RevisionRange) -> String {
 
 /// Returns how long ago a revision was written, in steps that change rarely.
 fn written(state: &State, r: Revision) -> Option<String> {
-    let (old, exact) = state.shown.history.age_of(r)?;
+    let (old, exact) = state.shown.history().age_of(r)?;
     if old < Duration::from_secs(60) {
         // A revision from before the first poll may be much older.
         return exact.then(|| "less than 1 min old".to_owned());

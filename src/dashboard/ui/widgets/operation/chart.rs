@@ -80,7 +80,7 @@ fn draw_silences(
 
 fn writes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis, start: Timestamp) {
     let from = start.checked_sub(TIME_BEFORE).unwrap_or(start);
-    let points = revisions(&state.shown.history, from.min(axis.time_at(0)));
+    let points = revisions(state.shown.history(), from.min(axis.time_at(0)));
     let before: Vec<_> = points.iter().filter(|(at, _)| (from..=start).contains(at)).collect();
     let before = before.first().zip(before.last()).and_then(|((from, low), (to, high))| {
         let seconds = time_between(*from, *to).as_secs_f64();

@@ -1,0 +1,143 @@
+//! Collects the evidence about a cluster. `status`, `health` and `diagnose` all read it here, so they give the same verdict.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use color_eyre::Result;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::connect::{poll_cluster, read_journal};
+use crate::config::Settings;
+use crate::diagnose::{Diagnoser, Diagnosis, NotRead, RecentEvent, Sources, list_not_read};
+use crate::model::text::printable;
+use crate::model::{ClusterView, MemberId};
+use crate::ops::journal::other_operation::{LockStatus, OtherOperation, read_lock};
+use crate::poll::{ClusterPoller, PollHandle, PollOptions};
+
+/// A short command waits this long for the files of this host. A db that must be verified can take minutes.
+pub(super) const HOST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What a command reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    /// For each of many clusters.
+    Cluster,
+    ClusterAndHost,
+}
+
+/// The evidence of one command.
+pub(super) struct Collector {
+    pub(super) poll: ClusterPoller,
+    pub(super) view: Arc<ClusterView>,
+    pub(super) diagnoser: Diagnoser,
+    /// The operations in the journal, and the one that runs now.
+    pub(super) operations: Vec<RecentEvent>,
+    running: Option<OtherOperation>,
+    /// Why the files of this host were not read.
+    host_failure: Option<&'static str>,
+}
+
+impl Collector {
+    /// Polls until the state of every member is known.
+    pub(super) async fn start(settings: &Settings, options: PollOptions) -> Result<Self> {
+        let (poll, view) = poll_cluster(settings, options).await?;
+        let mut diagnoser = Diagnoser::default();
+        diagnoser.history.push(&view);
+        Ok(Self { poll, view, diagnoser, operations: Vec::new(), running: None, host_failure: None })
+    }
+
+    /// Polls once, and reads what takes no longer than [`HOST_TIMEOUT`].
+    pub(super) async fn once(settings: &Settings, options: PollOptions, reach: Reach) -> Result<Self> {
+        let mut collector = Self::start(settings, options).await?;
+        collector.read_sources(reach, HOST_TIMEOUT).await;
+        Ok(collector)
+    }
+
+    /// Follows the polls until `end`.
+    pub(super) async fn observe(&mut self, end: Instant) {
+        let mut views = self.poll.views();
+        while let Ok(Ok(())) = timeout_at(end, views.changed()).await {
+            self.view = Arc::clone(&views.borrow_and_update());
+            self.diagnoser.history.push(&self.view);
+        }
+    }
+
+    /// Reads the operations of etcdtop, and this host. After `limit`, the host is read on in the background.
+    pub(super) async fn read_sources(&mut self, reach: Reach, limit: Duration) {
+        let (poll, view) = (self.poll.handle(), Arc::clone(&self.view));
+        let host = (reach == Reach::ClusterAndHost).then(|| tokio::spawn(read_host(poll, view)));
+        let end = Instant::now().checked_add(limit);
+        self.read_operations().await;
+        let Some(host) = host else { return };
+        let left = end.map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()));
+        self.host_failure = match timeout(left, host).await {
+            Ok(Ok(view)) => {
+                self.view = view;
+                self.poll.handle().has_stalled_inspection().then_some("reading them hangs: check the disk")
+            }
+            _ => Some("reading them takes long: run `etcdtop diagnose`, which waits for them"),
+        };
+    }
+
+    /// An operation of etcdtop in another process is planned work, as on the dashboard.
+    pub(super) async fn read_operations(&mut self) {
+        let view = Arc::clone(&self.view);
+        let journal = spawn_blocking(move || read_journal(&view));
+        let lock = match self.view.outage() {
+            None => read_lock(&self.poll.handle()).await.unwrap_or_default(),
+            Some(_) => LockStatus::Unknown,
+        };
+        let journal = journal.await.ok().flatten().unwrap_or_default();
+        self.running = OtherOperation::find(&journal, &lock, None);
+        let running = self.running.as_ref();
+        let past = journal
+            .operations
+            .iter()
+            .filter(|past| running.is_none_or(|now| now.plan.as_ref() != Some(&past.plan)));
+        let past = past.filter_map(|past| Some((past.at?, printable(&past.title).into_owned())));
+        let now =
+            running.map(|now| (now.since.unwrap_or(self.view.at), format!("{}, running now", now.title)));
+        self.operations =
+            past.chain(now).map(|(at, text)| RecentEvent::new(at, "etcdtop".into(), text)).collect();
+        if let Some(since) = running.and_then(|now| now.busy_since(&self.view, self.view.at)) {
+            self.diagnoser.history.add_maintenance(since, self.view.at);
+        }
+    }
+
+    fn defragmented_member(&self) -> Option<MemberId> {
+        self.running.as_ref()?.defragmented_member(&self.view)
+    }
+
+    /// Returns `sources` with what the collector has read.
+    pub(super) fn complete<'a>(&self, sources: Sources<'a>) -> Sources<'a> {
+        Sources { defragmented_by_us: self.defragmented_member(), ..sources }
+    }
+
+    pub(super) fn diagnose(&self, sources: Sources<'_>) -> Diagnosis {
+        self.diagnoser.conclude(&self.view, &self.complete(sources))
+    }
+
+    pub(super) fn not_read(&self) -> Vec<NotRead> {
+        let files = self.host_failure.map(|reason| NotRead {
+            source: "files",
+            members: Vec::new(),
+            reason: reason.into(),
+        });
+        list_not_read(&self.view).into_iter().chain(files).collect()
+    }
+
+    /// Warns if the verdict lacks the files of this host.
+    pub(super) fn warn_if_incomplete(&self) {
+        if let Some(reason) = self.host_failure {
+            stderr_line!(
+                "etcdtop: warning: the files of the etcd on this host were not checked, because {reason}"
+            );
+        }
+    }
+}
+
+async fn read_host(poll: PollHandle, view: Arc<ClusterView>) -> Arc<ClusterView> {
+    let view = poll.read_host_and_logs(view).await;
+    Box::pin(poll.inspect_host(view)).await
+}

@@ -1,0 +1,96 @@
+//! Everything that the rules can read.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::finding::MemberKey;
+use super::signals::Reading;
+use crate::model::hashes::HashCheck;
+use crate::model::keys::{KeySizes, SizeEstimate, WriteReport};
+use crate::model::{ClusterView, MemberId, MemberView, MetricsSample, Revision};
+use crate::poll::history::ClusterHistory;
+
+/// The newest snapshot of the cluster, as far as it is known.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LatestSnapshot {
+    #[default]
+    Unknown,
+    /// The snapshot directory has no snapshot of this cluster.
+    None,
+    Taken {
+        age: Duration,
+        verified: bool,
+        /// The time since any snapshot of the cluster passed a restore drill.
+        drill_age: Option<Duration>,
+    },
+    /// Another tool has saved it. It has no metadata file that could record a verification or a drill.
+    OfOtherTool { age: Duration },
+}
+
+/// What was read beside the cluster view. By default nothing was, and no rule takes that for a good sign.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Sources<'a> {
+    pub backup: LatestSnapshot,
+    /// The file of that snapshot.
+    pub backup_file: Option<&'a Path>,
+    /// The revision of that snapshot, if it was verified.
+    pub backup_revision: Option<Revision>,
+    /// The last hash check, if there was one.
+    pub hashes: Option<&'a HashCheck>,
+    pub key_sizes: Option<&'a KeySizes>,
+    pub size_estimate: Option<&'a SizeEstimate>,
+    pub writes: Option<&'a WriteReport>,
+    /// The writes in a snapshot, if they were read without `key_sizes`.
+    pub kept_writes: Option<&'a WriteReport>,
+    /// The member that etcdtop defragments now, in this process or another. It is expected not to respond.
+    pub defragmented_by_us: Option<MemberId>,
+    /// The lab injects its faults with signals, and its logs outlast their repair. So neither counts there.
+    pub is_lab: bool,
+}
+
+/// The input of a rule.
+#[derive(Clone, Copy, Debug)]
+pub struct Evidence<'a> {
+    pub view: &'a ClusterView,
+    /// It contains the view too.
+    pub history: &'a ClusterHistory,
+    pub sources: &'a Sources<'a>,
+    /// In the order from cause to effect.
+    pub signals: &'a [Reading],
+}
+
+impl<'a> Evidence<'a> {
+    /// Returns the metrics of a member if they are current. Screens keep showing old ones.
+    pub fn fresh(&self, m: &'a MemberView) -> Option<&'a MetricsSample> {
+        current_metrics(self.view, self.history, m)
+    }
+
+    /// Returns the first signal that explains why a member does not respond, or has no leader.
+    pub fn stall_of(&self, m: &MemberView) -> Option<&'a Reading> {
+        let mut stalls = self.signals.iter().filter(|reading| reading.is_stall() && !self.sources.is_lab);
+        stalls.find(|reading| reading.member == MemberKey::of(m))
+    }
+
+    pub fn kept_revisions(&self) -> Option<(u64, Revision)> {
+        kept_revisions(self.view, self.history)
+    }
+}
+
+fn current_metrics<'a>(
+    view: &ClusterView,
+    history: &ClusterHistory,
+    m: &'a MemberView,
+) -> Option<&'a MetricsSample> {
+    if !m.state.is_responding() || !history.has_current_scrape(m, view.at) {
+        return None;
+    }
+    m.metrics.as_deref()
+}
+
+/// Returns the number of revisions above the compact revision, and that revision. `None` without current metrics.
+pub fn kept_revisions(view: &ClusterView, history: &ClusterHistory) -> Option<(u64, Revision)> {
+    let metrics = view.members.iter().filter_map(|m| current_metrics(view, history, m));
+    let compact_revision = metrics.filter_map(|sample| sample.compact_revision).max()?;
+    let kept = view.revision?.0.saturating_sub(compact_revision.0);
+    Some((u64::try_from(kept).unwrap_or_default(), compact_revision))
+}

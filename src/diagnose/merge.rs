@@ -1,0 +1,110 @@
+//! Makes one finding of those with a common member and cause. An effect becomes a line in the evidence of its cause.
+
+use std::cmp::Reverse;
+
+use itertools::Itertools;
+
+use super::finding::{Finding, Layer, MemberKey, RuleId};
+use crate::model::ClusterView;
+use crate::model::messages::Cause;
+
+/// Replaces each effect by its cause, which gets the worse severity of both. The worst finding is first.
+pub(super) fn merge(view: &ClusterView, mut list: Vec<Finding>) -> Vec<Finding> {
+    list.sort_by_key(|f| Reverse(f.severity));
+    for index in (0..list.len()).rev() {
+        let effect = list.remove(index);
+        match list.iter_mut().find(|f| f.parts().iter().any(|cause| explains(view, cause, &effect))) {
+            Some(cause) => add_effect(cause, &effect),
+            None => list.insert(index, effect),
+        }
+    }
+    // An outage stays if its cause covers only some of its members, and follows that cause.
+    list.sort_by_key(|f| {
+        (Reverse(f.severity), f.key.rule != RuleId::LogWarning || f.layer != Some(Layer::Process))
+    });
+    list
+}
+
+fn add_effect(cause: &mut Finding, effect: &Finding) {
+    if cause.merged.is_empty() {
+        cause.merged.push(cause.clone());
+    }
+    cause.severity = cause.severity.max(effect.severity);
+    cause.evidence.extend(effect.parts().iter().map(|f| format!("explains: {}", f.line)));
+    cause.clues = cause.clues.iter().chain(&effect.clues).unique().cloned().collect();
+    cause.merged.extend_from_slice(effect.parts());
+}
+
+fn has_all(cause: &Finding, members: &[MemberKey]) -> bool {
+    !members.is_empty() && members.iter().all(|m| cause.members.contains(m))
+}
+
+fn has_any(cause: &Finding, members: &[MemberKey]) -> bool {
+    members.iter().any(|m| cause.members.contains(m))
+}
+
+fn explains(view: &ClusterView, cause: &Finding, effect: &Finding) -> bool {
+    if !matches!(effect.key.rule, RuleId::UnusualSignal | RuleId::LogWarning) {
+        return (cause.is_problem() || !effect.is_problem()) && explains_state(cause, effect);
+    }
+    // The metrics of all members give a better next step than the log of one.
+    if cause.key.rule == RuleId::LogWarning
+        && effect.key.rule == RuleId::UnusualSignal
+        && cause.layer >= effect.layer
+        && effect.is_problem()
+    {
+        return false;
+    }
+    let is_shared = cause.members.is_empty() || has_any(cause, &effect.members);
+    if cause.cause.is_some()
+        && cause.cause == effect.cause
+        && is_shared
+        && (cause.is_problem() || !effect.is_problem())
+    {
+        return true;
+    }
+    let Some((first, later)) = cause.layer.zip(effect.layer) else { return false };
+    // All requests wait for the leader.
+    let has_leader = view.leader.is_some_and(|id| cause.members.contains(&MemberKey::Id(id)));
+    let is_waiting = later >= Layer::Raft && has_leader;
+    let is_about_cause = later == Layer::Network && first == Layer::Raft && has_all(cause, &effect.peers);
+    // Disk, CPU, memory, network and load are independent of each other.
+    let can_follow = first == later || first == Layer::Process || first < later && later >= Layer::Raft;
+    let is_near = is_shared || is_waiting || has_any(cause, &effect.peers);
+    Some(effect.severity) <= cause.explains_up_to && (can_follow && is_near || is_about_cause)
+}
+
+/// Returns whether `cause` says why the state of `effect` holds.
+#[allow(clippy::enum_glob_use)]
+fn explains_state(cause: &Finding, effect: &Finding) -> bool {
+    use RuleId::*;
+    let is_covered = has_all(cause, &effect.members);
+    let is_outage = matches!(effect.key.rule, MemberNotServing | NoLeader | QuorumLost | Unreachable);
+    match (cause.key.rule, effect.key.rule) {
+        (AlarmNospace, QuotaSoon)
+        | (SharedEndpoint, MemberOutOfReach | MetricsMissing)
+        | (StartedAlone, PeerUrlDiffers | SeparateCluster | VoterCount) => true,
+        (LocalMemberDown, Unreachable) => effect.members.is_empty() || has_any(cause, &effect.members),
+        (LocalMemberDown, QuorumRecovery) => cause.next.steps().ends_with(effect.next.steps()),
+        (LocalMemberDown, MemberNotServing | StrayEndpoint | PeerUrlDiffers | TlsSetting | UrlUnusable)
+        | (RestartLoop, LocalMemberDown | MemberNotServing)
+        | (PeerCertificateWrong, CertificateExpires)
+        | (PeerCertificateWrong | PeerPortClosed, QuorumRecovery) => is_covered,
+        // A member that waits for missing voters is restarted because it never becomes ready.
+        (RestartLoop, Unreachable) => is_covered && effect.cause.is_none(),
+        (PeerCertificateWrong | PeerPortClosed, _) => is_covered && is_outage,
+        (LogWarning, _) => {
+            is_covered
+                && is_outage
+                && cause.layer == Some(Layer::Process)
+                && effect.cause.is_none_or(|c| c == Cause::NoLeader)
+        }
+        // These members only wait for their peers, or have the stall that the outage names.
+        (Unreachable, MemberNotServing) => {
+            is_covered
+                && (effect.cause == Some(Cause::NoLeader)
+                    || effect.cause.is_some() && effect.next == cause.next)
+        }
+        _ => false,
+    }
+}

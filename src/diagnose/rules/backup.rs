@@ -1,0 +1,68 @@
+//! The rule about snapshots.
+
+use std::time::Duration;
+
+use crate::diagnose::evidence::{Evidence, LatestSnapshot};
+use crate::diagnose::finding::FlapPolicy::Immediate;
+use crate::diagnose::finding::{Chart, RuleId};
+use crate::diagnose::rule::{FindingCollector, Rule};
+use crate::model::Severity;
+use crate::model::next_step::{Action, Means, NextStep};
+use crate::model::text::{printable, quoted_path};
+use crate::model::units::age;
+
+pub const RULES: &[Rule] = &[Rule {
+    id: RuleId::NoBackup,
+    meaning: "You need a snapshot if all members lose their data, or if a client overwrites or deletes data by mistake. \
+        A restore loses all writes after the snapshot. Only a restore drill proves that etcd starts from it. etcdtop looks \
+        in the snapshot directory and in that of the distribution. It also finds the last snapshot that it saved from this host into \
+        another directory. Snapshots of other tools count without a verification.",
+    flap_policy: Immediate,
+    chart: Chart::SnapshotsScreen,
+    find: no_backup,
+}];
+
+const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(24 * 3600);
+const MAX_DRILL_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
+
+fn no_backup(input: &Evidence<'_>, found: &mut FindingCollector) {
+    never_restored(input, found);
+    let place = input
+        .sources
+        .backup_file
+        .map_or_else(String::new, |file| format!(", in {}", printable(&file.display().to_string())));
+    let save = NextStep::with_action("save a snapshot", Action::SaveSnapshot);
+    let (line, next) = match input.sources.backup {
+        LatestSnapshot::None => ("no known snapshot of this cluster".to_owned(), save),
+        LatestSnapshot::Taken { age: old, .. } | LatestSnapshot::OfOtherTool { age: old }
+            if old > MAX_SNAPSHOT_AGE =>
+        {
+            (format!("the last known snapshot is {} old{place}", age(old)), save)
+        }
+        LatestSnapshot::Taken { verified: false, .. } => {
+            let verify =
+                Action::VerifySnapshot(input.sources.backup_file.map(|file| file.display().to_string()));
+            let next = NextStep::with_action("verify it", verify);
+            (format!("the last known snapshot is not verified{place}"), next)
+        }
+        LatestSnapshot::Unknown | LatestSnapshot::Taken { .. } | LatestSnapshot::OfOtherTool { .. } => return,
+    };
+    found.add(Severity::Note, None, line, next);
+}
+
+fn never_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
+    // Without a recent and verified snapshot, the user needs that first.
+    let drill_age = match input.sources.backup {
+        LatestSnapshot::Taken { age, verified: true, drill_age } if age <= MAX_SNAPSHOT_AGE => drill_age,
+        _ => return,
+    };
+    let line = match drill_age {
+        None => "snapshots never restored in a drill here".to_owned(),
+        Some(old) if old > MAX_DRILL_AGE => format!("the last restore drill passed {} ago", age(old)),
+        Some(_) => return,
+    };
+    let file = input.sources.backup_file.map(|file| format!(" {}", quoted_path(file)));
+    let drill = Means::Offline(format!("snapshot drill{}", file.unwrap_or_default()));
+    let f = found.add(Severity::Note, None, line, NextStep::new("test one", drill));
+    (f.key.subject, f.can_wait) = (Some("drill".into()), true);
+}

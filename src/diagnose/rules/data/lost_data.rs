@@ -1,0 +1,319 @@
+//! Rules about a cluster that has lost data or has split, although its members may respond.
+
+use itertools::Itertools;
+
+use super::split::{is_empty_cluster, is_left_behind, may_have_only_copy, waits_for_restore};
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::FlapPolicy::Immediate;
+use crate::diagnose::finding::{Chart, RuleId};
+use crate::diagnose::repair::{
+    Repair, advise, advise_on_two_clusters, choose_repair, diagnose_on, host_of, old_members, repair_evidence,
+};
+use crate::diagnose::rule::{FindingCollector, Rule};
+use crate::model::UntrustedText;
+use crate::model::cluster_change::ClusterChange;
+use crate::model::installation::{Procedure, Repairs};
+use crate::model::local_etcd::LocalEtcd;
+use crate::model::member::join_labels;
+use crate::model::next_step::{Action, Means, NextStep};
+use crate::model::repair::{CopyKind, PeerState, RepairEvidence};
+use crate::model::revisions::format_revision;
+use crate::model::text::{printable, quoted_path, shell_quoted};
+use crate::model::units::{age, time_between};
+
+use crate::model::{ClusterView, MemberView, Severity};
+
+pub const RULES: &[Rule] = &[
+    Rule {
+        id: RuleId::ClusterChanged,
+        meaning: "An etcd that finds no data starts as a new, empty cluster, and is healthy. Its clients then lose their \
+            objects, and new snapshots are empty. First check that the disk with the data directory is mounted. If the \
+            change is intended, run `etcdtop diagnose --accept-change`. A restore by etcdtop does that on its host.",
+        flap_policy: Immediate,
+        chart: Chart::None,
+        find: changed,
+    },
+    Rule {
+        id: RuleId::DataDeleted,
+        meaning: "etcd keeps its files open, so it works for some time. The data is lost when the process ends.",
+        flap_policy: Immediate,
+        chart: Chart::None,
+        find: data_deleted,
+    },
+    Rule {
+        id: RuleId::SeparateCluster,
+        meaning: "A member that has lost its data starts a cluster of its own if its --initial-cluster names only itself. \
+            After `recover quorum`, old members that return can have a quorum too. The clients of each cluster \
+            then read and write other data, and the writes of one cluster are lost when the two become one.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: separate,
+    },
+    Rule {
+        id: RuleId::NotRestored,
+        meaning: "A restore makes a new cluster. A member with the old data cannot join it.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: not_restored,
+    },
+    Rule {
+        id: RuleId::Restored,
+        meaning: "A restore gives the cluster a new id. So this note proves that etcd uses the restored data. It ends \
+            when you delete the directory with the old data.",
+        flap_policy: Immediate,
+        chart: Chart::None,
+        find: restored,
+    },
+];
+
+fn changed(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let Some(change) = &input.view.change else { return };
+    // The responses come from another etcd.
+    if input.view.holder().is_some_and(|holder| holder.port.is_some()) {
+        return;
+    }
+    // The old data may be back, or the user may have added members to the new cluster.
+    let is_still_empty = change.is_emptied() && input.view.revision < Some(change.before.revision);
+    let repair = repair_evidence(input.view).map(|evidence| (choose_repair(&evidence), evidence));
+    // Another member is on screen, and the finding about the member of this host says what to do.
+    if repair.as_ref().is_some_and(|(choice, e)| {
+        !e.own.has_quorum && (matches!(choice.repair, Repair::Join(_)) || choice.repair.has_data_to_save())
+    }) {
+        return;
+    }
+    let is_local = repair.is_some();
+    let advice_on_keys = advise_on_keys(input, change, repair.as_ref().map(|(_, evidence)| evidence));
+    let down = join_labels(input.view.members.iter().filter(|m| may_have_only_copy(input.view, m)));
+    let repair = repair.filter(|(choice, e)| e.own.has_quorum && choice.repair != Repair::Nothing);
+    // If this host reaches none of the other members, they probably still run.
+    let repair = repair.filter(|(_, evidence)| {
+        change.separate_member().is_none()
+            || evidence.peers.iter().any(|peer| peer.state != PeerState::Unreachable)
+    });
+    let next = match (change.separate_member(), repair) {
+        _ if !change.is_alarm => "check that these endpoints lead to the cluster that you mean".into(),
+        (_, Some((choice, evidence))) => advise(&evidence, &choice),
+        // While this member runs, a command on this host reaches it, and not the other members.
+        (Some(name), _) if input.view.member_count() == 1 => {
+            let replace = Means::Etcdtop(format!("member replace {}", shell_quoted(name.raw())));
+            let installation = input.view.installation();
+            let stop = installation.stop_advice();
+            installation.repair_step(Procedure::Replace, "replace it", replace).after(stop.on(name))
+        }
+        _ if !down.is_empty() && !input.view.installation().row().can_inspect_host => {
+            format!("keep etcd stopped on {down}, and copy that data: it may have the lost writes").into()
+        }
+        _ if !down.is_empty() => NextStep::shell("check the data", "etcdtop diagnose")
+            .on(&down)
+            .after(format!("keep etcd stopped on {down}: that data may have the lost writes")),
+        _ if is_still_empty && !is_local => advise_remote_restore(input),
+        _ => advice_on_keys,
+    };
+    let accept =
+        if change.is_alarm && is_still_empty { " (if intended: diagnose --accept-change)" } else { "" };
+    let severity = if change.is_alarm { Severity::Critical } else { Severity::Note };
+    let f = found.add(severity, None, format!("{}{accept}", change.describe()), next);
+    for record in [&change.before, &change.after] {
+        let at = record.at.strftime("%F %T UTC");
+        let revision = format_revision(record.revision);
+        f.evidence.push(format!("{at}: cluster {}, revision {revision}", record.cluster_id));
+    }
+}
+
+/// Names a file only if it is from before the change, and newer than the data that the change has left.
+fn advise_on_keys(
+    input: &Evidence<'_>,
+    change: &ClusterChange,
+    evidence: Option<&RepairEvidence>,
+) -> NextStep {
+    let copies = evidence
+        .iter()
+        .flat_map(|evidence| &evidence.copies)
+        .filter(|copy| copy.written_at < change.after.at);
+    let files = copies
+        .map(|copy| (copy.revision, copy.path.as_path()))
+        .chain(input.sources.backup_revision.zip(input.sources.backup_file));
+    let place = match files.max().filter(|(revision, _)| *revision > change.after.revision) {
+        Some((revision, file)) => {
+            format!("in {} (revision {})", printable(&file.display().to_string()), format_revision(revision))
+        }
+        None => "in a snapshot".into(),
+    };
+    NextStep::from("check its keys")
+        .then(format!("if keys are missing, look for them {place}"))
+        .then(NextStep::parse("if not, accept the change $ etcdtop diagnose --accept-change"))
+}
+
+fn data_deleted(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let etcd = input.view.local_etcd.as_deref().filter(|etcd| etcd.has_deleted_db);
+    let Some(m) = etcd.and_then(|etcd| input.view.row_of(etcd)).filter(|m| m.state.is_responding()) else {
+        return;
+    };
+    let line = format!("the db of {} was deleted: its data is lost when etcd stops", m.label());
+    let next = NextStep::with_action("save a snapshot now", Action::SaveSnapshot)
+        .then("only then stop etcd")
+        .then(NextStep::shell("diagnose again", input.view.connection.etcdtop("diagnose")));
+    found.add(Severity::Critical, m.id, line, next);
+}
+
+fn separate(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let view = input.view;
+    let our_revision = format_revision(view.revision.unwrap_or_default());
+    let ours = format!("{} at revision {our_revision}", join_labels(view.responding()));
+    for m in view.members.iter().filter(|_| !is_left_behind(view)) {
+        let Some(other) = m.separate else { continue };
+        if view
+            .local_etcd
+            .as_deref()
+            .is_some_and(|etcd| etcd.holder.is_some() && view.row_of(etcd) == Some(m))
+        {
+            continue;
+        }
+        let name = m.label();
+        let revision = format_revision(other.revision);
+        let stop = format!("stop etcd on {}", host_of(m).map_or_else(|| m.label(), |host| host.to_string()));
+        let loss = if other.revision.0 > 1 {
+            format!(" (loses its writes up to revision {revision})")
+        } else {
+            String::new()
+        };
+        let separate = format!("{name} is a separate cluster: its clients use other data");
+        let (line, next) = match (is_empty_cluster(view, m), view.outage()) {
+            (true, None) => (separate, view.replace_step(format!("replace it{loss}"), m).after(stop)),
+            (true, Some(_)) => {
+                let next = format!("repair the other voters, and replace it when they have a quorum{loss}");
+                (separate, NextStep::from(next).after(stop))
+            }
+            (false, None) => (
+                format!("two clusters accept writes: {name} at revision {revision}, and {ours}"),
+                advise_on_two_clusters(),
+            ),
+            (false, Some(_)) => (
+                format!("{name} is a separate cluster at revision {revision}, without {ours}"),
+                view.installation().diagnose_advice("the other hosts").after(format!("keep {name} running")),
+            ),
+        };
+        found.add(Severity::Critical, m.id, line, next);
+    }
+    if let Some(evidence) = repair_evidence(view).filter(|e| e.own.has_quorum && found.list.is_empty()) {
+        old_cluster(&evidence, &ours, found);
+    }
+}
+
+/// The member list of a restored cluster does not have the old members, so only the old data of this host leads to them.
+fn old_cluster(evidence: &RepairEvidence, ours: &str, found: &mut FindingCollector) {
+    let old = old_members(evidence).iter().map(|peer| peer.label()).join(", ");
+    if let Repair::KeepOneCluster { others, revision } = choose_repair(evidence).repair {
+        let revision = revision.map_or_else(|| "unknown".into(), format_revision);
+        let others = others.iter().join(", ");
+        let line = format!("two clusters accept writes: {ours}, and {others} at revision {revision}");
+        let common =
+            evidence.copies.iter().find(|copy| copy.kind == CopyKind::OldData && evidence.own.is_restored());
+        let common = common.map(|copy| {
+            format!("this host left the old cluster at revision {}", format_revision(copy.revision))
+        });
+        found
+            .add(Severity::Critical, None, line, advise(evidence, &choose_repair(evidence)))
+            .evidence
+            .extend(common);
+    } else if evidence.own.is_restored() && !old.is_empty() {
+        let line = format!("etcd on {old} runs with the data from before the restore");
+        let next = NextStep::from(format!("stop etcd on {old} before the old cluster has a quorum"))
+            .then(NextStep::shell("see how to add it", "etcdtop diagnose").on(&old));
+        found.add(Severity::Warning, None, line, next);
+    }
+}
+
+/// Returns whether the member of this host has the id that its restore has given to the cluster. `None` if either is unknown.
+fn runs_with_restored_data(view: &ClusterView) -> Option<bool> {
+    let etcd = view.local_etcd.as_deref()?;
+    let status = view.row_of(etcd).filter(|m| m.state.is_responding())?.status.as_ref()?;
+    Some(status.cluster_id == etcd.restore.as_ref()?.cluster_id?)
+}
+
+fn restored(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let view = input.view;
+    let Some(etcd) = view.local_etcd.as_deref().filter(|_| runs_with_restored_data(view) == Some(true))
+    else {
+        return;
+    };
+    let Some(restore) = &etcd.restore else { return };
+    let name = format!("restore-{}", restore.id.raw());
+    let Some((path, size)) = etcd.restore_directories.iter().find(|(path, _)| path.ends_with(&name)) else {
+        return;
+    };
+    let ago = age(time_between(restore.at, view.at));
+    let line = format!("{} runs with the restored data (restored {ago} ago)", etcd.name);
+    let path = quoted_path(path);
+    // etcdtop finds the old members in the old data.
+    let next =
+        format!("when the keys are right and no old member can return, delete the old data ({size}): {path}");
+    found.add(Severity::Note, None, line, next);
+}
+
+fn not_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let view = input.view;
+    if let Some(etcd) = view.local_etcd.as_deref().filter(|_| runs_with_restored_data(view) == Some(false)) {
+        let line = format!("{} runs without its restored data: it has the id of another cluster", etcd.name);
+        let next = "stop etcd, and restore it again with the --wal-dir of its settings";
+        found.add(Severity::Critical, None, line, next);
+    }
+    let restored = join_labels(view.members.iter().filter(|m| m.separate.is_some()));
+    let restored_host = view.members.iter().find(|m| m.separate.is_some()).and_then(host_of);
+    let restored_host = restored_host.unwrap_or_else(|| "a restored host".into());
+    let is_old = |m: &&MemberView| {
+        if is_left_behind(view) { m.state.is_responding() } else { waits_for_restore(view, m) }
+    };
+    let installation = view.installation();
+    for m in view.members.iter().filter(is_old) {
+        let next = match &view.local_etcd {
+            _ if installation.row().repairs != Repairs::Etcdtop => {
+                installation.repair_step(Procedure::Restore, "finish the steps of the restore", Means::Advice)
+            }
+            Some(etcd) if !is_left_behind(view) => advise_restore_of(etcd, &m.name),
+            _ => NextStep::shell("get the command for the restore", "etcdtop diagnose").on(&restored_host),
+        };
+        let f = found.add(Severity::Critical, m.id, format!("{} is not restored yet", m.label()), next);
+        f.evidence
+            .extend((!restored.is_empty()).then(|| format!("{restored} run as a new cluster that lists it")));
+    }
+}
+
+/// Returns the step for a host that has no member, so its data directory is unknown.
+fn advise_remote_restore(input: &Evidence<'_>) -> NextStep {
+    let installation = input.view.installation();
+    // Without a known file, the hosts may have a better copy.
+    if let Some(manual) = installation.manual(Procedure::Restore)
+        && (input.sources.backup_file.is_some() || !installation.row().can_inspect_host)
+    {
+        let file =
+            input.sources.backup_file.map(|file| format!(", {}", quoted_path(file))).unwrap_or_default();
+        return NextStep::from(format!("restore the last good snapshot{file}")).then(manual);
+    }
+    let compare = diagnose_on("the host of a member", "compare the copies of the data");
+    match input.sources.backup_file {
+        file if !installation.row().can_inspect_host => NextStep::new(
+            "get the steps to restore the last good snapshot",
+            Means::Etcdtop(format!(
+                "snapshot restore --dry-run {}",
+                file.map_or_else(|| "FILE".into(), quoted_path)
+            )),
+        ),
+        Some(file) => compare.then(NextStep::new(
+            "if it finds no newer data, copy the last good snapshot there, and read the plan",
+            Means::Offline(format!("snapshot restore --dry-run {}", quoted_path(file))),
+        )),
+        None => compare,
+    }
+}
+
+/// `etcd` has been restored, and the member `name` must get the same snapshot.
+fn advise_restore_of(etcd: &LocalEtcd, name: &UntrustedText) -> NextStep {
+    let Some(restore) = &etcd.restore else { return "restore the same snapshot".into() };
+    let stop = if etcd.installation.is_active_static_pod() { "" } else { ", and stop etcd" };
+    let restore = match restore.other_members.iter().find(|(member, _)| member == name) {
+        Some((_, arguments)) => NextStep::new("restore it", Means::Offline(arguments.to_string())),
+        None => format!("restore it with --restore-id={}", restore.id).into(),
+    };
+    restore.after(format!("get a copy of the same snapshot{stop}")).on(name)
+}

@@ -1,0 +1,94 @@
+//! The rule about the log of a member, or about a log that the user has named.
+
+use std::time::Duration;
+
+use itertools::Itertools;
+
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::FlapPolicy::Immediate;
+use crate::diagnose::finding::{Chart, Layer, MemberKey, RuleId};
+use crate::diagnose::log::{JudgedLog, RecentGroup};
+use crate::diagnose::rule::{FindingCollector, Rule};
+use crate::model::Severity;
+use crate::model::log::Tally;
+use crate::model::messages::{Cause, CauseKind};
+use crate::model::next_step::NextStep;
+use crate::model::units::{age, time_between};
+
+pub const RULES: &[Rule] = &[Rule {
+    id: RuleId::LogWarning,
+    meaning: "etcd logs most problems itself. Lines from a start, a stop or a defragmentation do not count, and neither do \
+                  those about a peer, a leader or free space that is back.",
+    flap_policy: Immediate,
+    chart: Chart::None,
+    find: warnings,
+}];
+
+fn warnings(input: &Evidence<'_>, found: &mut FindingCollector) {
+    for log in JudgedLog::all(input) {
+        let known = log.recent_groups().into_iter().filter(|recent| recent.cause != Cause::Internal);
+        for groups in
+            known.sorted_by_key(|recent| recent.cause).collect_vec().chunk_by(|a, b| a.cause == b.cause)
+        {
+            add_cause(&log, groups[0].cause, groups, found);
+        }
+        add_unknown(&log, found);
+    }
+}
+
+fn add_cause(log: &JudgedLog<'_>, cause: Cause, groups: &[RecentGroup<'_>], found: &mut FindingCollector) {
+    let Some(severity) = log.severity(cause, groups) else { return };
+    let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
+    let ended_at = tally.last_at.filter(|_| log.has_faded(groups));
+    let details = [
+        ended_at
+            .map(|at| format!("until {} ago", age(time_between(at, log.input.view.at))))
+            .or_else(|| log.subject(groups)),
+        (tally.count > 1 || tally.worst > Some(Duration::ZERO)).then(|| tally.to_string()),
+    ];
+    let details = details.into_iter().flatten().join("; ");
+    let line =
+        if details.is_empty() { log.headline(cause) } else { format!("{} ({details})", log.headline(cause)) };
+    let f =
+        log.add(found, if ended_at.is_some() { Severity::Note } else { severity }, line, log.advise(cause));
+    f.key.subject = Some(<&str>::from(cause).into());
+    (f.cause, f.layer, f.since, f.is_over) =
+        (Some(cause), layer_of(cause), tally.first_at, ended_at.is_some());
+    if f.is_over {
+        f.explains_up_to = None;
+    }
+    f.peers = groups.iter().filter_map(|recent| recent.group.peer).unique().map(MemberKey::Id).collect();
+    f.evidence.extend(
+        tally.first_at.zip(tally.last_at).map(|(first, last)| format!("from {first:.0} to {last:.0}")),
+    );
+    f.evidence.extend(log.describe(groups));
+}
+
+const fn layer_of(cause: Cause) -> Option<Layer> {
+    Some(match cause {
+        Cause::SlowDisk => Layer::Disk,
+        Cause::SlowNetwork | Cause::PeerRefuses | Cause::PeerUnreachable | Cause::PeerLost => Layer::Network,
+        Cause::LateHeartbeats
+        | Cause::Stalled
+        | Cause::NoLeader
+        | Cause::LeaderChanges
+        | Cause::Killed
+        | Cause::StartTimesOut => Layer::Raft,
+        Cause::SlowReads | Cause::SlowRequests | Cause::RequestsTimeOut => Layer::Requests,
+        _ if matches!(cause.row().kind, CauseKind::Exit | CauseKind::Join) => Layer::Process,
+        _ => return None,
+    })
+}
+
+fn add_unknown(log: &JudgedLog<'_>, found: &mut FindingCollector) {
+    let mut groups = log.recent_groups();
+    groups.retain(|recent| recent.cause == Cause::Internal);
+    let Some(commonest) = groups.first() else { return };
+    let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
+    let message: String = commonest.group.message.to_string().chars().take(70).collect();
+    let line = format!("{} logs warnings without a known cause ({tally}), such as: {message}", log.name);
+    let next = NextStep::parse(
+        "if something fails, list them $ etcdtop diagnose --explain; search etcd's issues for them",
+    );
+    log.add(found, Severity::Note, line, next).evidence.extend(log.describe(&groups));
+}

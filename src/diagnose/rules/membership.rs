@@ -1,0 +1,61 @@
+//! Rules about voters and learners.
+
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::FlapPolicy::Immediate;
+use crate::diagnose::finding::{Chart, RuleId};
+use crate::diagnose::rule::{FindingCollector, Rule, member_command};
+use crate::model::next_step::NextStep;
+
+use crate::model::{Role, Severity};
+
+pub const RULES: &[Rule] = &[
+    Rule {
+        id: RuleId::VoterCount,
+        meaning: "A cluster needs a majority of its voters. So one voter tolerates no failure, and four tolerate one, as three do.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: voter_count,
+    },
+    Rule {
+        id: RuleId::Learner,
+        meaning: "A learner receives the log, but it does not vote and does not serve linearizable reads. It is promoted \
+            when it has caught up. etcd accepts the promotion from 90% of the leader's index on, which can be a \
+            million entries too early. So check its lag.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: learners,
+    },
+];
+
+fn voter_count(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let voters = input.view.voter_count();
+    let even =
+        format!("{voters} voters tolerate no more failures than a cluster of {}", voters.saturating_sub(1));
+    let (line, next) = match voters {
+        1 => ("one voter: the cluster tolerates no failure".into(), "add two voters to tolerate one failure"),
+        // Without a quorum no member can be added or removed.
+        _ if voters == 0 || !voters.is_multiple_of(2) || input.view.outage().is_some() => return,
+        2 => (even, "add a third voter"),
+        _ => (even, "add or remove one voter"),
+    };
+    let next = match input.view.members.iter().find(|m| m.learner) {
+        Some(m) => format!("finish adding {}, which is still a learner", m.label()),
+        None => next.to_owned(),
+    };
+    found.add(Severity::Note, None, line, next).can_wait = true;
+}
+
+fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
+    for m in input.view.members.iter().filter(|m| m.role == Role::Learner) {
+        let line = match m.lag {
+            Some(lag) if lag > 0 => format!("{} is a learner with a lag of {lag} entries", m.label()),
+            _ => format!("{} is a learner and has no vote", m.label()),
+        };
+        let promote = NextStep::new("promote it when it is in sync", member_command("promote", m));
+        let next = match input.view.outage() {
+            Some(_) => "start the voters first: promoting it needs a quorum".into(),
+            None => input.view.installation().learner_advice::<NextStep>(promote),
+        };
+        found.add(Severity::Note, m.id, line, next);
+    }
+}

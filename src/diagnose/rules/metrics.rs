@@ -1,0 +1,39 @@
+//! The rule about missing `/metrics`.
+
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::FlapPolicy::DelayShow;
+use crate::diagnose::finding::{Chart, RuleId};
+use crate::diagnose::rule::{FindingCollector, Rule, others};
+use crate::model::next_step::NextStep;
+use crate::model::{Quota, Severity};
+
+pub const RULES: &[Rule] = &[Rule {
+    id: RuleId::MetricsMissing,
+    meaning: "Only /metrics contain fsync, commit, proposals, round trips, requests, the compact revision, and \
+        before 3.6 the quota. The rules that need them find nothing.",
+    flap_policy: DelayShow,
+    chart: Chart::MemberScreen,
+    find: missing,
+}];
+
+fn missing(input: &Evidence<'_>, found: &mut FindingCollector) {
+    // A setting, not a fault. `diagnose` names these members as not checked.
+    let is_intended = input.view.installation().row().metrics_url.is_some()
+        || input.view.responding().any(|m| m.metrics.is_some());
+    let failing = input.view.responding().filter(|m| m.metrics_error.is_some());
+    let without: Vec<_> = failing.filter(|m| !(is_intended && m.serves_only_grpc())).collect();
+    let Some(m) = without.first() else { return };
+    let reason = m.metrics_error.as_ref().map(ToString::to_string).unwrap_or_default();
+    let quota =
+        if without.iter().any(|m| m.quota() == Quota::Unknown) { "; its quota is unknown" } else { "" };
+    let line = format!("{}: no /metrics: {reason}{}{quota}", m.label(), others(&without, |m| m.label()));
+    let next = if m.serves_only_grpc() {
+        "set --metrics-url to etcd's --listen-client-http-urls, with * for the host"
+    } else {
+        "try to read them $ curl URL/metrics; for another port, use --metrics-url http://*:PORT"
+    };
+    let f = found.add(Severity::Note, None, line, NextStep::parse(next));
+    for m in &without {
+        f.evidence.extend(m.metrics_error.as_ref().map(|e| format!("{}: {e}", m.label())));
+    }
+}

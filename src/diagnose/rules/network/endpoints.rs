@@ -1,0 +1,155 @@
+//! Rules about endpoints that do not lead to one member each.
+
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::FlapPolicy::Immediate;
+use crate::diagnose::finding::{Chart, MemberKey, RuleId};
+use crate::diagnose::rule::{FindingCollector, Rule, details};
+use crate::diagnose::rules::quorum::pod;
+use crate::diagnose::rules::settings::urls::local_client_urls;
+use crate::model::member::join_labels;
+use crate::model::next_step::NextStep;
+use crate::model::verdict::{conflict_line, proxy_line};
+use crate::model::{ClusterView, Conflict, Endpoint, MemberState, MemberView, Severity};
+
+pub const RULES: &[Rule] = &[
+    Rule {
+        id: RuleId::SharedEndpoint,
+        meaning: "A gRPC proxy or a load balancer leads to any member, so etcdtop cannot show or change each of them through it.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: shared_endpoints,
+    },
+    Rule {
+        id: RuleId::MemberOutOfReach,
+        meaning: "A member that this host cannot reach may still work: there may be a tunnel, a load balancer or a \
+            firewall. Its size, lag and latencies are unknown here.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: out_of_reach,
+    },
+    Rule {
+        id: RuleId::StrayEndpoint,
+        meaning: "The endpoint belongs to no member. etcdtop ignores it, because it never mixes clusters.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: stray_endpoints,
+    },
+];
+
+fn shared_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let view = input.view;
+    let next = "use the members' client URLs with --endpoints";
+    for conflict in &view.conflicts {
+        if let Conflict::Proxy { endpoint } = conflict {
+            let severity = if view.blocking_proxy().is_some() { Severity::Warning } else { Severity::Note };
+            found.add(severity, None, proxy_line(endpoint), next).key.subject = Some(endpoint.to_string());
+        }
+    }
+    let hidden = view.out_of_reach_names();
+    // With `--metrics-url`, the metrics of another member prove nothing about the endpoint.
+    let has_metrics_url = view.connection.etcdtop.iter().any(|flag| flag.name == "metrics_url");
+    for m in view.responding().filter(|_| !hidden.is_empty()) {
+        let Some(endpoint) = &m.endpoint else { continue };
+        // If the members advertise the load balancer, no client can reach one member. Otherwise it is only the route of this host.
+        let (severity, next) = if is_advertised_by_several(view, endpoint) {
+            (Severity::Warning, "give each member an address of its own in --advertise-client-urls")
+        } else if m.has_shared_endpoint && !has_metrics_url {
+            (Severity::Note, next)
+        } else {
+            continue;
+        };
+        let line =
+            format!("several members answer at {endpoint}, so it is a load balancer: it hides {hidden}");
+        found.add(severity, None, line, next).key.subject = Some(endpoint.to_string());
+    }
+}
+
+fn is_advertised_by_several(view: &ClusterView, endpoint: &Endpoint) -> bool {
+    let advertises_it = |m: &&MemberView| {
+        let mut urls = m.client_urls.iter().filter_map(|url| Endpoint::parse(url.raw()).ok());
+        urls.any(|url| !url.is_loopback() && endpoint.same_address(&url))
+    };
+    view.members.iter().filter(advertises_it).count() > 1
+}
+
+fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let remedy = input.view.unreached_pod().and_then(|m| m.remedy.as_ref()).map(ToString::to_string);
+    // If kubectl reaches no pod, the rule `unreachable` says why.
+    if remedy.is_some() && !input.view.has_responses() {
+        return;
+    }
+    // The rule `url_unusable` names the cause for these members.
+    let is_explained = |m: &MemberView| {
+        let count = local_client_urls(input.view, m).len();
+        m.has_peers == Some(true) && remedy.is_none() && count > 0 && count == m.client_urls.len()
+    };
+    let mut report = |has_peers, severity, problem: &str, next: &str| {
+        let next = remedy.as_deref().unwrap_or(next);
+        let hidden = input.view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
+        let members = hidden.filter(|m| m.has_peers == has_peers && !is_explained(m));
+        let names = join_labels(members.clone());
+        if !names.is_empty() {
+            let f = found.add(severity, None, format!("{names}: {problem}"), NextStep::parse(next));
+            f.key.subject = Some(problem.to_owned());
+            f.evidence = details(members);
+        }
+    };
+    if input.view.is_from_prometheus {
+        let problem = "running, but without metrics in Prometheus";
+        return report(Some(true), Severity::Warning, problem, "check its target in Prometheus");
+    }
+    let problem = "running, but not reachable from this host";
+    if input.view.installation().row().hidden_members.is_none() {
+        report(Some(true), Severity::Note, problem, "use --endpoints with a tunnel or another URL for each");
+    }
+    let problem = "not reachable from this host, and no member reports a connection to it";
+    report(None, Severity::Warning, problem, "start it, or use --endpoints with its tunnel");
+}
+
+fn other_cluster(input: &Evidence<'_>, found: &mut FindingCollector) {
+    for conflict in &input.view.conflicts {
+        if let Conflict::OtherCluster { endpoint, .. } = conflict {
+            let line = conflict_line(input.view, conflict);
+            let f = found.add(Severity::Critical, None, line, input.view.other_cluster_advice());
+            f.key.subject = Some(endpoint.to_string());
+        }
+    }
+}
+
+fn stray_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
+    other_cluster(input, found);
+    let unmatched = input.view.members.iter().filter(|m| input.view.is_unmatched_endpoint(m));
+    for m in unmatched.filter(|m| m.state != MemberState::Connecting) {
+        if m.state == MemberState::Removed {
+            let line = format!("{} was removed from the cluster, and its process still runs", m.label());
+            found.add(Severity::Warning, m.id, line, "stop it, and remove it from --endpoints");
+            continue;
+        }
+        // The member of that container has a finding of its own.
+        if input
+            .view
+            .container_of(m)
+            .is_some_and(|c| input.view.members.iter().any(|m| m.peer_urls == c.peer_urls))
+        {
+            continue;
+        }
+        let next = if m.is_in_pod() {
+            "wait until it has joined; if the pod was removed, start etcdtop again"
+        } else if input.view.container_of(m).is_some() {
+            "add it as a member, or remove its container"
+        } else if input.view.has_member_in(MemberState::Unstarted) {
+            // A new member reports its client URLs at its first start.
+            "start the new member if this is its endpoint, or correct --endpoints"
+        } else {
+            "correct --endpoints"
+        };
+        let has_exited = input.view.pod_report_of(m).is_some_and(|pod| pod.last_exit.is_some());
+        let (state, next) = match pod::find_cause(input.view, m).filter(|_| has_exited) {
+            Some((cause, next)) => (format!("and {cause}"), next),
+            None => (m.state_with_detail(), NextStep::parse(next)),
+        };
+        let line = format!("{} belongs to no member, {state}", m.label());
+        let f = found.add(Severity::Warning, None, line, next);
+        (f.key.subject, f.members) = (Some(m.label()), vec![MemberKey::of(m)]);
+    }
+}

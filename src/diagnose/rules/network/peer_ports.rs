@@ -1,0 +1,156 @@
+//! Rules about members that run, and cannot connect to each other.
+
+use itertools::Itertools;
+
+use super::probes::{Probed, cut_off, probed, with_wrong_certificate};
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::FlapPolicy::{DelayShow, Immediate};
+use crate::diagnose::finding::{Chart, Finding, MemberKey, RuleId};
+use crate::diagnose::rule::{FindingCollector, Rule, others};
+use crate::model::endpoint::Address;
+use crate::model::local_etcd::{CertificateRole, PortState};
+use crate::model::messages::Cause;
+use crate::model::next_step::NextStep;
+use crate::model::peer_probe::CertificateState;
+use crate::model::text::printable;
+use crate::model::{ClusterView, Severity};
+
+pub const RULES: &[Rule] = &[
+    Rule {
+        id: RuleId::PeerCertificateWrong,
+        meaning: "Members check the certificate of a peer against its address. A certificate that was copied from another \
+            host does not have it. etcd reads the file for each connection, so a new certificate needs no restart.",
+        flap_policy: Immediate,
+        chart: Chart::MemberStates,
+        find: wrong_certificates,
+    },
+    Rule {
+        id: RuleId::PeerPortClosed,
+        meaning: "Members need connections in both directions. With only one, they still work, but a member that needs a \
+            snapshot may not get it. A firewall may shut out all other hosts on purpose, so only the host of a member can be sure.",
+        flap_policy: DelayShow,
+        chart: Chart::MemberStates,
+        find: closed_ports,
+    },
+];
+
+fn name((m, probe): &Probed<'_>) -> String {
+    if m.name.is_empty() { printable(probe.url.host()).into_owned() } else { m.label() }
+}
+
+fn add<'f>(
+    found: &'f mut FindingCollector,
+    view: &ClusterView,
+    faulty: &[Probed<'_>],
+    line: String,
+    next: NextStep,
+) -> &'f mut Finding {
+    let waiting = cut_off(view, faulty);
+    let severity = if waiting.is_empty() { Severity::Warning } else { Severity::Critical };
+    let f = found.add(severity, None, line, next);
+    f.members = waiting.into_iter().chain(faulty.iter().map(|(m, _)| *m)).map(MemberKey::of).collect();
+    f.evidence.extend(probed(view).iter().map(|(_, probe)| {
+        let guess = if probe.is_guessed { " (guessed)" } else { "" };
+        format!("peer URL {}{guess}: {}", probe.url, probe.state)
+    }));
+    f
+}
+
+fn wrong_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let view = input.view;
+    let faulty = with_wrong_certificate(view);
+    let Some(first @ (_, probe)) = faulty.first() else { return };
+    let own = view.local_etcd.iter().filter(|_| probe.is_own).flat_map(|etcd| &etcd.certificates);
+    let file = own.into_iter().find(|file| file.role == CertificateRole::Peer);
+    let installation = view.installation();
+    let host = printable(probe.url.host());
+    let (problem, next) = match (probe.certificate, file) {
+        (Some(CertificateState::Expired(at)), _) => (
+            format!("expired on {}", at.strftime("%F")),
+            file.map_or_else(|| "renew it".into(), |file| installation.file_renewal_advice(file)),
+        ),
+        (_, Some(file)) => {
+            (format!("lacks its address {host}"), installation.peer_certificate_advice(file, &host))
+        }
+        (_, None) => (
+            format!("{}lacks its address", if probe.is_guessed { "probably " } else { "" }),
+            "issue a certificate with the address of its own peer URL as a subject alternative name".into(),
+        ),
+    };
+    let (subject, next) = match file {
+        Some(file) => (file.path.to_string(), next),
+        None => (
+            format!("of {}", name(first)),
+            next.then(installation.diagnose_advice("its host").only_if("if that is not enough")),
+        ),
+    };
+    let line = format!("the peer certificate {subject} {problem}{}", others(&faulty, name));
+    add(found, view, &faulty, line, next);
+}
+
+fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let view = input.view;
+    let all = probed(view);
+    let is_on_member = all.iter().any(|(_, probe)| probe.is_own);
+    let is_listening = view.local_etcd.as_ref().is_none_or(|etcd| etcd.listens_at_peer_url);
+    let is_closed = |(m, probe): &Probed<'_>| match probe.state {
+        PortState::Open => false,
+        // A host behind NAT may not reach its own public address. The rule `local_member_down` reports wrong settings.
+        state if probe.is_own => state == PortState::Refused && is_listening,
+        _ => is_on_member || m.may_wait_for_peers(),
+    };
+    let closed = all.iter().copied().filter(is_closed).collect_vec();
+    // A firewall that admits only the members is normal. It is suspect if each member runs, and none has a leader.
+    let is_suspect = is_on_member
+        || all.iter().any(|(_, probe)| probe.state == PortState::Open)
+        || closed.len() == view.members.len();
+    if closed.is_empty() || !is_suspect || view.members.len() == 1 && view.local_etcd.is_none() {
+        return;
+    }
+    for state in closed.iter().map(|(_, probe)| probe.state).sorted().dedup() {
+        let group = closed.iter().copied().filter(|(_, probe)| probe.state == state).collect_vec();
+        let (line, next) = describe_failure(view, state, &group);
+        let f = add(found, view, &closed, line, next);
+        // A dead route gives timeouts and errors in turn, and its finding must stay the same one.
+        f.key.subject = (group.len() < closed.len()).then(|| state.to_string());
+        f.cause = (state == PortState::UnknownName).then_some(Cause::PeerNameUnknown);
+    }
+}
+
+/// Returns the line and the next step for probes that have failed in the same way.
+fn describe_failure(view: &ClusterView, state: PortState, group: &[Probed<'_>]) -> (String, NextStep) {
+    let port_of = |(_, probe): &Probed<'_>| match probe.url.address() {
+        Address::Tcp { port, .. } => Some(*port),
+        _ => None,
+    };
+    let ports = group.iter().filter_map(port_of).unique().join(", ");
+    let names = group.iter().map(name).sorted().join(", ");
+    let hosts = group.iter().map(|(_, probe)| printable(probe.url.host())).sorted().dedup().join(", ");
+    // If the client port answers at the same address, the address and its route are good.
+    let is_host_reached = group.iter().all(|(_, probe)| probe.url.host() == probe.endpoint.host());
+    let installation = view.installation();
+    let repair_name = "repair DNS or /etc/hosts on this host: etcd needs no restart";
+    let check = match state {
+        PortState::UnknownName => {
+            return (format!("this host cannot resolve {hosts} (peer {names})"), repair_name.into());
+        }
+        PortState::Loopback => {
+            return (format!("this host resolves {hosts} (peer {names}) to loopback"), repair_name.into());
+        }
+        PortState::Unreachable if !is_host_reached => {
+            let next = format!("check that address, ip route, and the firewalls for the peer port {ports}");
+            return (format!("this host has no route to {hosts} (peer {names})"), next.into());
+        }
+        PortState::Timeout if !is_host_reached => format!("check the address and route of {hosts}").into(),
+        PortState::Refused => installation.by_owner("check --listen-peer-urls".into(), NextStep::default()),
+        PortState::Unreachable | PortState::Timeout | PortState::Open => NextStep::default(),
+    };
+    let open = check.after(format!("open the peer port {ports} in the firewalls between all members"));
+    if probed(view).iter().any(|(_, probe)| probe.is_own) && group.iter().all(|(_, probe)| !probe.is_guessed)
+    {
+        (format!("etcd runs on {names}, but the peer port is closed to this host ({state})"), open)
+    } else {
+        let line = format!("etcd runs on {names}, but the peer port seems closed ({state})");
+        (line, open.then(installation.diagnose_advice("a member").only_if("to be sure")))
+    }
+}

@@ -1,0 +1,171 @@
+//! The next step for each state of a member.
+
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::rule::member_command;
+use crate::diagnose::rules::data::split;
+use crate::model::member::join_labels;
+use crate::model::next_step::{Means, NextStep};
+use crate::model::{ClusterView, Endpoint, MemberState, MemberView, Severity};
+
+/// With a quorum, a restart of the one member is safe.
+const IF_HUNG: &str = "if it stays hung, restart this member";
+const HUNG_IN_OPERATION: &str = "wait, and do not restart it: the operation may keep its disk busy";
+
+/// `None` if another finding covers the state of the member. `host` is the name of its host, if it is known.
+pub fn advise_on_member(
+    input: &Evidence<'_>,
+    m: &MemberView,
+    host: Option<String>,
+) -> Option<(Severity, NextStep)> {
+    let has_outage = input.view.outage().is_some();
+    let installation = input.view.installation_of(m);
+    let (read_log, find_cause) = (installation.log_advice(), input.view.cause_advice(m));
+    let is_elsewhere = input.view.can_host_tell_more(m);
+    let host = host.unwrap_or_else(|| "its host".into());
+    let on_its_host = |next: NextStep| if is_elsewhere { next.on(&host) } else { next };
+    Some(match m.state {
+        // The finding about the outage has the reason already.
+        MemberState::NoLeader if has_outage => return None,
+        _ if input.view.members.iter().all(is_rejected) => return None,
+        // A signal judges slow members, from more than one poll. A removed member is not in
+        // the member list and counts as an unmatched endpoint.
+        MemberState::Ok
+        | MemberState::Connecting
+        | MemberState::Defragmenting
+        | MemberState::OutOfReach
+        | MemberState::Removed
+        | MemberState::Slow => return None,
+        MemberState::Refused | MemberState::Unreachable if split::may_have_only_copy(input.view, m) => {
+            critical(find_cause.after("do not start it"))
+        }
+
+        MemberState::Hung | MemberState::Starting if has_outage => {
+            let next = on_its_host(read_log);
+            (
+                Severity::Critical,
+                if m.may_wait_for_peers() { next.after(advise_on_waiting(input.view)) } else { next },
+            )
+        }
+        MemberState::Starting => (Severity::Note, "wait: it loads its data".into()),
+        MemberState::Restarting => critical(advise_on_restarts(input.view, m)),
+        MemberState::Hung
+            if input.history.is_in_maintenance() && input.history.has_maintenance_at(m.since) =>
+        {
+            critical(HUNG_IN_OPERATION)
+        }
+        MemberState::Hung => {
+            let first = if is_elsewhere {
+                installation
+                    .diagnose_advice(&host)
+                    .then(NextStep::shell("read the log of the kernel", "dmesg"))
+            } else {
+                read_log
+            };
+            critical(on_its_host(first).then(IF_HUNG))
+        }
+        MemberState::Refused => critical(advise_on_refusal(input.view, m)),
+        MemberState::Unreachable if input.view.container_of(m).is_some() => critical(find_cause),
+        MemberState::Unreachable if input.view.is_from_prometheus => {
+            critical(find_cause.only_if("if that fails").after("connect to the cluster"))
+        }
+        MemberState::Unreachable if m.listed && m.client_urls.is_empty() => {
+            critical(find_cause.only_if("because it has never joined this cluster"))
+        }
+        MemberState::Unreachable if is_closed_on_loopback(m) => critical(advise_on_loopback(input.view, m)),
+        MemberState::Unreachable
+            if m.has_peers == Some(false)
+                && m.is_voter()
+                && !has_outage
+                && m.remedy.is_none()
+                && installation.row().can_inspect_host =>
+        {
+            let remove = NextStep::new("if it is gone for good, remove it", member_command("remove", m));
+            critical(remove.after("check host, network and firewall"))
+        }
+        MemberState::Unreachable => critical(NextStep::parse(
+            m.remedy.as_ref().map_or("check host, network and firewall", |remedy| remedy.raw()),
+        )),
+        MemberState::Tls => (Severity::Critical, check_certificates()),
+        MemberState::Auth => critical("check --user and its role"),
+        // See `poll/former_leader.rs`.
+        MemberState::NoLeader if m.status.as_ref().is_some_and(|s| s.leader.is_some()) => {
+            critical("its disk may hang: check disk and log, then restart it")
+        }
+        MemberState::NoLeader => critical(find_cause.after("check its network and peer URLs")),
+        MemberState::Unstarted if m.learner => {
+            let by_user = NextStep::new("start it, or remove it", member_command("remove", m));
+            let wait = find_cause.only_if("if it does not").after("wait until it has joined");
+            (Severity::Note, installation.by_owner(by_user, wait))
+        }
+        // Removing it needs a quorum too.
+        MemberState::Unstarted if has_outage => critical("start it: the quorum needs its vote"),
+        MemberState::Unstarted => {
+            let text = installation.by_owner(
+                "it counts for the quorum: start it, or remove it",
+                "it blocks each join: unless it is starting now, remove it",
+            );
+            (Severity::Warning, NextStep::new(text, member_command("remove", m)))
+        }
+        MemberState::Failing if !m.listed => critical("use a member's client URL instead"),
+        MemberState::Failing => critical(read_log),
+    })
+}
+
+pub fn is_closed_on_loopback(m: &MemberView) -> bool {
+    matches!(m.state, MemberState::Unreachable | MemberState::Refused)
+        && m.remedy.is_none()
+        && m.endpoint.as_ref().is_some_and(Endpoint::is_loopback)
+}
+
+pub fn advise_on_loopback(view: &ClusterView, m: &MemberView) -> NextStep {
+    view.cause_advice(m).then("if you use a tunnel, check it")
+}
+
+/// etcd listens as soon as it starts. It responds after it has loaded its data and joined a quorum.
+pub fn advise_on_waiting(view: &ClusterView) -> String {
+    let is_stopped = |m: &&MemberView| m.state == MemberState::Refused && !view.is_unmatched_endpoint(m);
+    let first = match join_labels(view.members.iter().filter(is_stopped)) {
+        stopped if stopped.is_empty() => "check that the members reach each other".into(),
+        stopped => format!("repair {stopped}"),
+    };
+    format!("{first}: after a start, etcd waits for a quorum")
+}
+
+fn advise_on_refusal(view: &ClusterView, m: &MemberView) -> NextStep {
+    let find_cause = view.cause_advice(m);
+    // A member without its data can start an empty cluster, and the leader can overwrite the only copy of a write.
+    let check_first = NextStep::parse(
+        "on that host, check the data $ etcdtop diagnose; start etcd there if its data is good",
+    );
+    match (view.outage(), view.can_host_tell_more(m)) {
+        _ if !view.installation().row().can_inspect_host => find_cause,
+        (Some(_), false) => find_cause.only_if("if it exits").after("start etcd there if it has its data"),
+        // `kubeadm reset` leaves the member in the list if it cannot reach the cluster.
+        (None, true) if m.listed && view.installation().by_owner(true, !m.learner) => {
+            let remove = NextStep::shell(
+                "if the host was reset, see how to remove it",
+                "etcdtop member remove --help",
+            );
+            check_first.then(remove)
+        }
+        (_, true) => check_first,
+        (None, false) => find_cause.only_if("if it exits").after("start etcd there"),
+    }
+}
+
+pub fn advise_on_restarts(view: &ClusterView, m: &MemberView) -> NextStep {
+    view.cause_advice(m).only_if("because etcd exits")
+}
+
+fn critical(next: impl Into<NextStep>) -> (Severity, NextStep) {
+    (Severity::Critical, next.into())
+}
+
+pub fn check_certificates() -> NextStep {
+    NextStep::new("check certificates", Means::Etcdtop("config show".into()))
+}
+
+/// Returns whether the server was reached, but TLS failed or its user is not trusted.
+pub fn is_rejected(m: &MemberView) -> bool {
+    m.state == MemberState::Tls || m.state == MemberState::Unreachable && m.remedy.is_some()
+}

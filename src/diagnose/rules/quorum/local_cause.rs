@@ -1,0 +1,373 @@
+//! Finds out why the member of this host is down. That needs no response from it.
+
+use std::time::Duration;
+
+use itertools::Itertools;
+
+use super::missing_voters;
+use super::start_advice::{
+    DIAGNOSE_AGAIN, ask_other_hosts, describe_denied_file, describe_unmounted_file, fit_to_host,
+};
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::repair::{
+    ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise, check_new_cluster,
+    choose_repair, describe_cause, repair_evidence,
+};
+use crate::diagnose::rules::data::split;
+use crate::diagnose::rules::network::probes::{has_certificate_cause, has_unknown_name};
+use crate::diagnose::rules::settings::cause::describe_settings_cause;
+use crate::model::host::WAL_SEGMENT;
+use crate::model::installation::supervisor::SupervisorReport;
+use crate::model::installation::{Procedure, Repairs};
+use crate::model::local_etcd::{CertificateFile, CertificateRole, DataReport, LocalEtcd, PortState};
+use crate::model::log::LogError;
+use crate::model::messages::{Cause, MORE_MEMORY};
+use crate::model::next_step::{Means, NextStep};
+use crate::model::repair::{DataOrigin, OwnData, RepairEvidence};
+use crate::model::text::quoted_path;
+use crate::model::units::{age, time_between};
+use crate::model::{MemberState, Revision};
+
+pub struct LocalCause {
+    /// The text follows the name of the member.
+    pub text: String,
+    pub next: NextStep,
+}
+
+pub fn find_cause(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
+    // Files that the user has named have no row.
+    let state = input.view.row_of(etcd).map(|m| m.state);
+    if state.is_some_and(|state| !state.has_problem() || state.is_healthy()) {
+        return blockage(etcd);
+    }
+    let is_down = !state.is_some_and(MemberState::is_responding);
+    let cause = if is_down {
+        interruption(input, etcd)
+            .or_else(|| displacement(input, etcd))
+            .or_else(|| container_problem(etcd))
+            .or_else(|| invalid_manifest(etcd))
+            .or_else(|| blockage(etcd))
+            .or_else(|| exit_cause(input, etcd))
+            .or_else(|| oom_kill(input, etcd))
+    } else {
+        blockage(etcd).or_else(|| displacement(input, etcd))
+    };
+    if cause.is_some() {
+        return cause;
+    }
+    if let Some((text, next)) = describe_settings_cause(input.view, etcd) {
+        return Some(LocalCause { text, next });
+    }
+    // During `kubeadm join`, the kubelet starts the new member by itself.
+    let needs_first_start =
+        state == Some(MemberState::Unstarted) && !etcd.installation.is_active_static_pod();
+    // A container that does not run has no address that could refuse a connection.
+    let is_closed = state == Some(MemberState::Refused) || is_down && !etcd.containers.is_empty();
+    let is_absent = !etcd.has_process && (is_closed || needs_first_start);
+    // The kubelet stops a pod that does not become ready, and starts it again minutes later.
+    let tries_to_join = !is_absent || etcd.installation.is_active_static_pod();
+    if tries_to_join && let Some(cause) = join_cause(input, etcd, state) {
+        return Some(cause);
+    }
+    is_absent.then(|| absence(input, etcd))
+}
+
+pub fn choose(input: &Evidence<'_>) -> Option<(RepairEvidence, RepairChoice)> {
+    let evidence = repair_evidence(input.view)?;
+    let choice = choose_repair(&evidence);
+    Some((evidence, choice))
+}
+
+/// Returns whether a start would fail, or would make an empty cluster.
+fn needs_data(evidence: &RepairEvidence, choice: &RepairChoice) -> bool {
+    match choice.repair {
+        Repair::Start => false,
+        // Only a member that has started empty has good data, no peers, and another repair than a start.
+        _ if evidence.peers.iter().all(|peer| !peer.is_listed) => true,
+        _ => !evidence.own.data.may_start(),
+    }
+}
+
+/// Returns whether the files of the member of this host show that a start cannot help.
+pub fn needs_repair(input: &Evidence<'_>) -> bool {
+    input.view.local_etcd.as_deref().is_some_and(|etcd| {
+        etcd.interrupted_restore.is_some()
+            || etcd.container_problem.is_some()
+            || etcd.manifest_error.is_some()
+            || etcd.data.as_ref().is_some_and(|data| data.damage().is_some())
+            || displacement(input, etcd).is_some()
+            || !etcd.has_process
+                && choose(input).is_some_and(|(evidence, choice)| needs_data(&evidence, &choice))
+    })
+}
+
+fn advise_on_lost_data(input: &Evidence<'_>, etcd: &LocalEtcd) -> NextStep {
+    if let Some((evidence, choice)) = choose(input) {
+        return advise(&evidence, &choice);
+    }
+    let help = match etcd.installation.manual(Procedure::Replace) {
+        Some(manual) => manual.url,
+        None => "etcdtop member replace --help",
+    };
+    let replace = NextStep::shell("if the other members have a quorum, replace it there", help);
+    if etcd.installation.row().repairs != Repairs::Etcdtop {
+        let new_cluster =
+            etcd.installation.new_cluster_step("if they have no quorum", "the host with the newest data");
+        return replace.then(new_cluster);
+    }
+    let stop = etcd.installation.stop_advice();
+    let is_cluster_intact = input.view.outage().is_none() && input.view.alarming_change().is_none();
+    if let Some(m) = input.view.row_of(etcd).filter(|m| m.listed && is_cluster_intact) {
+        return input.view.replace_step("replace it", m).after(stop);
+    }
+    if let Some(advice) = etcd.installation.volume_advice() {
+        if let Some(next) = ask_other_hosts(input.view, etcd) {
+            return next;
+        }
+        let first = "continue only if the other members have no quorum; do the next steps for each member: etcdtop can compare only data in volumes";
+        return NextStep::parse(first).then(advice).then(NextStep::parse(DIAGNOSE_AGAIN));
+    }
+    let path = etcd.data_dir.as_deref().map(quoted_path);
+    let command = format!("recover quorum --dry-run --data-dir={}", path.as_deref().unwrap_or("DIR"));
+    NextStep::new("keep its data, and compare it with the other copies beside it", Means::Offline(command))
+        .after(replace.then(stop.after("continue only if they have none")))
+}
+
+pub fn interruption(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
+    let restore = etcd.interrupted_restore.as_ref()?;
+    let members: Vec<_> = restore.other_members.iter().map(|name| (name.clone(), Vec::new())).collect();
+    let request = ClusterRequest {
+        is_recovery: restore.is_recovery,
+        revision: Revision(i64::MAX),
+        name: etcd.name.raw(),
+        members: &members,
+        former_names: &[],
+    };
+    let objections = repair_evidence(input.view).map(|evidence| check_new_cluster(&evidence, &request));
+    let objection = objections.into_iter().flatten().find(|objection| objection.kind.is_blocking());
+    let text = "is not fully restored: its restore was interrupted";
+    let undo = restore.undo_command.as_ref().map(|command| LocalCause {
+        text: "and its control plane were stopped by a restore, which is no longer needed".into(),
+        next: NextStep::shell("put the manifests back", command),
+    });
+    match (&restore.arguments, objection) {
+        (None, _) => undo,
+        (_, Some(objection)) if objection.kind == ObjectionKind::ClusterIsBack && undo.is_some() => undo,
+        (_, Some(objection)) => {
+            Some(LocalCause { text: format!("{text}, and {}", objection.reason), next: objection.next })
+        }
+        (Some(arguments), None) => Some(LocalCause {
+            text: text.into(),
+            next: NextStep::new("resume it", Means::Offline(arguments.to_string())),
+        }),
+    }
+}
+
+/// The member must not start as it is: its data is missing or wrong, or another cluster has taken the place of its own.
+fn displacement(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
+    let (evidence, choice) = choose(input).filter(|_| !split::is_left_behind(input.view))?;
+    let known = etcd.log.as_ref().and_then(|log| log.exit_error.as_ref()?.known);
+    let is_misleading = choice.repair.has_data_to_save()
+        || matches!(evidence.own.origin, DataOrigin::CopyOf(_))
+        || matches!((known, &choice.repair), (Some(Cause::MemberListDiffers), Repair::Join(_)));
+    // The finding for such an error has the same step, and quotes the log.
+    if known.is_some_and(|known| known.row().remedy.needs_new_data()) && !is_misleading {
+        return None;
+    }
+    Some(LocalCause { text: describe_cause(&evidence, &choice.repair)?, next: advise(&evidence, &choice) })
+}
+
+fn container_problem(etcd: &LocalEtcd) -> Option<LocalCause> {
+    let (text, next) = etcd.installation.explain_container(etcd.container_problem.as_ref()?);
+    Some(LocalCause { text, next })
+}
+
+fn invalid_manifest(etcd: &LocalEtcd) -> Option<LocalCause> {
+    let text = format!("does not run: {}", etcd.manifest_error.as_ref()?);
+    Some(LocalCause { text, next: "correct that file, and etcd starts by itself".into() })
+}
+
+fn blockage(etcd: &LocalEtcd) -> Option<LocalCause> {
+    // The holder may have the last copy of a deleted db.
+    let holder = etcd.holder.as_ref().filter(|_| !etcd.has_deleted_db)?;
+    let then = match holder.cause {
+        Cause::DbLocked => "wait until etcd continues".into(),
+        _ if etcd.installation.is_active_static_pod() => "wait: etcd starts within 5 min".into(),
+        _ => etcd.installation.start_advice(),
+    };
+    Some(LocalCause { text: format!("does not start: {holder}"), next: holder.advice().then(then) })
+}
+
+/// An error of the host comes first: its repair keeps the data, and the damage may be its result.
+fn exit_cause(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
+    let mut error = etcd.log.as_ref().and_then(|log| log.exit_error.clone());
+    // A full disk leaves an incomplete entry in the WAL. etcd needs space for a copy to repair it, and blames the WAL if there is none.
+    if let Some(LogError { known: Some(known), .. }) = &mut error
+        && *known == Cause::WalNotRepaired
+        && etcd.disk_free.is_some_and(|free| free < WAL_SEGMENT)
+    {
+        *known = Cause::DiskFull;
+    }
+    let is_of_host = error.as_ref().and_then(|e| e.known).is_some_and(Cause::rules_out_damage);
+    match etcd.data.as_ref().and_then(DataReport::damage).filter(|_| !is_of_host) {
+        Some(damage) => Some(LocalCause {
+            text: format!("does not start: {damage}"),
+            next: advise_on_lost_data(input, etcd),
+        }),
+        None => Some(from_log(input, etcd, "does not start", &error?)),
+    }
+}
+
+/// A host can have other processes with the name `etcd`, so a kill does not count if the log continues long after it. In a crash
+/// loop, the log already has the next start.
+fn oom_kill(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
+    /// The kubelet waits up to five minutes before it starts a container again.
+    const MAX_RESTART_DELAY: Duration = Duration::from_secs(360);
+    let last_at = etcd.oom_kills?.last_at;
+    let log = etcd.log.as_ref().filter(|log| !log.is_stopped)?;
+    let ago = age(time_between(last_at, input.view.at));
+    let text = format!("was killed {ago} ago, because it has too little memory");
+    (time_between(last_at, log.last_line_at?) < MAX_RESTART_DELAY)
+        .then(|| LocalCause { text, next: NextStep::parse(MORE_MEMORY) })
+}
+
+fn from_log(input: &Evidence<'_>, etcd: &LocalEtcd, state: &str, error: &LogError) -> LocalCause {
+    if let Some((text, next)) =
+        describe_denied_file(etcd, Some(error)).or_else(|| describe_unmounted_file(etcd, error))
+    {
+        return LocalCause { text: format!("{state}: {text}. Its log says: {}", error.quote), next };
+    }
+    let Some(known) = error.known else {
+        let source = etcd.log.as_ref().map(|log| log.source.to_string()).unwrap_or_default();
+        let next = format!("etcdtop does not know this error: read the lines before it in {source}");
+        return LocalCause { text: format!("{state}. Its log says: {}", error.quote), next: next.into() };
+    };
+    let next = match (known.row().remedy.advice(&etcd.installation), &etcd.restore) {
+        (Some(advice), _) => fit_to_host(advice, etcd, known, error.quote.raw()),
+        _ if known == Cause::Removed && input.view.members.is_empty() => etcd
+            .installation
+            .repair_step(
+                Procedure::Replace,
+                "if you still need it, add it again",
+                Means::Offline("member add --help".into()),
+            )
+            .after("keep it stopped"),
+        _ if known.row().remedy.needs_new_data() => advise_on_lost_data(input, etcd),
+        (None, Some(restore)) if !restore.other_members.is_empty() => {
+            format!("this member is restored: restore the others too, with --restore-id={}", restore.id)
+                .into()
+        }
+        _ if !etcd.installation.row().can_inspect_host => "replace the member that has lost its data".into(),
+        _ => NextStep::parse("on the other hosts, find the member with the wrong data $ etcdtop diagnose"),
+    };
+    // A failed start creates an empty db in the place of a missing one.
+    let has_db = etcd.data.as_ref().and_then(|data| data.db).is_some_and(|db| db.revision > Revision(1));
+    let text = if known == Cause::DbBehindWal && has_db {
+        "its db is older than its WAL"
+    } else if known == Cause::AlreadyBootstrapped && etcd.installation.unmounted_data_dir.is_some() {
+        "its container was created again, and no volume has kept its data"
+    } else {
+        known.row().text
+    };
+    LocalCause { text: format!("{state}: {text}. Its log says: {}", error.quote), next }
+}
+
+fn absence(input: &Evidence<'_>, etcd: &LocalEtcd) -> LocalCause {
+    if let Some((evidence, choice)) = choose(input).filter(|(evidence, choice)| needs_data(evidence, choice))
+    {
+        let text = match (&choice.repair, evidence.own.data) {
+            (Repair::StartAsNew(_), _) => "was added, and has not started yet",
+            (Repair::RebuildDb, _) => "does not run, and has no db",
+            (_, OwnData::DbOnly(_)) => "does not run: its db is valid, but it has no WAL",
+            _ => "does not run, and lacks its data",
+        };
+        let failing = etcd.supervisor.iter().filter(|unit| !unit.errors.is_empty());
+        let text = [text.into()].into_iter().chain(failing.map(SupervisorReport::describe)).join("; ");
+        return LocalCause { text, next: advise(&evidence, &choice) };
+    }
+    if let Some((text, next)) = describe_denied_file(etcd, None) {
+        return LocalCause { text: format!("cannot start: {text}"), next };
+    }
+    let start = etcd.installation.start_advice();
+    let unit = etcd.supervisor.as_ref().filter(|unit| {
+        unit.is_started() || !unit.errors.is_empty() || etcd.installation.is_active_static_pod()
+    });
+    let of_unit = unit.map(|unit| format!("does not run: {}", unit.describe())).unwrap_or_default();
+    let has_errors = unit.is_some_and(|unit| !unit.errors.is_empty());
+    let start = unit.filter(|_| !etcd.installation.is_manifest_moved).map_or(start, SupervisorReport::advice);
+    let (text, next) = match &etcd.log {
+        _ if etcd.installation.is_manifest_moved => ("was stopped", start),
+        log if has_errors || unit.is_some() && log.as_ref().is_none_or(|log| log.is_stopped) => {
+            (&*of_unit, start)
+        }
+        Some(log) if log.is_stopped => ("was stopped", start),
+        // etcd logs a signal only after it has become ready.
+        Some(log) if log.has_leader != Some(true) && missing_voters::find(input.view).is_some() => {
+            ("does not run: it was probably stopped while it waited for a quorum", start)
+        }
+        Some(_) => (
+            "does not run, and its log has no error: it was killed, or stopped before it was ready",
+            NextStep::shell("look for the OOM killer", "dmesg").then(start),
+        ),
+        None => (
+            "does not run, and etcdtop has found no log",
+            start.then(input.view.give_log_advice(&etcd.installation).only_if("if it exits")),
+        ),
+    };
+    let next = if etcd.has_force_new_cluster { next.after(REMOVE_FORCE_FLAG) } else { next };
+    LocalCause { text: text.into(), next }
+}
+
+fn join_cause(input: &Evidence<'_>, etcd: &LocalEtcd, state: Option<MemberState>) -> Option<LocalCause> {
+    if input.view.row_of(etcd).is_some_and(|m| has_certificate_cause(input.view, m)) {
+        return None;
+    }
+    let peer = etcd.certificates.iter().find(|file| file.role == CertificateRole::Peer);
+    // A single member does not use its peer certificate.
+    if input.view.member_count() != 1
+        && let Some(cause) = peer.and_then(|file| peer_certificate_problem(input, file))
+    {
+        return Some(cause);
+    }
+    // If the credentials of etcdtop are wrong, the member may be healthy, and the warning may be about one dead peer.
+    let is_unknown = matches!(state, Some(MemberState::Auth | MemberState::Tls));
+    let error = etcd.log.as_ref().and_then(|log| log.join_error.as_ref()).filter(|_| !is_unknown);
+    // The finding of the probes says which names fail.
+    let is_of_name = |error: &LogError| {
+        matches!(error.known, Some(Cause::PeerNameUnknown | Cause::PeerCertificateAddress))
+    };
+    let error = error.filter(|error| !(is_of_name(error) && has_unknown_name(input.view)));
+    error.map(|error| from_log(input, etcd, "cannot join", error)).or_else(|| closed_peer_port(input, etcd))
+}
+
+fn closed_peer_port(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
+    // A host behind NAT may not reach its own public address, so only a refusal counts for it.
+    let refused =
+        input.view.peer_probes.iter().find(|probe| probe.is_own && probe.state == PortState::Refused);
+    let refused = refused.filter(|_| !etcd.listens_at_peer_url).map(|probe| &probe.url);
+    let url =
+        etcd.old_peer_url.as_ref().map(ToString::to_string).or_else(|| refused.map(ToString::to_string))?;
+    let change = etcd
+        .installation
+        .by_owner("put that address into --listen-peer-urls", "give the host that address again");
+    Some(LocalCause {
+        text: format!("cannot join: it does not listen at its peer URL {url}"),
+        next: NextStep::from("save a snapshot if it responds").then(format!("then {change}, and restart it")),
+    })
+}
+
+/// etcd reads the file for each connection, so a new certificate needs no restart.
+fn peer_certificate_problem(input: &Evidence<'_>, file: &CertificateFile) -> Option<LocalCause> {
+    let installation = input.view.installation();
+    let (problem, next) = if let Some(host) = &file.missing_host {
+        (format!("lacks its address {host}"), installation.peer_certificate_advice(file, host))
+    } else if file.not_after <= input.view.at {
+        (format!("expired on {}", file.not_after.strftime("%F")), installation.file_renewal_advice(file))
+    } else if file.not_before > input.view.at {
+        (format!("is not valid before {}", file.not_before), "correct the clock of this host".into())
+    } else {
+        return None;
+    };
+    let text = format!("cannot join: its peer certificate {} {problem}", file.path);
+    Some(LocalCause { text, next })
+}

@@ -1,0 +1,322 @@
+//! Rules about members that do not respond, lost quorum and missing leaders.
+
+use super::advice::{
+    advise_on_member, advise_on_restarts, advise_on_waiting, check_certificates, is_rejected,
+};
+use super::{advice, missing_voters, pod};
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::FlapPolicy::Immediate;
+use crate::diagnose::finding::{Chart, Finding, MemberKey, RuleId};
+use crate::diagnose::repair::host_of;
+use crate::diagnose::rule::{FindingCollector, Rule, details};
+use crate::diagnose::rules::data::split;
+use crate::diagnose::rules::data::split::unhealthy;
+use crate::model::member::join_labels;
+use crate::model::messages::Cause;
+use crate::model::next_step::{Action, NextStep};
+use crate::model::units::age;
+use crate::model::verdict::unknown_state_line;
+use crate::model::{ClusterView, MemberState, MemberView, Outage, Severity};
+
+pub const RULES: &[Rule] = &[
+    Rule {
+        id: RuleId::Unreachable,
+        meaning: "This host cannot reach the cluster. The cluster may still work for other clients.",
+        flap_policy: Immediate,
+        chart: Chart::MemberStates,
+        find: unreachable,
+    },
+    Rule {
+        id: RuleId::QuorumLost,
+        meaning: "Without a majority of the voters etcd can commit nothing: no writes, no linearizable reads. \
+            Serializable reads and snapshots of a responding member still work. If a majority is lost permanently, \
+            `etcdtop recover quorum` leads to a new cluster with the data of a member that is left.",
+        flap_policy: Immediate,
+        chart: Chart::RaftStates,
+        find: quorum_lost,
+    },
+    Rule {
+        id: RuleId::NoLeader,
+        meaning: "An election takes about a second. If it does not end, the voters cannot reach each other on their \
+            peer URLs, or their disks are too slow for the election timeout.",
+        flap_policy: Immediate,
+        chart: Chart::RaftStates,
+        find: no_leader,
+    },
+    Rule {
+        id: RuleId::MemberNotServing,
+        meaning: "An unhealthy voter still counts for the quorum. The cluster works only while a majority of the \
+            voters is healthy.",
+        flap_policy: Immediate,
+        chart: Chart::MemberStates,
+        find: unhealthy_members,
+    },
+    Rule {
+        id: RuleId::MemberDefragmented,
+        meaning: "A member responds to no client while it is being defragmented, but it still votes. Its clients \
+            wait or use another member, and the cluster tolerates one failure less until it ends.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: defragmented_elsewhere,
+    },
+];
+
+const HUNG_AFTER_START: &str =
+    "a member that just started looks the same until it has loaded its data: then wait";
+
+fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
+    use MemberState::{Failing, Hung, Refused, Restarting, Starting};
+    let Some(outage @ Outage::Unreachable) = input.view.outage() else { return };
+    // A member that was never started has no endpoint that could fail.
+    let is_failing = |m: &&MemberView| !m.state.is_responding() && m.state != MemberState::Unstarted;
+    let failing = || input.view.members.iter().filter(is_failing);
+
+    if input.view.is_from_prometheus {
+        let next = "connect to the cluster: etcd may be down, or only Prometheus cannot reach it";
+        found.add(Severity::Critical, None, "unreachable: Prometheus cannot scrape any voter".into(), next);
+        return;
+    }
+    if let Some(line) = unknown_state_line(input.view)
+        && let Some(next) = input.view.unreached_pod().and_then(|m| m.remedy.as_ref())
+    {
+        found.add(Severity::Critical, None, line, NextStep::parse(&next.printable()));
+        return;
+    }
+    // The credentials are the same for all members, so one refusal is enough.
+    if let Some(m) = failing().find(|m| m.state == MemberState::Auth) {
+        let reason = m.detail.as_ref().map_or_else(|| outage.to_string(), ToString::to_string);
+        let next = "check --user, its password and its role";
+        found.add(Severity::Critical, None, format!("unreachable: {reason}"), next);
+        return;
+    }
+    if let Some(m) = failing().next().filter(|_| failing().all(is_rejected)) {
+        let (reason, next) = reason_and_remedy(m);
+        found.add(Severity::Critical, None, format!("unreachable: {reason}"), next).evidence =
+            details(failing());
+        return;
+    }
+    if let Some((m, (cause, next))) = failing().find_map(|m| Some((m, pod::find_cause(input.view, m)?))) {
+        found.add(Severity::Critical, None, format!("unreachable: {outage}; {}: {cause}", m.label()), next);
+        return;
+    }
+    if let Some(etcd) = input.view.local_etcd.as_deref()
+        && input.view.row_of(etcd).is_some_and(MemberView::may_wait_for_peers)
+        && let Some(missing) = missing_voters::find(input.view)
+    {
+        let line = format!("{} waits for a quorum: {}", etcd.name, missing.states);
+        let f = found.add(Severity::Critical, None, line, missing.next);
+        (f.members, f.cause) = (unhealthy(input.view), Some(Cause::PeerUnreachable));
+        return;
+    }
+    let installation =
+        failing().next().map_or_else(|| input.view.installation(), |m| input.view.installation_of(m));
+    let read_log = installation.log_advice();
+    let hung = if failing().any(MemberView::may_wait_for_peers) {
+        read_log.clone().after(advise_on_waiting(input.view))
+    } else {
+        read_log
+            .clone()
+            .after("check the disk: etcd runs and has stopped responding, as with a disk that hangs")
+    };
+    let restarts = failing().next().map(|m| advise_on_restarts(input.view, m)).unwrap_or_default();
+    let on_loopback = failing().next().map(|m| advice::advise_on_loopback(input.view, m)).unwrap_or_default();
+    let advice: [(&[MemberState], NextStep); 5] = [
+        (&[Refused], "nothing listens there: start etcd, or correct --endpoints".into()),
+        (&[Restarting], restarts),
+        (&[Hung, Starting, Restarting], hung),
+        (
+            &[Refused, Hung, Starting, Restarting],
+            "start the refused members: the others may wait for a quorum".into(),
+        ),
+        (&[Failing], "use the members' client URLs with --endpoints, usually port 2379".into()),
+    ];
+    let next = match advice.into_iter().find(|(states, _)| failing().all(|m| states.contains(&m.state))) {
+        _ if failing().all(MemberView::is_in_pod) => read_log,
+        Some((_, next)) => next,
+        None if failing().all(advice::is_closed_on_loopback) => on_loopback,
+        None if input.view.members.len() == 1 && input.view.member_count() == 0 => {
+            "check network, firewall and certificates, or use another endpoint".into()
+        }
+        None => "check network, firewall, certificates and endpoints from this host".into(),
+    };
+    // Without a voter there is no member list, so the quorum may exist elsewhere.
+    let line = if input.view.has_responses() {
+        "only a learner responds to this host".into()
+    } else {
+        outage.to_string()
+    };
+    let f = found.add(Severity::Critical, None, format!("unreachable: {line}"), next);
+    f.members = unhealthy(input.view);
+    name_stall(input, f);
+}
+
+fn quorum_lost(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let Some(outage @ Outage::QuorumLost { .. }) = input.view.outage() else { return };
+    // If the old quorum returned, two clusters would accept writes.
+    if split::is_left_behind(input.view) || split::has_second_cluster(input.view) {
+        return;
+    }
+    let responding = join_labels(input.view.responding().filter(|m| m.is_voter()));
+    let line = format!("quorum lost: {outage}");
+    if responding.is_empty() {
+        let next = "start the voters: without a quorum no learner can be promoted";
+        found.add(Severity::Critical, None, line, next);
+        return;
+    }
+    // After a restart, a member answers no client until there is a quorum. Then no snapshot is possible.
+    let repair = format!("repair the other voters, and do not restart {responding}");
+    let next = if input.sources.backup_revision.is_some()
+        && input.sources.backup_revision == input.view.revision
+    {
+        repair.into()
+    } else {
+        NextStep::with_action("save a snapshot now: it needs no quorum", Action::SaveSnapshot).then(repair)
+    };
+    let (line, next) = check_cut_off_first(input.view, line, next);
+    let f = found.add(Severity::Critical, None, line, next);
+    f.members = unhealthy(input.view);
+    f.evidence =
+        input.view.voters().map(|m| format!("{}{}", m.describe_state(), leadership(input.view, m))).collect();
+}
+
+/// Changes the line and the steps of an outage that may exist only on this side of a partition.
+fn check_cut_off_first(view: &ClusterView, line: String, next: NextStep) -> (String, NextStep) {
+    let Some(cut_off) = view.describe_cut_off() else { return (line, next) };
+    let check = NextStep::shell("check whether the cluster works", "etcdtop diagnose")
+        .on("another member's host")
+        .then(format!("if it does, repair only the network of {}", join_labels(view.responding())))
+        .then("continue only if it does not");
+    (cut_off, check.then(next))
+}
+
+fn no_leader(input: &Evidence<'_>, found: &mut FindingCollector) {
+    if let Some(outage @ Outage::NoLeader { .. }) = input.view.outage() {
+        let next = NextStep::parse("wait some seconds; then check network and disks of the members");
+        let (line, next) = check_cut_off_first(input.view, format!("no leader: {outage}"), next);
+        let f = found.add(Severity::Critical, None, line, next);
+        f.members = unhealthy(input.view);
+        name_stall(input, f);
+    }
+}
+
+/// A finding shows the remedy as its next step, so the reason does not repeat it.
+fn reason_and_remedy(m: &MemberView) -> (String, NextStep) {
+    let detail = m.detail.as_ref().map_or_else(|| "TLS fails".to_owned(), ToString::to_string);
+    match &m.remedy {
+        Some(remedy) => (detail.replace(&format!(": {remedy}"), ""), NextStep::parse(&remedy.printable())),
+        None => (detail, check_certificates()),
+    }
+}
+
+/// If no member has a leader, the cluster has one finding instead of one for each member.
+fn unhealthy_members(input: &Evidence<'_>, found: &mut FindingCollector) {
+    for mut group in input.view.problem_groups() {
+        group.retain(|m| m.separate.is_none() && !split::waits_for_restore(input.view, m));
+        let Some(&m) = group.first() else { continue };
+        let Some((severity, next)) = advise_on_member(input, m, None) else { continue };
+        // Few members get one finding each, so that each can disappear on its own. Many members share one line.
+        if group.len() <= 3 || !input.view.pod_reports.is_empty() {
+            for m in group {
+                let host = host_of(m).map(|host| host.to_string());
+                let next = advise_on_member(input, m, host).map_or_else(|| next.clone(), |(_, own)| own);
+                let (state, next) = describe_with_pod(input.view, m, next);
+                let line = format!("{} {state}{}", m.label(), leadership(input.view, m));
+                let f = found.add(severity, m.id, line, next);
+                f.key.subject = m.id.is_none().then(|| m.label());
+                f.evidence = member_evidence(input.view, m);
+                f.cause = input.view.pod_report_of(m).and_then(|pod| pod.log.as_ref()?.cause());
+                set_members(f, input.view, &[m]);
+                name_stall(input, f);
+            }
+            continue;
+        }
+        let line = format!("{} {}", join_labels(group.iter().copied()), m.state.label());
+        let f = found.add(severity, None, line, next);
+        f.key.subject = Some(m.state.label().to_owned());
+        set_members(f, input.view, &group);
+        f.evidence = details(group);
+    }
+}
+
+/// Adds the signal that explains why a running member of the finding fails.
+fn name_stall(input: &Evidence<'_>, finding: &mut Finding) {
+    let members = finding.members.iter().filter_map(|key| key.find(input.view));
+    let mut running = members.filter(|m| matches!(m.state, MemberState::Hung | MemberState::NoLeader));
+    let Some((m, stall)) = running.find_map(|m| Some((m, input.stall_of(m)?))) else { return };
+    let line = match finding.key.rule {
+        RuleId::MemberNotServing => format!(
+            "{} {}: {}{}",
+            m.label(),
+            m.state.label(),
+            stall.describe_peak(),
+            leadership(input.view, m)
+        ),
+        _ => format!("{}; {}: {}", finding.line, m.label(), stall.describe_peak()),
+    };
+    finding.evidence.retain(|line| line != HUNG_AFTER_START);
+    finding.evidence.extend(m.detail.as_ref().map(ToString::to_string));
+    (finding.line, finding.next, finding.cause) = (line, stall.next_step(input.view), stall.signal.cause);
+}
+
+fn set_members(finding: &mut Finding, view: &ClusterView, members: &[&MemberView]) {
+    finding.members = members.iter().map(|m| MemberKey::of(m)).collect();
+    if members.iter().all(|m| m.may_wait_for_peers() && pod::find_cause(view, m).is_none()) {
+        finding.cause = Some(Cause::NoLeader);
+    }
+}
+
+/// Returns the state of a member and its next step. A cause that its pod shows replaces the general words.
+fn describe_with_pod(view: &ClusterView, m: &MemberView, general: NextStep) -> (String, NextStep) {
+    match pod::find_cause(view, m) {
+        Some((cause, next)) => (format!("{}: {cause}", m.state.label()), next),
+        None if m.state == MemberState::NoLeader => (format!("has {}", m.state_with_detail()), general),
+        None => (m.state_with_detail(), general),
+    }
+}
+
+/// Returns the end of the line about an unhealthy member that is or was the leader.
+fn leadership(view: &ClusterView, m: &MemberView) -> &'static str {
+    let term_as_leader = |m: &MemberView| {
+        m.status.as_ref().filter(|last| last.leader == Some(last.member_id)).map(|last| last.raft_term)
+    };
+    let last_term = view.members.iter().filter(|m| !m.state.is_responding()).filter_map(term_as_leader).max();
+    if m.id.is_some() && m.id == view.leader {
+        "; it is the leader"
+    } else if term_as_leader(m).is_some_and(|term| Some(term) >= last_term) {
+        "; it was the leader"
+    } else {
+        ""
+    }
+}
+
+fn member_evidence(view: &ClusterView, m: &MemberView) -> Vec<String> {
+    let response = match m.status_age(view.at) {
+        Some(time) => format!("last response {} ago", age(time)),
+        None if view.is_from_prometheus => "no successful scrape is known".to_owned(),
+        None => "no response since the start of etcdtop".to_owned(),
+    };
+    let mut evidence =
+        vec![m.endpoint.as_ref().map_or_else(|| response.clone(), |e| format!("{e}: {response}"))];
+    if let Some((quorum, leader)) = view.quorum().zip(view.leader).filter(|_| view.outage().is_none()) {
+        let healthy = view.healthy_voter_count();
+        let voters = view.voter_count();
+        let leader = view.name_of(leader);
+        evidence.push(format!("healthy voters: {healthy} of {voters}, needed: {quorum}, leader: {leader}"));
+    }
+    // The poller notices the restart of a member that has responded before.
+    if m.state == MemberState::Hung && m.status.is_none() {
+        evidence.push(HUNG_AFTER_START.into());
+    }
+    evidence.extend(pod::evidence(view, m));
+    evidence
+}
+
+/// Another client defragments the member. While etcdtop itself does, the screen shows it.
+fn defragmented_elsewhere(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let failing = input.view.members.iter().filter(|m| m.state == MemberState::Defragmenting);
+    for m in failing.filter(|m| m.id.is_none() || m.id != input.sources.defragmented_by_us) {
+        let line = format!("{} does not respond: another client defragments it", m.label());
+        let f = found.add(Severity::Warning, m.id, line, "wait: it responds again after that");
+        f.evidence.extend(m.detail.as_ref().map(ToString::to_string));
+    }
+}

@@ -1,0 +1,137 @@
+//! Explains from the state and the log of a pod why its member is not healthy.
+
+use crate::diagnose::rules::data::split;
+use crate::model::installation::Procedure;
+use crate::model::log::LogError;
+use crate::model::messages::{Cause, MORE_MEMORY};
+use crate::model::next_step::{Means, NextStep};
+use crate::model::pods::{PodReport, PodState};
+use crate::model::text::shell_quoted;
+use crate::model::{ClusterView, MemberState, MemberView};
+
+/// Returns the cause and the next step, or `None` if the pod shows no cause.
+pub fn find_cause(view: &ClusterView, m: &MemberView) -> Option<(String, NextStep)> {
+    let report = view.pod_report_of(m)?;
+    let installation = view.installation_of(m);
+    let advice = |text| installation.steps(text, &[]);
+    Some(match &report.state {
+        PodState::Running => {
+            from_log(view, m, report, "cannot join", report.log.as_ref()?.join_error.as_ref()?)
+        }
+        // The report is older than the last poll.
+        _ if m.state.is_responding() => return None,
+        PodState::Missing => (
+            "its pod is not running: it does not exist".into(),
+            match installation.stateful_set {
+                Some(_) => {
+                    advice("check replicas and events $ {kubectl} describe statefulset {stateful_set}")
+                }
+                None if installation.row().can_inspect_host => view.cause_advice(m),
+                None => advice("find out what has deleted it $ {kubectl} get events"),
+            },
+        ),
+        PodState::Terminating => (
+            "its pod is not running: it is being deleted".into(),
+            advice("wait; if it stays, check its node $ {kubectl} get nodes"),
+        ),
+        PodState::Unscheduled(reason) => (
+            format!("its pod has no node ({reason})"),
+            advice("give it a node and a volume that fit $ {kubectl} describe pod {pod}"),
+        ),
+        PodState::NoImage(reason) => (
+            format!("its node cannot get the image ({reason})"),
+            advice("correct the image or its pull secret $ {kubectl} describe pod {pod}"),
+        ),
+        PodState::Waiting(reason) => {
+            let event = report.events.first().map(|event| format!(". Last event: {event}"));
+            (
+                format!("its pod is not running ({reason}){}", event.unwrap_or_default()),
+                advice("find out what it waits for $ {kubectl} describe pod {pod}"),
+            )
+        }
+        PodState::Exited | PodState::Restarted => exit_cause(view, m, report)?,
+    })
+}
+
+fn exit_cause(view: &ClusterView, m: &MemberView, report: &PodReport) -> Option<(String, NextStep)> {
+    let exit = report.last_exit.as_ref()?;
+    if exit.reason.raw() == "OOMKilled" {
+        return Some((
+            "etcd was killed, because it has too little memory".into(),
+            NextStep::parse(MORE_MEMORY),
+        ));
+    }
+    let log = report.log.as_ref();
+    if let Some(error) = log.and_then(|log| log.exit_error.as_ref()) {
+        return Some(from_log(view, m, report, "does not start", error));
+    }
+    // The liveness probe ends a member that cannot join.
+    if let Some(error) = log.and_then(|log| log.join_error.as_ref()) {
+        return Some(from_log(view, m, report, "cannot join", error));
+    }
+    let read = NextStep::shell("read its log", log_command(view, m, report));
+    let next = if report.is_log_forbidden { read.after("ask for the right to get pods/log") } else { read };
+    Some((format!("its container has exited with {exit}"), next))
+}
+
+fn log_command(view: &ClusterView, m: &MemberView, report: &PodReport) -> String {
+    let logs = view.installation_of(m).fill("{kubectl} logs {pod}", &[]);
+    let previous = if report.state == PodState::Restarted { " --previous" } else { "" };
+    format!("{logs} -c {}{previous}", shell_quoted(&report.container))
+}
+
+fn from_log(
+    view: &ClusterView,
+    m: &MemberView,
+    report: &PodReport,
+    state: &str,
+    error: &LogError,
+) -> (String, NextStep) {
+    let cause = error.known.map(|known| format!(": {}", known.row().text)).unwrap_or_default();
+    let next = match error.known {
+        // The files on the node show more than the log, and decide which repair loses nothing.
+        _ if view.can_host_tell_more(m) => {
+            view.installation().diagnose_advice(format!("the node {}", report.node))
+        }
+        Some(known) => advise(view, m, known),
+        None => {
+            NextStep::shell("etcdtop does not know this error: read its log", log_command(view, m, report))
+        }
+    };
+    (format!("etcd {state}{cause}. Its log says: {}", error.quote), next)
+}
+
+fn advise(view: &ClusterView, m: &MemberView, known: Cause) -> NextStep {
+    let installation = view.installation_of(m);
+    if let Some(advice) = known.row().remedy.advice(&installation) {
+        advice
+    } else if !known.row().remedy.needs_new_data() || split::may_have_only_copy(view, m) {
+        "keep all volumes, and find out which members have your data".into()
+    } else if view.outage().is_some() {
+        installation
+            .new_cluster_step("if no majority can start", "the host with the newest data")
+            .after("keep all volumes")
+    } else if m.listed && m.state != MemberState::Unstarted {
+        view.replace_step("the others have a quorum, so replace it", m)
+    } else if let Some(manual) = installation.manual(Procedure::Replace) {
+        NextStep::from("if you still need it, let it join again").then(manual)
+    } else if view.has_member_in(MemberState::Unstarted) {
+        "follow the steps that etcdtop has printed when it added the member".into()
+    } else {
+        NextStep::new("if you still need it, add it again", Means::Offline("member add --help".into()))
+    }
+}
+
+/// Returns the lines of evidence about the pod of a member.
+pub fn evidence(view: &ClusterView, m: &MemberView) -> Vec<String> {
+    let Some(report) = view.pod_report_of(m) else { return Vec::new() };
+    let mut lines = Vec::new();
+    if !report.node.raw().is_empty() {
+        lines.push(format!("node: {}, restarts: {}", report.node, report.restarts));
+    }
+    lines.extend(report.last_exit.iter().map(|exit| format!("last exit: {exit}")));
+    lines.extend(report.events.iter().map(|event| format!("event: {event}")));
+    lines.extend(report.log.iter().map(|_| format!("log: {}", log_command(view, m, report))));
+    lines.extend(report.log_failure.iter().map(|reason| format!("the log is not readable: {reason}")));
+    lines
+}

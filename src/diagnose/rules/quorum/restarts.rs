@@ -1,0 +1,249 @@
+//! Finds a member that ends again and again, although it may be healthy in between.
+
+use std::time::Duration;
+
+use itertools::Itertools;
+use jiff::Timestamp;
+
+use super::local_cause;
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::FlapPolicy::Immediate;
+use crate::diagnose::finding::{Chart, RuleId};
+use crate::diagnose::log::{JudgedLog, is_lost_peer};
+use crate::diagnose::rule::{FindingCollector, Rule};
+use crate::model::log::{LogEvent, LogReport};
+use crate::model::messages::Cause;
+use crate::model::next_step::NextStep;
+use crate::model::pods::PodReport;
+use crate::model::units::{age, time_between};
+use crate::model::{MemberState, Severity};
+
+pub const RULES: &[Rule] = &[Rule {
+    id: RuleId::RestartLoop,
+    meaning: "The member looks healthy between the stops, but its clients lose their connections each time. The finding ends \
+              when etcd has run three times as long as before.",
+    flap_policy: Immediate,
+    chart: Chart::MemberStates,
+    find: restart_loops,
+}];
+
+const MIN_RUNS: u64 = 3;
+const MAX_MANUAL_STOPS: usize = 3;
+const MAX_STOPPED_RUN: Duration = Duration::from_secs(600);
+const MAX_CRASHED_RUN: Duration = Duration::from_secs(3_600);
+/// From the third restart in a row on, the kubelet waits 20 s or more.
+const MIN_BACKOFF: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RunEnd {
+    Stopped,
+    Failed,
+    /// The log has no line about the end. Before etcd is ready, it logs no signal either.
+    Killed,
+}
+
+/// One process of etcd.
+#[derive(Clone, Copy, Debug)]
+struct EtcdRun {
+    started_at: Timestamp,
+    /// After a kill, the time of the next start.
+    ended_at: Timestamp,
+    end: Option<RunEnd>,
+    is_ready: bool,
+}
+
+impl EtcdRun {
+    fn duration(&self) -> Duration {
+        time_between(self.started_at, self.ended_at)
+    }
+
+    fn max_duration(&self) -> Duration {
+        if self.end == Some(RunEnd::Stopped) { MAX_STOPPED_RUN } else { MAX_CRASHED_RUN }
+    }
+}
+
+fn finish_last(runs: &mut [EtcdRun], at: Timestamp, end: RunEnd) {
+    if let Some(run) = runs.last_mut().filter(|run| run.end.is_none()) {
+        (run.ended_at, run.end) = (at, Some(end));
+    }
+}
+
+/// `silent_end` stands for an end without a line.
+fn runs_of(report: &LogReport, silent_end: RunEnd) -> Vec<EtcdRun> {
+    let mut runs = Vec::<EtcdRun>::new();
+    for &(at, event) in &report.events {
+        match event {
+            LogEvent::Started => {
+                finish_last(&mut runs, at, silent_end);
+                runs.push(EtcdRun { started_at: at, ended_at: at, end: None, is_ready: false });
+            }
+            LogEvent::Ready => runs.last_mut().into_iter().for_each(|run| run.is_ready = true),
+            LogEvent::Stopped => finish_last(&mut runs, at, RunEnd::Stopped),
+            LogEvent::Failed => finish_last(&mut runs, at, RunEnd::Failed),
+            _ => {}
+        }
+    }
+    runs
+}
+
+/// Returns how long a loop can go on without a new start or stop. A supervisor may double its delay each time.
+fn max_pause(runs: &[EtcdRun]) -> Duration {
+    let is_stopped = runs.last().is_some_and(|run| run.end == Some(RunEnd::Stopped));
+    let pause = |(earlier, later): (&EtcdRun, &EtcdRun)| {
+        time_between(if is_stopped { earlier.ended_at } else { earlier.started_at }, later.started_at)
+    };
+    3 * runs.iter().tail(4).tuple_windows().map(pause).max().unwrap_or_default() + MIN_BACKOFF
+}
+
+impl JudgedLog<'_> {
+    /// Returns the runs of a loop that goes on, the newest first.
+    fn find_loop(&self) -> Option<Vec<EtcdRun>> {
+        // The etcd inside another program logs no signal.
+        let silent_end = if self.input.view.installation().row().embedded_in.is_some() {
+            RunEnd::Stopped
+        } else {
+            RunEnd::Killed
+        };
+        let mut all = runs_of(self.report, silent_end);
+        // A process that starts refuses connections too.
+        if all.last()?.is_ready && self.member.is_some_and(|m| m.state == MemberState::Refused) {
+            finish_last(&mut all, self.report.last_line_at?, silent_end);
+        }
+        let newest = *all.last()?;
+        let is_short = |run: &&EtcdRun| {
+            run.duration() < run.max_duration()
+                && time_between(run.ended_at, newest.started_at) < 3 * run.max_duration()
+        };
+        let mut runs =
+            all.iter().rev().filter(|run| run.end.is_some()).take_while(is_short).copied().collect_vec();
+        let last = *runs.first()?;
+        runs.retain(|run| {
+            (run.end, run.is_ready) == (last.end, last.is_ready)
+                && !self.input.history.has_maintenance_at(run.ended_at)
+                && Some(run.started_at) > self.restored_at()
+        });
+
+        // The kubelet keeps only the logs of the last two runs.
+        let is_counted = all.len() <= 2 && self.report.restarts >= Some(MIN_RUNS);
+        let is_down = newest.end.is_some() && !self.is_healthy();
+        let is_unplanned = last.end != Some(RunEnd::Stopped)
+            || time_between(last.ended_at, newest.started_at) >= MIN_BACKOFF;
+        let min_runs = match self.member {
+            _ if is_counted && (is_down || is_unplanned) => 1,
+            None if is_down && all.len() == 2 => 2,
+            _ => MIN_RUNS,
+        };
+        let max_age =
+            if is_counted && is_down { MAX_STOPPED_RUN } else { max_pause(&all).min(last.max_duration()) };
+        let goes_on = time_between(newest.ended_at, self.read_at) < max_age;
+        (runs.len() as u64 >= min_runs && goes_on && (last.is_ready || !newest.is_ready)).then_some(runs)
+    }
+
+    /// A restore stops etcd, and the kubelet may count that as a restart.
+    fn restored_at(&self) -> Option<Timestamp> {
+        let view = self.input.view;
+        let etcd = view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd) == self.member)?;
+        Some(etcd.restore.as_ref()?.at)
+    }
+
+    /// A log does not say who has sent a signal. It may be an operator who tries settings, or a restore.
+    fn may_be_manual(&self, runs: &[EtcdRun]) -> bool {
+        runs.len() <= MAX_MANUAL_STOPS
+            && runs.iter().all(|run| run.is_ready && run.end == Some(RunEnd::Stopped))
+            && self.report.restarts < Some(MIN_RUNS)
+            && (self.member.is_some() || !self.report.is_stopped)
+    }
+
+    /// Returns whether the restarts follow from a problem that another rule explains.
+    fn has_deeper_cause(&self, last: &EtcdRun) -> bool {
+        if self.is_healthy() {
+            return !last.is_ready;
+        }
+        let mut groups =
+            self.report.warnings.iter().filter(|group| group.total.last_at >= Some(last.started_at));
+        let lacks_quorum =
+            self.report.has_leader != Some(true) && groups.any(|group| group.cause.is_some_and(is_lost_peer));
+        let exit = self.report.exit_error.as_ref().and_then(|error| error.known);
+        let has_failed = last.end == Some(RunEnd::Failed) || self.is_out_of_memory(last) || lacks_quorum;
+        has_failed && !last.is_ready
+            || self.report.exit_error.is_some() && last.end != Some(RunEnd::Failed)
+            || self.report.join_error.is_some()
+            || exit.is_some_and(|cause| cause.row().remedy.needs_new_data())
+            || self.installation().is_manifest_moved
+            || local_cause::needs_repair(self.input)
+    }
+
+    fn pod(&self) -> Option<&PodReport> {
+        let m = self.member?;
+        self.input.view.pod_report_of(m).or_else(|| m.known_log()?.pod.as_ref())
+    }
+
+    fn is_out_of_memory(&self, last: &EtcdRun) -> bool {
+        let inspected = self.input.view.local_etcd.as_ref().and_then(|etcd| etcd.oom_kills);
+        let followed = self.member.and_then(|m| m.known_log()?.oom_kills);
+        inspected.into_iter().chain(followed).any(|kills| kills.last_at >= last.started_at)
+            || self
+                .pod()
+                .and_then(|pod| pod.last_exit.as_ref())
+                .is_some_and(|exit| exit.reason.raw() == "OOMKilled")
+    }
+
+    /// Returns the words that follow the name of the member, and the next step.
+    fn explain_loop(&self, last: &EtcdRun) -> (String, NextStep) {
+        let installation = self.installation();
+        let find_stopper = installation.steps(installation.row().find_stopper, &[]);
+        let with_cause =
+            |cause: Cause| (format!("ends again and again: {}", cause.row().text), self.advise(cause));
+        let failure = self.report.last_failure.as_ref().and_then(|error| error.known);
+        match (last.end, failure.filter(|cause| *cause != Cause::Internal)) {
+            (Some(RunEnd::Failed), Some(cause)) => with_cause(cause),
+            (Some(RunEnd::Failed), None) => (
+                "crashes again and again".into(),
+                installation.log_advice().only_if("because etcdtop does not know the error"),
+            ),
+            (Some(RunEnd::Killed), _) if self.is_out_of_memory(last) => with_cause(Cause::OutOfMemory),
+            _ if !last.is_ready => ("is stopped again and again before it is ready".into(), find_stopper),
+            (Some(RunEnd::Killed), _) => (
+                "is killed again and again".into(),
+                NextStep::parse("look for the OOM killer $ dmesg; continue only if it has not killed etcd")
+                    .then(find_stopper),
+            ),
+            _ => ("is stopped by a signal again and again".into(), find_stopper),
+        }
+    }
+}
+
+fn restart_loops(input: &Evidence<'_>, found: &mut FindingCollector) {
+    for log in JudgedLog::all(input) {
+        let Some(runs) = log.find_loop().filter(|runs| !log.has_deeper_cause(&runs[0])) else { continue };
+        let (text, mut next) = log.explain_loop(&runs[0]);
+        let installation = log.installation();
+        if log.member.is_some_and(|m| m.state == MemberState::Refused && !m.is_in_pod())
+            && installation.row().check_kubelet.is_none()
+        {
+            next = next.then(installation.start_advice().only_if("if it stays down"));
+        }
+        let count = log.report.restarts.unwrap_or_default().max(runs.len() as u64);
+        let line = format!("{} {text} ({count} times, last after {})", log.name, age(runs[0].duration()));
+        let severity = if log.may_be_manual(&runs) { Severity::Note } else { Severity::Warning };
+        let f = log.add(found, severity, line, next);
+        f.evidence.extend(
+            runs.iter()
+                .take(3)
+                .map(|run| format!("started at {:.0}, ran for {}", run.started_at, age(run.duration()))),
+        );
+        let of_supervisor = log
+            .report
+            .warnings
+            .iter()
+            .find(|group| matches!(group.cause, Some(Cause::Killed | Cause::StartTimesOut)));
+        f.evidence.extend(of_supervisor.map(|group| format!("{}: {}", group.total, group.quote)));
+        if runs[0].end == Some(RunEnd::Failed)
+            && let Some(error) = &log.report.last_failure
+        {
+            f.evidence.push(format!("last error: {}", error.quote));
+        }
+        f.evidence
+            .extend(log.pod().iter().flat_map(|pod| &pod.events).map(|event| format!("event: {event}")));
+    }
+}

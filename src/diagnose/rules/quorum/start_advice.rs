@@ -1,0 +1,160 @@
+//! Fits the advice for an etcd that does not start to the files of its host.
+
+use itertools::Itertools;
+
+use crate::model::endpoint::Address;
+use crate::model::host::WAL_SEGMENT;
+use crate::model::local_etcd::{DeniedFile, LocalEtcd};
+use crate::model::log::LogError;
+use crate::model::messages::{Cause, Remedy};
+use crate::model::next_step::{Means, NextStep};
+use crate::model::text::quoted_path;
+use crate::model::{ClusterView, Endpoint};
+
+const FREE_INODES: &str =
+    "delete small files on that disk, but none in the data directory: it has no free inode";
+pub const DIAGNOSE_AGAIN: &str = "diagnose again $ etcdtop diagnose";
+
+/// Returns the cause and the next step. etcd 3.4 leaves the error of the system out of some messages. Without an error, the next start
+/// will have it.
+pub fn describe_denied_file(etcd: &LocalEtcd, error: Option<&LogError>) -> Option<(String, NextStep)> {
+    let DeniedFile { user, path, owner, mode, repair } = etcd.denied_file.as_ref()?;
+    let is_cause = error.is_none_or(|error| match error.known {
+        Some(Cause::NoPermission | Cause::FileError) => true,
+        None | Some(Cause::SuspectData) => error.quote.raw().contains(path.raw().trim_matches('\'')),
+        Some(_) => false,
+    });
+    let text = format!("its user {user} may not use {path} (owner {owner}, mode {mode:o})");
+    is_cause.then(|| (text, repair.clone().then(etcd.installation.start_advice())))
+}
+
+/// The image can have a file too, so only the log proves that one is missing.
+pub fn describe_unmounted_file(etcd: &LocalEtcd, error: &LogError) -> Option<(String, NextStep)> {
+    let files = &etcd.unmounted_files;
+    let file =
+        files.iter().find(|f| error.quote.raw().contains(&format!(" {}: no such file", f.path.display())))?;
+    let problem = file.mount.as_ref().map_or_else(
+        || "does not mount it".into(),
+        |(source, destination)| format!("has {} at {}", quoted_path(source), quoted_path(destination)),
+    );
+    let text = format!("{} is on the host, but its container {problem}", quoted_path(&file.path));
+    Some((text, etcd.installation.mount_advice(files)))
+}
+
+/// Returns a step if only this member was polled. The others may have a quorum, which a stop would end.
+pub fn ask_other_hosts(view: &ClusterView, etcd: &LocalEtcd) -> Option<NextStep> {
+    let [only] = view.members.as_slice() else { return None };
+    let own = only.endpoint.as_ref().filter(|_| !only.listed)?;
+    let Address::Tcp { port, .. } = own.address() else { return None };
+    let scheme = if own.raw().starts_with("https://") { "https://" } else { "" };
+    let peers = etcd.initial_peer_urls.iter().filter(|url| !etcd.peer_urls.contains(url));
+    let others = peers.filter_map(|url| {
+        let (host, _) = url.raw().split_once("://")?.1.rsplit_once(':')?;
+        Endpoint::parse(&format!("{scheme}{host}:{port}")).ok().filter(|url| !url.is_loopback())
+    });
+    let others = Some(others.unique_by(ToString::to_string).join(",")).filter(|text| !text.is_empty())?;
+    Some(NextStep::new(
+        "keep the other members running, and ask them too",
+        Means::DiagnoseAt(format!("{own},{others}")),
+    ))
+}
+
+/// Adapts the general advice for a logged error. The error can be of an earlier run, and the user may have repaired its cause since.
+pub fn fit_to_host(advice: NextStep, etcd: &LocalEtcd, cause: Cause, quote: &str) -> NextStep {
+    let (advice, may_be_repaired) = match cause {
+        Cause::DiskFull if etcd.lacks_inodes => (FREE_INODES.into(), false),
+        Cause::DiskFull => {
+            (etcd.advise_on_restore_directory().unwrap_or(advice), etcd.disk_free >= Some(WAL_SEGMENT))
+        }
+        // The program that has the port or the lock now may be the new etcd.
+        Cause::PortInUse | Cause::DataInUse => {
+            (with_setting_places(advice, etcd, cause, quote), etcd.holder.is_none())
+        }
+        Cause::QuotaFull => (etcd.installation.no_space_exit_advice().unwrap_or(advice), false),
+        _ => (with_setting_places(advice, etcd, cause, quote), false),
+    };
+    if may_be_repaired && etcd.has_process {
+        return advice
+            .after("continue only if the error stays")
+            .after("a new etcd is starting: run diagnose again in 10 s");
+    }
+    advice
+}
+
+/// Writes each flag as the user has written it, and adds the files to edit.
+fn with_setting_places(advice: NextStep, etcd: &LocalEtcd, cause: Cause, quote: &str) -> NextStep {
+    let places = &etcd.setting_places;
+    let mut files = Vec::new();
+    let mut respell = |word: &str| {
+        let flag = word.trim_end_matches([',', ';', ')', '.']);
+        let place = places.iter().find(|place| flag.strip_prefix("--") == Some(&place.name));
+        files.extend(place.map(|place| &place.file));
+        place.map_or_else(|| word.into(), |place| word.replace(flag, &place.spelling.printable()))
+    };
+    let advice = advice.map_texts(|text| text.split(' ').map(&mut respell).join(" "));
+    let is_of_settings = matches!(cause.row().remedy, Remedy::Flags(..))
+        || matches!(
+            cause,
+            Cause::UnknownFlag | Cause::InvalidSetting | Cause::FlagAndVariable | Cause::MissingFile
+        );
+    if files.is_empty() && is_of_settings {
+        let quoted = places.iter().filter(|place| quote.contains(&format!("-{}", place.name)));
+        files.extend(quoted.map(|place| &place.file));
+        if files.is_empty() {
+            files.extend(places.iter().map(|place| &place.file));
+        }
+    }
+    if files.is_empty() {
+        return advice;
+    }
+    advice
+        .then(format!("find these settings in {}", files.iter().map(ToString::to_string).unique().join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::installation::InstallationKind;
+    use crate::model::next_step::ConnectionFlags;
+    use crate::testing::healthy;
+
+    #[test]
+    fn new_process_gets_time_if_the_cause_of_the_last_exit_may_be_gone() {
+        for (cause, has_process, disk_free, waits) in [
+            (Cause::PortInUse, true, None, true),
+            (Cause::DataInUse, true, None, true),
+            (Cause::PortInUse, false, None, false),
+            (Cause::DiskFull, true, Some(WAL_SEGMENT), true),
+            (Cause::DiskFull, true, None, false),
+            (Cause::UnknownFlag, true, None, false),
+        ] {
+            let etcd = LocalEtcd { has_process, disk_free, ..LocalEtcd::default() };
+            let advice = fit_to_host("repair it".into(), &etcd, cause, "").to_string();
+            assert_eq!(advice.starts_with("a new etcd is starting"), waits, "{cause:?}: {advice}");
+        }
+    }
+
+    #[test]
+    fn only_a_built_in_etcd_runs_alone_after_an_exit_with_nospace() {
+        let advise = |kind: InstallationKind| {
+            let etcd = LocalEtcd { installation: kind.into(), ..LocalEtcd::default() };
+            fit_to_host("repair it".into(), &etcd, Cause::QuotaFull, "").to_string()
+        };
+        assert!(
+            advise(InstallationKind::K3s)
+                .contains("--config-file /var/lib/rancher/k3s/server/db/etcd/config")
+        );
+        assert_eq!(advise(InstallationKind::Rke2), "repair it");
+    }
+
+    #[test]
+    fn other_hosts_are_asked_only_if_they_were_not_polled() {
+        let etcd = LocalEtcd { initial_peer_urls: vec!["http://b:2380".into()], ..LocalEtcd::default() };
+        let mut view = healthy(2);
+        (view.members[0].listed, view.members[0].endpoint) = (false, Endpoint::parse("a:4001").ok());
+        assert_eq!(ask_other_hosts(&view, &etcd), None);
+        view.members.pop();
+        let command = ask_other_hosts(&view, &etcd).unwrap().command(&ConnectionFlags::default()).unwrap();
+        assert!(command.contains("a:4001,b:4001"), "{command}");
+    }
+}

@@ -1,0 +1,177 @@
+//! Rules that compare what a member was told with what it is. `model/settings/table.rs` lists the comparisons.
+
+mod api_server;
+pub mod cause;
+mod configured;
+mod identity;
+pub mod managed;
+mod tls;
+pub mod unsafe_settings;
+pub mod urls;
+
+use itertools::Itertools;
+
+use self::configured::{ConfiguredMember, configured_members};
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::FlapPolicy::{DelayShow, Immediate};
+use crate::diagnose::finding::{Chart, RuleId};
+use crate::diagnose::rule::{FindingCollector, Rule};
+use crate::model::Severity;
+use crate::model::settings::IgnoreReason;
+
+pub const RULES: &[Rule] = &[
+    Rule {
+        id: RuleId::StartedAlone,
+        meaning: "etcd reads --initial-cluster only if it has no data. A package that starts etcd before it is configured, \
+            or a restore without flags, leaves a cluster of one member on each host. They have the same ids and different \
+            keys. etcd cannot merge them: `etcdtop snapshot diff` shows the keys that you must copy.",
+        flap_policy: Immediate,
+        chart: Chart::None,
+        find: identity::started_alone,
+    },
+    Rule {
+        id: RuleId::PeerUrlDiffers,
+        meaning: "etcd reads --initial-advertise-peer-urls only if it has no data. The other members use the URL in the \
+            member list. A member with a wrong one can seem healthy, but it gets no snapshot, and new members cannot reach it.",
+        flap_policy: Immediate,
+        chart: Chart::None,
+        find: identity::peer_url_differs,
+    },
+    Rule {
+        id: RuleId::UrlUnusable,
+        meaning: "Peers and many clients connect to the URLs in the member list. Open connections hide a wrong URL until \
+            they break. Behind NAT or a proxy, a note can be normal.",
+        flap_policy: DelayShow,
+        chart: Chart::None,
+        find: urls::unusable,
+    },
+    Rule {
+        id: RuleId::TlsSetting,
+        meaning: "etcd checks a certificate only for a new connection, so a cluster can work until the next restart. \
+            etcdtop assumes that all members trust the same authorities.",
+        flap_policy: DelayShow,
+        chart: Chart::None,
+        find: tls::problems,
+    },
+    Rule {
+        id: RuleId::ApiServerSetting,
+        meaning: "Kubernetes is down although etcd is healthy, at the latest after the next start of the API server. \
+            etcdtop compares only those URLs in --etcd-servers that have an address of this host.",
+        flap_policy: DelayShow,
+        chart: Chart::None,
+        find: api_server::cannot_connect,
+    },
+    Rule {
+        id: RuleId::SettingUnused,
+        meaning: "etcd reads its settings only at its start. With --config-file it ignores all other flags and variables. \
+            It reports no unknown key in that file.",
+        flap_policy: DelayShow,
+        chart: Chart::None,
+        find: unused,
+    },
+    Rule {
+        id: RuleId::SettingUnfit,
+        meaning: "With a quota above the size of the disk, etcd exits before it raises NOSPACE. \
+            --initial-cluster cannot list two members with one name.",
+        flap_policy: DelayShow,
+        chart: Chart::None,
+        find: unfit,
+    },
+];
+
+/// Returns a text such as `--name and 2 more`.
+fn describe_flags(names: &[&str]) -> String {
+    match names {
+        [first, _, ..] => format!("--{first} and {} more", names.len() - 1),
+        _ => format!("--{}", names.concat()),
+    }
+}
+
+fn unused(input: &Evidence<'_>, found: &mut FindingCollector) {
+    for m in configured_members(input) {
+        for group in m.settings.ignored.chunk_by(|a, b| a.0 == b.0) {
+            let (reason, next) = match group[0].0 {
+                IgnoreReason::ConfigFile => (
+                    "it has a config file",
+                    "move the settings that you need into that file, but keep its data directory",
+                ),
+                IgnoreReason::OutsideSection => (
+                    "wrong place in its config file",
+                    "move it under client-transport-security or peer-transport-security, without the prefix peer-",
+                ),
+                IgnoreReason::Misspelled => (
+                    "the name seems misspelled",
+                    "correct the name in its settings, but keep its data directory",
+                ),
+            };
+            let names = group.iter().map(|(_, name)| *name).collect_vec();
+            let line = format!("{} ignores {}: {reason}", m.row.label(), describe_flags(&names));
+            m.add(found, Severity::Note, &names, line, next);
+        }
+        // A member that restarts without a quorum answers no client.
+        if m.row.state.is_healthy() {
+            pending(&m, found);
+        }
+    }
+}
+
+fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
+    let stored = m.report.iter().flat_map(|report| &report.pending).copied();
+    let names = m
+        .unpublished_settings()
+        .chain(stored)
+        .filter(|name| *name != "force-new-cluster")
+        .unique()
+        .collect_vec();
+    let name = m.row.label();
+    if let Some(directory) = names.iter().find(|name| name.ends_with("-dir")) {
+        let line = format!("{name} gets another --{directory} at its next start");
+        let next = "save a snapshot; then undo the change, or check that the new directory has the data that you want";
+        m.add(found, Severity::Warning, &names, line, next);
+    } else if names.contains(&"listen-peer-urls")
+        && !m.settings.values.keys().any(|name| name.ends_with("-urls"))
+    {
+        let line = format!("{name} has started before it was configured, and runs without its settings");
+        m.add(found, Severity::Warning, &names, line, "restart it; diagnose again $ etcdtop diagnose");
+    } else if !names.is_empty() {
+        let line = format!("{} of {name} changed after its start", describe_flags(&names));
+        m.add(
+            found,
+            Severity::Note,
+            &names,
+            line,
+            "restart it while all members are healthy, or undo the change",
+        );
+    }
+}
+
+fn unfit(input: &Evidence<'_>, found: &mut FindingCollector) {
+    for m in configured_members(input) {
+        let name = m.row.label();
+        if let Some((quota, disk)) =
+            m.quota().zip(m.row.data_disk()).filter(|(quota, disk)| *quota > disk.size)
+        {
+            let line = format!("the quota of {name} ({quota}) is larger than its disk ({})", disk.size);
+            m.add(
+                found,
+                Severity::Note,
+                &["quota-backend-bytes"],
+                line,
+                "enlarge the disk, or lower the quota",
+            );
+        }
+        if !m.row.name.is_empty()
+            && input.view.members.iter().filter(|other| other.name == m.row.name).count() > 1
+        {
+            let next =
+                "give each member its own name, and restart one at a time, but keep their data directories";
+            m.add(
+                found,
+                Severity::Note,
+                &["name"],
+                format!("several members have the name {}", m.row.name),
+                next,
+            );
+        }
+    }
+}

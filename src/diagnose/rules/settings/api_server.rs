@@ -1,0 +1,58 @@
+//! The settings of the API server on this host, against those of etcd.
+
+use itertools::Itertools;
+
+use super::tls;
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::rule::FindingCollector;
+use crate::model::Severity;
+use crate::model::settings::{ApiServerProblem, ApiServerReport, TlsProblem};
+
+pub fn cannot_connect(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let Some(etcd) = input.view.local_etcd.as_deref() else { return };
+    let row = input.view.row_of(etcd).filter(|m| m.state.is_healthy());
+    let Some((row, report)) = row.zip(etcd.settings.api_server.as_ref()) else { return };
+    let ApiServerReport { source, url, listeners, problem, has_other_url } = report;
+    let served = listeners.iter().join(",");
+    let (line, next) = match problem {
+        ApiServerProblem::NoListener => (
+            format!("the API server uses {url}, where etcd does not listen"),
+            etcd.installation.flag_advice("listen-client-urls", &format!("{served},{url}"))
+                + ", or correct --etcd-servers",
+        ),
+        ApiServerProblem::OtherScheme => (
+            format!("the API server uses {url}, but etcd has another scheme"),
+            format!("correct --etcd-servers in {source}: etcd listens at {served}"),
+        ),
+        ApiServerProblem::NoCertificate => (
+            "the API server has no client certificate, and etcd demands one".into(),
+            format!("set --etcd-certfile and --etcd-keyfile in {source}"),
+        ),
+        ApiServerProblem::File(flag, problem) => {
+            let (text, next) = tls::describe(problem);
+            let next = match problem {
+                TlsProblem::MissingFile => format!("put the file back, or correct its path in {source}"),
+                TlsProblem::MissingIssuer(_) => format!(
+                    "in {source}, set --etcd-cafile to etcd's CA, and --etcd-certfile to a certificate of that CA"
+                ),
+                _ => next.into(),
+            };
+            let owner = if flag.starts_with("etcd-") { "its" } else { "etcd's" };
+            (format!("the API server cannot connect: {owner} --{flag} {text}"), next)
+        }
+    };
+    let next = etcd.installation.by_owner(
+        next,
+        "undo your own settings for etcd's URLs and certificates, also those of the API server".into(),
+    );
+    // The API server uses the same files for all its URLs.
+    let may_work = *has_other_url
+        && matches!(
+            problem,
+            ApiServerProblem::NoListener
+                | ApiServerProblem::OtherScheme
+                | ApiServerProblem::File("cert-file", _)
+        );
+    let f = found.add(if may_work { Severity::Note } else { Severity::Warning }, row.id, line, next);
+    f.evidence.push(format!("--etcd-servers in {source} has {url}; etcd listens at {served}"));
+}

@@ -1,0 +1,86 @@
+//! The members on this host whose settings are known.
+
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::MemberKey;
+use crate::diagnose::rule::FindingCollector;
+use crate::model::next_step::NextStep;
+use crate::model::settings::{DEFAULT_PEER_URL, MemberSettings, SettingsReport, covers};
+use crate::model::{Bytes, Endpoint, MemberView, Severity, UntrustedText};
+
+/// A member that runs on this host.
+pub struct ConfiguredMember<'a> {
+    pub row: &'a MemberView,
+    pub settings: &'a MemberSettings,
+    /// `None` unless the files of this host belong to it.
+    pub report: Option<&'a SettingsReport>,
+}
+
+/// Returns no members if a distribution writes their settings.
+pub fn configured_members<'a>(input: &Evidence<'a>) -> impl Iterator<Item = ConfiguredMember<'a>> {
+    let view = input.view;
+    let configured = view.members.iter().filter_map(move |row| {
+        let is_own = |etcd: &&_| view.row_of(etcd).is_some_and(|own| std::ptr::eq(own, row));
+        let etcd = view.local_etcd.as_deref().filter(is_own);
+        let report =
+            etcd.filter(|etcd| etcd.has_process || row.state.is_responding()).map(|etcd| &etcd.settings);
+        let of_process = row.known_host().and_then(|host| host.settings.as_deref());
+        Some(ConfiguredMember { row, settings: of_process.or(report.map(|r| &r.settings))?, report })
+    });
+    configured.filter(move |_| !view.installation().kind.is_managed())
+}
+
+pub fn is_served(url: &Endpoint, listeners: &[Endpoint]) -> bool {
+    listeners.iter().any(|listener| covers(listener, url) && listener.transport() == url.transport())
+}
+
+pub fn parse_urls(urls: &[UntrustedText]) -> Vec<Endpoint> {
+    urls.iter().filter_map(|url| Endpoint::parse(url.raw()).ok()).collect()
+}
+
+impl ConfiguredMember<'_> {
+    pub fn quota(&self) -> Option<Bytes> {
+        self.settings.get("quota-backend-bytes")?.parse().ok().filter(|bytes| *bytes > 0).map(Bytes)
+    }
+
+    /// Adds a finding about some settings.
+    pub fn add(
+        &self,
+        found: &mut FindingCollector,
+        severity: Severity,
+        names: &[&str],
+        line: String,
+        next: &str,
+    ) {
+        let f = found.add(severity, self.row.id, line, NextStep::parse(next));
+        f.members = vec![MemberKey::of(self.row)];
+        f.key.subject = names.first().map(ToString::to_string);
+        f.evidence.extend(names.iter().map(|name| match self.settings.values.get(name) {
+            Some(value) => format!("--{name} is {value}"),
+            None => format!("setting: --{name}"),
+        }));
+    }
+
+    /// A member publishes these three settings at each start. They show a change of its config file.
+    pub fn unpublished_settings(&self) -> impl Iterator<Item = &'static str> {
+        let listed = parse_urls(&self.row.client_urls);
+        let is_unlisted = |url: &Endpoint| !url.is_default_client_url() && !listed.contains(url);
+        let differences = [
+            ("name", self.settings.get("name").is_some_and(|name| name != self.row.name.raw())),
+            ("advertise-client-urls", self.settings.urls("advertise-client-urls").iter().any(is_unlisted)),
+            ("quota-backend-bytes", self.quota().zip(self.row.quota().bytes()).is_some_and(|(a, b)| a != b)),
+        ];
+        let can_differ = !listed.is_empty() && self.settings.get("config-file").is_some();
+        differences.into_iter().filter(move |(_, differs)| *differs && can_differ).map(|(name, _)| name)
+    }
+
+    /// Returns the peer URLs of the settings if the member list has none of them. The result is empty otherwise.
+    pub fn unlisted_peer_urls(&self) -> Vec<Endpoint> {
+        let listed = parse_urls(&self.row.peer_urls);
+        let mut urls = self.settings.urls("initial-advertise-peer-urls");
+        // etcd can replace its default with the address of the host.
+        urls.retain(|url| url.raw() != DEFAULT_PEER_URL && !["0.0.0.0", "::"].contains(&url.host()));
+        // A loopback URL in the member list would cut off the other hosts.
+        urls.retain(|url| !url.is_loopback() || listed.iter().all(Endpoint::is_loopback));
+        if listed.is_empty() || urls.iter().any(|url| listed.contains(url)) { Vec::new() } else { urls }
+    }
+}

@@ -1,0 +1,177 @@
+//! The settings that etcd reads only at its first start, against the member list.
+
+use itertools::Itertools;
+
+use super::configured::{ConfiguredMember, configured_members, is_served, parse_urls};
+use super::managed::{RESTART_AT_ADDRESS, address_differs, describe_move};
+use super::urls::{REPLACE_ADDRESS, find_lost_listener};
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::repair::{Repair, advise, advise_on_two_clusters, choose_repair, repair_evidence};
+use crate::diagnose::rule::FindingCollector;
+use crate::model::local_etcd::LocalEtcd;
+use crate::model::next_step::{Means, NextStep};
+use crate::model::repair::{Peer, RepairEvidence};
+use crate::model::settings::DEFAULT_PEER_URL;
+use crate::model::text::{printable, shell_quoted};
+use crate::model::{ClusterId, ClusterView, Endpoint, MemberView, Severity};
+
+/// etcd computes this id from its default peer URL and its default token.
+const DEFAULT_CLUSTER_ID: ClusterId = ClusterId(0xcdf8_1819_4e3a_8c32);
+
+impl ConfiguredMember<'_> {
+    fn has_default_peer_url(&self) -> bool {
+        self.row.peer_urls.contains(&DEFAULT_PEER_URL.into())
+    }
+
+    /// Returns the name and the first peer URL of each other member in `--initial-cluster`.
+    fn initial_peers(&self) -> Vec<(&str, &str)> {
+        let entries = self.settings.get("initial-cluster").unwrap_or_default().split(',');
+        let members = entries
+            .filter_map(|entry| entry.trim().split_once('='))
+            .unique_by(|(name, _)| *name)
+            .collect_vec();
+        // An only entry with another name is this member before it was renamed.
+        members
+            .iter()
+            .copied()
+            .filter(|(name, _)| members.len() > 1 && *name != self.row.name.raw())
+            .filter(|(_, url)| !self.row.peer_urls.contains(&(*url).into()))
+            .collect()
+    }
+}
+
+/// An address in `--initial-cluster` can be years old, so the etcd there must have the same name too.
+fn running_namesakes(evidence: &RepairEvidence) -> Vec<&Peer> {
+    let has_name = |peer: &&Peer| {
+        peer.running().is_some_and(|etcd| etcd.members.iter().any(|m| m.name == peer.record.name))
+    };
+    evidence.peers.iter().filter(has_name).collect()
+}
+
+pub fn started_alone(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let view = input.view;
+    let Some(m) = configured_members(input).find(|m| m.row.state.is_healthy() && view.member_count() == 1)
+    else {
+        return;
+    };
+    let peers = m.initial_peers();
+    let Some((first_name, first_url)) = peers.first() else { return };
+    let evidence = repair_evidence(view).unwrap_or_default();
+    let choice =
+        repair_evidence(view).map(|e| choose_repair(&e)).filter(|choice| choice.repair != Repair::Nothing);
+    let had_no_settings = view.cluster_id == Some(DEFAULT_CLUSTER_ID);
+    let had_own_url = view.cluster_id == m.settings.lone_cluster_id && choice.is_none();
+    // The rules about lost data know more.
+    if !had_no_settings && !had_own_url || view.alarming_change().is_some() || evidence.own.is_restored() {
+        return;
+    }
+    let running = running_namesakes(&evidence);
+    let is_in_cluster = running.iter().filter_map(|peer| peer.running()).any(|etcd| etcd.members.len() > 1);
+    let (name, others) = (m.row.label(), peers.iter().map(|(name, _)| printable(name)).join(", "));
+    let keep = format!("to keep the data of {name} and lose that of {others}");
+    let urls = m.unlisted_peer_urls();
+    let next = match choice {
+        Some(choice) if is_in_cluster || !matches!(choice.repair, Repair::KeepOneCluster { .. }) => {
+            advise(&evidence, &choice)
+        }
+        _ if is_in_cluster => advise_on_two_clusters(),
+        _ if urls.is_empty() => {
+            let add =
+                format!("member add {} --peer-urls={}", shell_quoted(first_name), shell_quoted(first_url));
+            NextStep::new(format!("{keep}, add each"), Means::Etcdtop(add))
+                .after("save a snapshot on each host")
+        }
+        _ => NextStep::new(format!("{keep}, run this and diagnose again"), update_command(m.row, &urls))
+            .after("save a snapshot on each host"),
+    };
+    // With another peer URL, the cluster may have grown and shrunk since its start.
+    let severity = match (running.is_empty(), m.has_default_peer_url()) {
+        (false, _) => Severity::Critical,
+        (true, true) => Severity::Warning,
+        (true, false) => Severity::Note,
+    };
+    let line = format!("{name} is a cluster of its own: its data was made without {others}");
+    let f = found.add(severity, m.row.id, line, next);
+    f.evidence.push(format!("--initial-cluster names {others}, but etcd ignores it once it has data"));
+    f.evidence.extend(
+        had_no_settings.then(|| "its cluster id shows a first start or a restore without settings".into()),
+    );
+    f.evidence
+        .push("stop the clients first; etcdtop snapshot diff shows the keys that only one host has".into());
+    f.evidence.push(format!("if {name} is meant to be alone, remove the others from --initial-cluster"));
+}
+
+pub fn peer_url_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
+    address_differs(input, found);
+    // A change of the member list needs a quorum.
+    for m in configured_members(input).filter(|_| input.view.outage().is_none()) {
+        let (urls, listed) = (m.unlisted_peer_urls(), parse_urls(&m.row.peer_urls));
+        let Some((new, old)) = urls.first().zip(listed.first()) else { continue };
+        let name = m.row.label();
+        let update = |text: &str| NextStep::new(text, update_command(m.row, &urls));
+        let (severity, line, next) = if old.is_loopback() && !new.is_loopback() {
+            let line = format!("no other member can join {name}: its peer URL is {old}");
+            // An only member needs no peer URL, and `member add` refuses the default one.
+            let is_harmless = input.view.member_count() == 1 && m.has_default_peer_url();
+            let severity = if is_harmless { Severity::Note } else { Severity::Warning };
+            (severity, line, update("give it the URL of its settings"))
+        } else if listed.iter().any(|url| may_serve(&m, url)) || m.settings.lacks_address_of(new) {
+            let line = format!("the settings of {name} have another peer URL than the member list");
+            (
+                Severity::Note,
+                line,
+                update("if not, update the member list")
+                    .after(format!("if {old} is right, correct the settings")),
+            )
+        } else {
+            let line = format!("{name} is not at its peer URL in the member list, {old}");
+            (
+                Severity::Warning,
+                line,
+                update("unless NAT leads there, restart it with that URL, or update the list"),
+            )
+        };
+        let f = found.add(severity, m.row.id, line, next);
+        f.evidence.push(format!("member list: {old}; --initial-advertise-peer-urls: {new}"));
+        f.evidence
+            .extend(m.settings.lacks_address_of(old).then(|| format!("its host lacks the address of {old}")));
+    }
+}
+
+fn may_serve(m: &ConfiguredMember<'_>, url: &Endpoint) -> bool {
+    let listeners = m.settings.urls("listen-peer-urls");
+    !m.settings.lacks_address_of(url)
+        && !m.is_peer_url_elsewhere()
+        && (listeners.is_empty() || is_served(url, &listeners))
+}
+
+fn update_command(m: &MemberView, urls: &[Endpoint]) -> Means {
+    let urls = shell_quoted(&urls.iter().map(Endpoint::raw).join(","));
+    Means::Etcdtop(format!("member update {} --peer-urls={urls}", m.argument()))
+}
+
+/// Returns the cause and the next step for a member that is not healthy because its host has another address.
+pub fn describe_new_address(view: &ClusterView, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
+    let lost = find_lost_listener(&etcd.settings.settings);
+    if let Some(lost) = lost.filter(|lost| etcd.has_process && !lost.may_float) {
+        return Some((
+            lost.text,
+            NextStep::parse(etcd.installation.by_owner(REPLACE_ADDRESS, RESTART_AT_ADDRESS)),
+        ));
+    }
+    let old = etcd.old_peer_url.as_ref().filter(|url| etcd.has_left(url))?;
+    let next = match view.voters().find(|m| m.peer_urls.contains(old) && view.outage().is_none()) {
+        Some(m) if etcd.installation.kind.layout().launcher.is_some() => {
+            return etcd.address_change(m).map(|(old, new)| describe_move(view, etcd, m, &old, &new));
+        }
+        Some(m) => NextStep::new(
+            "put its present URL into the list",
+            update_command(m, &parse_urls(&etcd.peer_urls)),
+        ),
+        None if !etcd.has_process => return None,
+        None => etcd.installation.new_cluster_step("if you cannot", "the host with the newest data").after(
+            NextStep::parse("give most hosts their old addresses back; if you cannot, stop etcd everywhere"),
+        ),
+    };
+    Some((format!("has a new address, and the member list still has {old}"), next))
+}

@@ -1,0 +1,93 @@
+//! The TLS settings, against their files and the listeners.
+
+use super::configured::{ConfiguredMember, configured_members};
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::rule::FindingCollector;
+use crate::model::endpoint::Transport;
+use crate::model::local_etcd::LocalEtcd;
+use crate::model::next_step::NextStep;
+use crate::model::settings::{TlsProblem, is_true};
+use crate::model::{ClusterView, MemberState, Severity};
+
+pub fn problems(input: &Evidence<'_>, found: &mut FindingCollector) {
+    for m in configured_members(input) {
+        for (setting, problem) in m.report.iter().flat_map(|report| &report.tls_problems) {
+            // The certificate may be right, and the member list wrong.
+            if matches!(problem, TlsProblem::MissingHost(_)) && !m.unlisted_peer_urls().is_empty() {
+                continue;
+            }
+            let is_for_peers = setting.starts_with("peer-");
+            let may_be_harmless = match problem {
+                TlsProblem::MissingFile | TlsProblem::OtherKey => false,
+                _ if is_for_peers && input.view.member_count() == 1 => true,
+                // Clients can use another name.
+                TlsProblem::MissingHost(_) => !is_for_peers,
+                // Each member can have a list of only the others.
+                TlsProblem::ForbiddenName => m.row.state.is_healthy(),
+                _ => false,
+            };
+            let severity = if may_be_harmless { Severity::Note } else { Severity::Warning };
+            let (text, next) = describe(problem);
+            m.add(found, severity, &[setting], format!("--{setting} of {} {text}", m.row.label()), next);
+        }
+        open_listeners(&m, found);
+    }
+}
+
+/// Returns the cause and the next step for a member that runs and finds no leader.
+pub fn describe_peer_problem(view: &ClusterView, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
+    let is_waiting =
+        matches!(view.row_of(etcd)?.state, MemberState::NoLeader | MemberState::Hung | MemberState::Starting);
+    // `local_cause.rs` finds a missing address, also for a distribution.
+    let mut problems =
+        etcd.settings.tls_problems.iter().filter(|(_, problem)| {
+            !matches!(problem, TlsProblem::MissingHost(_) | TlsProblem::ForbiddenName)
+        });
+    let (setting, problem) = problems.find(|(setting, _)| setting.starts_with("peer-"))?;
+    let (text, next) = describe(problem);
+    (is_waiting && view.member_count() != 1)
+        .then(|| (format!("cannot join: --{setting} {text}"), next.into()))
+}
+
+pub fn describe(problem: &TlsProblem) -> (String, &'static str) {
+    const BOTH_USAGES: &str = "issue a certificate with both key usages, serverAuth and clientAuth";
+    match problem {
+        TlsProblem::MissingFile => ("does not exist".into(), "put the file back before etcd restarts"),
+        TlsProblem::OtherKey => {
+            ("is not the key of its certificate".into(), "install the certificate and the key as a pair")
+        }
+        TlsProblem::MissingHost(host) => (
+            format!("is not valid for {host}"),
+            "issue a certificate that has it as a subject alternative name",
+        ),
+        TlsProblem::MissingServerUsage => ("lacks the key usage serverAuth".into(), BOTH_USAGES),
+        TlsProblem::MissingClientUsage => ("lacks the key usage clientAuth".into(), BOTH_USAGES),
+        TlsProblem::MissingIssuer(path) => (
+            format!("lacks the issuer of {path}"),
+            "issue that certificate with the cluster's authority, or add its issuer on all members and restart one at a time",
+        ),
+        TlsProblem::ForbiddenName => (
+            "has a name that --peer-cert-allowed-cn lacks".into(),
+            "issue a certificate with a common name that the other members allow",
+        ),
+    }
+}
+
+fn open_listeners(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
+    for names @ [auth, listeners] in
+        [["client-cert-auth", "listen-client-urls"], ["peer-client-cert-auth", "listen-peer-urls"]]
+    {
+        let urls = m.settings.urls(listeners);
+        let open = urls.iter().find(|url| url.transport() == Transport::Plain && !url.is_loopback());
+        if let Some(url) = open.filter(|_| m.settings.get(auth).is_some_and(is_true)) {
+            let line = format!("--{auth} of {} does not protect {url}", m.row.label());
+            m.add(
+                found,
+                Severity::Note,
+                &names,
+                line,
+                "change that URL to https://, also for those that connect to it",
+            );
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! The rule about settings on this host that can cause an outage later.
+
+use itertools::Itertools;
+
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::FlapPolicy::Immediate;
+use crate::diagnose::finding::{Chart, RuleId};
+use crate::diagnose::repair::REMOVE_FORCE_FLAG;
+use crate::diagnose::rule::{FindingCollector, Rule};
+use crate::model::Severity;
+use crate::model::installation::Installation;
+
+pub const RULES: &[Rule] = &[Rule {
+    id: RuleId::UnsafeSetting,
+    meaning: "With --force-new-cluster, each start removes all other members, and \
+            loses the writes that this member has missed.",
+    flap_policy: Immediate,
+    chart: Chart::None,
+    find: unsafe_settings,
+}];
+
+fn unsafe_settings(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let Some(etcd) = input.view.local_etcd.as_deref() else { return };
+    let Some(row) = input.view.row_of(etcd) else { return };
+    let is_alone = input.view.member_count() == 1;
+    if etcd.has_force_new_cluster {
+        let line = format!("{} has --force-new-cluster: each start removes all other members", etcd.name);
+        let severity = if is_alone { Severity::Warning } else { Severity::Critical };
+        found.add(severity, row.id, line, REMOVE_FORCE_FLAG);
+    }
+    let unmounted =
+        || etcd.containers.iter().map(|c| &c.installation).filter(|c| c.unmounted_data_dir.is_some());
+    // The advice stops a member.
+    if input.view.members.iter().all(|m| m.state.is_healthy())
+        && let Some(advice) = unmounted().find_map(Installation::volume_advice)
+    {
+        let names = unmounted().map(|c| c.fill("{container}", &[])).join(", ");
+        let line = format!("no volume has the data of {names}: a new container starts empty");
+        found.add(Severity::Note, None, line, advice.only_if("for one member at a time"));
+    }
+}

@@ -1,0 +1,178 @@
+//! Listeners and advertised URLs, against each other and against the addresses of the host.
+
+use std::net::IpAddr;
+
+use itertools::Itertools;
+
+use super::configured::{ConfiguredMember, configured_members, is_served, parse_urls};
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::rule::FindingCollector;
+use crate::model::member::join_labels;
+use crate::model::next_step::NextStep;
+use crate::model::settings::MemberSettings;
+use crate::model::text::printable;
+use crate::model::{ClusterView, Endpoint, MemberView, Severity};
+
+pub const REPLACE_ADDRESS: &str = "give the host that address again; or put the new one into etcd's URLs and \
+    certificates, restart it, and diagnose again";
+const LISTENERS: [&str; 4] =
+    ["listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
+
+impl ConfiguredMember<'_> {
+    fn peer_addresses(&self) -> Option<&[IpAddr]> {
+        self.report?.peer_addresses.as_deref()
+    }
+
+    /// Returns whether the peer URL in the member list is known to have no address of this host.
+    pub fn is_peer_url_elsewhere(&self) -> bool {
+        self.peer_addresses()
+            .is_some_and(|all| all.iter().all(|address| self.settings.lacks_address(*address)))
+    }
+
+    /// Returns the first URL if no listener serves any. A URL of another host or on loopback can be that of a proxy.
+    fn unserved<'a>(&self, urls: &'a [Endpoint], settings: &[&str]) -> Option<&'a Endpoint> {
+        let listeners: Vec<_> = settings.iter().flat_map(|name| self.settings.urls(name)).collect();
+        let may_work = |url: &Endpoint| {
+            url.is_loopback() || self.settings.lacks_address_of(url) || is_served(url, &listeners)
+        };
+        // Stored settings can lack a listener that a script adds.
+        let is_known =
+            !listeners.is_empty() || self.row.known_host().is_some_and(|host| host.settings.is_some());
+        urls.first().filter(|_| is_known && !urls.iter().any(may_work))
+    }
+}
+
+/// A listener at an address that the host lacks.
+pub struct LostListener {
+    setting: &'static str,
+    /// The words after the name of the member.
+    pub text: String,
+    /// The setting also has an address of the host, so this one may be shared with other hosts.
+    pub may_float: bool,
+}
+
+pub fn find_lost_listener(settings: &MemberSettings) -> Option<LostListener> {
+    let all = LISTENERS.into_iter().filter_map(|setting| {
+        let (lost, kept): (Vec<_>, Vec<_>) =
+            settings.urls(setting).into_iter().partition(|url| settings.lacks_address_of(url));
+        let text =
+            format!("listens at {}, and its host has lost that address", printable(lost.first()?.host()));
+        Some(LostListener { setting, text, may_float: !kept.iter().all(Endpoint::is_loopback) })
+    });
+    all.min_by_key(|lost| lost.may_float)
+}
+
+pub fn unusable(input: &Evidence<'_>, found: &mut FindingCollector) {
+    for m in configured_members(input) {
+        if let Some(LostListener { setting, text, may_float }) = find_lost_listener(m.settings) {
+            let line = format!("{} {text}", m.row.label());
+            if !may_float {
+                m.add(found, Severity::Warning, &[setting], line, REPLACE_ADDRESS);
+                continue;
+            }
+            let next = "unless it is a floating address with ip_nonlocal_bind, remove that URL, or the next start fails";
+            m.add(found, Severity::Note, &[setting], line, next);
+        }
+        if m.unlisted_peer_urls().is_empty() {
+            check_peer_url(input, &m, found);
+        }
+        check_client_url(&m, found);
+    }
+    check_local_urls(input.view, found);
+}
+
+fn check_peer_url(input: &Evidence<'_>, m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
+    let (name, urls) = (m.row.label(), parse_urls(&m.row.peer_urls));
+    let has_peers = input.view.member_count() > 1;
+    if let Some(url) = urls.first().filter(|_| m.is_peer_url_elsewhere()) {
+        let is_unknown = m.peer_addresses().is_some_and(<[_]>::is_empty);
+        let (problem, next) = if is_unknown {
+            ("has an unknown name", "add the name to DNS, or to /etc/hosts on all members")
+        } else {
+            (
+                "does not lead to its host",
+                "unless it is behind NAT, correct DNS; or put its new address into its settings, restart it, and diagnose again",
+            )
+        };
+        // Only the peers must know the name, and one lookup can fail by chance.
+        let severity = if is_unknown && has_peers && !m.row.state.is_healthy() {
+            Severity::Warning
+        } else {
+            Severity::Note
+        };
+        m.add(
+            found,
+            severity,
+            &["initial-advertise-peer-urls"],
+            format!("the peer URL of {name}, {url}, {problem}"),
+            next,
+        );
+    } else if let Some(url) = m.unserved(&urls, &LISTENERS[..1]).filter(|_| m.row.state.is_healthy()) {
+        // A name can lead to a proxy or to a published port.
+        let is_certain = has_peers && url.host().parse().is_ok_and(|ip| m.settings.addresses.contains(&ip));
+        let severity = if is_certain { Severity::Warning } else { Severity::Note };
+        let line = format!("{name} does not listen at its peer URL {url}");
+        m.add(
+            found,
+            severity,
+            &LISTENERS[..1],
+            line,
+            "unless a proxy serves it, add it to --listen-peer-urls, and restart etcd",
+        );
+    }
+}
+
+/// Returns the client URLs of a member that lead each client to its own host, if the cluster has several hosts.
+pub fn local_client_urls(view: &ClusterView, m: &MemberView) -> Vec<Endpoint> {
+    let hosts = view
+        .members
+        .iter()
+        .filter_map(|m| parse_urls(&m.peer_urls).into_iter().find(|url| !url.is_loopback()));
+    // A distribution chooses the URLs. k0s uses loopback on purpose.
+    if view.installation().kind.is_managed() || hosts.map(|url| url.host().to_owned()).all_equal() {
+        return Vec::new();
+    }
+    let is_local = |url: &Endpoint| {
+        url.is_loopback() || url.host().parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
+    };
+    // Containers of one host can advertise their published ports, which all differ.
+    let local = view
+        .members
+        .iter()
+        .filter_map(|m| parse_urls(&m.client_urls).into_iter().find(is_local))
+        .collect_vec();
+    if local.len() > 1 && local.iter().map(|url| url.raw().rsplit(':').next()).all_unique() {
+        return Vec::new();
+    }
+    parse_urls(&m.client_urls).into_iter().filter(is_local).collect()
+}
+
+fn check_local_urls(view: &ClusterView, found: &mut FindingCollector) {
+    let members =
+        view.members.iter().filter_map(|m| Some((m, local_client_urls(view, m).pop()?))).collect_vec();
+    if members.is_empty() {
+        return;
+    }
+    let names = join_labels(members.iter().map(|(m, _)| *m));
+    let verb = if members.len() == 1 { "advertises" } else { "advertise" };
+    let urls = members.iter().map(|(_, url)| url.to_string()).unique().join(", ");
+    let next = NextStep::parse(
+        "put only addresses of its host into --advertise-client-urls of each member; check that --listen-client-urls covers them; restart one member at a time",
+    );
+    let line = format!("{names} {verb} {urls}, which other hosts cannot use");
+    found.add(Severity::Note, None, line, next).key.subject = Some("advertise-client-urls".into());
+}
+
+fn check_client_url(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
+    let (name, urls) = (m.row.label(), parse_urls(&m.row.client_urls));
+    if let Some(url) = m.unserved(&urls, &LISTENERS[1..3]) {
+        let line = format!("{name} does not listen at its client URL {url}");
+        m.add(
+            found,
+            Severity::Note,
+            &LISTENERS[1..2],
+            line,
+            "unless a proxy serves it, add it to --listen-client-urls, and restart etcd",
+        );
+    }
+}

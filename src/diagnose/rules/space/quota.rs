@@ -1,0 +1,382 @@
+//! Rules about alarms, quota and fragmentation.
+
+use std::time::Duration;
+
+use itertools::Itertools;
+
+use super::fill::{QuotaUse, describe_free_pages, quota_use, sizes};
+use super::live_keys;
+use super::retention::{self, FULL_IN_USE, LongRetention, MOSTLY_IN_USE};
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::FlapPolicy::{DelayShowAndHide, Immediate};
+use crate::diagnose::finding::SizeThreshold::{PercentOfDbSize, PercentOfQuota};
+use crate::diagnose::finding::{Chart, RuleId};
+use crate::diagnose::forecast::{ForecastResult, forecast};
+use crate::diagnose::rule::{FindingCollector, Rule, others};
+use crate::diagnose::thresholds::{
+    self, IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING, to_share,
+};
+use crate::model::cluster::FULL_SHARE;
+use crate::model::hashes::{HashCheck, HashCheckResult};
+use crate::model::member::join_labels;
+use crate::model::messages::Cause;
+use crate::model::next_step::{Action, NextStep};
+use crate::model::units::{age, percent, time_between};
+use crate::model::{Alarm, AlarmKind, Bytes, MemberView, Quota, Severity};
+
+const MAX_HASH_AGE: Duration = Duration::from_secs(60);
+
+pub const RULES: &[Rule] = &[
+    Rule {
+        id: RuleId::AlarmCorrupt,
+        meaning: "Members have different data at the same revision. etcd refuses writes until the alarm is disarmed, \
+            which does not repair the data. Find the member with different data (hash check) and replace it.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: corrupt,
+    },
+    Rule {
+        id: RuleId::AlarmNospace,
+        meaning: "The db size of a member is above its quota. Every member refuses puts until the alarm is disarmed. \
+            If the db is still above the quota, the alarm returns. On Kubernetes the API server can neither delete \
+            pods nor compact meanwhile, because both write a key first. So compact by hand.",
+        flap_policy: Immediate,
+        chart: Chart::Sizes(PercentOfQuota(100)),
+        find: no_space,
+    },
+    Rule {
+        id: RuleId::QuotaNearlyFull,
+        meaning: "At the quota etcd raises NOSPACE and refuses puts. A compaction removes old revisions and frees \
+            pages inside the file. A defragmentation then makes the file smaller. Neither removes live keys: then \
+            delete keys, or raise the quota (etcd suggests at most 8 GiB). Raise it where your installation keeps its \
+            settings, or the next upgrade can revert it.",
+        flap_policy: Immediate,
+        chart: Chart::Sizes(PercentOfQuota(QUOTA_WARNING)),
+        find: quota,
+    },
+    Rule {
+        id: RuleId::QuotaSetting,
+        meaning: "Each member compares its db size with its own --quota-backend-bytes, and the alarm of one member \
+            stops all writes. So the smallest quota counts for the cluster. etcd reads the flag at its start. \
+            Above 8 GiB, a start, a snapshot and a defragmentation take long.",
+        flap_policy: Immediate,
+        chart: Chart::StorageScreen,
+        find: quota_settings,
+    },
+    Rule {
+        id: RuleId::QuotaSoon,
+        meaning: "A linear forecast with one size per minute. After a defragmentation the file takes some pages \
+            back, which does not count as growth. The confidence is low if the growth comes in bursts or was \
+            observed for minutes only.",
+        flap_policy: DelayShowAndHide,
+        chart: Chart::Sizes(PercentOfQuota(100)),
+        find: quota_soon,
+    },
+    Rule {
+        id: RuleId::Fragmented,
+        meaning: "A compaction frees pages inside the file. Only a defragmentation makes the file smaller. etcd uses \
+            free pages first, so a half empty file does not grow. It costs disk space, memory and time for copies. \
+            etcd does not defragment learners.",
+        flap_policy: Immediate,
+        chart: Chart::Sizes(PercentOfDbSize(IN_USE_WARNING)),
+        find: fragmentation,
+    },
+];
+
+fn corrupt(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let raisers = input.view.alarm_members(AlarmKind::Corrupt);
+    if !raisers.is_empty() {
+        let line = format!("{} raised by {raisers}: writes fail", AlarmKind::Corrupt);
+        let next = if input.sources.hashes.is_some_and(|check| proves_same_data(input, check)) {
+            NextStep::with_action(
+                "disarm the alarm: the hash check found the same data on all members",
+                Action::Disarm,
+            )
+        } else if input.sources.hashes.is_some_and(|check| !check.different_members().is_empty()) {
+            "replace the member that the hash check found".into()
+        } else {
+            NextStep::with_action("find the member with different data, and replace it", Action::HashCheck)
+        };
+        let f = found.add(Severity::Critical, None, line, next);
+        f.cause = Some(Cause::Corruption);
+        if input.view.alarm_member_ids(AlarmKind::Corrupt).any(|id| id == Alarm::WHOLE_CLUSTER) {
+            let reason =
+                "etcd names no member: the data differs, and no majority shows which member is wrong";
+            f.evidence.push(reason.into());
+        }
+    }
+}
+
+/// The dashboard keeps an old hash check. A check also skips learners, and members that do not respond.
+fn proves_same_data(input: &Evidence<'_>, check: &HashCheck) -> bool {
+    let HashCheckResult::Same { members, .. } = check.agreement() else { return false };
+    members == input.view.member_count()
+        && Some(check.revision) >= input.view.revision
+        && time_between(check.at, input.view.at) < MAX_HASH_AGE
+}
+
+fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let raisers = input.view.alarm_members(AlarmKind::NoSpace);
+    if raisers.is_empty() {
+        return;
+    }
+    // If the db is below its quota again, only the alarm is left.
+    let fill = quota_use(input).into_iter().next().filter(|fill| fill.share >= FULL_SHARE);
+    let is_down = |m: &&MemberView| m.state.has_problem() && !m.state.is_responding();
+    let down = join_labels(input.view.alarm_raisers(AlarmKind::NoSpace).filter(is_down));
+    let cause = fill.as_ref().and_then(|fill| explain_no_space(input, fill));
+    let free_pages = describe_free_pages(input);
+    let next = match fill.map(|fill| advise_on_space(input, &fill)) {
+        // Its db may still be above the quota. Then it raises the alarm again.
+        None if !down.is_empty() => {
+            format!("start and defragment {down} first, then disarm the alarm").into()
+        }
+        None if input.view.is_below_quota_again() => {
+            NextStep::with_action("disarm the alarm: the db is below the quota again", Action::Disarm)
+        }
+        Some(first) if first.action().is_none() => NextStep::from("disarm the alarm").after(first),
+        _ if free_pages.is_some() => {
+            NextStep::with_action("compact if needed, defragment, then disarm the alarm", Action::Recover)
+        }
+        _ => NextStep::with_action("compact, defragment each member, then disarm the alarm", Action::Recover),
+    };
+    let (effect, next) = match cause {
+        Some((cause, next)) => (format!("puts fail; {cause}"), next),
+        None => (
+            free_pages
+                .map_or_else(|| "puts fail on every member".into(), |cause| format!("puts fail; {cause}")),
+            next,
+        ),
+    };
+    let line = format!("{} raised by {raisers}: {effect}", AlarmKind::NoSpace);
+    let f = found.add(Severity::Critical, None, line, next);
+
+    f.cause = Some(Cause::QuotaFull);
+    f.evidence.extend(sizes(input).map(|(m, size)| describe_sizes(m, size)));
+}
+
+/// Returns what fills the db, and the next step, if a recovery alone does not help for long.
+fn explain_no_space(input: &Evidence<'_>, full: &QuotaUse<'_>) -> Option<(String, NextStep)> {
+    let in_use = full.member.in_use()?;
+    let share = in_use.share_of(full.quota);
+    // Free pages fill it, or its quota is smaller than that of the others.
+    if share < MOSTLY_IN_USE || input.view.advise_larger_quota(full.size).is_some() {
+        return None;
+    }
+    if let Some(keys) = live_keys::find(input, in_use) {
+        let recover = NextStep::with_action("compact, defragment and disarm", Action::Recover)
+            .then("then delete keys or raise the quota");
+        return Some((keys.cause, if share < FULL_IN_USE { recover } else { keys.next }));
+    }
+    let LongRetention { cause, remedy } = retention::find(input)?;
+    let next = NextStep::with_action("compact, defragment and disarm", Action::Recover)
+        .then(format!("then {remedy}"));
+    Some((format!("{cause}, which is too much"), next))
+}
+
+/// Returns a text such as `m1: db 1.45 GiB, 45 MiB in use, quota 2.00 GiB`.
+fn describe_sizes(m: &MemberView, size: Bytes) -> String {
+    let in_use = m.in_use().map(|in_use| format!("{in_use} in use"));
+    let quota = m.quota().bytes().map(|quota| format!("quota {quota}"));
+    [Some(format!("{}: db {size}", m.label())), in_use, quota].into_iter().flatten().join(", ")
+}
+
+/// Returns the step that frees space. It depends on the cause: a smaller quota than the other members have,
+/// free pages, old revisions, or live keys.
+fn advise_on_space(input: &Evidence<'_>, full: &QuotaUse<'_>) -> NextStep {
+    if let Some(next) = input.view.advise_larger_quota(full.size) {
+        return next;
+    }
+    let in_use = full.member.in_use().unwrap_or(full.size);
+    if in_use.share_of(full.quota) < FULL_IN_USE {
+        let free = full.size.saturating_sub(in_use);
+        return defragment(&format!("defragment one member at a time: that frees {free}"));
+    }
+    if live_keys::find(input, in_use).is_some() {
+        let next = "live keys fill it: raise the quota, or delete keys before you compact and defragment";
+        return input.view.quota_advice(next);
+    }
+    let compact = NextStep::with_action("compact, then defragment", retention::compaction(input));
+    if let Some(LongRetention { cause, remedy }) = retention::find(input) {
+        return compact.then(format!("keep fewer revisions: {cause}")).then(remedy);
+    }
+    input.view.quota_advice(compact.then("if that frees little, delete keys or raise the quota"))
+}
+
+/// One finding for all members, because they hold the same data.
+fn quota(input: &Evidence<'_>, found: &mut FindingCollector) {
+    // The finding about the alarm contains the sizes already.
+    if input.view.has_no_space() {
+        return;
+    }
+    let mut over = quota_use(input);
+    over.retain(|u| u.share > to_share(QUOTA_WARNING));
+    let Some(worst) = over.first() else { return };
+    let others = others(&over, |u| u.member.label());
+    let QuotaUse { size, quota, .. } = worst;
+    let share = percent(worst.share);
+    let line = format!("{}: db {size} is {share} of its quota {quota}{others}", worst.member.label());
+    let severity =
+        if worst.share > to_share(QUOTA_CRITICAL) { Severity::Critical } else { Severity::Warning };
+    let next = match input.view.outage() {
+        Some(_) => "wait for a leader, then reclaim space".into(),
+        None => advise_on_space(input, worst),
+    };
+    let f = found.add(severity, None, line, next);
+    if severity == Severity::Critical {
+        f.chart = Chart::Sizes(PercentOfQuota(QUOTA_CRITICAL));
+    }
+    for u in &over {
+        f.evidence.push(describe_sizes(u.member, u.size));
+    }
+}
+
+/// A quota of `None` means that the member has no limit.
+fn quotas<'a>(input: &Evidence<'a>) -> Vec<(&'a MemberView, Option<Bytes>)> {
+    input.view.responding().filter(|m| m.quota() != Quota::Unknown).map(|m| (m, m.quota().bytes())).collect()
+}
+
+fn describe_quota(quota: Option<Bytes>) -> String {
+    quota.map_or_else(|| "no limit".into(), |quota| quota.to_string())
+}
+
+fn quota_settings(input: &Evidence<'_>, found: &mut FindingCollector) {
+    quota_large(input, found);
+    let quotas = quotas(input);
+    // `None` means no limit, which is the largest.
+    let by_size = |(_, quota): &&(&MemberView, Option<Bytes>)| quota.map_or(u64::MAX, |q| q.0);
+    let Some((smallest, largest)) = quotas.iter().minmax_by_key(by_size).into_option() else { return };
+    if smallest.1 == largest.1 {
+        return;
+    }
+    let (small, large) = (describe_quota(smallest.1), describe_quota(largest.1));
+    let line =
+        format!("quotas differ: {} has {small}, {} has {large}", smallest.0.label(), largest.0.label());
+    let next = "set the same --quota-backend-bytes on every member, and restart one at a time";
+    let f = found.add(Severity::Warning, None, line, input.view.quota_advice(next));
+    f.evidence
+        .extend(quotas.iter().map(|(m, quota)| format!("{}: quota {}", m.label(), describe_quota(*quota))));
+}
+
+fn quota_large(input: &Evidence<'_>, found: &mut FindingCollector) {
+    const SUGGESTED: Bytes = Bytes(8 << 30);
+    let mut large = quotas(input);
+    large.retain(|(_, quota)| quota.is_none_or(|q| q > SUGGESTED));
+    let Some((m, quota)) = large.first() else { return };
+    let name = m.label();
+    let others = others(&large, |(m, _)| m.label());
+    let (line, next) = match quota {
+        Some(quota) => (
+            format!("{name}: quota {quota} is above {SUGGESTED}, the maximum that etcd suggests{others}"),
+            "lower it if possible, or test how long a restart and a restore take",
+        ),
+        None => (
+            format!("{name}: no quota, so the db may grow until the disk is full{others}"),
+            "set --quota-backend-bytes, and watch the free disk space until then",
+        ),
+    };
+    let f = found.add(Severity::Note, None, line, input.view.quota_advice(next));
+    (f.key.subject, f.can_wait) = (Some("large".into()), true);
+}
+
+fn quota_soon(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let full_soon = |m| match forecast(m, input.history) {
+        ForecastResult::Grows(f) if f.is_full_soon => Some((m, f)),
+        _ => None,
+    };
+    let soon = input.view.responding().filter_map(full_soon).sorted_by_key(|(_, f)| f.full_in).collect_vec();
+    let Some((m, f)) = soon.first() else { return };
+    let others = others(&soon, |(m, _)| m.label());
+    let when = format!("in about {} at {} ({} confidence)", age(f.full_in), f.describe_rate(), f.confidence);
+    let line = format!("{}: db reaches its quota {when}{others}", m.label());
+    let next = NextStep::with_action("see who writes so much", Action::ShowWriters)
+        .then("compact if no other client does");
+    let finding = found.add(Severity::Warning, None, line, next);
+
+    finding.evidence.extend(soon.iter().map(|(m, f)| format!("{}: {}", m.label(), f.describe())));
+    finding.evidence.push("warning if the db reaches the quota within 4 h".into());
+}
+
+/// The largest free part of the file within 15 min. A compaction frees pages and each write takes some, so a single
+/// value would cross the threshold again and again. Only a defragmentation makes the file smaller, and older values do
+/// not count after it.
+fn max_reclaimable(input: &Evidence<'_>, m: &MemberView, size: Bytes) -> Option<Bytes> {
+    let now = size.saturating_sub(m.in_use()?);
+    let samples =
+        m.id.and_then(|id| input.history.ring(id)).into_iter().flat_map(|ring| ring.fine().iter().rev());
+    let sizes = samples.map_while(|s| Some((s.db_size.filter(|old| *old <= size)?, s.in_use)));
+
+    sizes.filter_map(|(size, in_use)| Some(size.saturating_sub(in_use?))).chain([now]).max()
+}
+
+fn defragment(text: &str) -> NextStep {
+    NextStep::with_action(text, Action::Defragment)
+}
+
+const DEFRAGMENT_LATER: &str = "defragment when all members are healthy again";
+
+/// Returns the severity for a db of `size` with `free` reclaimable bytes.
+fn fragmentation_severity(m: &MemberView, size: Bytes, free: Bytes) -> Option<Severity> {
+    let severity = thresholds::fragmentation(size, size.saturating_sub(free), m.quota().bytes())?;
+    Some(if m.learner { Severity::Note } else { severity })
+}
+
+/// Returns whether the finding about the quota or about NOSPACE already leads to a defragmentation.
+fn is_quota_reached_by_free_pages(input: &Evidence<'_>) -> bool {
+    quota_use(input).first().is_some_and(|fullest| {
+        fullest.share > to_share(QUOTA_WARNING)
+            && advise_on_space(input, fullest).action() == Some(&Action::Defragment)
+    })
+}
+
+/// One finding for all members, because one rolling defragmentation fixes it.
+fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
+    if is_quota_reached_by_free_pages(input) {
+        return;
+    }
+    let view = input.view;
+    let mut is_warning = false;
+    let mut over: Vec<(f64, &MemberView, Bytes)> = Vec::new();
+    for (m, size) in sizes(input) {
+        let Some(free) = max_reclaimable(input, m, size) else { continue };
+        let Some(severity) = fragmentation_severity(m, size, free) else { continue };
+        over.push((size.saturating_sub(free).share_of(size), m, free));
+        is_warning |= severity == Severity::Warning;
+    }
+    // etcd does not defragment learners.
+    if over.iter().any(|(_, m, _)| !m.learner) {
+        over.retain(|(_, m, _)| !m.learner);
+    }
+    over.sort_by(|a, b| a.0.total_cmp(&b.0));
+    let Some((in_use, m, free)) = over.first() else { return };
+    let others = others(&over, |(_, m, _)| m.label());
+    // Between two compactions, the bars show less free space than this peak.
+    let free_now = m.status.as_ref().and_then(|s| Some(m.db_size()?.saturating_sub(s.db_size_in_use?)));
+    let limit = if free_now.is_some_and(|now| now.share_of(*free) < 0.98) { "up to " } else { "" };
+    let share = percent(1.0 - in_use);
+    let line = format!("{}: {limit}{share} of the db size is reclaimable ({free}){others}", m.label());
+    let all_healthy = view.healthy_voter_count() == view.voter_count();
+    let next = match over.len() {
+        _ if m.learner => {
+            let first: String = view.installation().learner_advice("promote it first");
+            format!("{first}: etcd does not defragment learners").into()
+        }
+        _ if view.lacks_only_hidden_voters() => defragment("defragment on each host, one at a time"),
+        _ if !all_healthy && !view.out_of_reach_names().is_empty() => {
+            "use --endpoints with a tunnel or another URL for each member, then defragment".into()
+        }
+        _ if !all_healthy => DEFRAGMENT_LATER.into(),
+        1 => defragment("defragment it"),
+        _ => defragment("defragment one member at a time"),
+    };
+    let severity = if is_warning { Severity::Warning } else { Severity::Note };
+    let f = found.add(severity, None, line, next);
+    if !is_warning {
+        f.chart = Chart::Sizes(PercentOfDbSize(IN_USE_NOTE));
+    }
+    f.evidence.extend(over.iter().filter_map(|(_, m, _)| Some(describe_sizes(m, m.db_size()?))));
+    // etcd maps the whole file into its memory.
+    let memory = m.metrics.as_ref().and_then(|s| s.resident_memory);
+    let memory = memory.filter(|_| view.installation().row().embedded_in.is_none());
+    f.evidence.extend(memory.map(|memory| format!("{} uses {memory} of memory", m.label())));
+}

@@ -1,0 +1,93 @@
+//! Compares what the auto-compaction keeps with what the quota holds.
+
+use crate::diagnose::evidence::Evidence;
+use crate::model::host::{Retention, StorageFlags, is_zero};
+use crate::model::next_step::Action;
+use crate::model::revisions::revisions_to_keep;
+use crate::model::units::{age, thousands, time_between};
+use crate::model::{MemberView, MetricsSample};
+
+/// From this share of the quota in use, a defragmentation alone does not help.
+pub const FULL_IN_USE: f64 = 0.8;
+/// From this share on, the data explains a NOSPACE alarm better than the free pages do.
+pub const MOSTLY_IN_USE: f64 = 0.5;
+/// A suggested retention needs this share of the quota. Between two compactions, etcd keeps up to twice as much.
+const GOOD_SHARE: f64 = 0.25;
+
+/// Why old revisions fill the db, and the setting that prevents it.
+pub struct LongRetention {
+    pub cause: String,
+    pub remedy: String,
+}
+
+/// Returns whether there is evidence that Kubernetes uses this cluster, and compacts it.
+pub fn has_api_server(input: &Evidence<'_>) -> bool {
+    let mut hosts = input.view.members.iter().filter_map(MemberView::known_host);
+    match hosts.find_map(|host| host.api_server_interval.as_ref().ok()) {
+        Some(interval) => !is_zero(interval),
+        None => input.view.installation().kind.is_control_plane(),
+    }
+}
+
+/// Returns the retention of a member on this host, unless an API server compacts long before it.
+pub fn configured(input: &Evidence<'_>) -> Option<Retention> {
+    let mut flags = input.view.members.iter().filter_map(|m| m.known_host()?.flags.as_ref().ok());
+    flags.find_map(StorageFlags::retention).filter(|_| !has_api_server(input))
+}
+
+fn metrics<'a>(input: &Evidence<'a>) -> impl Iterator<Item = &'a MetricsSample> {
+    input.view.members.iter().filter_map(|m| input.fresh(m))
+}
+
+/// Returns the share of the quota that is in use, if most revisions in the db are old ones.
+pub fn share_of_old_revisions(input: &Evidence<'_>) -> Option<f64> {
+    let (kept, _) = input.kept_revisions()?;
+    let keys = metrics(input).filter_map(|sample| sample.keys).max()?;
+    let share = |m: &MemberView| Some(m.in_use()?.share_of(m.quota().bytes()?));
+    input.view.responding().filter_map(share).max_by(f64::total_cmp).filter(|_| kept / 2 > keys)
+}
+
+/// Returns a shorter value for the flag. `None` if the writes between two compactions are too much already.
+#[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
+fn suggest(input: &Evidence<'_>, retention: Retention, kept: u64, share: f64) -> Option<String> {
+    let part = (GOOD_SHARE / share).min(1.0);
+    match retention {
+        Retention::Revisions(count) => {
+            let round = 10_u64.pow(((kept as f64 * part) as u64).checked_ilog10()?);
+            (count > kept / 2).then(|| round.to_string())
+        }
+        Retention::Period(time) => {
+            let started_at = metrics(input).filter_map(|sample| sample.started_at).min();
+            let filled_in = started_at.map_or(time, |at| time_between(at, input.view.at).min(time));
+            let minutes = (filled_in.mul_f64(part).as_secs() / 60).clamp(1, 60);
+            (minutes * 60 < time.as_secs()).then(|| format!("{minutes}m"))
+        }
+    }
+}
+
+/// Returns `None` unless old revisions fill the db, although it is compacted automatically.
+pub fn find(input: &Evidence<'_>) -> Option<LongRetention> {
+    let share = share_of_old_revisions(input)?;
+    let (kept, _) = input.kept_revisions()?;
+    let retention = configured(input)?;
+    let cause = match retention {
+        Retention::Period(time) => format!("auto-compaction keeps {}", age(time)),
+        Retention::Revisions(count) => format!("auto-compaction keeps {} revisions", thousands(count)),
+    };
+    let set = input
+        .view
+        .installation()
+        .flag_advice("auto-compaction-retention", &suggest(input, retention, kept, share)?);
+    Some(LongRetention { cause, remedy: format!("{set} on each member") })
+}
+
+/// Returns the share in use from which the db counts as full.
+pub fn full_share(input: &Evidence<'_>) -> f64 {
+    if input.view.has_no_space() { MOSTLY_IN_USE } else { FULL_IN_USE }
+}
+
+pub fn compaction(input: &Evidence<'_>) -> Action {
+    let count =
+        input.kept_revisions().map(|(kept, _)| kept).or_else(|| u64::try_from(input.view.revision?.0).ok());
+    Action::Compact(revisions_to_keep(count.unwrap_or(u64::MAX)))
+}

@@ -1,0 +1,106 @@
+//! Rules about versions: different ones, releases that corrupt data, and downgrades. `upgrade-check` reports all other defects.
+
+use itertools::Itertools;
+
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::FlapPolicy::Immediate;
+use crate::diagnose::finding::{Chart, RuleId};
+use crate::diagnose::rule::{FindingCollector, Rule};
+use crate::model::hashes::HashCheck;
+use crate::model::known_defects::{DefectCondition, Release, UPGRADE_TO_3_6, UPGRADE_TO_3_7, defects_of};
+use crate::model::next_step::{Action, Means, NextStep};
+use crate::model::upgrade::{MinorVersion, describe_order, members_below, release_of};
+use crate::model::{ClusterView, MemberView, Severity};
+
+pub const RULES: &[Rule] = &[
+    Rule {
+        id: RuleId::VersionsDiffer,
+        meaning: "Different versions are only for the time of a rolling upgrade or downgrade. The cluster uses the \
+            features of the oldest version. Upgrade one member at a time, the leader last, and only while all voters are \
+            healthy.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: versions_differ,
+    },
+    Rule {
+        id: RuleId::VersionKnownBad,
+        meaning: "With this release, members can have different data after a crash. A patch release does not change \
+            the data format: update one member at a time. The command upgrade-check lists the other known defects.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: version_known_bad,
+    },
+];
+
+fn versions_differ(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let versions = input.view.versions();
+    if versions.len() > 1 {
+        let line = format!("members run different versions: {}", versions.iter().join(", "));
+        let next = match downgrade_target(input) {
+            Some(_) => "finish or cancel the downgrade".into(),
+            None => next_upgrade_step(input.view).unwrap_or_else(|| "finish the upgrade".into()),
+        };
+        let f = found.add(Severity::Warning, None, line, next);
+        f.evidence.extend(version_of_each(input));
+    }
+    downgrade(input, found);
+}
+
+/// `None` if the versions do not show which members are older.
+fn next_upgrade_step(view: &ClusterView) -> Option<NextStep> {
+    let releases = || view.members.iter().filter_map(release_of);
+    let (oldest, newest) = (releases().min()?, releases().max()?);
+    let left = members_below(view, newest);
+    let next = left.first()?;
+    let minor = MinorVersion::from(oldest);
+    let is_too_early = defects_of(oldest).any(|d| [UPGRADE_TO_3_6, UPGRADE_TO_3_7].contains(&d.condition));
+    let is_ready = |m: &MemberView| m.state.is_healthy() && !m.is_lagging();
+    let step = if let Some(m) = view.voters().find(|m| !is_ready(m)) {
+        format!("stop no member until {} is healthy and in sync", m.label())
+    } else if is_too_early && minor < newest.into() {
+        format!("update the members of {minor} to its newest patch release first")
+    } else {
+        format!("upgrade {} next", next.label())
+    };
+    Some(NextStep::from(step).then(format!("keep this order: {}", describe_order(view, &left))))
+}
+
+fn version_of_each(input: &Evidence<'_>) -> impl Iterator<Item = String> {
+    let members = input.view.members.iter();
+    members.filter_map(|m| Some(format!("{}: {}", m.label(), m.status.as_ref()?.version)))
+}
+
+fn version_known_bad(input: &Evidence<'_>, found: &mut FindingCollector) {
+    for version in &input.view.versions() {
+        let Some(release) = Release::parse(version.raw()) else { continue };
+        let Some(defect) = defects_of(release).find(|d| d.condition == DefectCondition::AlwaysDataLoss)
+        else {
+            continue;
+        };
+        let minor = MinorVersion::from(release);
+        let update = format!("update to the newest {minor} patch release, not to a later minor version");
+        let next = if input.sources.hashes.is_some_and(HashCheck::all_same) {
+            update.into()
+        } else {
+            NextStep::with_action("compare the data", Action::HashCheck).then(format!("then {update}"))
+        };
+        let f = found.add(Severity::Warning, None, format!("etcd {version}: {}", defect.what), next);
+        f.key.subject = Some(version.to_string());
+        f.evidence.push(defect.describe(release));
+    }
+}
+
+fn downgrade_target(input: &Evidence<'_>) -> Option<String> {
+    let mut members = input.view.members.iter();
+    members.find_map(|m| m.status.as_ref()?.downgrade_target.as_ref().map(ToString::to_string))
+}
+
+fn downgrade(input: &Evidence<'_>, found: &mut FindingCollector) {
+    if let Some(target) = downgrade_target(input) {
+        let line = format!("a downgrade to {target} is in progress");
+        let next = NextStep::new("or cancel it", Means::Etcdctl("downgrade cancel".into()))
+            .after("finish it, one member at a time");
+        let f = found.add(Severity::Warning, None, line, next);
+        (f.key.subject, f.evidence) = (Some("downgrade".into()), version_of_each(input).collect());
+    }
+}

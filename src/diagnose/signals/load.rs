@@ -1,0 +1,401 @@
+//! The signals of the load of clients, of Raft and of requests.
+
+use super::resources::MIB;
+use super::signal::Measure::{Events, Gauge, Latency, Level, Poll, Rate, Ratio};
+use super::signal::{Limits, ONE, ROW, Scope, Signal, Subject, Unit, float};
+use crate::diagnose::finding::{Chart, Layer};
+use crate::diagnose::thresholds::{LAG_CRITICAL, LAG_WARNING};
+use crate::model::member::SLOW_AFTER;
+use crate::model::messages::Cause;
+use crate::model::metrics::{Histogram, MethodStats};
+use crate::model::next_step::Action;
+use crate::model::{ClusterView, MemberView, MetricsSample};
+
+const SLOW_READER: &str =
+    "on its host, find the client that does not read its events, by its large Send-Q $ ss -tn";
+/// These signals are effects. An earlier signal or the log has their cause.
+const FIND_CAUSE: &str = "compare all signals of the members $ etcdtop diagnose --explain";
+const LAG: Limits =
+    Limits { note: float(LAG_WARNING), warning: float(LAG_WARNING), critical: float(LAG_CRITICAL) };
+
+pub(super) static SIGNALS: &[Signal] = &[
+    Signal {
+        name: "slow_watchers",
+        layer: Layer::Load,
+        unit: Unit::Share,
+        source: "etcd_debugging_mvcc_slow_watcher_total",
+        measure: Gauge(slow_watchers),
+        limits: Limits::warning(0.25, 0.25),
+        text: "{} of its watchers are slow",
+        meaning: "etcd reads the events of a slow watcher from the db again and again, and writes wait meanwhile.",
+        next: SLOW_READER,
+        ..ROW
+    },
+    Signal {
+        name: "client_writes",
+        layer: Layer::Load,
+        unit: Unit::BytesPerSecond,
+        source: "etcd_network_client_grpc_received_bytes_total",
+        measure: Rate(|s, _| s.client_received, ONE),
+        limits: Limits::note(10.0 * MIB),
+        text: "its clients write {}",
+        meaning: "Each member receives and stores every write.",
+        next: "see who writes, and slow that client down",
+        action: Some(Action::ShowWriters),
+        ..ROW
+    },
+    Signal {
+        name: "client_reads",
+        layer: Layer::Load,
+        unit: Unit::BytesPerSecond,
+        source: "etcd_network_client_grpc_sent_bytes_total",
+        measure: Rate(|s, _| s.client_sent, ONE),
+        limits: Limits::note(10.0 * MIB),
+        text: "its clients read {}",
+        meaning: "Large responses cost CPU, memory and network.",
+        next: "unless a backup runs, make the clients read less: in pages, or less often",
+        ..ROW
+    },
+    Signal {
+        name: "request_size",
+        layer: Layer::Load,
+        unit: Unit::Bytes,
+        source: "etcd_network_client_grpc_received_bytes_total, grpc_server_handled_total",
+        measure: Ratio(|s, _| s.client_received, all_calls),
+        limits: Limits::note(32.0 * 1024.0),
+        text: "its clients send {} per request",
+        meaning: "Other requests wait behind a large write, and its old values fill the db.",
+        next: "see who writes, and slow that client down",
+        action: Some(Action::ShowWriters),
+        ..ROW
+    },
+    Signal {
+        name: "writes",
+        layer: Layer::Load,
+        unit: Unit::PerSecond,
+        source: "etcd_server_proposals_committed_total",
+        measure: Rate(|s, _| s.proposals_committed, ONE),
+        scope: Scope::Cluster,
+        limits: Limits::note(150.0),
+        text: "the cluster commits writes at {}",
+        chart: Chart::KeysScreen,
+        can_delay: false,
+        meaning: "A Kubernetes node makes one write in 10 s. A high rate can be a client in a loop.",
+        next: "see who writes",
+        action: Some(Action::ShowWriters),
+        ..ROW
+    },
+    Signal {
+        name: "calls",
+        layer: Layer::Load,
+        unit: Unit::PerSecond,
+        source: "grpc_server_handled_total",
+        measure: Rate(calls, ONE),
+        scope: Scope::Method,
+        text: "{subject} {}",
+        meaning: "The calls that its clients have finished.",
+        ..ROW
+    },
+    Signal {
+        name: "watchers",
+        layer: Layer::Load,
+        source: "etcd_debugging_mvcc_watcher_total",
+        measure: Gauge(|s| s.watchers.map(float)),
+        compare_from: Some(1_000.0),
+        text: "it has {} watchers",
+        meaning: "Each watcher needs memory, and work for each write to its keys.",
+        next: "if the number keeps growing, restart one client at a time until it falls",
+        ..ROW
+    },
+    Signal {
+        name: "unsent_events",
+        layer: Layer::Load,
+        source: "etcd_debugging_mvcc_pending_events_total",
+        measure: Gauge(|s| s.pending_events.map(float)),
+        compare_from: Some(10_000.0),
+        text: "{} events wait to be sent",
+        meaning: "Events wait in memory until their client reads them.",
+        next: SLOW_READER,
+        ..ROW
+    },
+    Signal {
+        name: "leases",
+        layer: Layer::Load,
+        source: "etcd_debugging_lease_granted_total, etcd_debugging_lease_revoked_total",
+        measure: Gauge(|s| Some(float(s.leases_granted?.saturating_sub(s.leases_revoked?)))),
+        compare_from: Some(1_000.0),
+        text: "it has {} new leases",
+        meaning: "The leases that were granted since its start, and still exist.",
+        next: "if the number keeps growing, let the client reuse one lease, or use a shorter TTL",
+        ..ROW
+    },
+    Signal {
+        name: "keys",
+        layer: Layer::Load,
+        source: "etcd_debugging_mvcc_keys_total",
+        measure: Gauge(|s| s.keys.map(float)),
+        compare_from: Some(20_000.0),
+        scope: Scope::Cluster,
+        text: "the cluster has {} keys",
+        meaning: "No compaction removes a key that a client has not deleted.",
+        next: "see which keys there are, and whether their client ever deletes them $ etcdtop keys",
+        ..ROW
+    },
+    Signal {
+        name: "open_files",
+        layer: Layer::Load,
+        source: "process_open_fds",
+        measure: Gauge(|s| s.open_fds.map(float)),
+        compare_from: Some(1_000.0),
+        text: "it has {} open files",
+        meaning: "Most open files are connections of clients.",
+        next: "on its host, look for a client that never closes its connections $ ss -tn",
+        ..ROW
+    },
+    Signal {
+        name: "goroutines",
+        layer: Layer::Load,
+        source: "go_goroutines",
+        measure: Gauge(|s| s.goroutines.map(float)),
+        compare_from: Some(5_000.0),
+        text: "it has {} goroutines",
+        meaning: "Each open request and each stream has one or more.",
+        next: "look for a client that never closes its streams",
+        ..ROW
+    },
+    Signal {
+        name: "stream_limit",
+        layer: Layer::Load,
+        unit: Unit::Share,
+        source: "grpc_server_started_total, --max-concurrent-streams",
+        measure: Level(stream_use),
+        limits: Limits::note(0.8),
+        text: "its open streams are {} of the limit for one connection",
+        meaning: "Requests wait without a free stream. The limit is for one connection, and etcd reports only the sum.",
+        next: "if requests hang, raise or remove --max-concurrent-streams",
+        ..ROW
+    },
+    Signal {
+        name: "late_heartbeats",
+        layer: Layer::Raft,
+        unit: Unit::Events,
+        source: "etcd_server_heartbeat_send_failures_total",
+        measure: Events(|s, _| s.heartbeat_failures, 10.0),
+        limits: Limits::warning(20.0, 100.0),
+        text: "it has sent a heartbeat late {}",
+        meaning: "The leader waited for its disk or a CPU. Its followers can then start an election.",
+        next: FIND_CAUSE,
+        cause: Some(Cause::LateHeartbeats),
+        chart: Chart::RaftStates,
+        ..ROW
+    },
+    Signal {
+        name: "leader_changes",
+        layer: Layer::Raft,
+        unit: Unit::Events,
+        source: "etcd_server_leader_changes_seen_total",
+        measure: Events(|s, _| s.leader_changes, 1.0),
+        limits: Limits::warning(1.0, 3.0),
+        scope: Scope::Cluster,
+        text: "the leader has changed {}",
+        meaning: "Each election stops all writes for about a second.",
+        next: FIND_CAUSE,
+        cause: Some(Cause::LeaderChanges),
+        chart: Chart::RaftStates,
+        ..ROW
+    },
+    Signal {
+        name: "term",
+        layer: Layer::Raft,
+        source: "Status",
+        measure: Level(|_, m| Some(float(m.status.as_ref()?.raft_term.0)).filter(|term| *term > 0.0)),
+        meaning: "It grows with each election, and so with each start of an only member.",
+        ..ROW
+    },
+    Signal {
+        name: "lag",
+        layer: Layer::Raft,
+        source: "Status",
+        measure: Poll(|m, s| if m.learner { None } else { s.lag.map(float) }),
+        limits: LAG,
+        text: "it has a lag of {} entries",
+        meaning: "The entries that the leader has committed and the member has not applied. Its reads are old, or wait.",
+        next: FIND_CAUSE,
+        chart: Chart::Lag,
+        ..ROW
+    },
+    Signal {
+        name: "received_snapshots",
+        layer: Layer::Raft,
+        unit: Unit::Events,
+        source: "etcd_network_snapshot_receive_success",
+        measure: Events(|s, _| s.received_snapshots.or(Some(0)), 1.0),
+        limits: Limits::warning(1.0, 4.0),
+        text: "it has needed the whole db of the leader {}",
+        meaning: "The leader sends its whole db if a member is too far behind.",
+        next: "check its disk, and its link to the leader",
+        ..ROW
+    },
+    Signal {
+        name: "pending_proposals",
+        layer: Layer::Raft,
+        source: "etcd_server_proposals_pending",
+        measure: Gauge(|s| s.proposals_pending.map(float)),
+        limits: Limits::note(100.0),
+        text: "{} of its proposals are pending",
+        meaning: "These writes wait until a majority has them on disk.",
+        next: FIND_CAUSE,
+        chart: Chart::RaftScreen,
+        can_delay: false,
+        ..ROW
+    },
+    Signal {
+        name: "failed_proposals",
+        layer: Layer::Raft,
+        unit: Unit::PerSecond,
+        source: "etcd_server_proposals_failed_total",
+        measure: Rate(|s, _| s.proposals_failed, ONE),
+        limits: Limits::warning(5.0, 5.0),
+        text: "its proposals fail at {}",
+        meaning: "The client gets an error, and cannot know whether its write was applied.",
+        next: FIND_CAUSE,
+        cause: Some(Cause::RequestsTimeOut),
+        chart: Chart::RaftStates,
+        ..ROW
+    },
+    Signal {
+        name: "response_time",
+        layer: Layer::Requests,
+        unit: Unit::Seconds,
+        source: "Status",
+        measure: Poll(|_, s| Some(s.latency?.as_secs_f64())),
+        limits: Limits::warning(SLOW_AFTER.as_secs_f64(), SLOW_AFTER.as_secs_f64()),
+        text: "it is slow: Status takes {}",
+        meaning: "The time of a Status call from this host, which needs no other member.",
+        next: FIND_CAUSE,
+        ..ROW
+    },
+    Signal {
+        name: "slow_reads",
+        layer: Layer::Requests,
+        unit: Unit::Events,
+        source: "etcd_server_slow_read_indexes_total",
+        measure: Events(|s, _| s.slow_reads, 20.0),
+        limits: Limits::warning(20.0, 100.0),
+        text: "a read has waited for the leader {}",
+        meaning: "A linearizable read waits until the leader has confirmed its commit index.",
+        next: FIND_CAUSE,
+        cause: Some(Cause::SlowReads),
+        chart: Chart::RaftScreen,
+        ..ROW
+    },
+    Signal {
+        name: "slow_requests",
+        layer: Layer::Requests,
+        unit: Unit::Share,
+        source: "etcd_server_slow_apply_total",
+        measure: Ratio(|s, _| s.slow_applies, |s, none| all_calls(s, none).max(s.proposals_applied)),
+        limits: Limits::warning(0.01, 0.1),
+        text: "{} of its requests take over 100 ms",
+        meaning: "etcd counts and logs each request that takes more than 100 ms.",
+        next: FIND_CAUSE,
+        cause: Some(Cause::SlowRequests),
+        chart: Chart::RaftScreen,
+        ..ROW
+    },
+    Signal {
+        name: "call_time",
+        layer: Layer::Requests,
+        unit: Unit::Seconds,
+        source: "grpc_server_handling_seconds",
+        measure: Latency(0.99, call_time),
+        scope: Scope::Method,
+        limits: Limits { note: 0.15, warning: 1.0, critical: 5.0 },
+        text: "{subject} takes {}",
+        meaning: "How long clients wait, without the network. etcd needs --metrics=extensive for it.",
+        next: FIND_CAUSE,
+        chart: Chart::RaftScreen,
+        ..ROW
+    },
+    Signal {
+        name: "failed_calls",
+        layer: Layer::Requests,
+        unit: Unit::Share,
+        source: "grpc_server_handled_total",
+        measure: Ratio(failed_calls, calls),
+        scope: Scope::Method,
+        limits: Limits { note: 0.01, warning: 0.01, critical: 0.05 },
+        text: "{} of its {subject} calls fail",
+        meaning: "Calls that end with an error of the server, such as Unavailable, DeadlineExceeded or ResourceExhausted.",
+        next: "read the error in a client",
+        chart: Chart::RaftScreen,
+        ..ROW
+    },
+    Signal {
+        name: "invalid_writes",
+        layer: Layer::Requests,
+        unit: Unit::Events,
+        source: "grpc_server_handled_total",
+        measure: Events(|s, _| s.invalid_writes.or(Some(0)), 0.0),
+        limits: Limits::note(2.0),
+        text: "it has rejected a write as invalid {}",
+        meaning: "A write is invalid if it is too large, or has too many operations, a wrong key or no user.",
+        next: "read the error in the client; if its writes exceed --max-request-bytes or --max-txn-ops, split them or raise that limit",
+        can_delay: false,
+        ..ROW
+    },
+    Signal {
+        name: "failed_probes",
+        layer: Layer::Requests,
+        unit: Unit::Events,
+        source: "etcd_server_health_failures",
+        measure: Events(|s, _| s.health_failures, 20.0),
+        limits: Limits::note(10.0),
+        text: "a request for /health has failed {}",
+        meaning: "A liveness probe that fails restarts etcd.",
+        next: FIND_CAUSE,
+        can_delay: false,
+        ..ROW
+    },
+];
+
+/// A few watchers are slow for a moment whenever they start at an old revision.
+fn slow_watchers(sample: &MetricsSample) -> Option<f64> {
+    Some(float(sample.slow_watchers?) / float(sample.watchers?.max(400)))
+}
+
+fn stats<'a>(sample: &'a MetricsSample, subject: &Subject) -> Option<&'a MethodStats> {
+    if let Subject::Method(method) = subject { sample.calls(method) } else { None }
+}
+
+#[allow(clippy::unnecessary_wraps)] // a `Counter`
+pub(super) fn calls(sample: &MetricsSample, method: &Subject) -> Option<u64> {
+    Some(stats(sample, method).map_or(0, |calls| calls.handled))
+}
+
+fn all_calls(sample: &MetricsSample, _: &Subject) -> Option<u64> {
+    sample.methods.iter().map(|(_, calls)| calls.handled).reduce(u64::saturating_add)
+}
+
+/// Some methods are slow or fail by design. For example, `kubeadm join` repeats a promotion until the learner is ready.
+fn is_for_clients(subject: &Subject) -> bool {
+    matches!(subject, Subject::Method(name) if !name.0.starts_with("Cluster/") && !name.0.starts_with("Maintenance/"))
+}
+
+/// A stream counts as failed when its client disconnects.
+fn failed_calls(sample: &MetricsSample, method: &Subject) -> Option<u64> {
+    match stats(sample, method) {
+        Some(calls) if calls.stream || !is_for_clients(method) => None,
+        calls => Some(calls.map_or(0, |calls| calls.failed)),
+    }
+}
+
+fn call_time<'a>(sample: &'a MetricsSample, method: &Subject) -> Option<&'a Histogram> {
+    if is_for_clients(method) { stats(sample, method)?.handling.as_ref() } else { None }
+}
+
+/// A sum far above the limit comes from many connections.
+fn stream_use(_: &ClusterView, m: &MemberView) -> Option<f64> {
+    let limit: f64 = m.known_host()?.settings.as_ref()?.get("max-concurrent-streams")?.parse().ok()?;
+    Some(float(m.metrics.as_ref()?.open_streams()) / limit).filter(|share| *share <= 1.05)
+}

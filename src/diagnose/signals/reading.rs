@@ -1,0 +1,127 @@
+//! The values of one signal on one member, and their text.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::signal::{Signal, Subject, Unit};
+use crate::diagnose::finding::MemberKey;
+use crate::model::next_step::NextStep;
+use crate::model::units::{age, time_between};
+use crate::model::{ClusterView, MemberView, Severity};
+
+/// The recent past.
+pub const RECENT: Duration = Duration::from_secs(3_600);
+
+/// The values of one signal on one member, in the unit of the signal.
+#[derive(Clone, Debug)]
+pub struct Reading {
+    pub signal: &'static Signal,
+    pub member: MemberKey,
+    pub subject: Subject,
+    /// The value of the last minute. For events, their number in the last hour.
+    pub now: f64,
+    /// Whether `now` is the usual value or the sum since the start of the process, because nothing newer is known.
+    pub is_since_start: bool,
+    /// The highest value that etcdtop has seen in the last hour, with its time. For events, the last of them.
+    pub worst: Option<(f64, Timestamp)>,
+    /// Since the start of the process: the sum of a counter, or the slowest call.
+    pub total: Option<f64>,
+    /// The value has been unusual since this time, or longer.
+    pub since: Option<Timestamp>,
+    /// `None` if the value is usual.
+    pub severity: Option<Severity>,
+    pub is_over: bool,
+    /// Why a value within its limits is unusual, such as `others at most 200`.
+    pub comparison: Option<String>,
+    /// The highest value of the last minute.
+    pub(super) peak: f64,
+}
+
+impl Reading {
+    pub(super) fn new(signal: &'static Signal, m: &MemberView, subject: Subject) -> Self {
+        Self {
+            signal,
+            member: MemberKey::of(m),
+            subject,
+            now: 0.0,
+            is_since_start: false,
+            worst: None,
+            total: None,
+            since: None,
+            severity: None,
+            is_over: false,
+            comparison: None,
+            peak: 0.0,
+        }
+    }
+
+    /// Returns whether the value is high enough to explain why the member does not respond.
+    pub fn is_stall(&self) -> bool {
+        self.signal.stall.is_some_and(|limit| self.peak >= limit)
+    }
+
+    /// Returns the worst value if it was critical, which is worth showing after it is over.
+    pub fn past_peak(&self) -> Option<f64> {
+        let slowest = self.total.filter(|_| self.signal.unit == Unit::Seconds);
+        let worst = self.worst.map(|(value, _)| value).into_iter().chain(slowest).reduce(f64::max)?;
+        (worst > self.signal.limits.critical).then_some(worst)
+    }
+
+    /// Returns the name of the peer or of the method.
+    pub fn subject_label(&self, view: &ClusterView) -> Option<String> {
+        match &self.subject {
+            Subject::None => None,
+            Subject::Peer(id) => Some(view.name_of(*id)),
+            Subject::Method(method) => Some(method.0.to_string()),
+        }
+    }
+
+    /// Returns a text such as `fsync takes 1.2 s`.
+    pub fn describe(&self, view: &ClusterView) -> String {
+        self.describe_with(view, &self.subject_label(view).unwrap_or_default())
+    }
+
+    /// Like [`Self::describe`], with another text for the peer or the method.
+    pub fn describe_with(&self, view: &ClusterView, subject: &str) -> String {
+        let text = self.sentence(self.now, subject);
+        let started_at = self.member.find(view).and_then(|m| m.metrics.as_ref()?.started_at);
+        let uptime = age(time_between(started_at.unwrap_or(view.at), view.at));
+        match (self.signal.unit, &self.comparison) {
+            (_, Some(comparison)) => format!("{text} ({comparison})"),
+            (Unit::Events, _) if self.is_since_start => format!("{text} since its start {uptime} ago"),
+            (Unit::Events, _) => {
+                format!("{text} in the last hour{}", if self.is_over { " (this has ended)" } else { "" })
+            }
+            _ if self.is_since_start => format!("{text} (usual value since its start)"),
+            _ if self.is_over => format!("{text} (this has ended)"),
+            _ => text,
+        }
+    }
+
+    /// Like [`Self::describe`], with the highest value of the last minute.
+    pub fn describe_peak(&self) -> String {
+        self.sentence(self.peak, "")
+    }
+
+    fn sentence(&self, value: f64, subject: &str) -> String {
+        let value = match (self.signal.unit, self.signal.unit.format(value)) {
+            (Unit::Events, count) if count == "1" => "once".into(),
+            (Unit::Events, count) => format!("{count} times"),
+            (_, value) => value,
+        };
+        self.signal.text.replace("{}", &value).replace("{subject}", subject)
+    }
+
+    /// Returns what the user can do about a high value.
+    pub fn next_step(&self, view: &ClusterView) -> NextStep {
+        if let Some(action) = &self.signal.action {
+            return NextStep::with_action(self.signal.next, action.clone());
+        }
+        let host = self.member.find(view).and_then(MemberView::known_host);
+        let pid = host.map_or_else(|| "PID".into(), |host| host.pid.to_string());
+        let file_limit = view.installation().row().file_limit;
+        NextStep::parse(self.signal.next)
+            .map_texts(|text| text.replace("{pid}", &pid).replace("{file_limit}", file_limit))
+    }
+}

@@ -1,0 +1,383 @@
+//! The signals of process, disk, CPU, memory and network.
+
+use std::time::Duration;
+
+use super::reading::RECENT;
+use super::signal::Measure::{Events, Gauge, Latency, Level, Rate};
+use super::signal::{Limits, ONE, ROW, Scope, Signal, Subject, Unit, float};
+use crate::diagnose::finding::{Chart, Layer};
+use crate::diagnose::thresholds::{COMMIT, FSYNC, RTT};
+use crate::model::holder::ProcessState;
+use crate::model::log::LogEvent;
+use crate::model::messages::Cause;
+use crate::model::units::time_between;
+use crate::model::{ClusterView, MemberId, MemberView, MetricsSample};
+use itertools::Itertools;
+
+pub(super) const MIB: f64 = 1024.0 * 1024.0;
+const SLOW_DISK: &str =
+    "look for other writers on its disk $ iotop -o; if there are none, give etcd a faster disk";
+const BUSY_CLIENTS: &str = "make the clients send fewer of the busiest calls, or give etcd more cores";
+
+pub(super) static SIGNALS: &[Signal] = &[
+    Signal {
+        name: "suspended",
+        unit: Unit::Boolean,
+        source: "/proc on its host",
+        measure: Level(|_, m| Some((m.known_host()?.state == ProcessState::Suspended).into())),
+        stall: Some(1.0),
+        text: "its process is suspended",
+        meaning: "A process that got SIGSTOP accepts connections, and answers nothing.",
+        next: "if no debugger or user needs that, continue the process $ kill -CONT {pid}",
+        ..ROW
+    },
+    Signal {
+        name: "running_for",
+        unit: Unit::AgeSeconds,
+        source: "process_start_time_seconds",
+        measure: Level(|view, m| Some(time_between(m.metrics.as_ref()?.started_at?, view.at).as_secs_f64())),
+        meaning: "All counters of etcd start with its process.",
+        ..ROW
+    },
+    Signal {
+        name: "starts",
+        unit: Unit::Events,
+        source: "its log",
+        measure: Level(starts),
+        limits: Limits::note(3.0),
+        text: "it has started {}",
+        meaning: "The clients of a member lose their connections at each restart.",
+        next: "if you have not restarted it, find out what stops it",
+        can_delay: false,
+        ..ROW
+    },
+    Signal {
+        name: "file_limit",
+        unit: Unit::Share,
+        source: "process_open_fds, process_max_fds",
+        measure: Gauge(file_use),
+        limits: Limits::warning(0.8, 0.8),
+        text: "{} of the files that it may open are open",
+        meaning: "Each client connection needs a file. Without a free one, etcd accepts no connection.",
+        next: "find the client with many connections, or raise {file_limit}",
+        cause: Some(Cause::TooFewFiles),
+        ..ROW
+    },
+    Signal {
+        name: "cpu_limit",
+        unit: Unit::Share,
+        source: "its cgroup",
+        measure: Level(|_, m| m.known_host()?.cpu_wait.ok()?.throttled),
+        limits: Limits::note(0.25),
+        stall: Some(0.75),
+        text: "it is at its CPU limit {} of the time",
+        meaning: "The kernel pauses etcd at its CPU limit, which also lengthens the times of its disk and network.",
+        next: "raise or remove the CPU limit of etcd",
+        ..ROW
+    },
+    Signal {
+        name: "fsync",
+        layer: Layer::Disk,
+        unit: Unit::Seconds,
+        source: "etcd_disk_wal_fsync_duration_seconds",
+        measure: Latency(0.99, |s, _| s.wal_fsync.as_ref()),
+        limits: Limits::of_latency(&FSYNC),
+        stall: Some(1.0),
+        text: "fsync takes {}",
+        meaning: "Every write waits until a majority has it on disk. Above 1 s, the cluster can lose its leader.",
+        next: SLOW_DISK,
+        cause: Some(Cause::SlowDisk),
+        chart: Chart::Fsync,
+        ..ROW
+    },
+    Signal {
+        name: "fsync_median",
+        layer: Layer::Disk,
+        unit: Unit::Seconds,
+        source: "etcd_disk_wal_fsync_duration_seconds",
+        measure: Latency(0.5, |s, _| s.wal_fsync.as_ref()),
+        limits: Limits::warning(0.1, 0.1),
+        text: "most fsyncs take {} or more",
+        meaning: "A disk that is always slow limits the writes of each client.",
+        next: SLOW_DISK,
+        cause: Some(Cause::SlowDisk),
+        chart: Chart::Fsync,
+        ..ROW
+    },
+    Signal {
+        name: "fsync_stalls",
+        layer: Layer::Disk,
+        unit: Unit::Events,
+        source: "etcd_disk_wal_fsync_duration_seconds",
+        measure: Events(|s, _| Some(s.wal_fsync.as_ref()?.count_above(Duration::from_secs(1))), 0.0),
+        limits: Limits::warning(0.0, 2.0),
+        text: "its disk has stalled for over 1 s {}",
+        meaning: "A p99 misses these stalls, because a stalled disk finishes few writes.",
+        next: SLOW_DISK,
+        cause: Some(Cause::SlowDisk),
+        chart: Chart::Fsync,
+        ..ROW
+    },
+    Signal {
+        name: "logged_fsync",
+        layer: Layer::Disk,
+        unit: Unit::Seconds,
+        source: "its log",
+        measure: Level(logged_fsync),
+        stall: Some(1.0),
+        text: "it has logged an fsync of {}",
+        meaning: "etcd logs each fsync above 1 s, also while it answers no scrape.",
+        next: SLOW_DISK,
+        cause: Some(Cause::SlowDisk),
+        ..ROW
+    },
+    Signal {
+        name: "commit",
+        layer: Layer::Disk,
+        unit: Unit::Seconds,
+        source: "etcd_disk_backend_commit_duration_seconds",
+        measure: Latency(0.99, |s, _| s.backend_commit.as_ref()),
+        limits: Limits::of_latency(&COMMIT),
+        stall: Some(1.0),
+        text: "a commit of its db takes {}",
+        meaning: "etcd applies nothing while it writes its changes into the db.",
+        next: SLOW_DISK,
+        chart: Chart::Commit,
+        ..ROW
+    },
+    Signal {
+        name: "disk_busy",
+        layer: Layer::Disk,
+        unit: Unit::Share,
+        source: "/sys on its host",
+        measure: Level(|_, m| m.data_disk()?.busy.ok()),
+        meaning: "The time in which any program has used the disk of the db.",
+        ..ROW
+    },
+    Signal {
+        name: "inodes",
+        layer: Layer::Disk,
+        unit: Unit::Share,
+        source: "statvfs on its host",
+        measure: Level(|_, m| m.data_disk()?.inode_use),
+        limits: Limits::warning(0.95, 0.99),
+        text: "{} of the inodes of its disk are in use",
+        meaning: "Without a free inode, etcd cannot create its next WAL file, and exits.",
+        next: "delete small files on that disk, but none in etcd's data directory",
+        can_delay: false,
+        ..ROW
+    },
+    Signal {
+        name: "cpu_use",
+        layer: Layer::Cpu,
+        unit: Unit::Share,
+        source: "process_cpu_seconds_total, go_sched_gomaxprocs_threads",
+        measure: Rate(|s, _| s.cpu_millis, |s| Some(0.001 / float(s.max_cores?))),
+        limits: Limits::warning(0.8, 0.8),
+        text: "it uses {} of its cores",
+        meaning: "Requests wait when etcd uses all of its cores.",
+        next: BUSY_CLIENTS,
+        ..ROW
+    },
+    Signal {
+        name: "cpu",
+        layer: Layer::Cpu,
+        unit: Unit::Cores,
+        source: "process_cpu_seconds_total",
+        measure: Rate(|s, _| s.cpu_millis, |_| Some(0.001)),
+        limits: Limits::note(1.5),
+        compare_from: Some(0.5),
+        text: "it uses {}",
+        meaning: "Logins, large reads and many watchers cost the most.",
+        next: BUSY_CLIENTS,
+        ..ROW
+    },
+    Signal {
+        name: "cpu_steal",
+        layer: Layer::Cpu,
+        unit: Unit::Share,
+        source: "/proc on its host",
+        measure: Level(|_, m| m.known_host()?.cpu_wait.ok()?.steal),
+        limits: Limits::note(0.2),
+        text: "other virtual machines take {} of its CPU",
+        meaning: "The hypervisor gives this time to other machines.",
+        next: "give its virtual machine CPUs that it does not share",
+        ..ROW
+    },
+    Signal {
+        name: "cpu_wait",
+        layer: Layer::Cpu,
+        unit: Unit::Share,
+        source: "/proc on its host",
+        measure: Level(|_, m| m.known_host()?.cpu_wait.ok()?.waiting),
+        limits: Limits::note(0.5),
+        text: "it waits for a CPU {} of the time",
+        meaning: "etcd is ready to run, and all cores are busy.",
+        next: "find the busy programs on its host $ top; move them away, or add CPUs",
+        ..ROW
+    },
+    Signal {
+        name: "memory_limit",
+        layer: Layer::Memory,
+        unit: Unit::Share,
+        source: "/proc and its cgroup",
+        measure: Level(memory_use),
+        limits: Limits::warning(0.8, 0.8),
+        text: "it uses {} of the memory that it can get",
+        meaning: "Near the limit, reads wait for the disk. At the limit, the kernel kills etcd.",
+        next: "give it more memory, and look for slow watchers and large ranges",
+        ..ROW
+    },
+    Signal {
+        name: "swap",
+        layer: Layer::Memory,
+        unit: Unit::Bytes,
+        source: "/proc on its host",
+        measure: Level(|_, m| Some(m.known_host()?.memory.ok()?.swapped.as_f64())),
+        limits: Limits::note(64.0 * MIB),
+        text: "{} of its memory are in swap",
+        meaning: "etcd waits for the disk when it needs this memory.",
+        next: "give it more memory, then turn off swap on its host",
+        ..ROW
+    },
+    Signal {
+        name: "memory",
+        layer: Layer::Memory,
+        unit: Unit::Bytes,
+        source: "process_resident_memory_bytes",
+        measure: Gauge(|s| Some(s.resident_memory?.as_f64())),
+        compare_from: Some(1024.0 * MIB),
+        text: "it uses {} of memory",
+        meaning: "etcd maps its db, and has an index of all keys. Slow watchers and large ranges need more.",
+        next: "look for slow watchers and large ranges",
+        ..ROW
+    },
+    Signal {
+        name: "extra_memory",
+        layer: Layer::Memory,
+        unit: Unit::Bytes,
+        source: "process_resident_memory_bytes, etcd_mvcc_db_total_size_in_bytes",
+        measure: Gauge(|s| Some((s.resident_memory?.as_f64() - 3.0 * s.db_size?.as_f64()).max(0.0))),
+        limits: Limits::warning(1024.0 * MIB, 1024.0 * MIB),
+        text: "it uses {} more memory than its db explains",
+        meaning: "The keys do not explain the memory beyond three times the db size.",
+        next: "look for slow watchers and large ranges",
+        can_delay: false,
+        ..ROW
+    },
+    Signal {
+        name: "lost_connections",
+        layer: Layer::Network,
+        unit: Unit::Events,
+        source: "etcd_network_disconnected_peers_total",
+        measure: Events(|s, peer| Some(of_peer(&s.lost_connections, peer)), 0.0),
+        scope: Scope::Link,
+        limits: Limits::warning(1.0, 2.0),
+        text: "it has lost its connection to {subject} {}",
+        meaning: "A member loses its peer when no message arrives for 5 s.",
+        next: "check its link, and each firewall or proxy on the way to its peers",
+        cause: Some(Cause::PeerUnreachable),
+        chart: Chart::RaftStates,
+        ..ROW
+    },
+    Signal {
+        name: "failed_messages",
+        layer: Layer::Network,
+        unit: Unit::PerSecond,
+        source: "etcd_network_peer_sent_failures_total",
+        measure: Rate(|s, peer| Some(of_peer(&s.send_failures, peer)), ONE),
+        scope: Scope::Peer,
+        limits: Limits::warning(0.1, 0.1),
+        text: "messages to or from {subject} fail ({})",
+        meaning: "Both members run, but Raft messages do not reach the peer URL.",
+        next: "check the network between their peer URLs",
+        cause: Some(Cause::PeerUnreachable),
+        chart: Chart::RaftStates,
+        ..ROW
+    },
+    Signal {
+        name: "round_trip",
+        layer: Layer::Network,
+        unit: Unit::Seconds,
+        source: "etcd_network_peer_round_trip_time_seconds",
+        measure: Latency(0.99, |s, peer| if let Subject::Peer(id) = peer { s.rtt_to(*id) } else { None }),
+        scope: Scope::Peer,
+        limits: Limits::of_latency(&RTT),
+        text: "a round trip to {subject} takes {}",
+        meaning: "Every write waits for the round trip from the leader to the nearest majority.",
+        next: "look for delay and packet loss between these members, with ping or mtr",
+        cause: Some(Cause::SlowNetwork),
+        chart: Chart::RoundTrip,
+        ..ROW
+    },
+    Signal {
+        name: "failed_transfers",
+        layer: Layer::Network,
+        unit: Unit::Events,
+        source: "etcd_network_snapshot_send_failures, etcd_network_snapshot_receive_failures",
+        measure: Events(|s, _| s.failed_transfers.or(Some(0)), 1.0),
+        limits: Limits::warning(1.0, 4.0),
+        text: "a transfer of the db has failed {}",
+        meaning: "A member that is far behind needs the whole db of the leader.",
+        next: "check the link between the members, and the free disk space of the receiver",
+        cause: Some(Cause::SnapshotTransfer),
+        ..ROW
+    },
+    Signal {
+        name: "clock",
+        layer: Layer::Network,
+        unit: Unit::Seconds,
+        source: "the Date header of /metrics",
+        measure: Level(clock_difference),
+        limits: Limits::warning(1.0, 1.0),
+        text: "its clock differs from the others by {} or more",
+        meaning: "Each host checks certificates and login tokens with its own clock.",
+        next: "synchronise the clocks with NTP",
+        cause: Some(Cause::ClockDrift),
+        can_delay: false,
+        ..ROW
+    },
+];
+
+/// etcd exports the counter of a peer only after its first event.
+fn of_peer(counters: &[(MemberId, u64)], peer: &Subject) -> u64 {
+    counters.iter().find(|(id, _)| *peer == Subject::Peer(*id)).map_or(0, |(_, count)| *count)
+}
+
+fn starts(view: &ClusterView, m: &MemberView) -> Option<f64> {
+    let recent = view.log_of(m)?.events.iter().filter(|(at, event)| {
+        matches!(event, LogEvent::Started | LogEvent::Ready) && time_between(*at, view.at) <= RECENT
+    });
+    // etcd logs that it is ready once for each listener.
+    let distinct = recent.dedup_by(|a, b| a.1 == b.1 && time_between(a.0, b.0).as_secs() < 2);
+    Some(float(distinct.filter(|(_, event)| *event == LogEvent::Ready).count() as u64))
+}
+
+/// etcd keeps 150 files for itself.
+fn file_use(sample: &MetricsSample) -> Option<f64> {
+    let for_clients = sample.max_fds?.checked_sub(150)?;
+    Some((float(sample.open_fds?) / float(for_clients.max(1))).min(1.0))
+}
+
+fn logged_fsync(view: &ClusterView, m: &MemberView) -> Option<f64> {
+    let groups = view.log_of(m)?.warnings.iter().filter(|group| group.cause == Some(Cause::SlowDisk));
+    let is_new = |at| time_between(at, view.at) <= Duration::from_secs(30);
+    let periods = groups.flat_map(|group| &group.periods).filter(|period| period.last_at.is_some_and(is_new));
+    Some(periods.filter_map(|period| period.worst).max()?.as_secs_f64())
+}
+
+fn memory_use(_: &ClusterView, m: &MemberView) -> Option<f64> {
+    let host = m.known_host()?;
+    let memory = host.memory.ok()?;
+    let limit = host.memory_limit.ok().flatten().map_or(memory.total, |limit| limit.min(memory.total));
+    Some(memory.anonymous.share_of(limit))
+}
+
+/// Returns the median, so that one wrong clock does not count for the other members.
+fn clock_difference(view: &ClusterView, m: &MemberView) -> Option<f64> {
+    let own = m.clock.filter(|_| m.state.is_responding())?;
+    let others = view.responding().filter(|other| other.id != m.id).filter_map(|other| other.clock);
+    let mut differences: Vec<_> = others.map(|other| own.min_difference(other)).collect();
+    differences.sort_by(f64::total_cmp);
+    differences.get(differences.len().checked_sub(1)? / 2).copied()
+}

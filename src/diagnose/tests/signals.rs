@@ -1,0 +1,429 @@
+//! The table of signals: how each kind of row is measured, and which signal leads a finding.
+
+use std::sync::Arc;
+
+use itertools::Itertools;
+
+use super::history::{always, at, found, history_of, ms, severities};
+use crate::diagnose::signals::{Reading, all_signals, measure};
+use crate::diagnose::{Diagnoser, Finding, Sources, list_recent_events};
+use crate::model::Severity::{Critical, Note, Warning};
+use crate::model::cpu::CpuWait;
+use crate::model::holder::ProcessState;
+use crate::model::host::MemberHost;
+use crate::model::installation::InstallationKind;
+use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
+use crate::model::next_step::{Action, NextStep};
+use crate::model::settings::MemberSettings;
+use crate::model::totals::ClusterTotals;
+use crate::model::{Bytes, ClusterView, MemberState, MemberView, MetricsSample};
+use crate::poll::history::ClusterHistory;
+use crate::testing::{healthy, with_host};
+
+const DAY: i64 = 86_400;
+type Cluster = (ClusterView, ClusterHistory);
+
+/// Like `history_of`, for processes that have run for `uptime` seconds. `change` gets the seconds since the first scrape.
+fn observed(uptime: i64, seconds: i64, mut change: impl FnMut(u64, &mut ClusterView)) -> Cluster {
+    history_of(seconds, 5, |s, view| {
+        for m in &mut view.members {
+            m.metrics_mut().started_at = Some(at(-uptime));
+        }
+        change(s.unsigned_abs(), view);
+    })
+}
+
+fn m2(view: &mut ClusterView) -> &mut MetricsSample {
+    view.members[1].metrics_mut()
+}
+
+fn problems(cluster: &Cluster) -> Vec<String> {
+    found(cluster).into_iter().filter(Finding::is_problem).map(|f| f.line).collect()
+}
+
+fn reading((view, history): &Cluster, name: &str) -> Reading {
+    measure(view, history)
+        .into_iter()
+        .filter(|r| r.signal.name == name)
+        .max_by(|a, b| a.now.total_cmp(&b.now))
+        .unwrap()
+}
+
+/// The stalls take more than 8 s.
+fn fsyncs(fast: u64, stalls: u64) -> Histogram {
+    Histogram { buckets: vec![(0.002, fast), (1.024, fast), (8.192, fast), (f64::INFINITY, fast + stalls)] }
+}
+
+fn method(name: &str, handled: u64, failed: u64) -> (GrpcMethod, MethodStats) {
+    (
+        GrpcMethod(name.into()),
+        MethodStats { handled, failed, stream: name.ends_with("KeepAlive"), handling: None },
+    )
+}
+
+fn change_host(m: &mut MemberView, change: fn(&mut MemberHost)) {
+    m.host = with_host(healthy(1), 0, change).members.remove(0).host;
+}
+
+#[test]
+fn rows_are_in_order_and_each_that_can_be_unusual_has_its_texts() {
+    assert!(
+        all_signals().is_sorted_by_key(|signal| signal.layer)
+            && all_signals().map(|signal| signal.name).all_unique()
+    );
+    for signal in
+        all_signals().filter(|signal| !signal.describe_limits().is_empty() || signal.stall.is_some())
+    {
+        assert!(!signal.text.is_empty() && !signal.next.is_empty(), "{}", signal.name);
+        NextStep::parse(signal.next).assert_short_steps();
+    }
+}
+
+#[test]
+fn latency_needs_three_slow_calls() {
+    for (took, count, expected) in [
+        (4, 60, None),
+        (18, 60, Some(Note)),
+        (590, 60, Some(Warning)),
+        (1_190, 60, Some(Critical)),
+        (1_190, 2, None),
+    ] {
+        let cluster = observed(DAY, 60, |s, view| {
+            let mut all = always(ms(4), 10_000 + s / 10);
+            all.add(&always(ms(took), s * count / 60));
+            m2(view).wal_fsync = Some(all);
+        });
+        assert_eq!(reading(&cluster, "fsync").severity, expected, "{count} of {took} ms");
+    }
+}
+
+#[test]
+fn first_scrape_has_the_usual_value_and_the_slowest_call() {
+    let cluster = observed(30 * DAY, 0, |_, view| m2(view).wal_fsync = Some(fsyncs(9_000, 1)));
+    let fsync = reading(&cluster, "fsync");
+    assert!(fsync.is_since_start && fsync.now < 0.002 && fsync.severity.is_none(), "{fsync:?}");
+    assert_eq!((fsync.past_peak(), found(&cluster)), (Some(8.192), vec![]));
+    let slow = observed(DAY, 0, |_, view| m2(view).wal_fsync = Some(always(ms(590), 900)));
+    assert_eq!(reading(&slow, "fsync_median").severity, Some(Warning));
+}
+
+#[test]
+fn stall_that_is_over_is_a_note_with_its_time() {
+    let cluster =
+        observed(DAY, 300, |s, view| m2(view).wal_fsync = Some(fsyncs(s * 100, u64::from(s >= 100) * 3)));
+    let (view, history) = &cluster;
+    assert_eq!(severities(&found(&cluster), "fsync_stalls"), [Note]);
+    let events = list_recent_events(view, history, &measure(view, history), &[]);
+    assert!(
+        matches!(&events[..], [e] if e.member == "m2" && (at(100)..at(115)).contains(&e.at)),
+        "{events:?}"
+    );
+    assert_eq!(reading(&cluster, "fsync").worst.map(|(value, _)| value), Some(8.192));
+}
+
+#[test]
+fn stalls_that_keep_coming_back_are_one_steady_warning_until_they_end() {
+    let mut diagnoser = Diagnoser::default();
+    observed(DAY, 3_000, |s, view| {
+        m2(view).wal_fsync = Some(fsyncs(s * 100, s.min(900) / 300 + u64::from(s >= 10)));
+        let count =
+            diagnoser.follow(view, &Sources::default()).findings.iter().filter(|f| f.is_problem()).count();
+        match s {
+            ..600 | 2_000.. => assert_eq!(count, 0, "at {s}"),
+            620..1_300 => assert_eq!(count, 1, "at {s}"),
+            _ => {}
+        }
+    });
+}
+
+#[test]
+fn totals_count_by_the_uptime() {
+    for (uptime, changes, expected) in [
+        (600, 4, None),
+        (600, 6, Some(Note)),
+        (600, 30, Some(Warning)),
+        (7 * DAY, 69, Some(Note)),
+        (365 * DAY, 69, None),
+    ] {
+        let cluster = observed(uptime, 0, |_, view| m2(view).leader_changes = Some(changes));
+        assert_eq!(reading(&cluster, "leader_changes").severity, expected, "{changes} in {uptime} s");
+    }
+}
+
+#[test]
+fn earlier_run_dates_the_totals() {
+    let run = |earlier: u64| {
+        let (first, _) = observed(365 * DAY, 0, |_, view| m2(view).leader_changes = Some(earlier));
+        let mut stored = ClusterTotals::default();
+        stored.push(&first);
+        let mut view = first;
+        view.stored_totals =
+            Some(Arc::new(serde_json::from_str(&serde_json::to_string(&stored).unwrap()).unwrap()));
+        (view.at, view.members[1].metrics_at) = (at(300), Some(at(300)));
+        m2(&mut view).leader_changes = Some(50);
+        severities(&Diagnoser::once(&view, &Sources::default()).findings, "leader_changes")
+    };
+    assert_eq!((run(45), run(50)), (vec![Warning], vec![]));
+}
+
+#[test]
+fn month_needs_few_scrapes() {
+    let mut stored = ClusterTotals::default();
+    let (view, _) = history_of(30 * DAY, 1_200, |_, view| {
+        m2(view).started_at = Some(at(0));
+        stored.push(view);
+    });
+    let count = stored.of(view.members[1].id.unwrap()).len();
+    assert!((8..25).contains(&count), "{count}");
+}
+
+#[test]
+fn lost_connections_name_the_member_that_all_links_have_in_common() {
+    let lost = |own_count: u64| {
+        observed(600, 0, |_, view| {
+            let ids = view.members.iter().map(|m| m.id.unwrap()).collect_vec();
+            view.members[2].metrics_mut().lost_connections = vec![(ids[0], own_count), (ids[1], own_count)];
+            for m in &mut view.members[..2] {
+                m.metrics_mut().lost_connections = vec![(ids[2], 12)];
+            }
+        })
+    };
+    assert_eq!(
+        problems(&lost(12)),
+        ["m3: it has lost its connection to m1, m2 12 times since its start 10 min ago"]
+    );
+    assert_eq!(found(&lost(0)), [], "m3 was only restarted");
+}
+
+#[test]
+fn rolling_restart_is_named_and_is_no_finding() {
+    let cluster = history_of(300, 5, |s, view| {
+        let ids = view.members.iter().map(|m| m.id.unwrap()).collect_vec();
+        let restarts = [60, 120, 180];
+        for (m, own) in view.members.iter_mut().zip(restarts) {
+            let start = if s >= own { own } else { -DAY };
+            let later = ids
+                .iter()
+                .zip(restarts)
+                .filter(|(_, other)| start < *other && *other <= s)
+                .map(|(id, _)| (*id, 1))
+                .collect_vec();
+            let sample = m.metrics_mut();
+            (sample.started_at, sample.leader_changes, sample.lost_connections) =
+                (Some(at(start)), Some(1 + later.len() as u64), later);
+        }
+    });
+    assert_eq!(found(&cluster), []);
+    let events = list_recent_events(&cluster.0, &cluster.1, &[], &[]);
+    assert!(events.len() == 3 && events.iter().all(|e| e.text.contains("planned")), "{events:?}");
+}
+
+#[test]
+fn symptom_counts_only_outside_of_an_operation_or_a_defragmentation() {
+    type Symptom = fn(&mut ClusterView, u64);
+    let symptoms: [Symptom; 5] = [
+        |view, n| m2(view).methods = vec![method("KV/Range", n * 4, n)],
+        |view, n| m2(view).wal_fsync = Some(fsyncs(1_000, n)),
+        |view, n| m2(view).leader_changes = Some(n),
+        |view, n| m2(view).proposals_failed = Some(n * 100),
+        |view, n| (m2(view).slow_applies, m2(view).proposals_applied) = (Some(n), Some(n)),
+    ];
+    for (index, symptom) in symptoms.into_iter().enumerate() {
+        let cluster = |end: u64, defragmentations: u64| {
+            observed(DAY, end.cast_signed(), |s, view| {
+                symptom(view, s.saturating_sub(100));
+                view.members[0].metrics_mut().defragmentations =
+                    Some(s.saturating_sub(100) * defragmentations);
+            })
+        };
+        let with_operation = |end| {
+            let mut cluster = cluster(end, 0);
+            cluster.1.add_maintenance(at(100), at(130));
+            problems(&cluster).len()
+        };
+        let counts = [
+            problems(&cluster(130, 0)).len(),
+            problems(&cluster(130, 1)).len(),
+            with_operation(130),
+            with_operation(200),
+        ];
+        assert_eq!(counts, [1, 0, 0, 1], "symptom {index}");
+    }
+}
+
+#[test]
+fn failed_calls_count_while_they_go_on_and_not_for_streams() {
+    for (name, until, expected) in [
+        ("KV/Put", 300, vec![Critical]),
+        ("KV/Put", 260, vec![Note]),
+        ("KV/Put", 100, vec![]),
+        ("Lease/LeaseKeepAlive", 300, vec![]),
+        ("Cluster/MemberPromote", 300, vec![]),
+    ] {
+        let cluster =
+            observed(DAY, 300, |s, view| m2(view).methods = vec![method(name, s * 10, s.min(until) * 10)]);
+        assert_eq!(severities(&found(&cluster), "failed_calls"), expected, "{name} until {until}");
+    }
+}
+
+#[test]
+fn one_burst_of_slow_requests_is_a_note() {
+    let cluster = observed(DAY, 60, |s, view| {
+        (m2(view).slow_applies, m2(view).proposals_applied) = (Some(s.saturating_sub(50) * 20), Some(s));
+    });
+    assert_eq!(severities(&found(&cluster), "slow_requests"), [Note]);
+}
+
+#[test]
+fn busy_cpu_shows_the_busiest_calls() {
+    let busy = |view: &mut ClusterView, s| {
+        (m2(view).cpu_millis, m2(view).max_cores) = (Some(s * 1_800), Some(2));
+        m2(view).methods = vec![method("Auth/Authenticate", s * 21, 0), method("KV/Put", s * 20, 0)];
+    };
+    let found = found(&observed(DAY, 5, |s, view| busy(view, s)));
+    assert_eq!((found.len(), &*found[0].line), (1, "m2: it uses 90% of its cores"));
+    assert_eq!(found[0].clues, ["busiest calls: Auth/Authenticate 21/s, KV/Put 20/s"]);
+    let mut in_k3s = observed(DAY, 5, |s, view| busy(view, s));
+    in_k3s.0.connection.installation = InstallationKind::K3s;
+    assert_eq!(problems(&in_k3s), [""; 0]);
+}
+
+#[test]
+fn note_is_evidence_for_a_problem_and_not_its_cause() {
+    type SetCause = fn(&mut MemberView, u64);
+    let causes: [(&str, SetCause); 5] = [
+        ("CPU limit", |m, _| {
+            change_host(m, |host| host.cpu_wait = Ok(CpuWait { throttled: Some(0.9), ..CpuWait::default() }));
+        }),
+        ("in swap", |m, _| change_host(m, |host| host.memory.as_mut().unwrap().swapped = Bytes(1 << 30))),
+        ("clients read", |m, s| m.metrics_mut().client_sent = Some(s << 26)),
+        ("clients write", |m, s| m.metrics_mut().client_received = Some(s << 26)),
+        ("fsync takes", |m, s| m.metrics_mut().wal_fsync = Some(always(ms(18), s))),
+    ];
+    for (text, set_cause) in causes {
+        let with_slow_requests = |rate| {
+            observed(DAY, 60, |s, view| {
+                set_cause(&mut view.members[1], s);
+                (m2(view).slow_applies, m2(view).proposals_applied) = (Some(s * rate), Some(s * 10));
+            })
+        };
+        assert_eq!(problems(&with_slow_requests(0)), [""; 0], "{text}");
+        let cluster = with_slow_requests(2);
+        assert_eq!(problems(&cluster), ["m2: 20% of its requests take over 100 ms"]);
+        let clues = &found(&cluster)[0].clues;
+        assert!(clues[0] == "cause unknown" && clues[1].contains(text), "{clues:?}");
+    }
+}
+
+#[test]
+fn slow_disk_explains_the_requests_of_others_only_on_the_leader() {
+    for (slow, count) in [(0, 1), (2, 2)] {
+        let cluster = observed(DAY, 60, |s, view| {
+            for (i, m) in view.members.iter_mut().enumerate() {
+                m.metrics_mut().wal_fsync = Some(always(ms(if i == slow { 590 } else { 4 }), s));
+            }
+            m2(view).methods = vec![method("KV/Put", s * 10, s)];
+        });
+        assert_eq!(problems(&cluster).len(), count, "{:#?}", found(&cluster));
+        assert_eq!(found(&cluster)[0].next.action() == Some(&Action::MoveLeader("m2".into())), slow == 0);
+    }
+}
+
+#[test]
+fn hung_member_gets_its_stall_as_the_cause_but_no_old_one() {
+    let hung = |change: fn(&mut MemberView, u64)| {
+        let cluster = observed(DAY, 200, |s, view| {
+            change(&mut view.members[1], s);
+            view.members[1].state = if s > 190 { MemberState::Hung } else { MemberState::Ok };
+        });
+        found(&cluster).remove(0)
+    };
+    let suspended = hung(|m, _| change_host(m, |host| host.state = ProcessState::Suspended));
+    assert!(
+        suspended.line == "m2 hung: its process is suspended"
+            && suspended.next.to_string().contains("kill -CONT "),
+        "{suspended:?}"
+    );
+    let stalled = hung(|m, s| m.metrics_mut().wal_fsync = Some(fsyncs(s, u64::from(s > 195))));
+    assert_eq!((&*stalled.line, stalled.clues.len()), ("m2 hung: fsync takes 8.2 s", 0));
+    let earlier = hung(|m, s| m.metrics_mut().wal_fsync = Some(fsyncs(s, u64::from(s > 20))));
+    assert!(
+        matches!(&earlier.clues[..], [first, stall] if first == "cause unknown" && stall.contains("stalled")),
+        "{earlier:?}"
+    );
+}
+
+#[test]
+fn value_far_above_its_peers_or_its_past_is_a_note() {
+    let watchers = |count: fn(u64, usize) -> u64| {
+        let cluster = observed(DAY, 600, |s, view| {
+            for (i, m) in view.members.iter_mut().enumerate() {
+                m.metrics_mut().watchers = Some(count(s, i));
+            }
+        });
+        found(&cluster).into_iter().map(|f| f.line).join("")
+    };
+    assert_eq!(
+        watchers(|_, i| if i == 1 { 9_000 } else { 200 }),
+        "m2: it has 9,000 watchers (others at most 200)"
+    );
+    assert_eq!(
+        watchers(|s, _| 200 + s * 10),
+        "m1: it has 6,200 watchers (up from 200 in 10 min); m2, m3 too"
+    );
+    assert_eq!(watchers(|_, i| if i == 1 { 900 } else { 2 }), "");
+    assert_eq!(watchers(|s, _| 200 + s % 400 * 50), "");
+}
+
+#[test]
+fn open_streams_are_compared_with_the_limit_of_one_connection() {
+    for (open, expected) in [(100, vec![]), (250, vec![Note]), (900, vec![])] {
+        let cluster = observed(DAY, 0, |_, view| {
+            change_host(&mut view.members[1], |host| {
+                let values = [("max-concurrent-streams", "250".into())].into();
+                host.settings = Some(Arc::new(MemberSettings { values, ..MemberSettings::default() }));
+            });
+            m2(view).streams_started = Some(open);
+        });
+        assert_eq!(severities(&found(&cluster), "stream_limit"), expected, "{open}");
+    }
+}
+
+#[test]
+fn trouble_between_two_commands_is_not_reported_as_going_on() {
+    let failing = |pause| {
+        history_of(pause, pause, |s, view| {
+            m2(view).started_at = Some(at(-DAY));
+            m2(view).methods = vec![method("KV/Put", s.unsigned_abs() * 10, s.unsigned_abs() * 4)];
+        })
+    };
+    assert_eq!(problems(&failing(60)), ["m2: 40% of its KV/Put calls fail"]);
+    assert_eq!(problems(&failing(600)), [""; 0]);
+}
+
+#[test]
+fn slow_disk_of_the_leader_stays_critical_when_another_member_fails() {
+    let (view, history) =
+        observed(DAY, 60, |s, view| view.members[0].metrics_mut().wal_fsync = Some(fsyncs(100, s)));
+    let mut diagnoser = Diagnoser::default();
+    diagnoser.history = history;
+    let view = crate::testing::with_state(view, 2, MemberState::Refused, "why");
+    assert_eq!(
+        diagnoser.conclude(&view, &Sources::default()).verdict.kind,
+        crate::model::VerdictKind::Critical
+    );
+}
+
+#[test]
+fn one_broken_link_is_not_blamed_on_the_leader() {
+    let cluster = observed(600, 0, |_, view| {
+        let [leader, follower] = [0, 2].map(|i| view.members[i].id.unwrap());
+        view.members[0].metrics_mut().lost_connections = vec![(follower, 13)];
+        view.members[2].metrics_mut().lost_connections = vec![(leader, 12)];
+    });
+    assert!(
+        problems(&cluster)[0].starts_with("m3: it has lost its connection to m1"),
+        "{:?}",
+        found(&cluster)
+    );
+}

@@ -1,0 +1,78 @@
+//! The verdict follows the worst finding.
+
+use jiff::SignedDuration;
+
+use super::{clean, expires_in};
+use crate::diagnose::{Diagnoser, Sources};
+use crate::model::VerdictKind::{Critical, Degraded, Healthy, Warning};
+use crate::model::member::SeparateCluster;
+use crate::model::{ClusterView, Endpoint, MemberState, Revision, VerdictKind};
+use crate::testing::{cluster_without_findings, test_time, with_state};
+
+/// Asks as a command, as the dashboard and as the fleet do.
+#[track_caller]
+fn verdict_of(view: &ClusterView) -> VerdictKind {
+    let once = Diagnoser::once(view, &Sources::default()).verdict;
+    for mut diagnoser in [Diagnoser::default(), Diagnoser::brief()] {
+        assert_eq!(diagnoser.follow(view, &Sources::default()).verdict, once);
+    }
+    once.kind
+}
+
+fn refused(members: usize, count: usize) -> ClusterView {
+    (1..=count)
+        .fold(cluster_without_findings(members), |view, i| with_state(view, i, MemberState::Refused, "why"))
+}
+
+#[test]
+fn members_that_are_down_degrade_the_cluster_while_a_majority_is_left() {
+    assert_eq!(
+        [(3, 1), (5, 2), (5, 3)].map(|(all, down)| verdict_of(&refused(all, down))),
+        [Degraded, Degraded, Critical]
+    );
+}
+
+#[test]
+fn second_cluster_is_critical() {
+    let mut view = refused(3, 1);
+    view.members[1].separate = Some(SeparateCluster { revision: Revision(99), ..SeparateCluster::default() });
+    assert_eq!(verdict_of(&view), Critical);
+}
+
+#[test]
+fn certificate_is_judged_by_the_part_of_its_life_that_is_left() {
+    for (left, life, expected) in [
+        (30, 30, Healthy),
+        (9, 30, Healthy),
+        (6, 30, Warning),
+        (2, 30, Critical),
+        (20, 365, Warning),
+        (3, 365, Critical),
+    ] {
+        let mut view = expires_in(left);
+        view.members[0].certificate.as_mut().unwrap().not_before =
+            Some(test_time() - SignedDuration::from_hours(24 * (life - left)));
+        assert_eq!(verdict_of(&view), expected, "{left} of {life} days");
+    }
+}
+
+#[test]
+fn balancer_is_a_warning_only_if_the_members_advertise_it() {
+    let hidden = |url: &str| {
+        let mut view = (0..2).fold(clean(), |view, i| with_state(view, i, MemberState::OutOfReach, "why"));
+        for m in &mut view.members {
+            (m.has_peers, m.client_urls) = (Some(true), vec![url.into()]);
+        }
+        view.members[2].endpoint = Endpoint::parse(url).ok();
+        view
+    };
+    assert_eq!(verdict_of(&hidden("https://10.0.0.9:2379")), Warning);
+    let mut on_loopback = hidden("https://127.0.0.1:2379");
+    assert_eq!(verdict_of(&on_loopback), Healthy);
+    on_loopback.members[2].has_shared_endpoint = true;
+    let found = Diagnoser::once(&on_loopback, &Sources::default());
+    assert!(
+        found.verdict.kind == Healthy && found.findings[0].line.contains("it is a load balancer"),
+        "{found:?}"
+    );
+}
