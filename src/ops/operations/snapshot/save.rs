@@ -60,7 +60,8 @@ pub struct SaveHandle {
     is_cancelled: Arc<AtomicBool>,
     /// Is locked until the thread has ended. Holds the output of a completed save.
     output: Arc<tokio::sync::Mutex<Option<StepStats>>>,
-    /// Holds the file while it is written, so that a dropped future does not wait for the disk.
+    /// Holds the file while it is written, so that a dropped future does not wait for the disk. Is locked while the file is
+    /// created, so that a cancellation finds it.
     part: Arc<tokio::sync::Mutex<Option<PartFile>>>,
 }
 
@@ -74,8 +75,11 @@ impl SaveHandle {
 
     /// Removing gigabytes takes time.
     async fn remove_part(&self) {
-        let part = self.part.lock().await.take();
-        let _ = timeout(REMOVAL_TIMEOUT, tokio::task::spawn_blocking(move || drop(part))).await;
+        let remove = async {
+            let part = self.part.lock().await.take();
+            tokio::task::spawn_blocking(move || drop(part)).await
+        };
+        let _ = timeout(REMOVAL_TIMEOUT, remove).await;
     }
 }
 
@@ -98,17 +102,18 @@ pub(in crate::ops) async fn send(
     let m = view.member(member);
     let size = m.and_then(MemberView::db_size);
     progress.send_replace(Progress::Bytes { done: Bytes(0), of: size, per_second: None });
+    let mut slot = Arc::clone(&handle.part).lock_owned().await;
     // On a thread of its own: while the disk hangs, the members are still polled.
-    let (file, part, opened, scanner) = run_blocking(move || {
+    let (file, opened, scanner) = run_blocking(move || {
         // Another host or cluster may save under this name in the same second.
         let file = if numbered { first_free(file, |file| !part_of(file).exists()) } else { file };
         let (part, opened) = open(&file, size)?;
+        *slot = Some(part);
         let scanner = (verify == VerifyLevel::Full).then(|| LeafScanner::new(directory_of(&file))).flatten();
-        Ok((file, part, opened, scanner))
+        Ok((file, opened, scanner))
     })
     .await?;
-    let writer = SnapshotWriter::start(opened, part.path.clone(), DiskLimits::for_size(size), scanner);
-    *handle.part.lock().await = Some(part);
+    let writer = SnapshotWriter::start(opened, part_of(&file), DiskLimits::for_size(size), scanner);
     let written = copy(connection, writer, progress).await;
     if written.is_err() {
         handle.remove_part().await;
