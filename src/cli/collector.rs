@@ -18,7 +18,7 @@ use crate::poll::{ClusterPoller, PollHandle, PollOptions};
 /// A short command waits this long for the files of this host. A db that must be verified can take minutes.
 pub(super) const HOST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What a command reads.
+/// The sources that a command reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
     /// For each of many clusters.
@@ -31,7 +31,7 @@ pub(super) struct Collector {
     pub(super) poll: ClusterPoller,
     pub(super) view: Arc<ClusterView>,
     pub(super) diagnoser: Diagnoser,
-    /// The operations in the journal, and the one that runs now.
+    /// The past operations from the journal, and the running operation.
     pub(super) operations: Vec<RecentEvent>,
     running: Option<OtherOperation>,
     /// Why the files of this host were not read.

@@ -13,7 +13,7 @@ use super::verdict::{final_verdict, verdict};
 use crate::model::{ClusterView, Verdict};
 use crate::poll::history::ClusterHistory;
 
-/// What is known about a cluster at one time.
+/// The verdict, the findings and the signals of a cluster at one time.
 #[derive(Clone, Debug)]
 pub struct Diagnosis {
     pub verdict: Verdict,

@@ -27,7 +27,7 @@ pub enum LatestSnapshot {
     OfOtherTool { age: Duration },
 }
 
-/// What was read beside the cluster view. By default nothing was, and no rule takes that for a good sign.
+/// The evidence that is not in the cluster view. By default, no source was read. A rule never treats an unread source as healthy.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sources<'a> {
     pub backup: LatestSnapshot,

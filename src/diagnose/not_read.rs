@@ -18,9 +18,10 @@ pub struct NotRead {
 pub fn list_not_read(view: &ClusterView) -> Vec<NotRead> {
     let mut list = Vec::<NotRead>::new();
     for (source, m) in ["metrics", "host", "log"].into_iter().cartesian_product(&view.members) {
-        let Some(reason) = reason(view, m, source).filter(|_| !view.is_unmatched_endpoint(m)) else {
+        if view.is_unmatched_endpoint(m) {
             continue;
-        };
+        }
+        let Some(reason) = reason(view, m, source) else { continue };
         match list.iter_mut().find(|entry| entry.source == source && entry.reason == reason) {
             Some(entry) => entry.members.push(m.label()),
             None => list.push(NotRead { source, members: vec![m.label()], reason }),

@@ -99,7 +99,9 @@ impl Candidate {
     }
 
     fn describe(&self) -> String {
-        format!("{} at {}", self.label, printable(self.url.as_deref().unwrap_or("an unknown endpoint")))
+        // The label can have a path, and a line feed in it could forge a command in the list of candidates.
+        let url = self.url.as_deref().unwrap_or("an unknown endpoint");
+        printable(&format!("{} at {url}", self.label)).into_owned()
     }
 }
 

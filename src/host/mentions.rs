@@ -1,4 +1,4 @@
-//! Looks up what this host has at the paths, addresses and settings that an error of etcd names.
+//! Describes the paths, addresses and settings in an error of etcd: owner, mode, free space, listener or value.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
@@ -24,7 +24,7 @@ const MAX_LINES: usize = 5;
 const MAX_VALUE_CHARS: usize = 300;
 
 impl HostFiles {
-    /// Returns one line for each. The settings that the advice for the error names count too.
+    /// Returns one line for each path, address and setting in the error, or in the advice for it.
     pub(super) fn describe_mentions(&self, setup: &EtcdSetup, error: &LogError) -> Vec<UntrustedText> {
         let advice = match error.known.map(|cause| cause.row().remedy) {
             Some(Remedy::OnHost(text) | Remedy::Flags(text, _)) => text,

@@ -66,7 +66,7 @@ pub struct LocalEtcd {
     pub manifest_error: Option<UntrustedText>,
     pub unmounted_files: Vec<UnmountedFile>,
     pub denied_file: Option<DeniedFile>,
-    /// What this host has at the paths, addresses and settings that the error in the log names.
+    /// One line of facts from this host for each path, address and setting in the logged error.
     pub mentions: Vec<UntrustedText>,
     /// Empty while the member is healthy.
     pub setting_places: Vec<SettingPlace>,

@@ -229,7 +229,9 @@ After {}: {}",
             out += "not checked: rates (they need two scrapes of /metrics)\n";
         }
         let hidden = self.view.out_of_reach_names();
-        if let Some(reason) = installation.row().hidden_members.filter(|_| !hidden.is_empty()) {
+        if !hidden.is_empty()
+            && let Some(reason) = installation.row().hidden_members
+        {
             out += &format!("not checked: {hidden} ({reason})\n");
         }
         if let Some(name) = installation.row().embedded_in {

@@ -17,7 +17,10 @@ const MAX_EVENTS: usize = 10;
 
 /// Breaks long sentences between their words if the output is a terminal.
 pub(super) fn fit_to_terminal(text: &str) -> String {
-    terminal_width(std::io::stdout()).map_or_else(|| text.to_owned(), |width| wrap_sentences(text, width))
+    match terminal_width(std::io::stdout()) {
+        Some(width) => wrap_sentences(text, width),
+        None => text.to_owned(),
+    }
 }
 
 /// A command stays in one line, so that it can be copied. A row of a table does too.
@@ -111,7 +114,10 @@ pub(super) fn format_signals(view: &ClusterView, signals: &[Reading], explain: b
         .chain(["limit"]);
     let has_totals = rows.iter().flat_map(|row| &row[1..]).any(|cell| cell.starts_with('~'));
     let legend = if has_totals { "   ~ since the start of etcd" } else { "" };
-    format!("\n{}! unusual, with enough samples{legend}\n", table(&head.collect_vec(), rows, &[]))
+    format!(
+        "\n{}! unusual (a value with few samples gets no mark){legend}\n",
+        table(&head.collect_vec(), rows, &[])
+    )
 }
 
 fn signal_row(

@@ -39,7 +39,7 @@ fn warnings(input: &Evidence<'_>, found: &mut FindingCollector) {
 fn add_cause(log: &JudgedLog<'_>, cause: Cause, groups: &[RecentGroup<'_>], found: &mut FindingCollector) {
     let Some(severity) = log.severity(cause, groups) else { return };
     let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
-    let ended_at = tally.last_at.filter(|_| log.has_faded(groups));
+    let ended_at = if log.has_faded(groups) { tally.last_at } else { None };
     let details = [
         ended_at
             .map(|at| format!("until {} ago", age(time_between(at, log.input.view.at))))

@@ -369,9 +369,9 @@ impl<'a> Meter<'a> {
 /// Why a value may not describe the present.
 #[derive(Clone, Copy)]
 enum Doubt {
-    /// It was measured once, or at an unknown time. A warning needs twice its limit.
+    /// The value was measured once, or at an unknown time. A warning needs twice the limit.
     OneValue,
-    /// It is at most a note.
+    /// The events came in one short burst. The severity is a note or lower.
     OneBurst,
 }
 

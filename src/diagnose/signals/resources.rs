@@ -28,7 +28,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         stall: Some(1.0),
         text: "its process is suspended",
         meaning: "A process that got SIGSTOP accepts connections, and answers nothing.",
-        next: "if no debugger or user needs that, continue the process $ kill -CONT {pid}",
+        next: "unless you have suspended it on purpose, continue the process $ kill -CONT {pid}",
         ..ROW
     },
     Signal {

@@ -35,7 +35,7 @@ pub struct Signal {
     pub next: &'static str,
     /// With an action, `next` has one step.
     pub(super) action: Option<Action>,
-    /// What etcd logs about the same problem.
+    /// The cause under which the same problem appears in the log of etcd.
     pub cause: Option<Cause>,
     pub chart: Chart,
     /// Whether a high value can delay the member, and so explain the signals after it.

@@ -64,7 +64,7 @@ fn data_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     } else {
         save("save a snapshot of another member").then("then replace the member that differs")
     };
-    let member = members.first().copied().filter(|_| members.len() == 1);
+    let member = if let [only] = members[..] { Some(only) } else { None };
     let f = found.add(Severity::Critical, member, check.describe(), next);
     f.key.subject = Some("hash".into());
 

@@ -46,9 +46,12 @@ fn shared_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
         }
     }
     let hidden = view.out_of_reach_names();
+    if hidden.is_empty() {
+        return;
+    }
     // With `--metrics-url`, the metrics of another member prove nothing about the endpoint.
     let has_metrics_url = view.connection.etcdtop.iter().any(|flag| flag.name == "metrics_url");
-    for m in view.responding().filter(|_| !hidden.is_empty()) {
+    for m in view.responding() {
         let Some(endpoint) = &m.endpoint else { continue };
         // If the members advertise the load balancer, no client can reach one member. Otherwise it is only the route of this host.
         let (severity, next) = if is_advertised_by_several(view, endpoint) {

@@ -8,7 +8,7 @@ use crate::model::{ClusterView, MemberView};
 
 pub type Probed<'a> = (&'a MemberView, &'a PeerProbe);
 
-/// Returns the probed members that still run. That of this host is first.
+/// Returns the probed members that still run. The member of this host is first.
 pub fn probed(view: &ClusterView) -> Vec<Probed<'_>> {
     let running = view.members.iter().filter(|m| m.may_wait_for_peers() || m.state.is_healthy());
     let probe_of =
