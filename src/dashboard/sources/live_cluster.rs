@@ -152,8 +152,9 @@ pub async fn show(
     let mut state = options.state(display);
     let mut cluster = ClusterSource::new(options, &state);
     let reason = event_loop::run(terminal, &mut state, &mut cluster).await;
-    known_members::remember(settings, &state.newest().view);
     cluster.finish(&state, terminal).await;
+    // The disk may hang, so the operation is stopped first.
+    known_members::remember(settings, &state.newest().view);
     reason
 }
 
