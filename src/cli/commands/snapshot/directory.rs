@@ -14,7 +14,7 @@ use serde::Serialize;
 use crate::cli::connect::output_format;
 use crate::cli::exit::Exit;
 use crate::cli::output::{
-    format_revision, or_dash, print, print_json, report_removal, table, warn_if_unwritten, write_stderr,
+    format_revision, or_dash, print, print_json, prompt, report_removal, table, warn_if_unwritten,
 };
 use crate::config::{OutputFormat, Settings, journal_directory, snapshot_dir};
 use crate::host::HostFiles;
@@ -210,7 +210,7 @@ pub(super) fn run_prune(settings: &Settings, args: &PruneArgs) -> Result<Exit> {
     if count == 0 && listing.partial_files.is_empty() {
         return Ok(if shared_ids.is_empty() { Exit::Done } else { Exit::Refused });
     }
-    if !args.yes && !ask(&format!("remove {count} of {} snapshots?", listing.snapshots.len()))? {
+    if !args.yes && !ask(&format!("remove {count} of {} snapshots?", listing.snapshots.len())) {
         stderr_line!("etcdtop: no snapshot was removed");
         return Ok(Exit::Refused);
     }
@@ -219,13 +219,10 @@ pub(super) fn run_prune(settings: &Settings, args: &PruneArgs) -> Result<Exit> {
 }
 
 /// Asks for confirmation. Without a terminal the answer is no.
-fn ask(question: &str) -> Result<bool> {
+fn ask(question: &str) -> bool {
     if !std::io::stdin().is_terminal() {
         stderr_line!("etcdtop: {question} There is no terminal to confirm: use --yes");
-        return Ok(false);
+        return false;
     }
-    write_stderr(&format!("{question} [y/N] "));
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer)?;
-    Ok(matches!(answer.trim(), "y" | "yes"))
+    prompt::is_yes(&prompt::ask(&format!("{question} [y/N] ")))
 }
