@@ -31,12 +31,12 @@ const EXIT_STATUS: &[(&str, &str)] = &[
     ("130, 143", "stopped by a signal (SIGINT, SIGTERM) after the current step: 128 and its number"),
 ];
 
-/// Exit codes in the manual pages of `health` and `diagnose`.
+/// Exit codes in the manual pages of `health`, `diagnose` and `upgrade-check`.
 const PLUGIN_STATUS: &[(&str, &str)] = &[
     ("0", "ok (notes, too)"),
     ("1", "warning: the cluster works, but something is wrong"),
     ("2", "critical: the cluster does not work, or no member can be reached"),
-    ("3", "unknown: wrong usage or settings, or etcdtop itself failed"),
+    ("3", "unknown: wrong usage or settings, a check is incomplete, or etcdtop itself failed"),
 ];
 
 const ENVIRONMENT: &[(&str, &str)] = &[
@@ -157,7 +157,7 @@ fn add_command_pages(command: &Command, pages: &mut Vec<(String, Vec<u8>)>) -> R
     page.render(&mut out)?;
     let mut roff = Roff::new();
     let bin_name = command.get_bin_name().unwrap_or_default();
-    let is_plugin = ["etcdtop health", "etcdtop diagnose"].contains(&bin_name);
+    let is_plugin = ["etcdtop health", "etcdtop diagnose", "etcdtop upgrade-check"].contains(&bin_name);
     add_definitions(&mut roff, "EXIT STATUS", if is_plugin { PLUGIN_STATUS } else { EXIT_STATUS });
     add_definitions(&mut roff, "FILES", FILES);
     let name = command.get_display_name().unwrap_or_else(|| command.get_name());

@@ -40,7 +40,8 @@ fn each_man_page_has_its_sections() {
             assert!(!section(page, heading).trim().is_empty(), "{name}: {heading} is empty");
         }
         let status = section(page, "EXIT STATUS");
-        let plugin = ["etcdtop-health.1", "etcdtop-diagnose.1"].contains(&name.as_str());
+        let plugin =
+            ["etcdtop-health.1", "etcdtop-diagnose.1", "etcdtop-upgrade-check.1"].contains(&name.as_str());
         let codes: &[&str] =
             if plugin { &["0", "1", "2", "3"] } else { &["0", "1", "2", "3", "4", "5", "130, 143"] };
         for code in codes {
