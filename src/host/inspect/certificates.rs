@@ -136,7 +136,8 @@ impl HostFiles {
     fn certificate(&self, role: CertificateRole, path: &Path, hosts: &[String]) -> Option<CertificateFile> {
         let der = CertificateDer::from_pem_slice(self.read(path).ok()?.as_bytes()).ok()?;
         let certificate = parse(&der)?;
-        let missing_host = hosts.iter().find(|host| is_valid_for(&der, host) != Some(true));
+        let missing_host =
+            hosts.iter().find(|host| is_valid_for(&der, host) != Some(true) && !has_wildcard_for(&der, host));
         Some(CertificateFile {
             role,
             path: path.display().to_string().into(),
@@ -207,4 +208,21 @@ fn missing_host(der: &CertificateDer<'_>, urls: &[UntrustedText]) -> Option<Untr
         urls.filter(|url| url.transport() == Transport::Tls && !url.is_default_client_url()).collect();
     let first = urls.first()?;
     urls.iter().all(|url| lacks_host(der, url.host())).then(|| first.host().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wildcard_before_a_single_label_covers_the_peer_host() {
+        let root = tempfile::tempdir().unwrap();
+        let pem = rcgen::generate_simple_self_signed(["*.internal".to_owned()]).unwrap().cert.pem();
+        std::fs::write(root.path().join("peer.crt"), pem).unwrap();
+        let files = HostFiles::tree(root.path(), "m1");
+        for (host, is_missing) in [("m1.internal", false), ("m1.example", true)] {
+            let peer = files.certificate(CertificateRole::Peer, Path::new("/peer.crt"), &[host.to_owned()]);
+            assert_eq!(peer.unwrap().missing_host.is_some(), is_missing, "{host}");
+        }
+    }
 }
