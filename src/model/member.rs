@@ -117,6 +117,11 @@ impl MemberState {
         matches!(self, Self::Ok | Self::Slow | Self::NoLeader)
     }
 
+    /// Returns whether the member responds, is hung or is being defragmented.
+    pub(crate) const fn is_running(self) -> bool {
+        self.is_responding() || matches!(self, Self::Hung | Self::Defragmenting)
+    }
+
     /// Returns whether the member responds and has a leader. Alarms do not count.
     pub const fn is_healthy(self) -> bool {
         matches!(self, Self::Ok | Self::Slow)

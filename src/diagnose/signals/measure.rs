@@ -13,7 +13,7 @@ use super::{load, resources};
 use crate::diagnose::finding::{Layer, MemberKey};
 use crate::model::metrics::{GrpcMethod, Histogram};
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterView, MemberState, MemberView, MetricsSample, Severity};
+use crate::model::{ClusterView, MemberView, MetricsSample, Severity};
 use crate::poll::history::ClusterHistory;
 
 /// The value "now" covers this time.
@@ -72,10 +72,10 @@ fn current_intervals<'a>(
     history: &'a ClusterHistory,
     m: &MemberView,
 ) -> Vec<Interval<'a>> {
-    let is_running =
-        m.state.is_responding() || matches!(m.state, MemberState::Hung | MemberState::Defragmenting);
     match m.id {
-        Some(id) if is_running && history.has_current_scrape(m, view.at) => intervals_of(history, id),
+        Some(id) if m.state.is_running() && history.has_current_scrape(m, view.at) => {
+            intervals_of(history, id)
+        }
         _ => Vec::new(),
     }
 }
@@ -147,6 +147,7 @@ impl<'a> Meter<'a> {
                 reading.peak = reading.now;
                 judge(&mut reading, None);
             }
+            Measure::Poll(_) if !m.state.is_running() => return None,
             Measure::Poll(read) => self.poll(&mut reading, m, read)?,
             Measure::Gauge(read) => self.gauge(&mut reading, intervals, read)?,
             Measure::Rate(counter, factor) => {

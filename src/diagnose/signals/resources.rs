@@ -37,7 +37,10 @@ pub(super) static SIGNALS: &[Signal] = &[
         name: "running_for",
         unit: Unit::AgeSeconds,
         source: "process_start_time_seconds",
-        measure: Level(|view, m| Some(time_between(m.metrics.as_ref()?.started_at?, view.at).as_secs_f64())),
+        measure: Level(|view, m| {
+            let started_at = m.metrics.as_ref()?.started_at?;
+            m.state.is_running().then(|| time_between(started_at, view.at).as_secs_f64())
+        }),
         meaning: "All counters of etcd start with its process.",
         ..ROW
     },

@@ -479,3 +479,13 @@ fn level_history_keeps_the_peak_of_each_step_for_15_minutes() {
     assert_eq!(push(905, 0.4), [(at(10), 0.3), (at(905), 0.4)]);
     assert_eq!(push(20, 0.5), [(at(20), 0.5)], "the clock was set back");
 }
+
+#[test]
+fn stopped_member_has_no_lag_and_no_running_time() {
+    let (mut view, history) = observed(DAY, 20, |_, _| {});
+    view.members[1].state = MemberState::Refused;
+    let readings = measure(&view, &history);
+    for name in ["lag", "running_for"] {
+        assert_eq!(readings.iter().filter(|r| r.signal.name == name).count(), 2, "{name}");
+    }
+}

@@ -120,7 +120,8 @@ pub fn draw_log(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: 
         let lag = m.lag.unwrap_or_else(|| status.raft_applied_index.behind(head));
         let rate = entry_rate(state, m).map(|r| if r < 0.05 { "0".to_owned() } else { rounded(r) });
         let values = [
-            thousands(lag),
+            // An old index shows what the member may have missed, but not that it is up to date.
+            if lag == 0 && !m.state.is_responding() { glyphs.dash.to_owned() } else { thousands(lag) },
             rate.unwrap_or_else(|| glyphs.dash.to_owned()),
             thousands(status.raft_applied_index.0),
             thousands(status.raft_index.0),
