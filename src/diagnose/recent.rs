@@ -6,7 +6,8 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::signals::{RECENT, Reading, Unit};
+use super::finding::MemberKey;
+use super::signals::{RECENT, Reading, Subject, Unit};
 use crate::model::log::{Cause, LogEvent, LogReport, Tally};
 use crate::model::units::{latency, time_between};
 use crate::model::{ClusterView, MemberId, MemberView};
@@ -48,7 +49,7 @@ pub fn list_recent_events(
     for m in &view.members {
         let started_at = m.metrics.as_ref().and_then(|sample| sample.started_at);
         if let Some(log) = view.log_of(m) {
-            all.extend(from_log(view, m, log));
+            all.extend(from_log(view, m, log, signals));
             if log.times_of(LogEvent::Started).next().is_some() {
                 continue;
             }
@@ -113,7 +114,7 @@ fn is_near_start(view: &ClusterView, id: Option<MemberId>, at: Timestamp) -> boo
     })
 }
 
-fn from_log(view: &ClusterView, m: &MemberView, log: &LogReport) -> Vec<RecentEvent> {
+fn from_log(view: &ClusterView, m: &MemberView, log: &LogReport, signals: &[Reading]) -> Vec<RecentEvent> {
     let mut events = Vec::new();
     let logs = view.members.iter().filter_map(|m| view.log_of(m));
     let moves = logs.flat_map(|log| log.times_of(LogEvent::LeaderMoved)).collect_vec();
@@ -152,7 +153,7 @@ fn from_log(view: &ClusterView, m: &MemberView, log: &LogReport) -> Vec<RecentEv
             (Some(Cause::SlowDisk), _) => {
                 format!("slow fsync, up to {}", latency(tally.worst.unwrap_or_default()))
             }
-            (Some(Cause::PeerLost), Some(peer)) => {
+            (Some(Cause::PeerLost), Some(peer)) if !is_loss_counted(signals, m, peer) => {
                 format!("lost its connection to {}", view.name_of(peer))
             }
             _ => continue,
@@ -162,6 +163,12 @@ fn from_log(view: &ClusterView, m: &MemberView, log: &LogReport) -> Vec<RecentEv
         }
     }
     events
+}
+
+/// etcd logs several lines for one lost connection, so its counter wins over its log.
+fn is_loss_counted(signals: &[Reading], m: &MemberView, peer: MemberId) -> bool {
+    let mut losses = signals.iter().filter(|r| r.signal.name == "lost_connections" && r.worst.is_some());
+    losses.any(|r| r.member == MemberKey::of(m) && r.subject == Subject::Peer(peer))
 }
 
 /// Warnings about a peer are expected while either end restarts.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use itertools::Itertools;
 
 use super::history::{always, at, found, history_of, ms, severities};
+use super::log::{group, log};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::signals::{LevelHistory, Reading, all_signals, counted_series, measure};
 use crate::diagnose::{Diagnoser, Finding, Sources, list_recent_events};
@@ -12,6 +13,7 @@ use crate::model::Severity::{Critical, Note, Warning};
 use crate::model::host::settings::MemberSettings;
 use crate::model::host::{CpuWait, MemberHost, ProcessState};
 use crate::model::installation::InstallationKind;
+use crate::model::log::{Cause, WarningGroup};
 use crate::model::metrics::totals::ClusterTotals;
 use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
 use crate::model::{Bytes, ClusterView, MemberState, MemberView, MetricsSample};
@@ -488,4 +490,19 @@ fn stopped_member_has_no_lag_and_no_running_time() {
     for name in ["lag", "running_for"] {
         assert_eq!(readings.iter().filter(|r| r.signal.name == name).count(), 2, "{name}");
     }
+}
+
+#[test]
+fn lost_connection_in_log_and_counter_is_one_event() {
+    let peer = healthy(3).members[0].id;
+    let (mut view, history) = observed(DAY, 20, |s, view| {
+        m2(view).lost_connections = vec![(peer.unwrap(), u64::from(s >= 10))];
+    });
+    let lines = WarningGroup { peer, ..group(Cause::PeerLost, &[0], 0) };
+    view.members[1].log = Some(Arc::new(Ok(log(&[lines], &[]))));
+    let texts = |signals: &[Reading]| {
+        list_recent_events(&view, &history, signals, &[]).into_iter().map(|e| e.text).collect_vec()
+    };
+    assert_eq!(texts(&[]), ["lost its connection to m1"]);
+    assert_eq!(texts(&measure(&view, &history)), ["it has lost its connection to m1 once in the last hour"]);
 }
