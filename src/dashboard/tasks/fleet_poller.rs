@@ -262,4 +262,20 @@ mod tests {
         assert_eq!(verdict(3_610, 1_000, 470), VerdictKind::Warning);
         assert_eq!(verdict(4_600, 1_000, 900), VerdictKind::Healthy, "the free pages are in use again");
     }
+
+    #[test]
+    fn late_first_response_is_a_warning_only_until_the_next_poll() {
+        let mut tracker = ContextTracker::new();
+        let mut view = cluster_without_findings(3);
+        for seconds in 0..20 {
+            view.at = test_time() + Duration::from_secs(seconds);
+            for m in &mut view.members {
+                m.status_at = Some(view.at);
+            }
+            let (millis, expected) =
+                if seconds == 0 { (1_500, VerdictKind::Warning) } else { (1, VerdictKind::Healthy) };
+            view.members[1].latency = Some(Duration::from_millis(millis));
+            assert_eq!(tracker.summarize(&view).verdict.kind, expected, "{seconds} s");
+        }
+    }
 }

@@ -14,7 +14,7 @@ use crate::diagnose::finding::{Layer, MemberKey};
 use crate::model::metrics::{GrpcMethod, Histogram};
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterView, MemberView, MetricsSample, Severity};
-use crate::poll::history::ClusterHistory;
+use crate::poll::history::{ClusterHistory, Sample};
 
 /// The value "now" covers this time.
 pub(super) const NOW: Duration = Duration::from_secs(60);
@@ -203,6 +203,12 @@ impl<'a> Meter<'a> {
         let new = values.iter().rev().take_while(|(_, at)| self.age(*at) <= NOW / 2).map(|(value, _)| *value);
         let highest = new.k_largest_by(2, f64::total_cmp).collect_vec();
         reading.now = *highest.last()?;
+        // The fleet keeps its second sample only after several polls. Until then the newest poll counts.
+        if highest.len() < 2
+            && let Some(newest) = Sample::from_member(self.view, m).and_then(|s| read(m, &s))
+        {
+            reading.now = reading.now.min(newest);
+        }
         judge(reading, (highest.len() < 2).then_some(Doubt::OneValue));
         let last_high = values.iter().rfind(|(value, _)| reading.signal.limits.severity(*value).is_some());
         // The fleet keeps only some of its polls, so its newest one can be old.
