@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio::runtime::Handle as Runtime;
-use tokio::task::JoinSet;
+use tokio::task::{Id, JoinSet};
 
 use crate::dashboard::state::Message;
 use crate::dashboard::state::message::SnapshotTask;
@@ -22,6 +22,7 @@ pub(crate) struct SnapshotTasks {
     /// The lister knows the cluster on screen. It is `None` until that is polled.
     pub(crate) cluster: Option<Arc<SnapshotLister>>,
     tasks: JoinSet<Message>,
+    verify_task: Option<Id>,
     listing: bool,
     /// The snapshots must be listed again: that was requested during a listing, which may have been too
     /// early.
@@ -30,7 +31,14 @@ pub(crate) struct SnapshotTasks {
 
 impl SnapshotTasks {
     pub(crate) fn new(directory: PathBuf) -> Self {
-        Self { directory, cluster: None, tasks: JoinSet::new(), listing: false, again: false }
+        Self {
+            directory,
+            cluster: None,
+            tasks: JoinSet::new(),
+            verify_task: None,
+            listing: false,
+            again: false,
+        }
     }
 
     /// Starts a task; [`Self::next`] returns its result.
@@ -41,7 +49,11 @@ impl SnapshotTasks {
         }
         let directory = self.directory.clone();
         let cluster = self.cluster.clone();
-        self.tasks.spawn_blocking(move || run_task(&directory, cluster.as_deref(), work));
+        let is_verification = matches!(work, SnapshotTask::Verify(_));
+        let task = self.tasks.spawn_blocking(move || run_task(&directory, cluster.as_deref(), work));
+        if is_verification {
+            self.verify_task = Some(task.id());
+        }
     }
 
     /// Returns the next result. Never returns while no task runs.
@@ -59,6 +71,9 @@ impl SnapshotTasks {
             // One task has panicked. The others continue.
             Some(Err(e)) => {
                 tracing::error!("work on snapshots ended: {e}");
+                if self.verify_task == Some(e.id()) {
+                    return Message::NotVerified(format!("internal error: {e}"));
+                }
                 self.listing = false;
                 Message::Recorded(RecordingEntry::Refused(format!("internal error: {e}")))
             }
@@ -125,6 +140,14 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let message =
             run_task(directory.path(), None, SnapshotTask::Verify(directory.path().join("unmounted.db")));
+        assert!(matches!(message, Message::NotVerified(_)), "{message:?}");
+    }
+
+    #[tokio::test]
+    async fn panic_ends_the_verification() {
+        let mut snapshots = SnapshotTasks::new(PathBuf::new());
+        snapshots.verify_task = Some(snapshots.tasks.spawn_blocking(|| panic!("in a test")).id());
+        let message = snapshots.next().await;
         assert!(matches!(message, Message::NotVerified(_)), "{message:?}");
     }
 }
