@@ -8,7 +8,7 @@ use super::flap_filter::FlapFilter;
 use super::merge::merge;
 use super::observations::add_observations;
 use super::rules::all_rules;
-use super::signals::{Reading, measure};
+use super::signals::{Reading, ReadingCache, measure};
 use super::verdict::{final_verdict, verdict};
 use crate::model::{ClusterView, Verdict};
 use crate::poll::history::ClusterHistory;
@@ -28,6 +28,7 @@ pub struct Diagnosis {
 #[derive(Clone, Debug, Default)]
 pub struct Diagnoser {
     pub history: ClusterHistory,
+    readings: ReadingCache,
     flap_filter: FlapFilter,
 }
 
@@ -48,7 +49,7 @@ impl Diagnoser {
     /// A finding appears and disappears as its [`FlapPolicy`](super::FlapPolicy) says.
     pub fn follow(&mut self, view: &ClusterView, sources: &Sources<'_>) -> Diagnosis {
         self.history.push(view);
-        let signals = measure(view, &self.history);
+        let signals = self.readings.measure(view, &self.history);
         let input = Evidence { view, history: &self.history, sources, signals: &signals };
         let started_at = self.history.started_at().unwrap_or(Timestamp::MIN);
         let mut findings = merge(view, self.flap_filter.settle(run_rules(&input), view, started_at));

@@ -1,6 +1,7 @@
 //! Signals: the measured quantities of each member.
 //! A signal is one row in `resources.rs` or `load.rs`, and [`measure`] reads all rows.
 
+mod cache;
 mod calls;
 mod intervals;
 mod load;
@@ -10,6 +11,7 @@ mod resources;
 mod series;
 mod signal;
 
+pub(super) use cache::ReadingCache;
 pub use calls::calls_by_method;
 pub use measure::{all_signals, measure};
 pub use reading::{Period, RECENT, Reading, explain_values};

@@ -96,7 +96,10 @@ impl Merger {
 
     /// Starts a tick. Every endpoint should report.
     pub(super) fn start_tick(&mut self, now: Timestamp) {
-        let differ = self.raw_view(now).conflicts.iter().any(|c| matches!(c, Conflict::LeadersDiffer { .. }));
+        // A view is expensive, and usually all endpoints name the same leader.
+        let mut leaders = self.sources.values().filter_map(|s| s.row.status.as_ref()?.leader);
+        let differ = !leaders.all_equal()
+            && self.raw_view(now).conflicts.iter().any(|c| matches!(c, Conflict::LeadersDiffer { .. }));
         self.leaders_differ_since = differ.then(|| self.leaders_differ_since.unwrap_or(now));
         for source in self.sources.values_mut() {
             source.reported = false;

@@ -174,7 +174,9 @@ impl Supervisor {
             tracing::error!(source = ?id, "a polling task ended; it is started again");
             self.merger.reset_endpoint(id);
         }
-        self.reconcile();
+        if self.tasks.len() < self.merger.sources.len() {
+            self.reconcile();
+        }
         self.merger.start_tick(Timestamp::now());
         self.tick.send_modify(|n| *n += 1);
         if self.merger.awaits_messages(&self.views.borrow()) {

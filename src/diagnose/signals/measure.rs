@@ -43,25 +43,23 @@ pub fn measure(view: &ClusterView, history: &ClusterHistory) -> Vec<Reading> {
     let mut intervals = view.members.iter().map(|m| current_intervals(view, history, m)).collect_vec();
     mark_defragmentations(&mut intervals);
     let meter = Meter::new(view, history, &intervals);
-    let mut all = Vec::new();
+    all_signals().flat_map(|signal| meter.read_all(signal)).collect()
+}
+
+/// Like [`measure`], but the signals of scrapes keep the `known` readings.
+pub(super) fn measure_between_scrapes(
+    view: &ClusterView,
+    history: &ClusterHistory,
+    known: &[Reading],
+) -> Vec<Reading> {
+    let no_intervals = vec![Vec::new(); view.members.len()];
+    let meter = Meter::new(view, history, &no_intervals);
+    let mut all = Vec::with_capacity(known.len());
     for signal in all_signals() {
-        let mut readings = Vec::new();
-        for (m, intervals) in view.members.iter().zip(&intervals) {
-            let subjects = meter.subjects(signal, m).into_iter();
-            readings.extend(
-                subjects.filter_map(|subject| meter.read(Reading::new(signal, m, subject), m, intervals)),
-            );
+        match signal.measure {
+            Measure::Level(_) | Measure::Poll(_) => all.extend(meter.read_all(signal)),
+            _ => all.extend(known.iter().filter(|reading| std::ptr::eq(reading.signal, signal)).cloned()),
         }
-        if signal.scope == Scope::Link {
-            readings = readings.iter().map(|reading| lower_end(reading, &readings)).collect();
-        }
-        compare_members(&mut readings);
-        if meter.is_expected(signal) {
-            for reading in &mut readings {
-                (reading.severity, reading.comparison) = (None, None);
-            }
-        }
-        all.append(&mut readings);
     }
     all
 }
@@ -83,6 +81,8 @@ fn current_intervals<'a>(
 struct Meter<'a> {
     view: &'a ClusterView,
     history: &'a ClusterHistory,
+    /// In the order of the members.
+    intervals: &'a [Vec<Interval<'a>>],
     /// When the running processes have started.
     starts: Vec<Timestamp>,
     /// The times in which etcdtop has not watched a member, with its defragmentations and moves of the
@@ -93,7 +93,7 @@ struct Meter<'a> {
 }
 
 impl<'a> Meter<'a> {
-    fn new(view: &'a ClusterView, history: &'a ClusterHistory, intervals: &[Vec<Interval<'_>>]) -> Self {
+    fn new(view: &'a ClusterView, history: &'a ClusterHistory, intervals: &'a [Vec<Interval<'a>>]) -> Self {
         let starts = intervals.iter().filter_map(|own| own.last()?.after.started_at).collect_vec();
         let moves = Subject::Method(GrpcMethod("Maintenance/MoveLeader".into()));
         let undated = intervals.iter().flatten().filter(|i| !i.is_dated);
@@ -102,7 +102,26 @@ impl<'a> Meter<'a> {
             .collect();
         let ended = history.trouble_at().filter(|at| *at < view.at);
         let disturbed_at = starts.iter().copied().max().max(ended);
-        Self { view, history, starts, undated_operations, disturbed_at }
+        Self { view, history, intervals, starts, undated_operations, disturbed_at }
+    }
+
+    fn read_all(&self, signal: &'static Signal) -> Vec<Reading> {
+        let mut readings = Vec::new();
+        for (m, intervals) in self.view.members.iter().zip(self.intervals) {
+            for subject in self.subjects(signal, m) {
+                readings.extend(self.read(Reading::new(signal, m, subject), m, intervals));
+            }
+        }
+        if signal.scope == Scope::Link {
+            readings = readings.iter().map(|reading| lower_end(reading, &readings)).collect();
+        }
+        compare_members(&mut readings);
+        if self.is_expected(signal) {
+            for reading in &mut readings {
+                (reading.severity, reading.comparison) = (None, None);
+            }
+        }
+        readings
     }
 
     /// Returns whether a high value says nothing about etcd: an operation causes it, or it is that of a
@@ -184,7 +203,7 @@ impl<'a> Meter<'a> {
     /// Sets the worst value, and the start of the unusual ones.
     /// `values` are those of the last hour, the oldest first.
     fn add_history(&self, reading: &mut Reading, values: &[(f64, Timestamp)]) {
-        let new = values.iter().filter(|(_, at)| self.age(*at) <= NOW);
+        let new = values.iter().rev().take_while(|(_, at)| self.age(*at) <= NOW);
         reading.peak = new.map(|(value, _)| *value).fold(0.0, f64::max);
         reading.worst = values.iter().copied().max_by(|a, b| a.0.total_cmp(&b.0));
         let limit = reading.signal.limits.levels().find(|(severity, _)| Some(*severity) == reading.severity);

@@ -7,7 +7,7 @@ use itertools::Itertools;
 use super::history::{always, at, found, history_of, ms, severities};
 use super::log::{group, log};
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::signals::{LevelHistory, Reading, all_signals, counted_series, measure};
+use crate::diagnose::signals::{LevelHistory, Reading, ReadingCache, all_signals, counted_series, measure};
 use crate::diagnose::{Diagnoser, Finding, Sources, list_recent_events};
 use crate::model::Severity::{Critical, Note, Warning};
 use crate::model::host::settings::MemberSettings;
@@ -505,4 +505,38 @@ fn lost_connection_in_log_and_counter_is_one_event() {
     };
     assert_eq!(texts(&[]), ["lost its connection to m1"]);
     assert_eq!(texts(&measure(&view, &history)), ["it has lost its connection to m1 once in the last hour"]);
+}
+
+#[test]
+fn signals_of_scrapes_are_measured_again_only_after_a_change() {
+    let (first, history) = observed(DAY, 20, |_, view| m2(view).watchers = Some(7));
+    let is_measured_again = |change: fn(&mut ClusterView)| {
+        let mut cache = ReadingCache::default();
+        cache.measure(&first, &history);
+        let mut view = ClusterView { at: at(21), ..first.clone() };
+        change(&mut view);
+        // Without a history, only the cache can know the watchers.
+        let readings = cache.measure(&view, &ClusterHistory::default());
+        !readings.iter().any(|r| r.signal.name == "watchers")
+    };
+    assert!(!is_measured_again(|_| {}));
+    assert!(is_measured_again(|view| view.members[2].metrics_at = Some(at(21))));
+    assert!(is_measured_again(|view| view.members[2].state = MemberState::Refused));
+    assert!(is_measured_again(|view| view.at = at(25)));
+    assert!(is_measured_again(|view| view.at = at(19)), "the clock was set back");
+}
+
+#[test]
+fn signals_of_polls_are_current_between_two_scrapes() {
+    let (mut view, mut history) = observed(DAY, 20, |_, view| m2(view).watchers = Some(7));
+    let mut cache = ReadingCache::default();
+    for second in 21..25 {
+        view.at = at(second);
+        (view.members[1].status_at, view.members[1].lag) =
+            (Some(view.at), Some(second.unsigned_abs() * 1_000));
+        history.push(&view);
+        let [cached, measured] = [cache.measure(&view, &history), measure(&view, &history)]
+            .map(|readings| readings.iter().map(|r| (r.signal.name, r.now, r.severity)).collect_vec());
+        assert_eq!(cached, measured);
+    }
 }

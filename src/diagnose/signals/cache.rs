@@ -1,0 +1,50 @@
+//! Keeps readings from one poll to the next. Most signals come from scrapes, and most polls have none.
+
+use std::sync::Arc;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::measure::{measure, measure_between_scrapes};
+use super::reading::Reading;
+use crate::model::{ClusterView, MemberId, MemberState};
+use crate::poll::history::ClusterHistory;
+
+/// The windows of the signals move with time, also without a new scrape.
+const MAX_AGE: SignedDuration = SignedDuration::from_secs(5);
+
+/// After a change of one of these values, all signals are measured again.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct CacheKey {
+    /// Each member with its state, and the time of its last scrape.
+    members: Vec<(Option<MemberId>, MemberState, Option<Timestamp>)>,
+    /// It changes with each view during an outage or an alarm.
+    trouble_at: Option<Timestamp>,
+    is_in_maintenance: bool,
+    has_stored_totals: bool,
+}
+
+/// The last complete measurement of a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct ReadingCache {
+    key: CacheKey,
+    measured_at: Timestamp,
+    readings: Arc<[Reading]>,
+}
+
+impl ReadingCache {
+    /// Like [`measure`], but the readings of scrapes can be up to [`MAX_AGE`] old.
+    pub fn measure(&mut self, view: &ClusterView, history: &ClusterHistory) -> Vec<Reading> {
+        let key = CacheKey {
+            members: view.members.iter().map(|m| (m.id, m.state, m.metrics_at)).collect(),
+            trouble_at: history.trouble_at(),
+            is_in_maintenance: history.is_in_maintenance(),
+            has_stored_totals: view.stored_totals.is_some(),
+        };
+        let age = view.at.duration_since(self.measured_at);
+        if key == self.key && age.is_positive() && age < MAX_AGE {
+            return measure_between_scrapes(view, history, &self.readings);
+        }
+        *self = Self { key, measured_at: view.at, readings: measure(view, history).into() };
+        self.readings.to_vec()
+    }
+}
