@@ -43,7 +43,9 @@ pub fn format_copies(rows: &[CopyRow], shows_all: bool) -> Vec<String> {
     let (shown, folded): (Vec<_>, Vec<_>) = rows.iter().partition(|row| shows_all || !row.is_folded);
     let width =
         shown.iter().map(|row| row.place.len()).filter(|width| *width <= MAX_PLACE_WIDTH).fold(4, usize::max);
-    let mut lines = vec![format!("{:width$}  {:>9}  {:6}  STATE", "COPY", "REVISION", "AGE")];
+    let revision_width =
+        shown.iter().filter_map(|row| Some(format_revision(row.revision?).len())).fold(9, usize::max);
+    let mut lines = vec![format!("{:width$}  {:>revision_width$}  {:6}  STATE", "COPY", "REVISION", "AGE")];
     for row in shown {
         let mut place = row.place.as_str();
         if place.len() > width {
@@ -51,10 +53,21 @@ pub fn format_copies(rows: &[CopyRow], shows_all: bool) -> Vec<String> {
         }
         let revision = row.revision.map_or("?".into(), format_revision);
         let age = row.age_seconds.map(std::time::Duration::from_secs).map(age).unwrap_or_default();
-        lines.push(format!("{place:width$}  {revision:>9}  {age:6}  {}", row.state));
+        lines.push(format!("{place:width$}  {revision:>revision_width$}  {age:6}  {}", row.state));
     }
     if !folded.is_empty() {
         lines.push(format!("and {} more: use --explain", folded.len()));
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_revision_keeps_the_columns_aligned() {
+        let lines = format_copies(&[CopyRow::new("m1", Some(Revision(1_798_808_862_070)), "stopped")], true);
+        assert_eq!(lines[0].find("STATE"), lines[1].find("stopped"));
+    }
 }
