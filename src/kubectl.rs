@@ -2,7 +2,7 @@
 //! forwards ports.
 //!
 //! kubectl knows every kind of kubeconfig and login.
-//! `docs/reference/benchmarks.md` compares it with the `kube` crate.
+//! `docs/ARCHITECTURE.md` compares it with the `kube` crate.
 
 mod certificates;
 mod command;

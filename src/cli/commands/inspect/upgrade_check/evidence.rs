@@ -84,7 +84,7 @@ async fn read_stores(
     if let Some(largest) = directories.and(sizes.clone().max()) {
         stderr_line!(
             "etcdtop: each 3.5 member will send a snapshot, one at a time: {} in total, up to {largest} in a \
-             temporary file. Ctrl-C stops this; upgrade-check --no-snapshots leaves it out",
+             temporary file. Ctrl-C stops this; upgrade-check --no-snapshots skips it",
             Bytes(sizes.map(|size| size.0).fold(0, u64::saturating_add))
         );
     }
