@@ -145,7 +145,7 @@ async fn follow(name: &str, settings: &Settings, updates: &RowUpdates, mut rate:
         let own = options.interval;
         // Responses of /metrics are a hundred times as large as those of Status, but say whether a member
         // that this host cannot reach is connected to the others.
-        options.metrics_interval = options.metrics_interval.map(|own| own.max(METRICS_INTERVAL));
+        options.metrics_interval = options.metrics_interval.and(Some(METRICS_INTERVAL));
         let mut last = *rate.borrow_and_update();
         options.interval = last.interval(own);
         let poll = ClusterPoller::start(options);
