@@ -10,10 +10,12 @@ export CARGO_PROFILE_DEV_DEBUG ?= false
 
 # The build directory of cargo.
 TARGET := $(or $(CARGO_TARGET_DIR),target)
-BUILD_DIST := $(CARGO) build --profile dist --locked
 BUILD_TOOLS := $(CARGO) build --release --locked --bin etcdtop --example tools
 TOOLS := $(TARGET)/release/examples/tools
-BENCH := $(TARGET)/dist/examples/tools bench
+# BENCH_PROGRAM=FILE measures that program, such as the one of `make dist`. The slow profile is not needed then.
+BENCH_PROFILE := $(if $(BENCH_PROGRAM),release,dist)
+BUILD_BENCH := $(CARGO) build --profile $(BENCH_PROFILE) --locked --bin etcdtop --example tools
+BENCH := $(TARGET)/$(BENCH_PROFILE)/examples/tools bench
 
 .DEFAULT_GOAL := help
 .PHONY: help demo run build test test-rest test-faults test-recoveries test-kubernetes test-dist lint lint-release check bench bench-fleet bench-defrag bench-size soak incident screenshots fuzz dist fetch rust clean
@@ -94,7 +96,7 @@ check: lint test ## make lint, then make test
 
 bench: rust ## measure the whole program, compared with htop, btop, jq and ss
 	@tools/scripts/fetch-tools demo
-	@$(BUILD_DIST) --bin etcdtop --example tools
+	@$(BUILD_BENCH)
 	@$(BENCH) dashboard
 	@$(BENCH) defrag --overhead
 	@$(BENCH) snapshot
@@ -104,19 +106,19 @@ bench: rust ## measure the whole program, compared with htop, btop, jq and ss
 
 bench-fleet: rust ## measure a hundred simulated clusters, and up to 5,000 from Prometheus, compared with curl; needs Debian
 	@tools/scripts/fetch-tools prometheus promtool victoria-metrics
-	@$(BUILD_DIST) --bin etcdtop --example tools
+	@$(BUILD_BENCH)
 	@$(BENCH) fleet
 	@$(BENCH) prometheus
 
 bench-defrag: rust ## compare a rolling defragmentation with etcdctl: failed writes, lost leases, and the time for 1 GiB files
 	@tools/scripts/fetch-tools demo
-	@$(BUILD_DIST) --bin etcdtop --example tools
+	@$(BUILD_BENCH)
 	@$(BENCH) defrag-clients $(or $(STALLS),0 30)
 	@$(BENCH) defrag
 
 bench-size: rust ## measure three members of 1, 4 and 8 GiB, and seven distant members, compared with etcdctl; needs 50 GB of disk space
 	@tools/scripts/fetch-tools demo
-	@$(BUILD_DIST) --bin etcdtop --example tools
+	@$(BUILD_BENCH)
 	@for gib in 1 4 8; do $(BENCH) size $$gib 3 0 || exit; done
 	@$(BENCH) size 1 7 200
 

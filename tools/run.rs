@@ -125,10 +125,7 @@ impl Run {
 
     /// CPU seconds used so far.
     pub fn cpu(&self) -> Result<f64> {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid()))?;
-        let fields: Vec<&str> = stat.rsplit_once(") ").ok_or_eyre("no stat")?.1.split(' ').collect();
-        let ticks: u32 = fields[11].parse::<u32>()? + fields[12].parse::<u32>()?;
-        Ok(f64::from(ticks) / 100.0)
+        cpu_seconds(self.pid())
     }
 
     /// Resident memory in MiB, with shared pages.
@@ -149,6 +146,14 @@ impl Run {
     }
 }
 
+/// The CPU time that a process has used so far, in steps of 10 ms.
+pub fn cpu_seconds(pid: u32) -> Result<f64> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    let fields: Vec<&str> = stat.rsplit_once(") ").ok_or_eyre("no stat")?.1.split(' ').collect();
+    let ticks: u32 = fields[11].parse::<u32>()? + fields[12].parse::<u32>()?;
+    Ok(f64::from(ticks) / 100.0)
+}
+
 /// A quantile of some values. For the median, `quantile` is 0.5.
 pub fn quantile_of(mut values: Vec<f64>, quantile: f64) -> f64 {
     values.sort_by(f64::total_cmp);
@@ -157,8 +162,11 @@ pub fn quantile_of(mut values: Vec<f64>, quantile: f64) -> f64 {
     values[at]
 }
 
-/// The path of etcdtop. cargo builds it in the directory above this program.
+/// The path of etcdtop: `BENCH_PROGRAM`, or the program that cargo has built in the directory above this one.
 pub fn program() -> Result<String> {
+    if let Some(path) = std::env::var_os("BENCH_PROGRAM") {
+        return Ok(std::path::absolute(path)?.display().to_string());
+    }
     let example = std::env::current_exe()?;
     let directory =
         example.parent().and_then(std::path::Path::parent).ok_or_eyre("no directory above the example")?;

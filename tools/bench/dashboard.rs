@@ -6,9 +6,10 @@
 use std::time::{Duration, Instant};
 
 use color_eyre::Result;
+use color_eyre::eyre::OptionExt;
 use etcdtop::sandbox::{Sandbox, SandboxOptions};
 
-use crate::run::{COLUMNS, ROWS, Run, program, quantile_of};
+use crate::run::{COLUMNS, ROWS, Run, cpu_seconds, program, quantile_of};
 
 /// The cost of an idle program.
 pub(super) struct Idle {
@@ -89,6 +90,22 @@ fn measure_monitor(program: &str, args: &[&str], text: &str, seconds: u32) -> Re
     Ok(Some((first, idle(&run, seconds)?)))
 }
 
+/// Returns the result of `work`, and the mean CPU use of a member during it, in percent of a core.
+fn with_member_cpu<T>(cluster: &Sandbox, work: impl FnOnce() -> Result<T>) -> Result<(T, f64)> {
+    let (started_at, before) = (Instant::now(), mean_cpu_seconds(cluster)?);
+    let result = work()?;
+    Ok((result, (mean_cpu_seconds(cluster)? - before) / started_at.elapsed().as_secs_f64() * 100.0))
+}
+
+fn mean_cpu_seconds(cluster: &Sandbox) -> Result<f64> {
+    let (mut sum, mut count) = (0.0, 0.0);
+    for member in cluster.members() {
+        sum += cpu_seconds(member.pid().ok_or_eyre("a member has stopped")?)?;
+        count += 1.0;
+    }
+    Ok(sum / count)
+}
+
 pub fn main() -> Result<()> {
     let etcdtop = program()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
@@ -104,9 +121,9 @@ pub fn main() -> Result<()> {
     let etcdtop_first = first_frame(&etcdtop, &["--endpoints", "127.0.0.1:1"], "etcdtop")?;
 
     let mut run = Run::start(&etcdtop, &["--endpoints", &endpoints])?;
-    run.wait("HEALTHY", Duration::from_secs(10))?;
+    let verdict_after = run.wait("HEALTHY", Duration::from_secs(10))?;
     std::thread::sleep(Duration::from_secs(12));
-    let etcdtop_idle = idle(&run, seconds)?;
+    let (etcdtop_idle, polled_percent) = with_member_cpu(&cluster, || idle(&run, seconds))?;
     let writes = writes_per_frame(run.pid());
 
     // Suspend a member. Measure the time until etcdtop shows it as hung, and the response time to keys.
@@ -119,10 +136,10 @@ pub fn main() -> Result<()> {
     cluster.resume(1)?;
     drop(run);
 
-    let monitors = [
-        measure_monitor("htop", &["-d", "10"], "Tasks", seconds)?,
-        measure_monitor("btop", &["--utf-force"], "cpu", seconds)?,
-    ];
+    let (htop, unpolled_percent) =
+        with_member_cpu(&cluster, || measure_monitor("htop", &["-d", "10"], "Tasks", seconds))?;
+    let unpolled = if htop.is_some() { format!("{unpolled_percent:.2}%") } else { "-".into() };
+    let monitors = [htop, measure_monitor("btop", &["--utf-force"], "cpu", seconds)?];
     let monitor_values = |f: &dyn Fn(&(f64, Idle)) -> String| {
         monitors.each_ref().map(|monitor| monitor.as_ref().map_or_else(|| "-".into(), f)).join(" | ")
     };
@@ -152,6 +169,8 @@ pub fn main() -> Result<()> {
         quantile_of(latencies.clone(), 0.5),
         quantile_of(latencies, 0.99)
     );
+    println!("| CPU of each member meanwhile | {unpolled} | - | {polled_percent:.2}% | - |");
+    println!("| from the start to the verdict | - | - | {:.2} s | 1 s |", verdict_after.as_secs_f64());
     println!("| a suspended member is shown as hung | - | - | {hung_after:.1} s | 2.5 s |");
     println!(
         "| write(2) calls a frame | - | - | {} | 1 |",
