@@ -143,17 +143,19 @@ fn from_log(view: &ClusterView, m: &MemberView, log: &LogReport, signals: &[Read
         }
     }
     for group in &log.warnings {
+        let counted_since = losses_counted_since(signals, m, group.peer);
         let tally: Tally = group
             .periods
             .iter()
             .filter(|period| is_worth_listing(view, m, group.peer, period))
+            .filter(|period| counted_since.is_none() || period.first_at < counted_since)
             .copied()
             .sum();
         let text = match (group.cause, group.peer) {
             (Some(Cause::SlowDisk), _) => {
                 format!("slow fsync, up to {}", latency(tally.worst.unwrap_or_default()))
             }
-            (Some(Cause::PeerLost), Some(peer)) if !is_loss_counted(signals, m, peer) => {
+            (Some(Cause::PeerLost), Some(peer)) => {
                 format!("lost its connection to {}", view.name_of(peer))
             }
             _ => continue,
@@ -165,10 +167,11 @@ fn from_log(view: &ClusterView, m: &MemberView, log: &LogReport, signals: &[Read
     events
 }
 
-/// etcd logs several lines for one lost connection, so its counter wins over its log.
-fn is_loss_counted(signals: &[Reading], m: &MemberView, peer: MemberId) -> bool {
-    let mut losses = signals.iter().filter(|r| r.signal.name == "lost_connections" && r.worst.is_some());
-    losses.any(|r| r.member == MemberKey::of(m) && r.subject == Subject::Peer(peer))
+/// etcd logs several lines for one lost connection. So from the returned time on, only its counter is used.
+fn losses_counted_since(signals: &[Reading], m: &MemberView, peer: Option<MemberId>) -> Option<Timestamp> {
+    let subject = Subject::Peer(peer?);
+    let mut losses = signals.iter().filter(|r| r.signal.name == "lost_connections");
+    losses.find(|r| r.member == MemberKey::of(m) && r.subject == subject)?.since
 }
 
 /// Warnings about a peer are expected while either end restarts.

@@ -498,13 +498,16 @@ fn lost_connection_in_log_and_counter_is_one_event() {
     let (mut view, history) = observed(DAY, 20, |s, view| {
         m2(view).lost_connections = vec![(peer.unwrap(), u64::from(s >= 10))];
     });
-    let lines = WarningGroup { peer, ..group(Cause::PeerLost, &[0], 0) };
-    view.members[1].log = Some(Arc::new(Ok(log(&[lines], &[]))));
-    let texts = |signals: &[Reading]| {
-        list_recent_events(&view, &history, signals, &[]).into_iter().map(|e| e.text).collect_vec()
+    let mut texts_with_lines_at = |second| {
+        let mut lines = WarningGroup { peer, ..group(Cause::PeerLost, &[0], 0) };
+        (lines.periods[0].first_at, lines.periods[0].last_at) = (Some(at(second)), Some(at(second)));
+        view.members[1].log = Some(Arc::new(Ok(log(&[lines], &[]))));
+        let events = list_recent_events(&view, &history, &measure(&view, &history), &[]);
+        events.into_iter().map(|e| e.text).sorted().collect_vec()
     };
-    assert_eq!(texts(&[]), ["lost its connection to m1"]);
-    assert_eq!(texts(&measure(&view, &history)), ["it has lost its connection to m1 once in the last hour"]);
+    let counted = "it has lost its connection to m1 once in the last hour";
+    assert_eq!(texts_with_lines_at(8), [counted]);
+    assert_eq!(texts_with_lines_at(-600), [counted, "lost its connection to m1"], "an earlier loss");
 }
 
 #[test]
