@@ -164,7 +164,7 @@ pub fn quantile_of(mut values: Vec<f64>, quantile: f64) -> f64 {
 
 /// The path of etcdtop: `BENCH_PROGRAM`, or the program that cargo has built in the directory above this one.
 pub fn program() -> Result<String> {
-    if let Some(path) = std::env::var_os("BENCH_PROGRAM") {
+    if let Some(path) = std::env::var_os("BENCH_PROGRAM").filter(|path| !path.is_empty()) {
         return Ok(std::path::absolute(path)?.display().to_string());
     }
     let example = std::env::current_exe()?;

@@ -118,7 +118,7 @@ impl MemberState {
     }
 
     /// Returns whether the member responds, is hung or is being defragmented.
-    pub(crate) const fn is_running(self) -> bool {
+    pub(crate) const fn can_be_measured(self) -> bool {
         self.is_responding() || matches!(self, Self::Hung | Self::Defragmenting)
     }
 

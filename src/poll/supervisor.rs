@@ -174,7 +174,8 @@ impl Supervisor {
             tracing::error!(source = ?id, "a polling task ended; it is started again");
             self.merger.reset_endpoint(id);
         }
-        if self.tasks.len() < self.merger.sources.len() {
+        let has_ended_task = self.tasks.len() < self.merger.sources.len();
+        if has_ended_task {
             self.reconcile();
         }
         self.merger.start_tick(Timestamp::now());

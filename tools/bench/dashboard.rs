@@ -136,10 +136,11 @@ pub fn main() -> Result<()> {
     cluster.resume(1)?;
     drop(run);
 
+    let btop = measure_monitor("btop", &["--utf-force"], "cpu", seconds)?;
     let (htop, unpolled_percent) =
         with_member_cpu(&cluster, || measure_monitor("htop", &["-d", "10"], "Tasks", seconds))?;
     let unpolled = if htop.is_some() { format!("{unpolled_percent:.2}%") } else { "-".into() };
-    let monitors = [htop, measure_monitor("btop", &["--utf-force"], "cpu", seconds)?];
+    let monitors = [htop, btop];
     let monitor_values = |f: &dyn Fn(&(f64, Idle)) -> String| {
         monitors.each_ref().map(|monitor| monitor.as_ref().map_or_else(|| "-".into(), f)).join(" | ")
     };
@@ -169,7 +170,7 @@ pub fn main() -> Result<()> {
         quantile_of(latencies.clone(), 0.5),
         quantile_of(latencies, 0.99)
     );
-    println!("| CPU of each member meanwhile | {unpolled} | - | {polled_percent:.2}% | - |");
+    println!("| CPU of each idle member | {unpolled} | - | {polled_percent:.2}% | - |");
     println!("| from the start to the verdict | - | - | {:.2} s | 1 s |", verdict_after.as_secs_f64());
     println!("| a suspended member is shown as hung | - | - | {hung_after:.1} s | 2.5 s |");
     println!(

@@ -71,7 +71,7 @@ fn current_intervals<'a>(
     m: &MemberView,
 ) -> Vec<Interval<'a>> {
     match m.id {
-        Some(id) if m.state.is_running() && history.has_current_scrape(m, view.at) => {
+        Some(id) if m.state.can_be_measured() && history.has_current_scrape(m, view.at) => {
             intervals_of(history, id)
         }
         _ => Vec::new(),
@@ -166,7 +166,7 @@ impl<'a> Meter<'a> {
                 reading.peak = reading.now;
                 judge(&mut reading, None);
             }
-            Measure::Poll(_) if !m.state.is_running() => return None,
+            Measure::Poll(_) if !m.state.can_be_measured() => return None,
             Measure::Poll(read) => self.poll(&mut reading, m, read)?,
             Measure::Gauge(read) => self.gauge(&mut reading, intervals, read)?,
             Measure::Rate(counter, factor) => {

@@ -39,7 +39,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "process_start_time_seconds",
         measure: Level(|view, m| {
             let started_at = m.metrics.as_ref()?.started_at?;
-            m.state.is_running().then(|| time_between(started_at, view.at).as_secs_f64())
+            m.state.can_be_measured().then(|| time_between(started_at, view.at).as_secs_f64())
         }),
         meaning: "All counters of etcd start with its process.",
         ..ROW

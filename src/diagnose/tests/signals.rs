@@ -525,6 +525,7 @@ fn signals_of_scrapes_are_measured_again_only_after_a_change() {
     assert!(!is_measured_again(|_| {}));
     assert!(is_measured_again(|view| view.members[2].metrics_at = Some(at(21))));
     assert!(is_measured_again(|view| view.members[2].state = MemberState::Refused));
+    assert!(is_measured_again(|view| view.stored_totals = Some(Arc::default())));
     assert!(is_measured_again(|view| view.at = at(25)));
     assert!(is_measured_again(|view| view.at = at(19)), "the clock was set back");
 }
