@@ -160,6 +160,7 @@ impl PollHandle {
         let interval = Duration::from_secs(if demand == HostDemand::Findings { 30 } else { 5 });
         // The load of a disk needs a second reading, and the first view may lack members.
         let mut pause = Duration::from_secs(1);
+        let (mut views, mut hung) = (self.views.clone(), hung_members(&self.view()));
         self.host.read(&self.view()).await;
         self.host.read_logs(&self.view(), demand).await;
         if matches!(demand, HostDemand::Screen | HostDemand::Log) {
@@ -171,7 +172,12 @@ impl PollHandle {
                 sleep(LOG_INTERVAL).await;
                 self.host.read_logs(&self.view(), demand).await;
             }
-            tokio::time::sleep_until(due_at).await;
+            tokio::select! {
+                () = tokio::time::sleep_until(due_at) => {}
+                // The host can show why a member hangs.
+                Ok(_) = views.wait_for(|view| hung_members(view) != hung) => {}
+            }
+            hung = hung_members(&self.view());
             self.host.read(&self.view()).await;
             self.host.read_logs(&self.view(), demand).await;
             pause = interval.min(pause * 4);
@@ -230,6 +236,10 @@ impl PollHandle {
         let answered: Vec<_> = answering.filter_map(|(m, _)| m.id).collect();
         if answered.is_empty() { view.voters().filter_map(|m| m.id).collect() } else { answered }
     }
+}
+
+fn hung_members(view: &ClusterView) -> Vec<MemberId> {
+    view.members.iter().filter(|m| m.state == MemberState::Hung).filter_map(|m| m.id).collect()
 }
 
 fn has_polled_member(view: &ClusterView) -> bool {
