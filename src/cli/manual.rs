@@ -35,7 +35,7 @@ const EXIT_STATUS: &[(&str, &str)] = &[
 const PLUGIN_STATUS: &[(&str, &str)] = &[
     ("0", "ok (notes, too)"),
     ("1", "warning: the cluster works, but something is wrong"),
-    ("2", "critical: the cluster does not work, or no member can be reached"),
+    ("2", "critical: the cluster does not work or cannot be reached, or an upgrade must not start"),
     ("3", "unknown: wrong usage or settings, a check is incomplete, or etcdtop itself failed"),
 ];
 

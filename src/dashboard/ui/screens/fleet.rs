@@ -107,7 +107,7 @@ pub fn header(state: &State, fleet: &Fleet, canvas: &mut ThemedBuffer<'_>, area:
     let order = state.sort_column().map_or_else(|| "worst first".to_owned(), |column| format!("by {column}"));
     let contexts = fleet.rows().iter().filter(|r| r.selector().is_none()).count();
     let facts = match (&fleet.prometheus, contexts) {
-        (None, _) => format!("{order} {dot} every {every} {dot} from Status alone, no /metrics"),
+        (None, _) => format!("{order} {dot} every {every}"),
         (Some(_), 0) => format!("{order} {dot} from Prometheus {dot} alarms are estimated"),
         (Some(_), n) => format!("{order} {dot} {n} live, {} from Prometheus", fleet.rows().len() - n),
     };

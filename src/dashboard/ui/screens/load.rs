@@ -13,8 +13,8 @@ use crate::dashboard::ui::widgets::table::{Column, Table, sortable};
 use crate::dashboard::ui::widgets::{fields, labels};
 use crate::diagnose::describe_unread_clients;
 use crate::diagnose::signals::{Period, calls_by_method};
-use crate::model::host::clients::ClientLoad;
 use crate::model::host::clients::ClientOrder::{Connections, Reads, Total, Unsent, Writes};
+use crate::model::host::clients::{ClientLoad, ClientName};
 use crate::model::keys::KeyGroup;
 use crate::model::log::entry::SlowRequests;
 use crate::model::units::{latency, percent, thousands};
@@ -26,7 +26,11 @@ const CLIENTS: &[Column<ClientLoad>] = &[
         "",
         |state| if members::available_width(state) < 110 { 26 } else { 39 },
         0,
-        |r| (r.row.name.to_string(), r.theme.strong),
+        |r| match &r.row.name {
+            // The clients of a lab run in this process.
+            ClientName::Etcdtop if r.state.session.lab => ("this lab".into(), r.theme.strong),
+            name => (name.to_string(), r.theme.strong),
+        },
     ),
     Column::fitted(
         "ON",

@@ -86,8 +86,8 @@ fn describe_unstarted_voters(view: &ClusterView) -> Option<String> {
 fn advise_from_afar(view: &ClusterView, has_wrong_url: bool) -> Option<NextStep> {
     let (condition, place) = match view.outage()? {
         _ if has_wrong_url => ("if the URL is wrong", "the host of a member that has data"),
-        _ if has_only_learners(view) => ("if so", "the host of the learner"),
-        Outage::QuorumLost { responding: 1.., .. } => ("if so", "the host of a member that is left"),
+        _ if has_only_learners(view) => ("if the voters are lost", "the host of the learner"),
+        Outage::QuorumLost { responding: 1.., .. } => ("if the others are lost", "a host that is left"),
         _ => return None,
     };
     let installation = view.installation();
