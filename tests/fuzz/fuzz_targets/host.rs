@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use etcdtop::host::HostFiles;
-use etcdtop_fuzz::{directory, write_seeds};
+use etcdtop_fuzz::{choose, directory, write_seeds};
 use libfuzzer_sys::fuzz_target;
 
 const SEEDS: [&str; 5] = [
@@ -37,7 +37,6 @@ fuzz_target!(init: write_seeds("host", SEEDS.map(Into::into)), |data: &[u8]| {
     write(&process, "proc/7/environ", data);
     write(&process, "etcd.yaml", data);
     write(&process, "ca.crt", b"");
-    for root in [control_plane, package, process] {
-        let _ = HostFiles::tree(root, "host").client_access();
-    }
+    let root = choose(&[control_plane, package, process], data).clone();
+    let _ = HostFiles::tree(root, "host").client_access();
 });

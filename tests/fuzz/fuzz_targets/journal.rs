@@ -31,5 +31,5 @@ fuzz_target!(init: write_seeds("journal", [SEED.into()]), |data: &[u8]| {
     let mut dashboard = Dashboard::new(recording);
     dashboard.apply(view.at, RecordingEntry::View(Arc::new(view.clone())));
     dashboard.apply(view.at, RecordingEntry::Journal(Box::new(history)));
-    dashboard.draw_all();
+    dashboard.draw(data);
 });

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use etcdtop_fuzz::{FuzzCommand, directory, write_seeds};
+use etcdtop_fuzz::{FuzzCommand, choose, directory, write_seeds};
 use libfuzzer_sys::fuzz_target;
 
 const SNAPSHOT: &[u8] = include_bytes!("../../data/snapshot-3.6.db");
@@ -44,7 +44,5 @@ fn metadata(name: &str) -> String {
 
 fuzz_target!(init: write_seeds("metadata", [metadata("a.db").into()]), |data: &[u8]| {
     fs::write(DIRECTORY.join("a.db.json"), data).unwrap();
-    for command in &*COMMANDS {
-        command.run();
-    }
+    choose(&*COMMANDS, data).run();
 });

@@ -44,5 +44,5 @@ fuzz_target!(init: write_seeds("metrics", seeds()), |data: &[u8]| {
         view.members[0].metrics_at = Some(view.at);
         dashboard.apply(view.at, RecordingEntry::View(Arc::new(view)));
     }
-    dashboard.draw_all();
+    dashboard.draw(data);
 });

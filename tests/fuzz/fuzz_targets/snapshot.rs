@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use etcdtop::snapshot::{RestoredState, Snapshot, compact_revision, kv_digest, needed_release, verify_fast};
-use etcdtop_fuzz::{FuzzCommand, bbolt_file, directory, write_seeds};
+use etcdtop_fuzz::{FuzzCommand, bbolt_file, choose, directory, write_seeds};
 use libfuzzer_sys::fuzz_target;
 
 static FILE: LazyLock<PathBuf> = LazyLock::new(|| directory().join("snapshot.db"));
@@ -31,9 +31,7 @@ fuzz_target!(init: write_seeds("snapshot", seeds()), |data: &[u8]| {
     let mut bytes = data.to_vec();
     bbolt_file::repair(&mut bytes);
     fs::write(&*FILE, bytes).unwrap();
-    for command in &*COMMANDS {
-        command.run();
-    }
+    choose(&*COMMANDS, data).run();
     // These functions are used after a save and in a restore drill.
     if let Ok(snapshot) = Snapshot::open(&FILE) {
         let _ = (verify_fast(&snapshot), kv_digest(&snapshot));

@@ -1,8 +1,6 @@
 //! Short texts with their own syntax. Some of them are also stored in journals and recordings.
 #![no_main]
 
-
-
 use etcdtop::config::{parse_duration, parse_size};
 use etcdtop::dashboard::state::Key;
 use etcdtop::model::Endpoint;
@@ -12,8 +10,6 @@ use etcdtop::ops::plan::run_options::TimeWindow;
 use etcdtop::recording::playback::SeekTarget;
 use etcdtop_fuzz::write_seeds;
 use libfuzzer_sys::fuzz_target;
-
-
 
 const SEEDS: [&str; 7] = [
     "dbQuotaUsage > 0.8 || !(dbSize - dbSizeInUse <= 200*1024*1024) && dbQuota % 2 == 1",

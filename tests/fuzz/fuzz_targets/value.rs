@@ -1,20 +1,18 @@
 //! The value of a key: its metadata, the whole object, and its YAML.
 #![no_main]
 
-
 use std::io::{BufRead, BufReader};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use etcdtop::kubernetes::{Attribution, KeyDetails, PreviousValue, attribute_write, decode_object, make_manifest, to_yaml};
+use etcdtop::kubernetes::{
+    Attribution, KeyDetails, PreviousValue, attribute_write, decode_object, make_manifest, to_yaml,
+};
 use etcdtop::model::keys::record::StoredKey;
 use etcdtop::model::text::is_dangerous;
 use etcdtop_fuzz::write_seeds;
 use flate2::read::GzDecoder;
 use libfuzzer_sys::fuzz_target;
-
-
-
 
 const OBJECTS: &[u8] = include_bytes!("../../data/kubernetes/objects.jsonl.gz");
 

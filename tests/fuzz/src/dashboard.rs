@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-
 use etcdtop::dashboard::state::dashboard_state::DisplayStyle;
 use etcdtop::dashboard::state::message::ReplayEvent;
-use etcdtop::dashboard::state::screen::SCREENS;
 use etcdtop::dashboard::state::panes::replay::Replay;
+use etcdtop::dashboard::state::screen::SCREENS;
 use etcdtop::dashboard::state::update::replay::new_state;
 use etcdtop::dashboard::state::{Keymap, Message, State, update};
 use etcdtop::dashboard::ui;
 use etcdtop::model::ClusterView;
-use etcdtop::recording::{Cursor,  Recording, RecordingEntry};
+use etcdtop::recording::{Cursor, Recording, RecordingEntry};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ratatui::buffer::Buffer;
@@ -24,7 +23,6 @@ pub const INCLUDED_RECORDING: &[u8] = include_bytes!("../../../assets/incident.e
 
 pub struct Dashboard {
     state: State,
-    drawn: usize,
 }
 
 impl Dashboard {
@@ -36,33 +34,29 @@ impl Dashboard {
         state.display.zone = TimeZone::UTC;
         state.replay = Some(Box::new(Replay {
             length: recording.length(),
-            
+
             clock: from,
-            
+
             gaps: recording.gaps().collect(),
             ..Replay::default()
         }));
-        Self { state, drawn: 0 }
+        Self { state }
     }
 
     pub fn apply(&mut self, at: Timestamp, entry: RecordingEntry) {
         update(&mut self.state, Message::Replay(ReplayEvent::Entry(at, Box::new(entry))));
     }
 
-    /// Draws the next screen. Each call uses another terminal size and scrolls some rows down.
-    pub fn draw(&mut self) {
-        let size = SIZES[self.drawn % SIZES.len()];
-        self.state.screen = SCREENS[self.drawn % SCREENS.len()];
-        self.drawn += 1;
+    /// Draws one screen in one size. The input of the fuzzer selects both.
+    pub fn draw(&mut self, input: &[u8]) {
+        let frames: Vec<_> = SCREENS.iter().flat_map(|screen| SIZES.map(|size| (*screen, size))).collect();
+        let (screen, size) = *crate::choose(&frames, input);
+        self.state.screen = screen;
         update(&mut self.state, Message::Resize(size.0, size.1));
         update(&mut self.state, Message::Wheel(3));
         let area = Rect::new(0, 0, size.0, size.1);
         let layout = ui::draw(&self.state, area, &mut Buffer::empty(area));
         self.state.set_frame(layout);
-    }
-
-    pub fn draw_all(&mut self) {
-        (0..SCREENS.len()).for_each(|_| self.draw());
     }
 }
 

@@ -26,6 +26,13 @@ pub fn directory() -> PathBuf {
     directory
 }
 
+/// Selects one of several slow readers for an input. Almost every mutation changes the choice.
+pub fn choose<'a, T>(choices: &'a [T], input: &[u8]) -> &'a T {
+    let mut checksum = flate2::Crc::new();
+    checksum.update(input);
+    &choices[checksum.sum() as usize % choices.len()]
+}
+
 /// A command of etcdtop that runs for each input.
 pub struct FuzzCommand(Cli);
 
