@@ -223,6 +223,7 @@ impl ForecastResult {
             Self::TooShort(_) => "too early for a forecast".into(),
             Self::Steady(known) => format!("no growth in {}", age(*known)),
             Self::Regrows(before) => format!("no forecast until it is {before} again"),
+            Self::Grows(f) if f.full_in.as_secs() == 0 => "the quota is full".into(),
             Self::Grows(f) if f.full_in.as_secs() > 365 * 86_400 => "quota full in over a year".into(),
             Self::Grows(f) if f.confidence == Confidence::Low => {
                 format!("quota may be full in {}", age(f.full_in))

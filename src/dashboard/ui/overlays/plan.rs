@@ -348,7 +348,7 @@ fn option_row(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, field: PlanField) 
         (PlanField::MoveLeader, request) => match request.leader_move() {
             None => (
                 "Leader",
-                choice("auto", format!("moves first if its stall will be over {}", age(MAX_LEADER_STALL))),
+                choice("auto", format!("is moved if its step will take over {}", age(MAX_LEADER_STALL))),
             ),
             Some(true) => ("Leader", choice("move", "a few writes can fail".into())),
             Some(false) => ("Leader", choice("stay", "short leases can expire".into())),
