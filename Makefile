@@ -71,7 +71,7 @@ test-recoveries: rust ## run 200 random sequences of partitions and recoveries o
 	@tools/scripts/fetch-hosts-tools hosts
 	@RECOVERY_SEEDS=$(or $(SEEDS),1-200) $(CARGO) test --locked --test hosts -- --nocapture random_recoveries::
 
-test-kubernetes: dist ## run the tests on a real kubeadm control plane; needs Debian, root, cgroup v1, an idle machine and 35 minutes
+test-kubernetes: dist ## run the tests on a real kubeadm control plane; needs Debian, root, cgroup v1, an idle machine and an hour
 	@tools/scripts/fetch-tools etcd-3.6 etcd-3.7 prometheus
 	@tools/scripts/fetch-hosts-tools kubernetes
 	@$(CARGO) test --locked --test hosts -- --ignored --test-threads=1 kubernetes:: supervisors::
