@@ -248,7 +248,7 @@ fn services_are_hardened_and_can_read_their_files() {
     for unit in units("service") {
         // Only diagnose writes into no directory of another user.
         let is_reader = unit.name == "etcdtop-diagnose.service";
-        let capability = if is_reader { "CAP_DAC_READ_SEARCH" } else { "CAP_DAC_OVERRIDE" };
+        let capability = if is_reader { "CAP_DAC_READ_SEARCH" } else { "CAP_DAC_OVERRIDE CAP_FOWNER" };
         for (key, value) in [
             ("Type", "oneshot"),
             ("ProtectSystem", "strict"),
