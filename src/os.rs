@@ -4,6 +4,7 @@
 //! other programs, calls [`require_linux`] before it does anything.
 
 pub mod activity;
+mod directory;
 pub mod files;
 #[cfg(target_os = "linux")]
 mod linux;
@@ -16,11 +17,12 @@ pub mod traffic;
 
 use std::time::Duration;
 
+pub use directory::Directory;
 #[cfg(target_os = "linux")]
 use linux as system;
 #[cfg(target_os = "macos")]
 use macos as system;
-pub use paths::{PathRule, account_id, is_caller, is_own_user, is_planted};
+pub use paths::{PathRule, account_id, is_caller, is_own_user, is_squashed};
 pub use system::{
     bypass_page_cache, is_mount_root, is_on_block_device, kill_with_parent, memory_file, set_direct_io,
     set_process_name, watch_new_files,

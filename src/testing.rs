@@ -180,6 +180,8 @@ pub(crate) fn listing() -> DirectoryListing {
             file_sha256: None,
             last_drill_at: None,
             is_after_change: false,
+            keys_without_lease: None,
+            drop_count: 0,
             size: Bytes(294_912_000),
             cluster_id: Some(ClusterId(cluster)),
             cluster_name: None,
@@ -208,10 +210,7 @@ pub(crate) fn listing() -> DirectoryListing {
             metadata,
             problem,
             is_damaged: false,
-            stamp: (0, 0, 0),
-            is_of_other_cluster: false,
-            cluster_id: None,
-            is_modified: false,
+            ..SavedSnapshot::default()
         }
     };
     DirectoryListing {

@@ -42,6 +42,16 @@ groups:
           summary: The newest snapshot of {{ $labels.cluster }} is damaged or was not verified.
           description: Run `etcdtop snapshot list` on {{ $labels.instance }} to see why. Then save a new one with `etcdtop snapshot save`.
 
+      # Only one save fails after a drop. This alert stays until the next save after the removal of the held file.
+      - alert: EtcdSnapshotHeld
+        expr: max by (cluster, instance) (etcdtop_snapshot_held_files) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.cluster }} has lost data between two snapshots. The earlier one is held."
+          description: Run `etcdtop snapshot list` on {{ $labels.instance }} to see why. Remove the held file when you no longer need it.
+
       # Each host tests its own snapshots, so a success on another host does not end this alert.
       - alert: EtcdtopDrillFailed
         expr: |

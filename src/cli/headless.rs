@@ -158,6 +158,12 @@ async fn run_operation(
     output::keep_signals(signals, signal.is_some());
     let has_started = !printer.operation.times.is_empty();
     let (exit, result, reason) = result_of(&outcome, signal, has_started);
+    // `snapshot save` reports this as its result.
+    if let Some(held) = printer.operation.held_snapshot()
+        && !matches!(printer.operation.plan.request, PlanRequest::Snapshot { .. })
+    {
+        warning!("{held}");
+    }
     run.operation = Some(printer.operation);
     run.set_result(exit, result, reason);
 }

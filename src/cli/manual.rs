@@ -59,7 +59,7 @@ const FILES: &[(&str, &str)] = &[
     ("$XDG_STATE_HOME/etcdtop/recordings", "recordings of the key w [~/.local/state; root: /var/lib]"),
     (
         "$XDG_DATA_HOME/etcdtop/snapshots",
-        "snapshots with their metadata files (FILE.json), unless --snapshot-dir is set [~/.local/share; \
+        "snapshots with their metadata files (.FILE.json), unless --snapshot-dir is set [~/.local/share; \
          root: /var/lib]",
     ),
 ];

@@ -2,6 +2,7 @@
 
 mod copies;
 pub(crate) mod directory;
+mod disks;
 mod mounts;
 pub(super) mod reader;
 pub(super) mod repair_evidence;

@@ -11,6 +11,7 @@ use super::plan::{Step, StepAction};
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::units::{latency, short_duration};
 use crate::model::{Bytes, Severity};
+use crate::snapshot::HeldSnapshot;
 
 /// How a step ended. Each text gives the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,6 +108,12 @@ pub struct StepStats {
     /// A snapshot was saved to this file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<PathBuf>,
+    /// The snapshot has shown a drop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held: Option<Box<HeldSnapshot>>,
+    /// The directory had no snapshot of the cluster, so it could not show a drop.
+    #[serde(skip)]
+    pub is_first_snapshot: bool,
     /// What had filled the db, according to the snapshot of a recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nospace_cause: Option<String>,

@@ -8,28 +8,20 @@
 
 use std::ffi::OsStr;
 use std::fs::{File, Permissions};
-use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, Mode, OFlags, openat, renameat, unlinkat};
+use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
 use tempfile::TempDir;
 
+pub use super::directory::directory_of;
+use super::directory::{Directory, open_regular};
 use super::paths::PathRule;
-use super::system::{PIN_FLAGS, open_pinned};
 
 /// The limit for settings, certificates and other small files, in bytes.
 const MAX_SIZE: u64 = 16 << 20;
-/// With these flags, a named pipe does not block, and a terminal does not become that of the process.
-const OPEN_FLAGS: OFlags = OFlags::NONBLOCK.union(OFlags::NOCTTY).union(OFlags::CLOEXEC);
-const PRIVATE_FILE: Mode = Mode::RUSR.union(Mode::WUSR);
-
-/// Returns the directory of a file. A name without a directory is in the current one.
-pub fn directory_of(file: &Path) -> &Path {
-    file.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
 
 /// Appends to the name of a file, also after its extension.
 pub fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
@@ -41,23 +33,7 @@ pub fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
 /// # Errors
 /// The error for a pipe or a device is `InvalidInput`, and for a directory `IsADirectory`.
 pub fn open(path: impl AsRef<Path>) -> io::Result<File> {
-    let path = path.as_ref();
-    let pinned = require_regular(rustix::fs::open(path, PIN_FLAGS, Mode::empty())?.into())?;
-    match open_pinned(&pinned) {
-        // A rescue system may have no `/proc`.
-        Err(e) if e.kind() == ErrorKind::NotFound => {
-            require_regular(rustix::fs::open(path, OPEN_FLAGS, Mode::empty())?.into())
-        }
-        file => file,
-    }
-}
-
-fn require_regular(file: File) -> io::Result<File> {
-    match file.metadata()?.file_type() {
-        kind if kind.is_file() => Ok(file),
-        kind if kind.is_dir() => Err(Errno::ISDIR.into()),
-        _ => Err(io::Error::new(ErrorKind::InvalidInput, "it is not a regular file")),
-    }
+    open_regular(CWD, path.as_ref())
 }
 
 /// Reads a regular file of at most 16 MiB.
@@ -139,34 +115,21 @@ fn append(path: &Path, rule: PathRule, access: OFlags) -> io::Result<File> {
 
 /// Opens an existing regular file for reading and writing.
 pub fn open_writable(path: &Path) -> io::Result<File> {
-    open_in_directory(path, PathRule::Named, OFlags::RDWR)
+    Directory::from_file(path)?.open_writable(path)
 }
 
 /// Creates a file with the mode 600. The error is `AlreadyExists` if the name is taken, also by a link.
 pub fn create_new(path: &Path) -> io::Result<File> {
-    open_in_directory(path, PathRule::Named, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL)
+    Directory::from_file(path)?.create_new(path)
 }
 
 fn open_in_directory(path: &Path, rule: PathRule, flags: OFlags) -> io::Result<File> {
-    let directory = rule.resolve(directory_of(path), None)?;
-    let file = match openat(&directory, file_name(path)?, flags | OPEN_FLAGS | OFlags::NOFOLLOW, PRIVATE_FILE)
-    {
-        Err(Errno::LOOP) => return Err(io::Error::other(format!("{} is a link", path.display()))),
-        file => require_regular(file?.into())?,
-    };
-    // NFS can give a new file another owner.
-    if !flags.contains(OFlags::EXCL) {
-        rule.check_entry(path, &file.metadata()?, &directory.metadata()?)?;
-    }
-    Ok(file)
+    Directory::with_rule(directory_of(path), rule)?.open_with(path, flags)
 }
 
-fn file_name(path: &Path) -> io::Result<&OsStr> {
-    let is_directory = path.as_os_str().as_encoded_bytes().ends_with(b"/");
-    match path.file_name() {
-        Some(name) if !is_directory => Ok(name),
-        _ => Err(Errno::ISDIR.into()),
-    }
+/// Removes a file, or a link in its place.
+pub fn remove(path: &Path) -> io::Result<()> {
+    Directory::from_file(path)?.remove(path)
 }
 
 /// Creates or replaces a file in one step, with the mode 600. It does not wait for the disk.
@@ -176,25 +139,12 @@ pub fn write(path: impl AsRef<Path>, contents: impl AsRef<[u8]>) -> io::Result<(
 
 /// Like [`write`], for a file that all users may read. It waits for the disk.
 pub fn write_public(path: &Path, contents: &[u8]) -> io::Result<()> {
-    write_with(path, |file| {
-        file.write_all(contents)?;
-        file.set_permissions(Permissions::from_mode(0o644))?;
-        file.sync_all()
-    })
+    Directory::from_file(path)?.write_public(path, contents)
 }
 
 /// Like [`write`], but `write_new` writes the new file. After an error, the old file is unchanged.
 pub fn write_with(path: &Path, write_new: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
-    let directory = PathRule::Named.resolve(directory_of(path), None)?;
-    let name = file_name(path)?;
-    let partial = format!(".etcdtop-{:x}", RandomState::new().hash_one(name));
-    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-    let mut file = File::from(openat(&directory, &partial, flags, PRIVATE_FILE)?);
-    let result = write_new(&mut file).and_then(|()| Ok(renameat(&directory, &partial, &directory, name)?));
-    if result.is_err() {
-        let _ = unlinkat(&directory, &partial, AtFlags::empty());
-    }
-    result
+    Directory::from_file(path)?.write(path, write_new)
 }
 
 /// Creates a directory and its parents with the mode 755, unless they exist.
@@ -210,9 +160,9 @@ pub fn create_private_directory(path: &Path, rule: PathRule) -> io::Result<File>
 }
 
 /// Creates a directory with a random name and the mode 700.
-/// No other user may own `parent`, because that user could replace it.
-pub fn create_temporary_directory(parent: &Path, prefix: &str) -> io::Result<TempDir> {
-    PathRule::Own.check_existing(parent)?;
+/// `rule` must refuse a `parent` of another user, because that user could replace the directory.
+pub fn create_temporary_directory(parent: &Path, prefix: &str, rule: PathRule) -> io::Result<TempDir> {
+    rule.check_existing(parent)?;
     tempfile::Builder::new().prefix(prefix).permissions(Permissions::from_mode(0o700)).tempdir_in(parent)
 }
 

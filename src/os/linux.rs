@@ -1,6 +1,6 @@
 //! The calls of Linux. `macos.rs` has the same functions.
 
-use std::ffi::OsStr;
+use std::ffi::{CString, OsStr};
 use std::fs::File;
 use std::io;
 use std::mem::MaybeUninit;
@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
-use rustix::fs::{Advice, AtFlags, CWD, MemfdFlags, OFlags, StatxAttributes, StatxFlags, inotify};
+use rustix::fs::{Advice, AtFlags, CWD, MemfdFlags, Mode, OFlags, StatxAttributes, StatxFlags, inotify};
 use rustix::process::{Signal, geteuid, set_parent_process_death_signal};
 use rustix::time::ClockId;
 
@@ -27,6 +27,19 @@ pub fn set_direct_io(file: &File, is_direct: bool) -> bool {
 /// Returns whether the file system has a block device. NFS, FUSE, tmpfs, Btrfs and ZFS report none.
 pub fn is_on_block_device(file: impl AsFd) -> bool {
     rustix::fs::fstat(file).is_ok_and(|stat| rustix::fs::major(stat.st_dev) != 0)
+}
+
+/// Returns whether a server decides who owns a file: NFS, FUSE, SMB, Ceph or 9P (`statfs(2)`).
+pub(super) fn is_on_remote_file_system(file: &File) -> bool {
+    const TYPES: [i128; 6] = [0x6969, 0x6573_5546, 0xff53_4d42, 0xfe53_4d42, 0x00c3_6400, 0x0102_1997];
+    rustix::fs::fstatfs(file).is_ok_and(|stat| TYPES.contains(&stat.f_type.into()))
+}
+
+/// Returns the target and the owner of one link, even if another link takes its name.
+#[allow(clippy::disallowed_methods)] // the caller checks the result
+pub(super) fn read_link(directory: &File, name: &OsStr) -> io::Result<(CString, u32)> {
+    let link = rustix::fs::openat(directory, name, PIN_FLAGS | OFlags::NOFOLLOW, Mode::empty())?;
+    Ok((rustix::fs::readlinkat(&link, "", Vec::new())?, rustix::fs::fstat(&link)?.st_uid))
 }
 
 /// The next reads come from the disk, where the file system allows that.

@@ -1,12 +1,13 @@
 //! The calls of macOS. `linux.rs` describes the functions.
 //! Functions for features of Linux return `Unsupported`.
 
+use std::ffi::{CString, OsStr};
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{OFlags, fcntl_nocache};
+use rustix::fs::{AtFlags, OFlags, fcntl_nocache, fstatfs, readlinkat, statat};
 use rustix::time::ClockId;
 
 /// Unlike that of Linux, this clock goes on while the host sleeps (`man 3 clock_gettime`).
@@ -22,6 +23,16 @@ pub fn set_direct_io(file: &File, is_direct: bool) -> bool {
 /// The device number does not tell this on macOS.
 pub fn is_on_block_device(_file: impl AsFd) -> bool {
     false
+}
+
+pub(super) fn is_on_remote_file_system(file: &File) -> bool {
+    const MNT_LOCAL: u32 = 0x1000;
+    fstatfs(file).is_ok_and(|stat| stat.f_flags & MNT_LOCAL == 0)
+}
+
+pub(super) fn read_link(directory: &File, name: &OsStr) -> io::Result<(CString, u32)> {
+    let target = readlinkat(directory, name, Vec::new())?;
+    Ok((target, statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?.st_uid))
 }
 
 /// macOS still uses pages that are in the cache already, but a file that was written with direct I/O has few

@@ -13,16 +13,18 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, mkdirat, openat, readlinkat, statat};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, mkdirat, openat, statat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
-use super::system::{PIN_FLAGS, is_private_group};
+use super::system::{PIN_FLAGS, is_on_remote_file_system, is_private_group, read_link};
 
 /// Only root can give this directory away: to the user of the image, or by a volume that changes owners.
 const STATE_DIRECTORY: &str = "/var/lib/etcdtop";
 /// The limit of Linux for one path.
 const MAX_LINKS: u32 = 40;
+/// `root_squash` and `all_squash` of NFS give files to this user (`exports(5)`).
+const NOBODY: u32 = 65_534;
 const GROUP_WRITE: u32 = 0o020;
 const OTHERS_WRITE: u32 = 0o002;
 const STICKY: u32 = 0o1000;
@@ -37,6 +39,8 @@ pub enum PathRule {
     Data { etcd_user: u32 },
     /// Only root and this user. For files that etcdtop reads back and believes.
     Own,
+    /// Like `Own`, but NFS may have changed the owner. For `TMPDIR`, which the user names.
+    Temporary,
     /// Only root and this user, and no other user may have the right to write. For programs.
     Program,
 }
@@ -83,14 +87,22 @@ fn is_owner_of_state(uid: u32) -> bool {
     Path::new(STATE_DIRECTORY).metadata().is_ok_and(|state| state.uid() == uid)
 }
 
-fn is_shared(directory: &Metadata) -> bool {
+pub(super) fn is_shared(directory: &Metadata) -> bool {
     directory.mode() & STICKY != 0 && directory.mode() & OTHERS_WRITE != 0
 }
 
-/// Returns whether another user has put `entry` into a shared directory such as `/tmp`.
-pub fn is_planted(entry: &Metadata, directory: &Metadata) -> bool {
-    let owner = entry.uid();
-    is_shared(directory) && owner != directory.uid() && !is_caller(owner) && !is_etcd_account(owner)
+/// Returns whether the file system of `file` may have given a file of this user to `owner`.
+pub fn is_squashed(owner: u32, file: &File) -> bool {
+    owner == NOBODY && is_on_remote_file_system(file)
+}
+
+/// Returns whether another user has put an entry into a shared directory such as `/tmp`.
+/// `file` is any file on the file system of that entry.
+pub(super) fn is_planted(owner: u32, file: &File, directory: &Metadata) -> bool {
+    if !is_shared(directory) || owner == directory.uid() {
+        return false;
+    }
+    !is_caller(owner) && !is_etcd_account(owner) && !is_squashed(owner, file)
 }
 
 impl PathRule {
@@ -114,7 +126,13 @@ impl PathRule {
         // The user has chosen the current directory, and may have no access to its parents.
         let path = if self == Self::Named { path.to_owned() } else { std::path::absolute(path)? };
         let start = rustix::fs::open(if path.is_absolute() { "/" } else { "." }, PIN_FLAGS, Mode::empty())?;
-        let mut walk = PathWalk { rule: self, current: start.into(), path: PathBuf::new(), link_count: 0 };
+        let mut walk = PathWalk {
+            rule: self,
+            current: start.into(),
+            path: PathBuf::new(),
+            link_count: 0,
+            has_foreign_link: false,
+        };
         for name in &path {
             if let Some(mode) = new_mode {
                 walk.create_directory(name, mode)?;
@@ -128,20 +146,20 @@ impl PathRule {
         if self == Self::Program { is_own_user(uid) } else { is_caller(uid) }
     }
 
-    pub(super) fn check_entry(
-        self,
-        path: &Path,
-        entry: &Metadata,
-        directory: &Metadata,
-    ) -> Result<(), UntrustedPath> {
+    pub(super) fn check_entry(self, path: &Path, file: &File, directory: &Metadata) -> io::Result<()> {
+        let entry = &file.metadata()?;
+        let owner = entry.uid();
         let has_wrong_owner = match self {
-            Self::Named => is_planted(entry, directory),
-            Self::Data { etcd_user } => is_planted(entry, directory) && entry.uid() != etcd_user,
-            Self::Own if path.starts_with(STATE_DIRECTORY) && is_owner_of_state(entry.uid()) => false,
-            Self::Own | Self::Program => !self.is_trusted_user(entry.uid()),
+            Self::Named => is_planted(owner, file, directory),
+            Self::Data { etcd_user } => is_planted(owner, file, directory) && owner != etcd_user,
+            Self::Own | Self::Temporary if path.starts_with(STATE_DIRECTORY) && is_owner_of_state(owner) => {
+                false
+            }
+            Self::Temporary if is_squashed(owner, file) => false,
+            Self::Own | Self::Temporary | Self::Program => !self.is_trusted_user(owner),
         };
         if has_wrong_owner {
-            return Err(UntrustedPath::Owner(path.into(), entry.uid()));
+            return Err(UntrustedPath::Owner(path.into(), owner).into());
         }
         if self != Self::Program {
             return Ok(());
@@ -149,10 +167,10 @@ impl PathRule {
         // In a shared directory, another user can add a hard link to a program, but cannot replace a
         // directory.
         if !entry.is_dir() && can_others_write(directory) {
-            return Err(UntrustedPath::Writable(path.parent().unwrap_or(path).into()));
+            return Err(UntrustedPath::Writable(path.parent().unwrap_or(path).into()).into());
         }
         if can_others_write(entry) && !(entry.is_dir() && entry.mode() & STICKY != 0) {
-            return Err(UntrustedPath::Writable(path.into()));
+            return Err(UntrustedPath::Writable(path.into()).into());
         }
         Ok(())
     }
@@ -168,6 +186,8 @@ struct PathWalk {
     /// The path of `current`, for messages.
     path: PathBuf,
     link_count: u32,
+    /// Another user has chosen a part of the path.
+    has_foreign_link: bool,
 }
 
 impl PathWalk {
@@ -189,21 +209,26 @@ impl PathWalk {
             FileType::Symlink
                 if rustix::fs::stat("/proc/self").is_ok_and(|proc| proc.st_dev == stat.st_dev) =>
             {
+                // `/proc/PID/root` leads into a mount namespace, where that user can mount any directory.
+                if self.has_foreign_link {
+                    return Err(Errno::XDEV.into());
+                }
                 OFlags::empty()
             }
-            FileType::Symlink => return self.follow_link(name, stat.st_uid),
+            FileType::Symlink => return self.follow_link(name),
             // `DIRECTORY` makes the automounter mount it.
             FileType::Directory => OFlags::NOFOLLOW | OFlags::DIRECTORY,
             _ => OFlags::NOFOLLOW,
         };
         let next = File::from(openat(&self.current, name, PIN_FLAGS | flags, Mode::empty())?);
         self.path.push(name);
-        self.rule.check_entry(&self.path, &next.metadata()?, &self.current.metadata()?)?;
+        self.rule.check_entry(&self.path, &next, &self.current.metadata()?)?;
         self.current = next;
         Ok(())
     }
 
-    fn follow_link(&mut self, name: &OsStr, owner: u32) -> io::Result<()> {
+    fn follow_link(&mut self, name: &OsStr) -> io::Result<()> {
+        let (target, owner) = read_link(&self.current, name)?;
         // `chown -R` gives a link away, but only a user that can write to its directory can change it.
         let directory = self.current.metadata()?;
         let is_fixed = is_own_user(directory.uid()) && !can_others_write(&directory);
@@ -218,7 +243,7 @@ impl PathWalk {
         if self.link_count > MAX_LINKS {
             return Err(Errno::LOOP.into());
         }
-        let target = readlinkat(&self.current, name, Vec::new())?;
+        self.has_foreign_link |= !is_trusted;
         let entered = Path::new(OsStr::from_bytes(target.as_bytes())).iter().try_for_each(|n| self.enter(n));
         let end = self.current.metadata()?;
         let is_own_directory = entered.is_ok() && end.is_dir() && end.uid() == owner;

@@ -86,7 +86,7 @@ impl Recorder {
         })?;
         Self::start(file, path.to_owned(), sync).map_err(|reason| {
             // Otherwise the next attempt would fail because the file exists.
-            let _ = std::fs::remove_file(path);
+            let _ = files::remove(path);
             RecorderError::Io { path: path.to_owned(), reason }
         })
     }
@@ -251,7 +251,7 @@ impl RecordWriter {
     fn remove(&self) {
         let (Ok(found), Ok(own)) = (self.path.symlink_metadata(), self.file.metadata()) else { return };
         if (own.dev(), own.ino()) == (found.dev(), found.ino()) {
-            let _ = std::fs::remove_file(&self.path);
+            let _ = files::remove(&self.path);
         }
     }
 }

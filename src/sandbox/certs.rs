@@ -54,7 +54,7 @@ impl std::fmt::Debug for CertAuthority {
 
 impl CertAuthority {
     pub(super) fn new(directory: PathBuf) -> io::Result<Self> {
-        files::create_directory(&directory, PathRule::Own)?;
+        files::create_directory(&directory, PathRule::Temporary)?;
         let key = KeyPair::generate().map_err(io::Error::other)?;
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "etcdtop lab");

@@ -16,7 +16,8 @@ use tempfile::TempDir;
 
 use crate::host::LAB_DIRECTORY_PREFIX as PREFIX;
 use crate::host::child::without_settings;
-use crate::os::{files, programs};
+use crate::host::data::restore::path_of;
+use crate::os::{PathRule, files, is_squashed, programs};
 use crate::snapshot::is_in_memory;
 
 /// Hidden first argument that starts the process that removes the directory.
@@ -48,7 +49,7 @@ impl ScratchDirectory {
     pub(super) fn create(launcher: Option<&Path>) -> io::Result<Self> {
         let below = temp_dir();
         remove_stale(&below);
-        let dir = files::create_temporary_directory(&below, PREFIX)?;
+        let dir = files::create_temporary_directory(&below, PREFIX, PathRule::Temporary)?;
         let pid = std::process::id();
         files::write(dir.path().join(OWNER), format!("{pid} {}", start_time(pid).unwrap_or_default()))?;
         let cleanup = launcher.map(|launcher| CleanupProcess::spawn(dir.path(), launcher)).transpose()?;
@@ -71,10 +72,12 @@ impl Drop for ScratchDirectory {
 
 /// Returns whether this is a directory of this user with the name of a sandbox directory, and not a link.
 fn is_sandbox_directory(directory: &Path) -> bool {
-    let own = directory
-        .symlink_metadata()
-        .is_ok_and(|m| m.is_dir() && m.uid() == rustix::process::getuid().as_raw());
-    own && directory.file_name().and_then(|n| n.to_str()).is_some_and(|n| n.starts_with(PREFIX))
+    if !directory.file_name().and_then(|n| n.to_str()).is_some_and(|n| n.starts_with(PREFIX)) {
+        return false;
+    }
+    let Ok(opened) = files::open_directory(directory) else { return false };
+    let Ok(stat) = opened.metadata() else { return false };
+    stat.uid() == rustix::process::getuid().as_raw() || is_squashed(stat.uid(), &opened)
 }
 
 /// Returns whether the directory has a mark and is in the right place. Only such directories are removed.
@@ -86,7 +89,8 @@ fn is_removable(directory: &Path) -> bool {
 
 /// The mark is removed last, so that another process can finish an interrupted removal.
 fn remove(directory: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(directory)?.flatten().filter(|e| e.file_name() != OWNER) {
+    let opened = files::open_directory(directory)?;
+    for entry in fs::read_dir(path_of(&opened))?.flatten().filter(|e| e.file_name() != OWNER) {
         if entry.file_type()?.is_dir() {
             fs::remove_dir_all(entry.path())?;
         } else {

@@ -1,8 +1,11 @@
-//! The snapshot directory: metadata files, the cluster of each snapshot, and retention.
+//! The snapshot directory: metadata files, the cluster of each snapshot, holds and retention.
 
+pub(super) mod data_drop;
+pub(super) mod hold;
 pub(super) mod identity;
 pub(super) mod listing;
 pub(super) mod metadata;
 pub(super) mod partial_file;
+pub(super) mod placement;
 pub(super) mod replace;
 pub(super) mod retention;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // the panic of `unwrap` names the line of the test
 
+mod backups;
 mod clients;
 mod dist;
 mod distributions;

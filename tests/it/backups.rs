@@ -104,19 +104,20 @@ async fn copy_has_its_metadata_and_replaces_only_an_earlier_copy() {
         assert!(target == REMOTE || saved.path.metadata().unwrap().mode() & 0o777 == 0o600);
 
         // The state after a kill between the two files.
-        fs::remove_file(host.path("second/b.db.json")).unwrap();
+        fs::remove_file(host.path("second/.b.db.json")).unwrap();
         let again = format!("snapshot copy @/first/b.db {target} -o json");
         assert_eq!(json(&host.expect(&again, 0, ""))["copy"], host.expand(&format!("{target}/b.db")));
-        for name in ["b.db", "b.db.json"] {
-            let (copy, original) =
-                (host.path("second").join(name), fs::read(host.path("first").join(name)).unwrap());
-            assert!(fs::read(&copy).unwrap() == original, "{name}");
-            let other = vec![b'x'; original.len()];
-            fs::write(&copy, &other).unwrap();
-            host.expect(&again, 0, "is kept as");
-            assert!(fs::read(&copy).unwrap() == original, "{name}");
-            let mut files = fs::read_dir(host.path("second")).unwrap().map(|entry| entry.unwrap().path());
-            fs::remove_file(files.find(|file| fs::read(file).unwrap() == other).unwrap()).unwrap();
+        let original = fs::read(host.path("first/b.db")).unwrap();
+        let other = vec![b'x'; original.len()];
+        fs::write(host.path("second/b.db"), &other).unwrap();
+        host.expect(&again, 0, "is kept as");
+        assert!(fs::read(host.path("second/b.db.kept-1")).unwrap() == other);
+        fs::write(host.path("second/.b.db.json"), "{").unwrap();
+        host.expect(&again, 0, "");
+        for name in ["b.db", ".b.db.json"] {
+            let [original, copy] =
+                ["first", "second"].map(|side| fs::read(host.path(side).join(name)).unwrap());
+            assert!(copy == original, "{name}");
         }
     }
 }
@@ -256,7 +257,7 @@ async fn copy_that_s3_refused_can_be_repeated() {
     let copied =
         host.expect(&format!("snapshot copy @/first/b.db rclone:{bucket}"), 0, "equals the original");
     assert!(!copied.all().contains("hunter2"), "{}", copied.all());
-    assert_eq!(String::from_utf8_lossy(&rclone(&["lsf", &bucket]).stdout), "b.db\nb.db.json\ntest\n");
+    assert_eq!(String::from_utf8_lossy(&rclone(&["lsf", &bucket]).stdout), ".b.db.json\nb.db\ntest\n");
     assert!(rclone(&["cat", &format!("{bucket}/b.db")]).stdout == fs::read(host.path("first/b.db")).unwrap());
 }
 
@@ -304,7 +305,7 @@ async fn passed_drill_is_remembered_after_its_snapshot_is_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-rest: rclone"]
-async fn remote_copy_is_kept_if_a_wiped_cluster_has_passed_its_revision() {
+async fn remote_copy_is_held_if_a_wiped_cluster_has_passed_its_revision() {
     let mut cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     let host = BackupHost { endpoints: cluster.endpoints_text(), ..BackupHost::with_rclone().await };
     let save = &format!("snapshot save @/first/b.db --copy-to={REMOTE}");
@@ -318,6 +319,6 @@ async fn remote_copy_is_kept_if_a_wiped_cluster_has_passed_its_revision() {
     for value in ["a", "b"] {
         cluster.etcdctl(&["put", "key", value]);
     }
-    host.expect(save, 0, "it may have other data");
-    assert!(fs::read(host.path("second/b.db.kept-1")).unwrap() == good);
+    host.expect(save, 1, "second/b.db.held-1");
+    assert!(fs::read(host.path("second/b.db.held-1")).unwrap() == good);
 }

@@ -138,7 +138,7 @@ async fn restore_three_lost_members(version: &str) {
     assert!(output.status.success(), "{output:?}");
     let report = serde_json::from_slice(&output.stdout).unwrap();
     check_documented("restore", &report);
-    fs::remove_file(format!("{file}.json")).unwrap();
+    fs::remove_file(etcdtop::snapshot::SnapshotMetadata::path_of(file.as_ref())).unwrap();
     for host in 1..3 {
         let command = report["other_members"][host - 1]["command"].as_str().unwrap();
         let command = command.replace(report["data_dir"].as_str().unwrap(), "/var/lib/etcd");

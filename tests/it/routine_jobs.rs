@@ -268,7 +268,7 @@ async fn metrics_file_is_not_writable() {
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_file_is_not_writable() {
     let setup = Setup::single().await;
-    fs::create_dir(setup.path("backup/s.db.json")).unwrap();
+    fs::create_dir(setup.path("backup/.s.db.json")).unwrap();
     setup.check_jobs();
 }
 

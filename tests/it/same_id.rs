@@ -45,18 +45,24 @@ impl HostDirectory {
 
     /// Writes a key and saves a snapshot.
     fn save(&self, cluster: &TestCluster, value: &str) -> PathBuf {
+        self.save_with_exit(cluster, value, 0)
+    }
+
+    fn save_with_exit(&self, cluster: &TestCluster, value: &str, code: i32) -> PathBuf {
         cluster.etcdctl(&["put", "site", value]);
         let output = self.run(&["snapshot", "save", "--endpoints", &cluster.endpoints_text()]);
-        assert_eq!(output.code, 0, "{}", output.all());
+        assert_eq!(output.code, code, "{}", output.all());
         PathBuf::from(output.out.trim())
     }
 }
 
-fn start(runtime: &Runtime, version: &str) -> TestCluster {
+fn options(version: &str) -> SandboxOptions {
     let peers = vec![(free_port(), PEER.to_owned())];
-    let spec =
-        SandboxOptions { members: 1, version: Some(version.into()), peers, ..SandboxOptions::default() };
-    runtime.block_on(TestCluster::start(spec))
+    SandboxOptions { members: 1, version: Some(version.into()), peers, ..SandboxOptions::default() }
+}
+
+fn start(runtime: &Runtime, version: &str) -> TestCluster {
+    runtime.block_on(TestCluster::start(options(version)))
 }
 
 fn cluster_id(snapshot: &std::path::Path) -> String {
@@ -65,36 +71,26 @@ fn cluster_id(snapshot: &std::path::Path) -> String {
 
 fn prune_with_the_same_id(version: &str) {
     let (runtime, host) = (Runtime::new().unwrap(), HostDirectory::new());
-    let east = start(&runtime, version);
-    let east_snapshots = ["east 1", "east 2"].map(|value| host.save(&east, value));
-    drop(east);
-    let west = start(&runtime, version);
-    west.etcdctl(&["put", "site", "west 0"]);
-    // The first snapshot of the new cluster has a lower revision than the existing ones.
-    let first = host.run(&["snapshot", "save", "--endpoints", &west.endpoints_text()]);
-    assert!(first.code == 0 && first.err.contains("the revision went back from 3 to 2"), "{}", first.all());
-    std::fs::remove_file(first.out.trim()).unwrap();
-    let mut west_snapshots = ["west 1", "west 2", "west 3"].map(|value| host.save(&west, value)).to_vec();
-    assert_eq!(cluster_id(&east_snapshots[0]), cluster_id(&west_snapshots[0]), "the ids should be equal");
+    let (east, west) = runtime.block_on(TestCluster::start_two(options(version), options(version)));
+    let mut files = vec![host.save(&east, "east 0")];
+    // Each save looks like a drop. The limit of three held files must not end the protection.
+    for night in 1..4 {
+        files.push(host.save_with_exit(&west, &format!("west {night}"), 1));
+        files.push(host.save_with_exit(&east, &format!("east {night}"), 1));
+    }
+    assert_eq!(cluster_id(&files[0]), cluster_id(&files[1]), "the ids should be equal");
     let prune = ["snapshot", "prune", "--keep-last", "1"];
     let plan = host.run(&[&prune[..], &["--dry-run", "-o", "json"]].concat());
     for row in json(&plan).as_array().unwrap() {
-        assert_eq!(row["decision"], "keep: two clusters have its id");
+        assert!(row["decision"].as_str().unwrap().contains("two clusters have its id"), "{row}");
     }
     let refused = host.run(&[&prune[..], &["--yes"]].concat());
-    assert!(east_snapshots.iter().chain(&west_snapshots).all(|file| file.exists()), "{}", refused.all());
-    assert!(refused.code == 3 && refused.err.contains("to another directory"), "{}", refused.all());
-    // Do what the message says: move the snapshots of the other cluster to another directory.
-    let elsewhere = tempfile::tempdir().unwrap();
-    for file in &east_snapshots {
-        for file in [file.clone(), SnapshotMetadata::path_of(file)] {
-            std::fs::rename(&file, elsewhere.path().join(file.file_name().unwrap())).unwrap();
-        }
-    }
+    assert!(refused.code == 3 && refused.err.contains("its own directory"), "{}", refused.all());
+    // Do what the message says: only one cluster still saves here.
+    let [older, newest] = ["east 4", "east 5"].map(|value| host.save(&east, value));
     let pruned = host.run(&[&prune[..], &["--yes"]].concat());
     assert_eq!(pruned.code, 0, "{}", pruned.all());
-    let newest = west_snapshots.pop().unwrap();
-    assert!(newest.exists() && !west_snapshots.iter().any(|file| file.exists()), "{}", pruned.all());
+    assert!(newest.exists() && !older.exists() && files.iter().all(|file| file.exists()), "{}", pruned.all());
 }
 
 #[test]
@@ -170,12 +166,11 @@ fn dashboard_does_not_count_or_remove_snapshots_of_another_cluster_with_the_same
         s.contains("weekly 0") && s.contains("two clusters have its id")
     });
     p.keys("\r");
-    p.wait_until("the message about the other cluster", |s| {
-        s.lines().last().is_some_and(|l| l.contains("has the same id"))
-    });
+    p.wait_until("the refusal", |s| s.lines().last().is_some_and(|l| l.contains("nothing to remove")));
     p.keys("\x1b");
-    host.save(&west, "west 2");
+    host.save_with_exit(&west, "west 2", 1);
     p.wait("snapshot just now");
+    p.wait("  held");
     assert!(east_snapshots.iter().all(|file| file.exists()));
     p.keys("q");
     assert!(p.exit().success());

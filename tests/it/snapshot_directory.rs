@@ -268,7 +268,7 @@ fn dashboard_lists_verifies_and_prunes_snapshots() {
     p.wait_until("the removal of the older snapshot", |s| !s.contains(&name(&old)));
     let mut left = test.snapshot_files();
     left.sort();
-    assert_eq!(left, [name(&new), name(&SnapshotMetadata::path_of(&new)), "left.db.part".to_owned()]);
+    assert_eq!(left, [name(&SnapshotMetadata::path_of(&new)), name(&new), "left.db.part".to_owned()]);
     p.keys("q");
     assert!(p.exit().success());
 }

@@ -15,6 +15,7 @@ pub mod process;
 pub mod proxy;
 pub mod pty;
 mod pty_process;
+pub mod saving_host;
 pub mod series;
 pub mod stalled_defragmentation;
 pub mod watch;

@@ -8,6 +8,7 @@ mod get;
 mod inspect;
 mod namespace;
 mod rclone;
+mod remote_copy;
 pub mod restore;
 mod save;
 mod stdout;

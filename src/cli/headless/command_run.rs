@@ -68,7 +68,7 @@ pub struct CommandRun {
     pub(super) effect: Option<&'static str>,
     pub(super) plan: Option<Plan>,
     pub(super) is_plan_shown: bool,
-    pub(super) operation: Option<Operation>,
+    pub operation: Option<Operation>,
     /// Only `snapshot save` with `--keep` flags has them.
     pub(super) old_snapshots: OldSnapshots,
     /// `false` if an old snapshot could not be removed.

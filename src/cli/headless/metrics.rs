@@ -21,7 +21,10 @@ const LAST_SUCCESS: &str = "etcdtop_last_success_timestamp_seconds";
 /// The newest snapshot of the cluster in its snapshot directory.
 #[derive(Debug)]
 pub enum NewestSnapshot {
-    Saved(Box<SavedSnapshot>),
+    Saved {
+        snapshot: Box<SavedSnapshot>,
+        held_count: usize,
+    },
     Missing,
     /// The directory or the cluster cannot be read, or the command has nothing to do with snapshots.
     Unknown,
@@ -217,7 +220,11 @@ fn format_metrics(report: &RunReport<'_>, newest: &NewestSnapshot, before: &str)
     metrics.add("etcdtop_run_duration_seconds", "How long the last run took.", report.seconds);
     metrics.add_steps(report);
     match newest {
-        NewestSnapshot::Saved(saved) => metrics.add_snapshot(Some(saved)),
+        NewestSnapshot::Saved { snapshot, held_count } => {
+            metrics.add_snapshot(Some(snapshot));
+            let help = "Snapshots that are held, because the cluster lost data after them.";
+            metrics.add("etcdtop_snapshot_held_files", help, held_count);
+        }
         NewestSnapshot::Missing => metrics.add_snapshot(None),
         NewestSnapshot::Unknown => metrics.keep_snapshot(before),
     }

@@ -8,22 +8,26 @@ use tokio::time::timeout;
 
 use crate::cli::output::{indented, report_removal};
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
-use crate::config::{Origin, Settings};
+use crate::config::Settings;
 use crate::model::text::printable;
 use crate::model::{Bytes, ClusterView};
-use crate::ops::{SnapshotLister, is_generated_name, name_in_metadata};
+use crate::ops::{is_generated_name, name_in_metadata};
 use crate::snapshot::{
-    DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, mark_shared_ids, prune,
+    DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, list, mark_shared_ids,
+    prune,
 };
 
 /// What retention decided about the snapshots of one cluster.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OldSnapshots {
+    directory: PathBuf,
     /// The snapshots of the cluster, each with the reason to keep it. `None`: it is removed.
     decisions: Vec<(SavedSnapshot, Option<String>)>,
     partial_files: Vec<PathBuf>,
     /// Why files stay although the policy does not keep them.
     problems: Vec<String>,
+    /// Two clusters save in turn. The save itself fails then, because it shows a drop.
+    shared_ids: Vec<String>,
     /// Whether the user set a `--keep` flag.
     is_requested: bool,
 }
@@ -33,7 +37,6 @@ impl OldSnapshots {
     pub(super) async fn find(
         settings: &Settings,
         view: &ClusterView,
-        lister: &SnapshotLister,
         directory: &Path,
         policy: RetentionPolicy,
     ) -> Self {
@@ -46,10 +49,8 @@ impl OldSnapshots {
             let problem = format!("read-only ({}): nothing is removed", settings.read_only.origin);
             return Self { problems: vec![problem], ..none };
         }
-        if let Some(change) = view.alarming_change() {
-            return none.keep_all(&change.describe());
-        }
-        let listing = timeout(DIRECTORY_TIMEOUT, lister.list(directory.to_owned())).await;
+        let path = directory.to_owned();
+        let listing = timeout(DIRECTORY_TIMEOUT, async { spawn_blocking(move || list(&path)).await? }).await;
         let DirectoryListing { mut snapshots, mut partial_files } = match listing {
             Ok(Ok(listing)) => listing,
             Ok(Err(e)) if e.kind() == std::io::ErrorKind::NotFound => return none,
@@ -58,33 +59,16 @@ impl OldSnapshots {
         };
         let own = (Some(cluster), name_in_metadata(view));
         snapshots.retain(|s| s.metadata.as_ref().is_some_and(|m| m.cluster() == own));
-        // A remembered cluster has no change here, so the user has accepted it.
-        // Its saves may have filled the disk.
-        if !matches!(settings.target_origin(), Origin::Flag(_) | Origin::Env(_)) {
-            for metadata in snapshots.iter_mut().filter_map(|s| s.metadata.as_mut()) {
-                metadata.is_after_change = false;
-            }
-        }
-        // Without any key, the data of the cluster cannot be compared with that of its snapshots.
-        if let Some(newer) =
-            snapshots.iter().find(|s| s.metadata.as_ref().map(|m| m.revision) > view.revision)
-        {
-            return none.keep_all(&format!(
-                "{} is newer than the data of this cluster, which was restored, has lost data, or has the \
-                 same id as another cluster. Move the snapshots of the old data to another directory",
-                newer.path.display()
-            ));
-        }
         let name = settings.cluster_name(view.cluster_id);
         partial_files.retain(|file| is_generated_name(file, &name));
         let deciding = spawn_blocking(move || {
-            let problems = mark_shared_ids(&mut snapshots);
+            let shared_ids = mark_shared_ids(&mut snapshots);
             let reasons: Vec<_> =
                 apply_retention(&snapshots, policy).into_iter().map(|(_, reason)| reason).collect();
-            (snapshots.into_iter().zip(reasons).collect(), problems)
+            (snapshots.into_iter().zip(reasons).collect(), shared_ids)
         });
-        let (decisions, problems) = deciding.await.unwrap_or_default();
-        Self { decisions, partial_files, problems, ..none }
+        let (decisions, shared_ids) = deciding.await.unwrap_or_default();
+        Self { directory: directory.to_owned(), decisions, partial_files, shared_ids, ..none }
     }
 
     fn keep_all(self, reason: &str) -> Self {
@@ -104,18 +88,18 @@ impl OldSnapshots {
 
     /// Removes the files, and prints each one. Returns false if a file could not be removed.
     pub(super) fn remove(&self) -> bool {
-        for problem in &self.problems {
+        for problem in self.problems.iter().chain(&self.shared_ids) {
             stderr_line!("etcdtop: {problem}");
         }
         let decisions: Vec<PruneDecision<'_>> =
             self.decisions.iter().map(|(snapshot, reason)| (snapshot, reason.clone())).collect();
-        report_removal(&prune(&decisions, &self.partial_files)) && self.problems.is_empty()
+        report_removal(&prune(&self.directory, &decisions, &self.partial_files)) && self.problems.is_empty()
     }
 
     /// Returns the lines of a dry run. Empty if the user set no `--keep` flag.
     pub(super) fn describe(&self) -> String {
         let mut out = String::new();
-        for problem in &self.problems {
+        for problem in self.problems.iter().chain(&self.shared_ids) {
             out.push_str(&format!("{}\n", printable(problem)));
         }
         let files = self.files();

@@ -263,7 +263,7 @@ async fn plan(
     lister.check_journal(&mut history).await;
     let mut old_snapshots = OldSnapshots::default();
     if let (PlanRequest::Snapshot { directory, .. }, Some(policy)) = (request, command.args.retention) {
-        old_snapshots = OldSnapshots::find(settings, view, lister, directory, policy).await;
+        old_snapshots = OldSnapshots::find(settings, view, directory, policy).await;
     }
     let mut space = None;
     if let Some(directory) = request.snapshot_directory().map(ToOwned::to_owned) {

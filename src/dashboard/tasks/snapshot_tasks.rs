@@ -119,13 +119,22 @@ fn run_task(directory: &Path, cluster: Option<&SnapshotLister>, work: SnapshotTa
         }
         SnapshotTask::Remove(decisions) => {
             let mut saved: Vec<_> = decisions.iter().map(|(s, _)| s.clone()).collect();
-            let two_clusters = mark_shared_ids(&mut saved);
-            if !two_clusters.is_empty() {
-                return Message::Removed(0, two_clusters);
+            mark_shared_ids(&mut saved);
+            let mut decided = Vec::new();
+            let mut kept = Vec::new();
+            for (snapshot, (_, reason)) in saved.iter().zip(decisions) {
+                if reason.is_none() && snapshot.has_shared_id {
+                    kept.push(format!(
+                        "{} was not removed: two clusters have its id",
+                        snapshot.path.display()
+                    ));
+                } else {
+                    decided.push((snapshot, reason));
+                }
             }
-            let decided: Vec<_> = decisions.iter().map(|(s, reason)| (s, reason.clone())).collect();
-            let done = prune(&decided, &[]);
-            Message::Removed(done.removed.len(), done.kept)
+            let done = prune(directory, &decided, &[]);
+            kept.extend(done.kept);
+            Message::Removed(done.removed.len(), kept)
         }
     }
 }

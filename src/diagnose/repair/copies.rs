@@ -38,7 +38,7 @@ pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
     let files = evidence.copies.iter().sorted_by_key(|copy| Reverse(copy.revision));
     for (rank, copy) in files.enumerate().chain(evidence.damaged_copies.iter().enumerate()) {
         let row = CopyRow::new(quoted_path(&copy.path), Some(copy.revision), file_state(evidence, copy));
-        let is_folded = rank >= MAX_FILES && evidence.best_copy() != Some(copy);
+        let is_folded = rank >= MAX_FILES && !copy.is_held && evidence.best_copy() != Some(copy);
         rows.push(CopyRow { is_folded, ..row.written_at(Some(copy.written_at), now) });
     }
     for (rank, copy) in evidence.unread_copies.iter().enumerate() {
@@ -66,6 +66,7 @@ pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
 fn file_state(evidence: &RepairEvidence, copy: &DataCopy) -> &'static str {
     match (copy.is_current, copy.is_verified) {
         _ if evidence.damaged_copies.contains(copy) => "damaged",
+        _ if copy.is_held => "held: later copies lack data",
         (false, _) => "maybe of another cluster",
         (true, true) => "valid",
         (true, false) => "not verified",
@@ -113,6 +114,13 @@ pub(super) fn search_files(evidence: &RepairEvidence, kept: Option<Revision>) ->
                 .then(diagnose_again()),
             None => format!("look for newer data in {path} ({})", copy.reason).into(),
         });
+    }
+    if let Some(held) = evidence.copies.iter().find(|copy| copy.is_held)
+        && Some(held.revision) != kept
+    {
+        let command = format!("snapshot list {}", quoted_path(held.path.parent().unwrap_or(&held.path)));
+        let text = "see why a snapshot is held: it has data that later copies lack";
+        next = next.then(NextStep::new(text, Means::Offline(command)));
     }
     if let Some(newer) = describe_newer(evidence, kept) {
         next = next.then(format!("look for a better copy, because {newer}"));

@@ -13,6 +13,7 @@ use crate::host::files::{entries, modified_at, resolve};
 use crate::model::cluster::change::ClusterRecord;
 use crate::model::host::repair::{CopyKind, DataCopy, OwnMember, PRIVATE_COPY, RepairEvidence, UnreadCopy};
 use crate::model::{Bytes, ClusterId, Revision, UntrustedText};
+use crate::os::Directory;
 use crate::os::files::with_suffix;
 use crate::snapshot::{
     HistoryComparison, SavedSnapshot, Snapshot, check_directory, compare_history, is_compressed,
@@ -54,7 +55,8 @@ impl ClusterIdentity<'_> {
         let mut found = FoundCopies::default();
         let (mut saved, mut unread) = (Vec::new(), Vec::new());
         for directory in snapshot_directories.iter().unique_by(|path| resolve(path)) {
-            let (Ok(listing), Ok(files)) = (list(directory), regular_files(directory)) else {
+            let files = Directory::open(directory).and_then(|opened| regular_files(&opened));
+            let (Ok(listing), Ok(files)) = (list(directory), files) else {
                 unread.push(directory.clone());
                 continue;
             };
@@ -159,6 +161,7 @@ impl ClusterIdentity<'_> {
             kind,
             is_current,
             is_verified: saved.warning().is_none(),
+            is_held: saved.hold.is_some(),
         })
     }
 }
@@ -204,6 +207,7 @@ fn read_old_data(db: &Path) -> Option<DataCopy> {
         kind: CopyKind::OldData,
         is_current: false,
         is_verified: false,
+        is_held: false,
     })
 }
 

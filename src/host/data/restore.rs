@@ -207,7 +207,7 @@ impl DataDir {
             return Err(ErrorKind::WouldBlock.into());
         }
         data_directory.sync_all()?;
-        Ok(RestoreDirectory { data: self, id: id.into(), directory })
+        Ok(RestoreDirectory { data: self, id: id.into(), data_directory, directory })
     }
 
     /// Fails if another user could have written its files.
@@ -236,6 +236,7 @@ pub(crate) fn path_of(directory: &File) -> PathBuf {
 pub struct RestoreDirectory<'a> {
     data: &'a DataDir,
     id: String,
+    data_directory: File,
     /// Locked against a second restore.
     directory: File,
 }
@@ -267,7 +268,7 @@ impl RestoreDirectory<'_> {
     /// Its files are replaced while no `member` is in place, so that a WAL never meets the wrong db.
     pub fn replace_data(&self, wal_dir: Option<&Path>) -> io::Result<()> {
         const IN_USE: &str = "etcd has started on this data directory: stop it";
-        let member = self.data.member();
+        let member = path_of(&self.data_directory).join("member");
         let new = self.path().join("new/member");
         // Without the new data, the old data must stay.
         new.metadata()?;
@@ -289,7 +290,7 @@ impl RestoreDirectory<'_> {
             // With a file in the place of `member`, an etcd that starts after a reboot exits, and does not
             // create an empty database.
             if !member.is_file() {
-                files::create_new(&path_of(&open_directory(&self.data.path)?).join("member"))?;
+                files::create_new(&member)?;
             }
             sync_parent(&member)?;
             wal.replace()?;

@@ -58,8 +58,7 @@ struct DiskPath {
 
 impl DiskPath {
     fn find(mounts: &[MountInfo], path: &Path) -> Option<Self> {
-        let containing = mounts.iter().filter(|mount| path.starts_with(&mount.mount_point));
-        let mount = containing.max_by_key(|mount| mount.mount_point.components().count())?;
+        let mount = mount_of(mounts, path)?;
         let below = path.strip_prefix(&mount.mount_point).ok()?;
         Some(Self { device: mount.majmin.clone(), path: Path::new(&mount.root).join(below) })
     }
@@ -71,8 +70,19 @@ impl DiskPath {
     }
 }
 
-fn read_mounts(process: &Path) -> Vec<MountInfo> {
-    read_text(process.join("mountinfo")).lines().filter_map(|line| MountInfo::from_line(line).ok()).collect()
+/// Returns the mount that contains a path without links.
+pub(crate) fn mount_of<'a>(mounts: &'a [MountInfo], path: &Path) -> Option<&'a MountInfo> {
+    let containing = mounts.iter().filter(|mount| path.starts_with(&mount.mount_point));
+    containing.max_by_key(|mount| mount.mount_point.components().count())
+}
+
+pub(crate) fn read_mounts(process: &Path) -> Vec<MountInfo> {
+    let text = read_text(process.join("mountinfo"));
+    let mut mounts = text.lines().filter_map(|line| MountInfo::from_line(line).ok()).collect_vec();
+    for mount in &mut mounts {
+        mount.mount_point = mount.mount_point.to_string_lossy().replace("\\040", " ").into();
+    }
+    mounts
 }
 
 /// Each network namespace has its own inode for this file. `ns/net` would need `CAP_SYS_PTRACE`.
@@ -170,14 +180,6 @@ impl HostFiles {
             || HostTrust::new(self).trusted_servers().any(|p| p.is_lasting_server())
     }
 
-    /// Returns `false` only if no etcd can use a disk of this host. A container, or a `/proc` with `hidepid`,
-    /// hides the other processes, and also the first thread of the kernel.
-    pub(crate) fn may_run_etcd(&self) -> bool {
-        let trust = HostTrust::new(self);
-        let sees_all = read_text(trust.proc.join("2/comm")).trim() == "kthreadd";
-        !sees_all || !trust.servers().is_empty() || self.stored_setups().next().is_some()
-    }
-
     /// Checks that a server with this user can be the etcd of this host.
     /// While etcd is down, any user can take its port.
     pub(crate) fn check_server(&self, uid: u32) -> Result<(), UntrustedServer> {
@@ -206,7 +208,7 @@ impl HostFiles {
 }
 
 /// Returns the usual data directories of all kinds.
-fn data_directories() -> impl Iterator<Item = &'static str> {
+pub(crate) fn data_directories() -> impl Iterator<Item = &'static str> {
     InstallationKind::ON_HOSTS.into_iter().filter_map(|kind| kind.row().data_dir).unique()
 }
 

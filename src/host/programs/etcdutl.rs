@@ -202,7 +202,8 @@ async fn copy_from_image(
     }
     let image = stored_name(manifest.image().ok_or(ProgramError::NoImage)?);
     let ctr = programs::find("ctr")?;
-    let root = files::create_temporary_directory(&std::env::temp_dir(), "etcdtop-image-")?.keep();
+    let root =
+        files::create_temporary_directory(&std::env::temp_dir(), "etcdtop-image-", PathRule::Own)?.keep();
     let mut copied = run_ctr(&ctr, ["mount", &image], &root).await.map(|_| Vec::new());
     if copied.is_ok() {
         let directory = Path::new("/usr/local/bin");

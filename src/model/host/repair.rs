@@ -234,6 +234,8 @@ pub struct DataCopy {
     /// Revisions from before a restore cannot be compared with later ones.
     pub is_current: bool,
     pub is_verified: bool,
+    /// Whether it is the last snapshot before a drop. Later copies lack some of its data.
+    pub is_held: bool,
 }
 
 /// A file or a snapshot directory whose revision is unknown. It may have the newest data.

@@ -13,6 +13,7 @@ use crate::ops::outcome::{JOURNAL_WARNING, OperationOutcome, StepOutcome, StepSt
 use crate::ops::plan::{Plan, PlanRequest, Step};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::SafePoint;
+use crate::snapshot::HeldSnapshot;
 
 /// How far a step is.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -176,6 +177,19 @@ impl Operation {
             }
             _ => None,
         })
+    }
+
+    /// Returns the result of the step that has saved a snapshot.
+    pub(crate) fn snapshot_stats(&self) -> Option<&StepStats> {
+        self.steps.iter().find_map(|(_, state)| match state {
+            StepState::Ended(_, stats) if stats.file.is_some() => Some(stats),
+            _ => None,
+        })
+    }
+
+    /// Returns the file that was held because the snapshot of this operation has shown a drop.
+    pub(crate) fn held_snapshot(&self) -> Option<&HeldSnapshot> {
+        self.snapshot_stats()?.held.as_deref()
     }
 
     /// Returns the end of a note that says that the journal could not be written.

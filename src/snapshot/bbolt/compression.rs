@@ -233,11 +233,10 @@ pub(super) fn has_bbolt_magic(start: &[u8]) -> bool {
 }
 
 /// Returns whether a regular file starts like a snapshot, after unpacking if it is compressed.
-pub(crate) fn has_snapshot_header(path: &Path) -> bool {
-    let Ok(file) = files::open(path) else { return false };
-    let Ok(compression) = Compression::detect(&file) else { return false };
+pub(crate) fn has_snapshot_header(file: &File) -> bool {
+    let Ok(compression) = Compression::detect(file) else { return false };
     if let Some(compression) = compression {
-        return has_bbolt_magic(&compression.read_start(&file, META_END));
+        return has_bbolt_magic(&compression.read_start(file, META_END));
     }
     let mut start = [0; META_END];
     file.read_exact_at(&mut start, 0).is_ok() && has_bbolt_magic(&start)

@@ -51,7 +51,11 @@ impl Snapshot {
     /// Opens a snapshot, or a copy of a member's own `member/snap/db`.
     /// A compressed file is unpacked first, which takes time.
     pub fn open(path: &Path) -> Result<Self, SnapshotError> {
-        let file = open_file(path)?;
+        Self::unpack(open_file(path)?, path)
+    }
+
+    /// Like [`Self::open`], for a file that is already open.
+    pub fn unpack(file: File, path: &Path) -> Result<Self, SnapshotError> {
         let Some(unpacked) = unpack(&file, path)? else {
             return Self::from_file(file, path, Arc::default());
         };
@@ -103,6 +107,11 @@ impl Snapshot {
             return Err(Damage::new(IntegrityCheck::Size, what).into());
         }
         Ok(Self { path: path.to_owned(), file, size, trailer, meta, other_meta, is_cancelled })
+    }
+
+    /// Later reads ignore the flag with which the file was opened.
+    pub(crate) fn without_cancellation(self) -> Self {
+        Self { is_cancelled: Arc::default(), ..self }
     }
 
     /// Returns the name under which it was opened. Other programs need [`Self::database_path`].
@@ -220,7 +229,7 @@ fn open_file(path: &Path) -> Result<File, SnapshotError> {
 
 fn unpack(file: &File, path: &Path) -> Result<Option<UnpackedFile>, SnapshotError> {
     let compression = Compression::detect(file).map_err(|e| SnapshotError::io(path, e))?;
-    if !has_snapshot_header(path)
+    if !has_snapshot_header(file)
         && let Some(Archive { description, unpack_command }) = Archive::detect(path)
     {
         let command = unpack_command.map(|command| format!(": {command}")).unwrap_or_default();

@@ -107,9 +107,17 @@ pub fn needed_release(snapshot: &Snapshot) -> Option<(u32, u32)> {
 /// Returns 0 if nothing was compacted.
 /// A compaction counts as soon as it is scheduled: a member completes it when it starts.
 pub fn compact_revision(snapshot: &Snapshot) -> Revision {
-    let keys = [&b"finishedCompactRev"[..], b"scheduledCompactRev"];
-    let revisions = keys.iter().filter_map(|key| RevisionKey::read(&value(snapshot, b"meta", key).ok()??));
-    Revision(revisions.map(|r| r.main).max().unwrap_or_default())
+    finished_compact_revision(snapshot).max(stored_revision(snapshot, b"scheduledCompactRev"))
+}
+
+/// Returns the revision up to which the file has no outdated records, or 0.
+pub(crate) fn finished_compact_revision(snapshot: &Snapshot) -> Revision {
+    stored_revision(snapshot, b"finishedCompactRev")
+}
+
+fn stored_revision(snapshot: &Snapshot, key: &[u8]) -> Revision {
+    let Ok(Some(stored)) = value(snapshot, b"meta", key) else { return Revision(0) };
+    Revision(RevisionKey::read(&stored).map_or(0, |revision| revision.main))
 }
 
 /// Returns the index of the last entry of the WAL that the file contains. etcd calls it the consistent index.

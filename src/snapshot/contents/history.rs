@@ -2,12 +2,16 @@
 //!
 //! etcd writes each revision once. A compaction removes records, the oldest first, and changes none.
 
+use std::collections::HashMap;
+
 use itertools::Itertools;
 
 use crate::model::{PutSample, Revision, WriteSample};
 use crate::snapshot::bbolt::damage::Damage;
 use crate::snapshot::bbolt::file::Snapshot;
-use crate::snapshot::bbolt::lookup::{compact_revision, entries_from_end, last_entry, value};
+use crate::snapshot::bbolt::lookup::{
+    compact_revision, entries_from_end, finished_compact_revision, last_entry, value,
+};
 use crate::snapshot::bbolt::mvcc::{KeyValue, RevisionKey};
 
 /// Two clusters can have some equal records, for example those that a script writes.
@@ -27,6 +31,12 @@ pub enum HistoryComparison {
 pub fn newest_revision(file: &Snapshot) -> Result<Revision, Damage> {
     let newest = entries_from_end(file, b"key", vec![u8::MAX]).next().transpose()?;
     Ok(Revision(newest.and_then(|(key, _)| RevisionKey::read(&key)).map_or(0, |at| at.main)))
+}
+
+/// Returns the revision that etcd would report. A compaction can remove the newest record, if that is a
+/// deletion.
+pub(crate) fn current_revision(file: &Snapshot) -> Revision {
+    newest_revision(file).unwrap_or_default().max(compact_revision(file)).max(Revision(1))
 }
 
 /// Returns a key between the records of a revision and those of the next one.
@@ -54,21 +64,37 @@ fn last_write(file: &Snapshot, max_revision: Revision) -> Option<WriteSample> {
 
 /// Compares the newest records that both files can have.
 pub fn compare_history(a: &Snapshot, b: &Snapshot) -> Result<HistoryComparison, Damage> {
-    let mut files = [(newest_revision(a)?, a), (newest_revision(b)?, b)];
+    let mut files = [(current_revision(a), a), (current_revision(b), b)];
     files.sort_by_key(|(revision, _)| *revision);
     let [(end, older), (_, newer)] = files;
     let max_key = end_of(end);
     let compacted = compact_revision(older);
+    let is_compacted_further = finished_compact_revision(newer) >= compacted;
+    let mut oldest_records = HashMap::new();
     let mut result = HistoryComparison::NoCommonRevision;
     for (i, entry) in entries_from_end(newer, b"key", max_key).take(MAX_COMPARED_RECORDS).enumerate() {
         let (key, record) = entry?;
         let Some(at) = RevisionKey::read(&key) else { continue };
-        // No later record replaces the first one. The empty record of `--bump-revision` belongs to no key.
-        let must_exist = at.main > compacted.0 || i == 0 && !at.tombstone && !record.is_empty();
+        // No later record replaces the first one, or those that a later compaction has kept.
+        let was_live = i == 0 || is_compacted_further;
+        // The empty record of `--bump-revision` belongs to no key.
+        let must_exist = at.main > compacted.0 || was_live && !at.tombstone && !record.is_empty();
         match value(older, b"key", &key)? {
             Some(found) if found == record => result = HistoryComparison::Same,
             None if !must_exist => {}
             _ => return Ok(HistoryComparison::DiffersAt(Revision(at.main))),
+        }
+        if let Some(kv) = KeyValue::read(&record).filter(|kv| !kv.key.is_empty()) {
+            oldest_records.insert(kv.key.to_vec(), key);
+        }
+    }
+    // No compaction removes a record while it keeps an earlier one of the same key.
+    for entry in entries_from_end(older, b"key", end_of(end)).take(MAX_COMPARED_RECORDS) {
+        let (key, record) = entry?;
+        let (Some(at), Some(kv)) = (RevisionKey::read(&key), KeyValue::read(&record)) else { continue };
+        if oldest_records.get(kv.key).is_some_and(|kept| *kept < key) && value(newer, b"key", &key)?.is_none()
+        {
+            return Ok(HistoryComparison::DiffersAt(Revision(at.main)));
         }
     }
     Ok(result)

@@ -9,7 +9,7 @@
 //! A compaction can leave two snapshots without a common revision.
 //! Then the contexts that they were saved with decide.
 
-use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use itertools::Itertools;
@@ -17,16 +17,18 @@ use itertools::Itertools;
 use super::listing::SavedSnapshot;
 use crate::model::text::printable;
 use crate::model::{ClusterId, KeyRecord, MemberId};
-use crate::snapshot::bbolt::damage::{Damage, SnapshotError};
+use crate::snapshot::bbolt::damage::Damage;
 use crate::snapshot::bbolt::file::Snapshot;
 use crate::snapshot::bbolt::lookup::last_entry;
 use crate::snapshot::bbolt::mvcc::{KeyValue, RevisionKey};
-use crate::snapshot::contents::history::{HistoryComparison, compare_history, end_of, newest_revision};
+use crate::snapshot::contents::history::{
+    HistoryComparison, compare_history, current_revision, end_of, newest_revision,
+};
 use crate::snapshot::contents::members::stored_members;
 
 /// Does not unpack a compressed file, because that would take too long for each file of a directory.
-fn open(saved: &SavedSnapshot) -> Result<Snapshot, SnapshotError> {
-    Snapshot::open_cancellable(&saved.path, Arc::default())
+fn open(path: &Path) -> Option<Snapshot> {
+    Snapshot::open_cancellable(path, Arc::default()).ok()
 }
 
 /// Marks the snapshots that have the id of a running cluster, but not its data. Those that were saved under
@@ -41,10 +43,8 @@ pub fn mark_other_clusters(
         let Some(metadata) = s.metadata.as_ref().filter(|m| m.cluster_id == Some(cluster)) else { continue };
         let record =
             record.filter(|record| record.cluster == cluster && metadata.revision >= record.revision);
-        let has_same_data = record.and_then(|record| has_record(&open(s).ok()?, record).ok());
-        let saved_name = metadata.cluster().1;
-        let without_context = cluster.short_name();
-        let is_other_context = saved_name != name && saved_name != without_context && name != without_context;
+        let has_same_data = record.and_then(|record| has_record(&open(&s.path)?, record).ok());
+        let is_other_context = !metadata.is_of_cluster(Some(cluster), name);
         s.is_of_other_cluster = has_same_data.map_or(is_other_context, |is_same| !is_same);
     }
 }
@@ -65,42 +65,92 @@ pub fn is_of_cluster(snapshot: &Snapshot, members: &[MemberId], record: Option<&
     }
 }
 
-/// Returns the positions of the snapshots of each cluster id and name, the lowest revision first.
-fn by_cluster(saved: &[SavedSnapshot]) -> BTreeMap<(ClusterId, String), Vec<usize>> {
-    let mut clusters: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    let with_metadata = saved.iter().enumerate().filter_map(|(i, s)| Some((i, s.metadata.as_ref()?)));
-    for (i, metadata) in with_metadata.sorted_by_key(|(_, metadata)| metadata.revision) {
-        if let (Some(id), name) = metadata.cluster() {
-            clusters.entry((id, name)).or_default().push(i);
-        }
-    }
-    clusters
-}
-
-/// Compares the snapshots that have the same cluster id and name.
-/// If two of them have different data, marks one, and returns a message for the user.
+/// Marks the snapshots of two clusters that save in turn, with the same id and name.
+/// Returns a message for each such id, if they still did so at its last save.
 pub fn mark_shared_ids(saved: &mut [SavedSnapshot]) -> Vec<String> {
+    let alternating = find_alternating(saved, &open);
+    for s in saved.iter_mut() {
+        s.has_shared_id = alternating.contains(&s.path);
+    }
     let mut messages = Vec::new();
-    for ((id, _), snapshots) in by_cluster(saved) {
-        let mut pairs = snapshots.iter().tuple_windows();
-        if let Some((older, newer)) = pairs.find(|(a, b)| has_different_data(&saved[**a], &saved[**b])) {
+    for snapshots in by_cluster(saved) {
+        if let Some(newest) = snapshots.last().filter(|s| s.has_shared_id) {
             messages.push(format!(
-                "{} and {} have the same cluster id, {id}, but different data: they come from two \
-                 clusters, a restore lies between them, or one is damaged or from a member with different \
-                 data. No snapshot with this id will be removed: move the snapshots of one cluster to \
-                 another directory",
-                printable(&saved[*older].path.to_string_lossy()),
-                printable(&saved[*newer].path.to_string_lossy())
+                "two clusters with the same id save in turn, last to {}. Their snapshots are not removed. \
+                 Give each cluster its own directory",
+                printable(&newest.path.to_string_lossy()),
             ));
-            saved[*older].is_of_other_cluster = true;
         }
     }
     messages
 }
 
-fn has_different_data(a: &SavedSnapshot, b: &SavedSnapshot) -> bool {
-    let (Ok(a), Ok(b)) = (open(a), open(b)) else { return false };
-    matches!(compare_history(&a, &b), Ok(HistoryComparison::DiffersAt(_)))
+/// Returns the snapshots of each cluster id and name, the oldest first.
+fn by_cluster(saved: &[SavedSnapshot]) -> impl Iterator<Item = Vec<&SavedSnapshot>> {
+    let by_time = saved.iter().filter(|s| !s.is_damaged).sorted_by_key(|s| s.taken_at);
+    by_time.filter_map(|s| Some((s.metadata.as_ref()?.cluster(), s))).into_group_map().into_values()
+}
+
+/// Returns the snapshots of histories that alternate in time.
+pub(super) fn find_alternating(
+    saved: &[SavedSnapshot],
+    open: &dyn Fn(&Path) -> Option<Snapshot>,
+) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for snapshots in by_cluster(saved) {
+        let mut newest_of_each = Vec::new();
+        let mut paths = Vec::new();
+        let mut histories = Vec::new();
+        for snapshot in snapshots {
+            let Some(file) = open(&snapshot.path) else { continue };
+            paths.push(&snapshot.path);
+            histories.push(add_to_history(&mut newest_of_each, file));
+        }
+        found.extend(alternating_positions(&histories).into_iter().map(|at| paths[at].clone()));
+    }
+    found
+}
+
+/// Returns the number of the history that `file` continues, or else a new number.
+/// `newest_of_each` has each number with its newest file, in the order of their saves.
+fn add_to_history(newest_of_each: &mut Vec<(usize, Snapshot)>, file: Snapshot) -> usize {
+    let mut continued = None;
+    for (at, (_, newest)) in newest_of_each.iter().enumerate().rev() {
+        let is_later = current_revision(newest) <= current_revision(&file);
+        match compare_history(newest, &file) {
+            Ok(HistoryComparison::Same) if is_later => {
+                continued = Some(at);
+                break;
+            }
+            // A compaction or a lag is no reason for a new history, and no proof of a return to an old one.
+            Ok(HistoryComparison::Same) if at + 1 == newest_of_each.len() => continued = Some(at),
+            Ok(HistoryComparison::NoCommonRevision) if is_later && at + 1 == newest_of_each.len() => {
+                continued = Some(at);
+            }
+            _ => {}
+        }
+    }
+    let number = match continued {
+        Some(at) => newest_of_each.remove(at).0,
+        None => newest_of_each.len(),
+    };
+    newest_of_each.push((number, file));
+    number
+}
+
+/// Two histories alternate if each one comes back after the other: A, B, A, B.
+/// One cluster that is wiped and then restored gives only A, B, A.
+/// Returns their positions up to the last switch, so that retention goes on when one cluster has left.
+fn alternating_positions(histories: &[usize]) -> Vec<usize> {
+    let mut found = Vec::new();
+    for (a, b) in histories.iter().unique().tuple_combinations() {
+        let of_both = histories.iter().positions(|history| history == a || history == b).collect_vec();
+        let starts = of_both.iter().dedup_by(|x, y| histories[**x] == histories[**y]).collect_vec();
+        if let [_, _, _, .., last_switch] = starts[..] {
+            found.extend(of_both.iter().filter(|at| *at <= last_switch));
+        }
+    }
+    found
 }
 
 fn has_record(snapshot: &Snapshot, record: &KeyRecord) -> Result<bool, Damage> {
@@ -119,9 +169,9 @@ mod tests {
 
     const FILE: &[u8] = include_bytes!("../../../tests/data/snapshot-3.6.db");
 
-    /// Two snapshots with the same cluster id: the test file, and `other`.
-    fn pair(directory: &std::path::Path, other: &[u8]) -> [SavedSnapshot; 2] {
-        [("a.db", FILE), ("b.db", other)].map(|(name, bytes)| {
+    /// Two snapshots with the same cluster id.
+    fn pair(directory: &std::path::Path) -> [SavedSnapshot; 2] {
+        [("a.db", FILE), ("b.db", FILE)].map(|(name, bytes)| {
             let mut saved = crate::testing::listing().snapshots.remove(0);
             saved.path = directory.join(name);
             saved.metadata.as_mut().unwrap().cluster_name = Some("prod-eu1".into());
@@ -149,32 +199,21 @@ mod tests {
     }
 
     #[test]
-    fn same_id_with_different_data_is_reported() {
-        let directory = tempfile::tempdir().unwrap();
-        let mut saved = pair(directory.path(), FILE);
-        assert_eq!(mark_shared_ids(&mut saved), Vec::<String>::new());
-        assert!(!saved[0].is_of_other_cluster);
-        let (at, record) = newest(&saved[0]);
-        assert!(!at.tombstone);
-        // Change the last byte of the value.
-        let mut other = FILE.to_vec();
-        let value = &record.value;
-        let place = other.windows(value.len()).rposition(|bytes| bytes == value).unwrap();
-        other[place + value.len() - 1] ^= 1;
-        let mut saved = pair(directory.path(), &other);
-        let messages = mark_shared_ids(&mut saved);
-        let [message] = &messages[..] else { panic!("{messages:?}") };
-        assert!(message.contains("a.db") && message.contains("b.db"), "{message}");
-        assert!(saved.iter().any(|s| s.is_of_other_cluster));
-        // With different cluster ids there is nothing to compare.
-        saved[0].metadata.as_mut().unwrap().cluster_id = Some(ClusterId(1));
-        assert_eq!(mark_shared_ids(&mut saved), Vec::<String>::new());
+    fn histories_alternate_only_if_both_come_back() {
+        for (histories, expected) in [
+            (&[0, 0, 1, 1][..], &[][..]),
+            (&[0, 1, 0, 2, 0], &[]),
+            (&[0, 0, 1, 0, 1], &[0, 1, 2, 3, 4]),
+            (&[0, 1, 2, 1, 2, 2, 2], &[1, 2, 3, 4]),
+        ] {
+            assert_eq!(alternating_positions(histories), expected, "{histories:?}");
+        }
     }
 
     #[test]
     fn snapshot_of_another_context_needs_proof_by_data() {
         let directory = tempfile::tempdir().unwrap();
-        let mut saved = pair(directory.path(), FILE);
+        let mut saved = pair(directory.path());
         let (_, record) = newest(&saved[0]);
         for (record_of_cluster, is_other) in [(None, true), (Some(&record), false)] {
             mark_other_clusters(&mut saved, record.cluster, "west", record_of_cluster);
@@ -185,7 +224,7 @@ mod tests {
     #[test]
     fn snapshots_without_the_record_of_the_cluster_are_marked() {
         let directory = tempfile::tempdir().unwrap();
-        let mut saved = pair(directory.path(), FILE);
+        let mut saved = pair(directory.path());
         let (_, record) = newest(&saved[0]);
         let mut marked = |record: KeyRecord| {
             saved[0].is_of_other_cluster = false;

@@ -1,18 +1,22 @@
 //! The metadata file next to a snapshot: what a restore needs to know, and how the snapshot was verified.
 
-use std::io::Write;
-use std::os::unix::fs::{FileExt, MetadataExt, fchown};
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::{FileExt, fchown};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
 use rustix::process::geteuid;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::model::text::{hex, printable, printable_json};
 use crate::model::{Bytes, ClusterId, MemberId, Revision};
-use crate::os::files;
-use crate::snapshot::bbolt::compression::is_compressed;
+use crate::os::{Directory, files};
+use crate::snapshot::bbolt::compression::Compression;
 use crate::snapshot::bbolt::damage::{Damage, IntegrityCheck, SnapshotError};
 use crate::snapshot::bbolt::file::{Snapshot, TRAILER_SIZE};
 use crate::snapshot::verify::checks::{SnapshotStatus, VerifyDepth, VerifyReport, verify_file};
@@ -45,10 +49,6 @@ pub enum Verification {
 pub enum MetadataError {
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    #[error(transparent)]
-    Json(#[from] serde_json::Error),
-    #[error("it is not a metadata file of etcdtop")]
-    Foreign,
     #[error("it belongs to {}", printable(file))]
     OtherSnapshot { file: String },
 }
@@ -81,6 +81,13 @@ pub struct SnapshotMetadata {
     pub revision: Revision,
     /// `None` after a fast verification, which does not read the whole file.
     pub status: Option<SnapshotStatus>,
+    /// `None` after a fast verification.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys_without_lease: Option<u64>,
+    /// The number of drops that the cluster has had in this directory.
+    /// Revisions show the order of two snapshots only if this number is equal.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub drop_count: u32,
     pub verified: Verification,
     /// The snapshot passed a restore drill at this time.
     /// Retention also moves the time of a removed snapshot to the newest one of its cluster.
@@ -89,6 +96,10 @@ pub struct SnapshotMetadata {
     /// The cluster had a new id or had lost data, and the user had not accepted that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_after_change: bool,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// An entry of the member list at the time of the snapshot.
@@ -103,18 +114,22 @@ pub struct MetadataMember {
 
 /// Verifies every byte of a file, and stores in its metadata file whether it is damaged.
 pub fn verify_and_store(file: &Path) -> Result<(Snapshot, VerifyReport), SnapshotError> {
+    // A user without write access to the directory still sees the result.
+    let directory = Directory::from_file(file).ok();
     let snapshot = Snapshot::open(file);
-    if let Err(SnapshotError::Damaged { damage, .. }) = &snapshot {
-        SnapshotMetadata::store_verify_result(file, std::slice::from_ref(damage));
+    if let (Err(SnapshotError::Damaged { damage, .. }), Some(directory)) = (&snapshot, &directory) {
+        SnapshotMetadata::store_verify_result(directory, file, std::slice::from_ref(damage));
     }
     let snapshot = snapshot?;
     let report = verify_file(&snapshot, VerifyDepth::Full)?;
-    SnapshotMetadata::store_verify_result(file, &report.damages);
+    if let Some(directory) = &directory {
+        SnapshotMetadata::store_verify_result(directory, file, &report.damages);
+    }
     Ok((snapshot, report))
 }
 
-/// Checks that the snapshot has a checksum, unless it is a `raw` db file, and that the metadata file belongs
-/// to it.
+/// Checks that the snapshot has a checksum, unless it is a `raw` db file, and that its metadata file can
+/// be read.
 pub fn check_trailer_and_metadata(snapshot: &Snapshot, raw: bool) -> Vec<Damage> {
     let mut damages = Vec::new();
     if snapshot.trailer().is_none() && !raw {
@@ -122,17 +137,12 @@ pub fn check_trailer_and_metadata(snapshot: &Snapshot, raw: bool) -> Vec<Damage>
             db file (then use --raw)";
         damages.push(Damage::new(IntegrityCheck::Trailer, what));
     }
-    let problem = match SnapshotMetadata::read(snapshot.path()) {
-        Ok(None) => None,
-        Ok(Some(metadata)) if snapshot.trailer().is_some_and(|t| hex(t) == metadata.sha256) => None,
-        Ok(Some(_)) => Some(
-            "its metadata file is of another snapshot: the checksums differ. If etcdctl has replaced the \
-             snapshot, remove that .json file"
-                .to_owned(),
-        ),
-        Err(reason) => Some(format!("its metadata file cannot be read: {reason}")),
-    };
-    damages.extend(problem.map(|what| Damage::new(IntegrityCheck::Metadata, what)));
+    if let Err(reason) = SnapshotMetadata::read(snapshot.path()) {
+        damages.push(Damage::new(
+            IntegrityCheck::Metadata,
+            format!("its metadata file cannot be read: {reason}"),
+        ));
+    }
     damages
 }
 
@@ -148,8 +158,20 @@ fn starts_with_time(text: &[u8]) -> bool {
     time[8] == b'T' && time[15] == b'Z' && time[..8].iter().chain(&time[9..15]).all(u8::is_ascii_digit)
 }
 
-fn modified_at(path: &Path) -> Option<SystemTime> {
-    path.metadata().ok()?.modified().ok()
+fn modified_at(directory: &Directory, file: &Path) -> Option<SystemTime> {
+    directory.metadata(file).ok()?.modified().ok()
+}
+
+/// Returns `.FILE` with a suffix. The pattern of a script, such as `db-*`, does not match that name.
+pub(super) fn hidden_path(snapshot: &Path, suffix: &str) -> PathBuf {
+    let mut name = OsString::from(".");
+    name.push(snapshot.file_name().unwrap_or_default());
+    name.push(suffix);
+    snapshot.with_file_name(name)
+}
+
+pub(super) fn read_json<T: DeserializeOwned>(file: File) -> io::Result<T> {
+    Ok(serde_json::from_reader(io::BufReader::new(file.take(MAX_FILE_SIZE)))?)
 }
 
 impl SnapshotMetadata {
@@ -160,16 +182,53 @@ impl SnapshotMetadata {
         (self.cluster_id, name.unwrap_or_default())
     }
 
+    /// Returns whether the snapshot can be of the cluster with this id and name.
+    /// Two contexts are two clusters, but a save without a context can be of either.
+    pub(crate) fn is_of_cluster(&self, id: Option<ClusterId>, name: &str) -> bool {
+        let (own_id, own_name) = self.cluster();
+        let without_context = id.map(ClusterId::short_name).unwrap_or_default();
+        own_id == id && (own_name == name || own_name == without_context || name == without_context)
+    }
+
     /// Returns whether a file has the checksum of the snapshot at the right position.
-    pub(super) fn matches_trailer(&self, snapshot: &Path) -> std::io::Result<bool> {
+    pub(super) fn matches_trailer(&self, snapshot: &File) -> io::Result<bool> {
         let mut trailer = [0; TRAILER_SIZE];
-        files::open(snapshot)?.read_exact_at(&mut trailer, self.size.0)?;
+        snapshot.read_exact_at(&mut trailer, self.size.0)?;
         Ok(hex(&trailer) == self.sha256)
     }
 
-    /// Appends `.json`: `a.db` has `a.db.json`.
+    /// Returns false if another tool has saved this snapshot over that of the metadata file.
+    pub fn describes(&self, snapshot: &Snapshot) -> bool {
+        snapshot.trailer().is_some_and(|trailer| hex(trailer) == self.sha256)
+    }
+
+    /// `a.db` has `.a.db.json`.
     pub fn path_of(snapshot: &Path) -> PathBuf {
+        hidden_path(snapshot, ".json")
+    }
+
+    /// Earlier releases wrote `a.db.json`. Other programs use that name too.
+    pub fn old_path_of(snapshot: &Path) -> PathBuf {
         files::with_suffix(snapshot, ".json")
+    }
+
+    fn has_old_name(directory: &Directory, snapshot: &Path) -> bool {
+        directory.open_file(&Self::old_path_of(snapshot)).and_then(read_json::<Self>).is_ok()
+    }
+
+    /// Returns the path from which the metadata is read.
+    pub(super) fn stored_path(directory: &Directory, snapshot: &Path) -> PathBuf {
+        let path = Self::path_of(snapshot);
+        if !directory.contains(&path) && Self::has_old_name(directory, snapshot) {
+            return Self::old_path_of(snapshot);
+        }
+        path
+    }
+
+    pub(super) fn remove_with_old_name(directory: &Directory, snapshot: &Path) {
+        if Self::has_old_name(directory, snapshot) {
+            let _ = directory.remove(&Self::old_path_of(snapshot));
+        }
     }
 
     /// Ignores a time in the future: a wrong clock would hide missing drills for years.
@@ -178,66 +237,96 @@ impl SnapshotMetadata {
     }
 
     /// Creates or replaces the metadata file in one step.
-    pub fn store(&self, snapshot: &Path) -> std::io::Result<()> {
-        let path = Self::path_of(snapshot);
-        files::write_with(&path, |new| {
-            new.write_all(printable_json(&serde_json::to_string_pretty(self)?).as_bytes())?;
-            if let Some(old) = path.symlink_metadata().ok().filter(|old| old.uid() != geteuid().as_raw()) {
+    pub fn store(&self, snapshot: &Path) -> io::Result<()> {
+        self.store_in(&Directory::from_file(snapshot)?, snapshot)
+    }
+
+    pub(super) fn store_in(&self, directory: &Directory, snapshot: &Path) -> io::Result<()> {
+        let path = Self::stored_path(directory, snapshot);
+        directory.write(&path, |new| {
+            new.write_all(self.to_json()?.as_bytes())?;
+            if let Ok(old) = directory.link_stat(&path)
+                && old.st_uid != geteuid().as_raw()
+            {
                 // After a run of root, the user of the backup job must still be able to read the file.
-                let _ = fchown(&new, Some(old.uid()), Some(old.gid()));
+                let _ = fchown(&new, Some(old.st_uid), Some(old.st_gid));
             }
             new.sync_all()
         })
     }
 
+    /// Returns the text of the metadata file.
+    pub fn to_json(&self) -> io::Result<String> {
+        Ok(printable_json(&serde_json::to_string_pretty(self)?).to_string())
+    }
+
     /// Stores the result of a full verification, so that lists and retention use it.
-    pub(super) fn store_verify_result(snapshot: &Path, damages: &[Damage]) {
-        let Some(metadata) = Self::read_valid(snapshot) else { return };
+    pub(super) fn store_verify_result(directory: &Directory, snapshot: &Path, damages: &[Damage]) {
+        let Ok(Some(metadata)) = Self::read_in(directory, snapshot) else { return };
         let is_damaged = !damages.is_empty();
         let how = match (is_damaged, metadata.verified == Verification::Damaged) {
             (true, false) => Verification::Damaged,
             (false, true) => Verification::Full,
             // Writes the same again, so that the metadata file is newer than the snapshot.
             // An unknown name would be lost.
-            _ if metadata.verified != Verification::Unknown && Self::is_older_than(snapshot) => {
+            _ if metadata.verified != Verification::Unknown && Self::is_older_than(directory, snapshot) => {
                 metadata.verified
             }
             _ => return,
         };
-        // A user without write access to the directory still sees the result.
-        let _ = Self { verified: how, ..metadata }.store(snapshot);
+        let _ = Self { verified: how, ..metadata }.store_in(directory, snapshot);
     }
 
     /// Returns whether the snapshot was modified after its metadata file, which each verification writes.
     /// This does not prove a change of the contents: a copy can have another time than its original.
-    pub(super) fn is_older_than(snapshot: &Path) -> bool {
-        modified_at(snapshot)
-            .zip(modified_at(&Self::path_of(snapshot)))
+    pub(super) fn is_older_than(directory: &Directory, snapshot: &Path) -> bool {
+        modified_at(directory, snapshot)
+            .zip(modified_at(directory, &Self::stored_path(directory, snapshot)))
             .is_some_and(|(snapshot, metadata)| snapshot > metadata)
     }
 
-    /// Returns `None` if there is no metadata file. It is an error if the file belongs to another snapshot.
+    /// Returns `None` if there is no metadata file, or if another tool has replaced the snapshot.
     /// Both files may have been renamed.
     pub fn read(snapshot: &Path) -> Result<Option<Self>, MetadataError> {
-        let path = Self::path_of(snapshot);
-        let stat = match std::fs::metadata(&path) {
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            other => other?,
+        Self::read_with(snapshot, |path| files::open(path))
+    }
+
+    pub(super) fn read_in(directory: &Directory, snapshot: &Path) -> Result<Option<Self>, MetadataError> {
+        Self::read_with(snapshot, |path| directory.open_file(path))
+    }
+
+    fn read_with(
+        snapshot: &Path,
+        open: impl Fn(&Path) -> io::Result<File>,
+    ) -> Result<Option<Self>, MetadataError> {
+        let metadata: Self = match open(&Self::path_of(snapshot)) {
+            Err(e) if e.kind() == ErrorKind::NotFound => {
+                let Ok(old) = open(&Self::old_path_of(snapshot)).and_then(read_json) else { return Ok(None) };
+                old
+            }
+            file => read_json(file?)?,
         };
-        if !stat.is_file() || stat.len() > MAX_FILE_SIZE {
-            return Err(MetadataError::Foreign);
-        }
-        let metadata: Self = serde_json::from_slice(&files::read(&path)?)?;
         let name = snapshot.file_name().unwrap_or_default().to_string_lossy();
-        if metadata.file != name && !metadata.can_belong_to(snapshot) {
+        let mut is_own = metadata.file == name;
+        if let Ok(file) = open(snapshot) {
+            // The checksum of a compressed snapshot is compared when it is unpacked.
+            if metadata.matches_trailer(&file).unwrap_or(false)
+                || matches!(Compression::detect(&file), Ok(Some(_)))
+            {
+                is_own = true;
+            } else if Snapshot::from_file(file, snapshot, Arc::default()).is_ok() {
+                return Ok(None);
+            }
+        }
+        if !is_own {
             return Err(MetadataError::OtherSnapshot { file: metadata.file });
         }
         Ok(Some(Self { file: name.into_owned(), ..metadata }))
     }
 
-    /// The checksum of a compressed snapshot is compared when it is unpacked.
-    fn can_belong_to(&self, snapshot: &Path) -> bool {
-        snapshot.is_file() && (self.matches_trailer(snapshot).unwrap_or(false) || is_compressed(snapshot))
+    /// Returns the metadata of an open snapshot, which can be a compressed one.
+    pub fn from_snapshot(snapshot: &Snapshot) -> Option<Self> {
+        Self::read_valid(snapshot.path()).filter(|metadata| metadata.describes(snapshot))
     }
 
     /// Works like [`Self::read`], but also returns `None` if the file cannot be read.
@@ -272,7 +361,7 @@ mod tests {
         fs::write(&path, json.to_string()).unwrap();
         fs::File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         assert!(SnapshotMetadata::read_valid(&snapshot).is_some());
-        SnapshotMetadata::store_verify_result(&snapshot, &[]);
+        SnapshotMetadata::store_verify_result(&Directory::from_file(&snapshot).unwrap(), &snapshot, &[]);
         assert_eq!(fs::read_to_string(path).unwrap(), json.to_string());
     }
 }

@@ -1,12 +1,12 @@
 //! Removes partial files: unfinished snapshots of a save that was killed.
 
+use std::io;
 use std::path::Path;
 use std::time::Duration;
-use std::{fs, io};
 
 use rustix::io::Errno;
 
-use crate::os::files;
+use crate::os::Directory;
 
 /// A partial file that was modified later may still be written by a process that does not lock it.
 pub const MIN_PARTIAL_FILE_AGE: Duration = Duration::from_secs(60);
@@ -16,18 +16,18 @@ const AGE_FACTOR_WITHOUT_LOCKS: u32 = 60;
 
 /// Removes a partial file if no process has locked it and it is at least `min_age` old.
 /// Returns whether it was removed.
-pub fn remove_partial_file(path: &Path, min_age: Duration) -> io::Result<bool> {
-    if !fs::symlink_metadata(path)?.is_file() {
+pub fn remove_partial_file(directory: &Directory, path: &Path, min_age: Duration) -> io::Result<bool> {
+    if !directory.has_regular_file(path) {
         return Ok(false);
     }
     // NFS gives an exclusive lock only on a file that is open for writing.
-    let file = files::open_writable(path)?;
+    let file = directory.open_writable(path)?;
     let age = file.metadata()?.modified()?.elapsed().unwrap_or_default();
     let lock = rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive);
     if !is_abandoned(age, min_age, lock) {
         return Ok(false);
     }
-    fs::remove_file(path)?;
+    directory.remove(path)?;
     Ok(true)
 }
 

@@ -1,114 +1,153 @@
-//! Gives a verified snapshot its final name. An old file with that name is replaced only if it is an earlier
-//! snapshot of the same cluster.
+//! Gives a verified snapshot its final name in a directory, after it has protected the files that must stay.
 
-use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::io;
+use std::path::Path;
 
-use super::identity::is_of_cluster;
-use super::metadata::{MetadataError, SnapshotMetadata};
-use crate::model::Revision;
-use crate::os::files;
-use crate::snapshot::bbolt::file::Snapshot;
-use crate::snapshot::bbolt::lookup::compact_revision;
-use crate::snapshot::contents::changes::find_key;
-use crate::snapshot::contents::history::{
-    HistoryComparison, compare_history, newest_revision, sample_writes,
-};
-use crate::snapshot::contents::members::stored_members;
+use super::hold::{HeldSnapshot, Hold};
+use super::listing::{SavedSnapshot, list_in, read_snapshot_in};
+use super::metadata::{SnapshotMetadata, read_json};
+use super::placement::{NewSnapshot, OldFile, Placement};
+use crate::model::Bytes;
+use crate::os::Directory;
+use crate::snapshot::bbolt::file::{Snapshot, unpacked_size};
 
-/// Renames `part` to `file`, and writes the metadata file. Returns warnings. A crash can leave a snapshot
-/// without its metadata file, but not with that of another snapshot.
-pub fn rename_part(
-    part: &Path,
-    file: &Path,
-    mut metadata: Option<SnapshotMetadata>,
-) -> io::Result<Vec<String>> {
-    let mut warnings = Vec::new();
-    let metadata_path = SnapshotMetadata::path_of(file);
-    let old = SnapshotMetadata::read(file);
-    if has_contents(file)
-        && let Err(reason) = check_replaceable(file, part, metadata.as_ref())
-    {
-        let kept = move_aside(file)?;
-        let _ = fs::rename(&metadata_path, SnapshotMetadata::path_of(&kept));
-        warnings.push(format!("the old file is kept as {}, because {reason}", kept.display()));
-    } else if let (Ok(Some(old)), Some(new)) = (&old, &mut metadata)
+/// A larger compressed file is compared only if the new snapshot is to replace it.
+const MAX_UNPACKED_SIZE: Bytes = Bytes(256 << 20);
+
+/// What has happened to the other files at the target of a new snapshot.
+#[derive(Debug, Default)]
+pub struct PlacementReport {
+    /// The last snapshot before a drop.
+    pub held: Option<HeldSnapshot>,
+    pub warnings: Vec<String>,
+    /// Whether the target had no earlier snapshot of the cluster.
+    pub is_first: bool,
+}
+
+impl PlacementReport {
+    /// `renamed` is the new name of the file that had the name `file`.
+    pub fn new(placement: &Placement, file: &Path, renamed: &Path) -> Self {
+        let mut report = Self { is_first: placement.is_first, ..Self::default() };
+        if let Some((path, hold)) = placement.new_holds.last() {
+            let path = if path == file { renamed } else { path };
+            report.held = Some(HeldSnapshot { file: path.to_owned(), drop: hold.drop });
+        }
+        if let OldFile::Keep(reason) = placement.old_file {
+            report.warnings.push(format!("the old file is kept as {}, because {reason}", renamed.display()));
+        }
+        for path in &placement.ended_holds {
+            let effect = if OldFile::is_renamed_for_hold(path) { "is removed" } else { "is no longer held" };
+            let path = path.display();
+            report.warnings.push(format!("{path} {effect}, because a cluster has at most three held files"));
+        }
+        report
+    }
+}
+
+/// Renames `part` to the name of `new`, and writes the metadata file. A crash can leave a snapshot without
+/// its metadata file, but no drop without its hold.
+pub fn rename_part(directory: &Directory, part: &Path, new: &NewSnapshot<'_>) -> io::Result<PlacementReport> {
+    let file = new.path;
+    let saved = files_at_target(directory, file)?;
+    let mut placement = new.place(&saved, &|path| {
+        if path != file && unpacked_size(path)? > MAX_UNPACKED_SIZE {
+            return None;
+        }
+        Snapshot::unpack(directory.open_file(path).ok()?, path).ok()
+    });
+    if let (Ok(Some(old)), Some(new)) = (SnapshotMetadata::read_in(directory, file), &mut placement.metadata)
         && old.cluster() == new.cluster()
     {
         new.last_drill_at = new.last_drill_at.max(old.drill_time());
-    } else if matches!(old, Err(MetadataError::Json(_) | MetadataError::Foreign))
-        && has_contents(&metadata_path)
-        && let Ok(kept) = move_aside(&metadata_path)
-    {
-        warnings.push(format!("a JSON file of another program is kept as {}", kept.display()));
     }
-    let _ = fs::remove_file(&metadata_path);
-    fs::rename(part, file)?;
-    if let Some(Err(e)) = metadata.map(|metadata| metadata.store(file)) {
-        let path = metadata_path.display();
-        warnings.push(format!("cannot write {path}: {e}. A restore will need --initial-cluster"));
+    let renamed = placement.old_file.free_name(file, |name| directory.contains(name));
+    if placement.old_file != OldFile::Replace {
+        rename_snapshot(directory, file, &renamed)?;
+    }
+    let mut report = PlacementReport::new(&placement, file, &renamed);
+    for (path, hold) in &placement.new_holds {
+        let path = if path == file { &renamed } else { path };
+        if let Err(e) = hold.store(directory, path) {
+            // A rename needs no space, and retention keeps a file with this name too.
+            let kept = OldFile::Keep("it has no hold file").free_name(path, |name| directory.contains(name));
+            rename_snapshot(directory, path, &kept)?;
+            report.held = Some(HeldSnapshot { file: kept, drop: hold.drop });
+            report.warnings.push(format!("cannot write {}: {e}", Hold::path_of(path).display()));
+        }
+    }
+    directory.rename(part, file)?;
+    remove_hidden_files(directory, file);
+    if let Some(Err(e)) = placement.metadata.map(|metadata| metadata.store_in(directory, file)) {
+        let path = SnapshotMetadata::path_of(file);
+        let path = path.display();
+        report.warnings.push(format!("cannot write {path}: {e}. A restore will need --initial-cluster"));
     }
     // Some file systems cannot sync a directory. The snapshot is complete anyway.
-    let _ = files::sync_directory(files::directory_of(file));
-    Ok(warnings)
-}
-
-/// `mktemp` makes an empty file. A rename replaces a link, and does not change its target.
-fn has_contents(path: &Path) -> bool {
-    path.symlink_metadata().is_ok_and(|stat| stat.is_file() && stat.len() > 0)
-}
-
-fn move_aside(file: &Path) -> io::Result<PathBuf> {
-    let mut names = (1..u32::MAX).map(|n| files::with_suffix(file, &format!(".kept-{n}")));
-    let kept = names.find(|name| !name.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
-    fs::rename(file, &kept)?;
-    Ok(kept)
-}
-
-/// The error says why the old `file` must be kept. `metadata` belongs to `part`.
-pub fn check_replaceable(
-    file: &Path,
-    part: &Path,
-    metadata: Option<&SnapshotMetadata>,
-) -> Result<(), &'static str> {
-    let (Ok(old), Ok(new)) = (Snapshot::open(file), Snapshot::open(part)) else {
-        return Err("it cannot be read as a snapshot");
-    };
-    let history = compare_history(&old, &new);
-    let is_same_cluster = match (SnapshotMetadata::read_valid(file), metadata) {
-        (_, Some(new)) if new.is_after_change => return Err("the cluster has changed"),
-        (Some(old), Some(new)) if old.matches_trailer(file).unwrap_or(false) => {
-            // The name differs between a context and --endpoints.
-            old.cluster() == new.cluster()
-                || old.cluster_id == new.cluster_id && matches!(history, Ok(HistoryComparison::Same))
+    let _ = directory.sync();
+    for path in &placement.ended_holds {
+        let removed = if OldFile::is_renamed_for_hold(path) { path.clone() } else { Hold::path_of(path) };
+        if let Err(e) = directory.remove(&removed) {
+            report.warnings.push(format!("cannot remove {}: {e}", removed.display()));
         }
-        // etcdctl writes no metadata file, and does not remove that of an earlier save.
-        _ => {
-            let members: Vec<_> = stored_members(&new).unwrap_or_default().iter().map(|m| m.id).collect();
-            is_of_cluster(&old, &members, None)
-        }
-    };
-    match history {
-        _ if old.trailer().is_none() => Err("it is a db file, not a snapshot"),
-        _ if !is_same_cluster => Err("it is of another cluster"),
-        _ if current_revision(&old) > current_revision(&new) => Err("it has a higher revision"),
-        Ok(HistoryComparison::Same) => Ok(()),
-        Ok(HistoryComparison::NoCommonRevision) if !lacks_old_key(&old, &new) => Ok(()),
-        _ => Err("it has different data for the same revision"),
     }
+    remove_unused_hidden_files(directory);
+    Ok(report)
 }
 
-/// No compaction changes a create revision, so an earlier snapshot must have the keys of its time.
-fn lacks_old_key(old: &Snapshot, new: &Snapshot) -> bool {
-    let end = current_revision(old);
-    let mut keys =
-        sample_writes(new).into_iter().filter_map(|write| Some((write.key, write.put?.create_revision)));
-    let Some((key, created)) = keys.find(|(_, created)| *created <= end) else { return false };
-    let found = find_key(old, &key, end).unwrap_or_default().last_value;
-    found.is_none_or(|found| found.create_revision != created)
+/// Returns the snapshots of the directory, and any other contents that have the name `file`.
+fn files_at_target(directory: &Directory, file: &Path) -> io::Result<Vec<SavedSnapshot>> {
+    let mut saved = match list_in(directory) {
+        // The user may only write to the directory.
+        Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Vec::new(),
+        listing => listing?.snapshots,
+    };
+    // `mktemp` makes an empty file. A rename replaces a link, and does not change its target.
+    if !directory.has_regular_file(file) || directory.link_stat(file)?.st_size == 0 {
+        saved.retain(|s| s.path != file);
+    } else if saved.iter().all(|s| s.path != file) {
+        saved.push(read_snapshot_in(directory, file.to_owned())?);
+    }
+    Ok(saved)
 }
 
-/// A compaction can remove the newest record, if that is a deletion.
-fn current_revision(snapshot: &Snapshot) -> Revision {
-    newest_revision(snapshot).unwrap_or_default().max(compact_revision(snapshot))
+fn rename_snapshot(directory: &Directory, file: &Path, new_name: &Path) -> io::Result<()> {
+    let metadata = SnapshotMetadata::stored_path(directory, file);
+    directory.rename(file, new_name)?;
+    // Both may be missing. Retention removes no snapshot without metadata, so that file comes last.
+    let _ = directory.rename(&Hold::path_of(file), &Hold::path_of(new_name));
+    let _ = directory.rename(&metadata, &SnapshotMetadata::path_of(new_name));
+    Ok(())
+}
+
+/// Removes the metadata file and the hold file. Without their snapshot they are harmless.
+pub(super) fn remove_hidden_files(directory: &Directory, snapshot: &Path) {
+    let _ = directory.remove(&SnapshotMetadata::path_of(snapshot));
+    let _ = directory.remove(&Hold::path_of(snapshot));
+    SnapshotMetadata::remove_with_old_name(directory, snapshot);
+}
+
+/// A user or a script that removes snapshots does not see their hidden files.
+fn remove_unused_hidden_files(directory: &Directory) {
+    let entries = directory.entries().unwrap_or_default();
+    let mut names: Vec<_> = entries.iter().filter_map(|path| path.file_name()?.to_str()).collect();
+    names.sort_unstable();
+    for name in &names {
+        let Some((snapshot, kind)) = name.strip_prefix('.').and_then(|n| n.rsplit_once('.')) else {
+            continue;
+        };
+        // The user may unpack `FILE.gz` again.
+        let prefix = format!("{snapshot}.");
+        let next = names.get(names.partition_point(|name| *name < prefix.as_str()));
+        if next.is_some_and(|next| next.starts_with(&prefix)) || directory.contains(snapshot.as_ref()) {
+            continue;
+        }
+        let is_own = match kind {
+            "json" => directory.open_file(name.as_ref()).and_then(read_json::<SnapshotMetadata>).is_ok(),
+            "hold" => directory.open_file(name.as_ref()).and_then(read_json::<Hold>).is_ok(),
+            _ => false,
+        };
+        if is_own {
+            let _ = directory.remove(name.as_ref());
+        }
+    }
 }

@@ -1,19 +1,21 @@
 //! Decides which snapshots of a directory to keep, and removes the others.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use clap::Args;
 use itertools::Itertools;
 
-use super::listing::{SavedSnapshot, read_snapshot};
+use super::listing::{SavedSnapshot, read_snapshot_in};
 use super::metadata::{SnapshotMetadata, Verification};
 use super::partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
+use super::replace::remove_hidden_files;
+use crate::os::Directory;
 use crate::snapshot::bbolt::compression::is_compressed;
 use crate::snapshot::bbolt::damage::{Damage, SnapshotError};
 use crate::snapshot::bbolt::file::Snapshot;
-use crate::snapshot::verify::checks::{VerifyDepth, verify_file};
+use crate::snapshot::verify::checks::{VerifyDepth, VerifyReport, verify_file};
 
 // The policy says how many snapshots of each cluster to keep.
 // The comments of the fields are the help texts of the flags.
@@ -46,15 +48,17 @@ pub type PruneDecision<'a> = (&'a SavedSnapshot, Option<String>);
 
 /// Applies the policy to each cluster separately, with hours, days and weeks in UTC. Snapshots of different
 /// contexts are of different clusters. Only verified snapshots count. Besides them, it keeps:
-/// - the newest verified snapshot of each cluster, and the one with the highest revision
-/// - snapshots without a metadata file, those that may be good, and those that a save did not replace
-/// - all snapshots of a cluster without a verified one, or with a change that was not accepted at its last
-///   save
-/// - all snapshots with a cluster id that two clusters share
+/// - the newest verified snapshot of each cluster, and that with the highest revision since the last drop
+/// - held snapshots, those without a metadata file, those that may be good, and those that a save has kept
+/// - all snapshots of a cluster without a verified one
+/// - the snapshots of two clusters with one id
 pub fn apply_retention(saved: &[SavedSnapshot], policy: RetentionPolicy) -> Vec<PruneDecision<'_>> {
     let mut reasons: Vec<Vec<&str>> = vec![Vec::new(); saved.len()];
     let mut clusters: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (i, s) in saved.iter().enumerate() {
+        if s.hold.is_some() {
+            reasons[i].push("held");
+        }
         match &s.metadata {
             Some(metadata) => clusters.entry(metadata.cluster()).or_default().push(i),
             None => reasons[i].push("no metadata file"),
@@ -75,20 +79,22 @@ fn keep_of_cluster(
     snapshots: &[usize],
     policy: RetentionPolicy,
 ) -> Vec<(usize, &'static str)> {
-    if snapshots.iter().any(|i| saved[*i].is_of_other_cluster) {
-        return keep_all(snapshots, "two clusters have its id");
-    }
     let mut verified: Vec<_> = snapshots.iter().copied().filter(|i| saved[*i].is_verified()).collect();
     verified.sort_by_key(|i| std::cmp::Reverse(saved[*i].taken_at));
     let Some(newest) = verified.first() else {
         return keep_all(snapshots, "its cluster has no verified snapshot");
     };
-    if saved[*newest].is_after_change() {
-        return keep_all(snapshots, "its cluster has changed");
+    // Older snapshots differ from the cluster after each drop. The last of them is held.
+    let mut since_drop = snapshots.iter().filter(|i| saved[**i].drop_count() >= saved[*newest].drop_count());
+    if since_drop.any(|i| saved[*i].is_of_other_cluster) {
+        return keep_all(snapshots, "two clusters have its id");
     }
     let mut keep = Vec::new();
     for &i in snapshots {
         let snapshot = &saved[i];
+        if snapshot.has_shared_id {
+            keep.push((i, "two clusters have its id"));
+        }
         if !snapshot.is_verified() && !snapshot.is_damaged {
             keep.push((i, "it may be good"));
         }
@@ -102,7 +108,7 @@ fn keep_of_cluster(
     keep.push((*newest, "newest verified"));
     // A clock can be set back. Then only the revisions show the order of the saves.
     let mut by_revision = verified.clone();
-    by_revision.sort_by_key(|i| std::cmp::Reverse(saved[*i].metadata.as_ref().map(|m| m.revision)));
+    by_revision.sort_by_key(|i| std::cmp::Reverse(saved[*i].position()));
     let mut last = by_revision.iter().take(policy.last as usize).collect_vec();
     if by_revision[0] != *newest {
         keep.push((by_revision[0], "highest revision"));
@@ -168,15 +174,27 @@ impl PruneResult {
 /// Removes the snapshots without a reason to keep them, and old partial files.
 /// Files that have changed since the decision are kept.
 /// Before it removes the first snapshot of a cluster, it verifies the newest one that is kept.
-pub fn prune(decisions: &[PruneDecision<'_>], partial_files: &[PathBuf]) -> PruneResult {
+/// All these files must be in `directory`.
+pub fn prune(directory: &Path, decisions: &[PruneDecision<'_>], partial_files: &[PathBuf]) -> PruneResult {
     let mut result = PruneResult::default();
+    if partial_files.is_empty() && decisions.iter().all(|(_, reason)| reason.is_some()) {
+        return result;
+    }
+    let directory = &match Directory::open(directory) {
+        Ok(opened) => opened,
+        Err(e) => {
+            result.kept.push(format!("nothing was removed in {}: {e}", directory.display()));
+            return result;
+        }
+    };
     let mut checked_clusters = BTreeMap::new();
     for (snapshot, _) in decisions.iter().filter(|(_, reason)| reason.is_none()) {
         let Some(metadata) = &snapshot.metadata else { continue };
-        let check =
-            checked_clusters.entry(metadata.cluster()).or_insert_with(|| check_newest(decisions, metadata));
+        let check = checked_clusters
+            .entry(metadata.cluster())
+            .or_insert_with(|| check_newest(directory, decisions, metadata));
         match check {
-            Ok(newest) => match remove(snapshot, newest) {
+            Ok(newest) => match remove(directory, snapshot, newest) {
                 Ok(true) => result.removed.push(snapshot.path.clone()),
                 Ok(false) => {}
                 Err(reason) => result.keep(&snapshot.path, &reason),
@@ -185,7 +203,7 @@ pub fn prune(decisions: &[PruneDecision<'_>], partial_files: &[PathBuf]) -> Prun
         }
     }
     for file in partial_files {
-        match remove_partial_file(file, MIN_PARTIAL_FILE_AGE) {
+        match remove_partial_file(directory, file, MIN_PARTIAL_FILE_AGE) {
             Ok(true) => result.removed.push(file.clone()),
             // Another process is writing it, or has finished it since the directory was listed.
             Ok(false) => {}
@@ -198,6 +216,7 @@ pub fn prune(decisions: &[PruneDecision<'_>], partial_files: &[PathBuf]) -> Prun
 
 /// Reads the whole newest verified snapshot of the cluster that `old` is of, and returns its path.
 fn check_newest<'a>(
+    directory: &Directory,
     decisions: &[PruneDecision<'a>],
     old: &SnapshotMetadata,
 ) -> Result<&'a Path, RemovalError> {
@@ -205,10 +224,10 @@ fn check_newest<'a>(
     let newest = kept.find(|(s, _)| s.metadata.as_ref().is_some_and(|m| m.cluster() == old.cluster()));
     let (newest, _) = newest.ok_or(RemovalError::NoneRemains)?;
     let path = &newest.path;
-    if !is_unchanged(newest) {
+    if !is_unchanged(directory, newest) {
         return Err(RemovalError::NewestChanged(path.clone()));
     }
-    let report = Snapshot::open(path).and_then(|s| verify_file(&s, VerifyDepth::Full));
+    let report = verify(directory, path);
     let report = report.map_err(|e| RemovalError::NewestUnverified(path.clone(), e))?;
     match report.damages.into_iter().next() {
         Some(damage) => Err(RemovalError::NewestDamaged(path.clone(), damage)),
@@ -216,24 +235,30 @@ fn check_newest<'a>(
     }
 }
 
+fn verify(directory: &Directory, path: &Path) -> Result<VerifyReport, SnapshotError> {
+    let file = directory.open_file(path).map_err(|reason| SnapshotError::io(path, reason))?;
+    verify_file(&Snapshot::unpack(file, path)?, VerifyDepth::Full)
+}
+
 /// The metadata file may have changed: another process can verify the snapshot at the same time.
-fn is_unchanged(snapshot: &SavedSnapshot) -> bool {
-    let Ok(now) = read_snapshot(snapshot.path.clone()) else { return false };
+fn is_unchanged(directory: &Directory, snapshot: &SavedSnapshot) -> bool {
+    let Ok(now) = read_snapshot_in(directory, snapshot.path.clone()) else { return false };
     now.stamp == snapshot.stamp
+        && now.hold == snapshot.hold
         && now.size == snapshot.size
         && now.metadata.as_ref().map(|m| &m.sha256) == snapshot.metadata.as_ref().map(|m| &m.sha256)
 }
 
 /// Verifies the file again, because damage that only a full verification has found can have been a passing
 /// read error. The error says why the file may be good.
-fn check_damage(snapshot: &SavedSnapshot) -> Result<(), RemovalError> {
-    let now = read_snapshot(snapshot.path.clone()).map_err(RemovalError::Unreadable)?;
+fn check_damage(directory: &Directory, snapshot: &SavedSnapshot) -> Result<(), RemovalError> {
+    let now = read_snapshot_in(directory, snapshot.path.clone()).map_err(RemovalError::Unreadable)?;
     if now.is_damaged && now.metadata.is_some_and(|m| m.verified != Verification::Damaged) {
         return Ok(());
     }
-    match Snapshot::open(&snapshot.path).and_then(|file| verify_file(&file, VerifyDepth::Full)) {
+    match verify(directory, &snapshot.path) {
         Ok(report) if report.damages.is_empty() => {
-            SnapshotMetadata::store_verify_result(&snapshot.path, &report.damages);
+            SnapshotMetadata::store_verify_result(directory, &snapshot.path, &report.damages);
             Err(RemovalError::NoDamage)
         }
         Ok(_) | Err(SnapshotError::Damaged { .. }) => Ok(()),
@@ -243,27 +268,26 @@ fn check_damage(snapshot: &SavedSnapshot) -> Result<(), RemovalError> {
 
 /// Removes a snapshot with its metadata file. Returns false if another process has removed it already.
 /// `newest` takes over the time of its restore drill.
-fn remove(snapshot: &SavedSnapshot, newest: &Path) -> Result<bool, RemovalError> {
-    if !snapshot.path.exists() {
+fn remove(directory: &Directory, snapshot: &SavedSnapshot, newest: &Path) -> Result<bool, RemovalError> {
+    if !directory.contains(&snapshot.path) {
         return Ok(false);
     }
-    if !is_unchanged(snapshot) {
+    if !is_unchanged(directory, snapshot) {
         return Err(RemovalError::Changed);
     }
     if snapshot.is_damaged {
-        check_damage(snapshot)?;
+        check_damage(directory, snapshot)?;
     }
-    let metadata = SnapshotMetadata::read_valid(&snapshot.path);
-    fs::remove_file(&snapshot.path)?;
-    if let Some(last_drill_at) = metadata.map(|m| m.drill_time()) {
-        let kept = SnapshotMetadata::read_valid(newest).filter(|m| m.verified != Verification::Unknown);
-        if let Some(kept) = kept.filter(|m| m.drill_time() < last_drill_at) {
-            // After the removal, so that a full disk has space.
-            // If it fails, a finding asks for a drill too early.
-            let _ = SnapshotMetadata { last_drill_at, ..kept }.store(newest);
-        }
-        // Without its snapshot the metadata file is useless, but also harmless.
-        let _ = fs::remove_file(SnapshotMetadata::path_of(&snapshot.path));
+    let metadata = SnapshotMetadata::read_in(directory, &snapshot.path).unwrap_or_default();
+    let last_drill_at = metadata.and_then(|metadata| metadata.drill_time());
+    directory.remove(&snapshot.path)?;
+    remove_hidden_files(directory, &snapshot.path);
+    if let Ok(Some(kept)) = SnapshotMetadata::read_in(directory, newest)
+        && kept.verified != Verification::Unknown
+        && kept.drill_time() < last_drill_at
+    {
+        // After the removal, so that a full disk has space. If it fails, a finding asks for a drill too early.
+        let _ = SnapshotMetadata { last_drill_at, ..kept }.store_in(directory, newest);
     }
     Ok(true)
 }

@@ -4,8 +4,8 @@ use std::hash::RandomState;
 
 use serde::{Deserialize, Serialize};
 
-use super::leaf_summaries::{LeafSummaries, hash_key};
-use super::live_keys::LiveKeys;
+use super::leaf_summaries::LeafSummaries;
+use super::live_keys::{LiveKeys, encode_change};
 use crate::model::{Bytes, Revision};
 use crate::os::activity::Activity;
 use crate::snapshot::bbolt::damage::{Damage, IntegrityCheck, SnapshotError};
@@ -46,6 +46,8 @@ pub struct SnapshotStatus {
 pub struct VerifyReport {
     /// The status does not count the parts of the file that are damaged.
     pub status: SnapshotStatus,
+    /// Keys with a lease come and go in large numbers, as the events of Kubernetes do.
+    pub keys_without_lease: u64,
     /// The damages are sorted by page.
     pub damages: Vec<Damage>,
     /// `None` if the checksum was not checked, is missing or does not match.
@@ -84,7 +86,7 @@ pub fn verify_streamed(
 
 fn finish_report(
     walker: TreeWalker<'_>,
-    status: SnapshotStatus,
+    (status, keys_without_lease): (SnapshotStatus, u64),
     sha256: Option<[u8; 32]>,
 ) -> Result<VerifyReport, SnapshotError> {
     let snapshot = walker.snapshot;
@@ -94,7 +96,7 @@ fn finish_report(
         let reason = std::io::Error::other(failed.to_string());
         return Err(SnapshotError::io(snapshot.path(), reason));
     }
-    Ok(VerifyReport { status, damages, sha256 })
+    Ok(VerifyReport { status, keys_without_lease, damages, sha256 })
 }
 
 #[derive(Clone, Debug)]
@@ -130,7 +132,8 @@ pub fn verify_fast(snapshot: &Snapshot) -> FastVerifyReport {
     FastVerifyReport { revision, damages: walker.into_damages() }
 }
 
-fn read_status(walker: &TreeWalker<'_>, summaries: Option<&LeafSummaries>) -> SnapshotStatus {
+/// Also returns the number of keys without a lease.
+fn read_status(walker: &TreeWalker<'_>, summaries: Option<&LeafSummaries>) -> (SnapshotStatus, u64) {
     let hasher = summaries.map_or_else(RandomState::new, |summaries| summaries.hasher.clone());
     let mut total = StatusPart::new(walker, &hasher);
     let buckets = walker.buckets();
@@ -145,14 +148,16 @@ fn read_status(walker: &TreeWalker<'_>, summaries: Option<&LeafSummaries>) -> Sn
         );
     }
     check_buckets(walker, &buckets);
-    SnapshotStatus {
+    let keys = total.keys.count();
+    let status = SnapshotStatus {
         hash: total.crc,
         revision: Revision(total.revision),
-        total_key: total.keys.count(),
+        total_key: keys.all,
         total_entries: total.entries,
         total_size: walker.snapshot.used_size(),
         version: storage_version(walker.snapshot),
-    }
+    };
+    (status, keys.without_lease)
 }
 
 fn check_buckets(walker: &TreeWalker<'_>, buckets: &[Bucket]) {
@@ -228,7 +233,7 @@ impl<'w, 'a> StatusPart<'w, 'a> {
             let what = format!("the value of revision {} has another revision, or no key", revision.main);
             self.walker.add_at(IntegrityCheck::Value, page, what);
         }
-        self.keys.insert(hash_key(self.hasher, kv.key), !revision.tombstone);
+        self.keys.insert(encode_change(self.hasher, revision, &kv));
     }
 }
 
@@ -243,8 +248,8 @@ impl LeafVisitor for StatusPart<'_, '_> {
         self.crc = leaf.append_to_crc(self.crc);
         self.length += leaf.length;
         self.entries += leaf.changes().len() as u64;
-        for (hash, is_live) in leaf.changes() {
-            self.keys.insert(hash, is_live);
+        for change in leaf.changes() {
+            self.keys.insert(change);
         }
         Some(leaf.overflow)
     }

@@ -9,21 +9,17 @@
 //! They are kept in a file without a name, and memory has 4 bytes for each page.
 
 use std::fs::File;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::RandomState;
 use std::io::{BufWriter, Write};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
 
 use bytes::Buf;
 
+use super::live_keys::encode_change;
+use crate::os::Directory;
 use crate::snapshot::bbolt::format::{ELEMENT_SIZE, HEADER_SIZE, MetaPage, PageHeader, PageId, leaf_element};
 use crate::snapshot::bbolt::mvcc::{KeyValue, RevisionKey};
 use crate::snapshot::bbolt::tree::Leaf;
-
-/// Returns an even number, so that a summary can store in the last bit whether the change is a tombstone.
-pub(super) fn hash_key(hasher: &RandomState, key: &[u8]) -> u64 {
-    hasher.hash_one(key) & !1
-}
 
 /// CRC-32C is linear: appending bytes to `crc` gives `append_zeros(crc) ^ append_zeros(0) ^ crc32c(bytes)`.
 /// For the size of a page, this is much faster than `crc32c_combine`.
@@ -50,8 +46,8 @@ pub struct LeafScanner {
 
 impl LeafScanner {
     /// Returns `None` if the directory cannot have a temporary file.
-    pub fn new(directory: &Path) -> Option<Self> {
-        let file = BufWriter::with_capacity(64 << 10, tempfile::tempfile_in(directory).ok()?);
+    pub fn new(directory: &Directory) -> Option<Self> {
+        let file = BufWriter::with_capacity(64 << 10, directory.create_unnamed().ok()?);
         Some(Self { file, hasher: RandomState::new(), page_size: 0, offsets: vec![0], has_ended: false })
     }
 
@@ -125,7 +121,7 @@ fn summarize(leaf: &Leaf<'_>, hasher: &RandomState, summary: &mut Vec<u8>) -> Op
         let e = element.filter(|e| !e.is_bucket && e.key_offset == end && previous_key < e.key)?;
         let revision = RevisionKey::read(e.key)?;
         let kv = KeyValue::read(e.value).filter(|kv| kv.is_of(revision))?;
-        summary.extend((hash_key(hasher, kv.key) | u64::from(revision.tombstone)).to_le_bytes());
+        summary.extend(encode_change(hasher, revision, &kv).to_le_bytes());
         (end, previous_key) = (end + e.key.len() + e.value.len(), e.key);
     }
     Some(())
@@ -178,9 +174,9 @@ impl<'a> LeafSummary<'a> {
         append_zeros(crc, self.length) ^ self.crc
     }
 
-    /// Returns for each change the hash of its key, and whether the key exists after it.
-    pub(crate) fn changes(&self) -> impl ExactSizeIterator<Item = (u64, bool)> {
-        self.changes.iter().map(|bytes| u64::from_le_bytes(*bytes)).map(|hash| (hash & !1, hash & 1 == 0))
+    /// Returns each change as [`encode_change`] does.
+    pub(crate) fn changes(&self) -> impl ExactSizeIterator<Item = u64> {
+        self.changes.iter().map(|bytes| u64::from_le_bytes(*bytes))
     }
 }
 
@@ -193,7 +189,7 @@ mod tests {
     use crate::snapshot::{Snapshot, TRAILER_SIZE, VerifyDepth, verify_file, verify_streamed};
 
     fn scan(bytes: &[u8], block_size: usize) -> Option<LeafSummaries> {
-        let mut scanner = LeafScanner::new(&std::env::temp_dir()).unwrap();
+        let mut scanner = LeafScanner::new(&Directory::open(&std::env::temp_dir()).unwrap()).unwrap();
         bytes.chunks(block_size).for_each(|block| scanner.add_block(block));
         scanner.finish()
     }

@@ -1,43 +1,72 @@
 //! Counts the keys that exist after their last change, in about 10 bytes for each key.
 //! A hash map needs up to 58 while it grows.
 
+use std::hash::{BuildHasher, RandomState};
+
+use crate::snapshot::bbolt::mvcc::{KeyValue, RevisionKey};
+
 /// Sorting a list needs as much memory again, so there are several.
 const LISTS: usize = 16;
 const MIN_GROWTH: usize = 1_024;
 
-/// Each entry is the even hash of a key, plus 1 if the key exists.
-/// Of the entries of one key, the last one counts.
+const EXISTS: u64 = 1;
+const HAS_NO_LEASE: u64 = 2;
+const FLAGS: u64 = EXISTS | HAS_NO_LEASE;
+
+/// Returns the hash of the key, with its state after the change in the last two bits.
+pub(super) fn encode_change(hasher: &RandomState, revision: RevisionKey, kv: &KeyValue<'_>) -> u64 {
+    let hash = hasher.hash_one(kv.key) & !FLAGS;
+    if revision.tombstone {
+        hash
+    } else if kv.lease != 0 || kv.key.is_empty() {
+        // The record of `--bump-revision` has no key. etcdutl counts it, but no client can delete it.
+        hash | EXISTS
+    } else {
+        hash | EXISTS | HAS_NO_LEASE
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct LiveKeyCount {
+    pub(super) all: u64,
+    pub(super) without_lease: u64,
+}
+
+/// Changes from [`encode_change`]. Of the changes of one key, the last one counts.
 #[derive(Default)]
 pub(crate) struct LiveKeys([Vec<u64>; LISTS]);
 
 impl LiveKeys {
-    /// `hash` is from `hash_key`.
-    pub(crate) fn insert(&mut self, hash: u64, is_live: bool) {
-        let list = &mut self.0[usize::from(hash.to_be_bytes()[0]) % LISTS];
+    pub(crate) fn insert(&mut self, change: u64) {
+        let list = &mut self.0[usize::from(change.to_be_bytes()[0]) % LISTS];
         if list.len() == list.capacity() {
             keep_last_changes(list);
             list.reserve_exact(MIN_GROWTH.max(list.len() / 4));
         }
-        list.push(hash | u64::from(is_live));
+        list.push(change);
     }
 
     pub(crate) fn append(&mut self, later: Self) {
         for entry in later.0.into_iter().flatten() {
-            self.insert(entry & !1, entry & 1 == 1);
+            self.insert(entry);
         }
     }
 
-    pub(crate) fn count(mut self) -> u64 {
+    pub(super) fn count(mut self) -> LiveKeyCount {
         self.0.iter_mut().for_each(keep_last_changes);
-        self.0.iter().flatten().map(|entry| entry & 1).sum()
+        LiveKeyCount { all: self.count_with(EXISTS), without_lease: self.count_with(HAS_NO_LEASE) }
+    }
+
+    fn count_with(&self, flag: u64) -> u64 {
+        self.0.iter().flatten().filter(|change| *change & flag != 0).count() as u64
     }
 }
 
 fn keep_last_changes(list: &mut Vec<u64>) {
     // The sort is stable, so the changes of a key stay in their order.
-    list.sort_by_key(|entry| entry >> 1);
+    list.sort_by_key(|entry| entry & !FLAGS);
     list.dedup_by(|later, kept| {
-        let is_same_key = *later >> 1 == *kept >> 1;
+        let is_same_key = *later & !FLAGS == *kept & !FLAGS;
         if is_same_key {
             *kept = *later;
         }
@@ -55,11 +84,11 @@ mod tests {
         for divisor in [2, 1, 5] {
             let mut part = LiveKeys::default();
             for key in 0..100_000_u64 {
-                part.insert(key.wrapping_mul(0x9e37_79b9_7f4a_7c15) << 1, key % divisor == 0);
+                part.insert(key.wrapping_mul(0x9e37_79b9_7f4a_7c15) << 2 | u64::from(key % divisor == 0));
             }
             all.append(part);
         }
         assert!(all.0.iter().map(|list| list.capacity() * 8).sum::<usize>() <= 1_000_000);
-        assert_eq!(all.count(), 20_000);
+        assert_eq!(all.count().all, 20_000);
     }
 }

@@ -15,7 +15,7 @@ static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
     fs::create_dir_all(&directory).unwrap();
     for name in ["a.db", "b.db"] {
         fs::write(directory.join(name), SNAPSHOT).unwrap();
-        fs::write(directory.join(format!("{name}.json")), metadata(name)).unwrap();
+        fs::write(directory.join(format!(".{name}.json")), metadata(name)).unwrap();
     }
     directory
 });
@@ -43,6 +43,6 @@ fn metadata(name: &str) -> String {
 }
 
 fuzz_target!(init: write_seeds("metadata", [metadata("a.db").into()]), |data: &[u8]| {
-    fs::write(DIRECTORY.join("a.db.json"), data).unwrap();
+    fs::write(DIRECTORY.join(".a.db.json"), data).unwrap();
     choose(&*COMMANDS, data).run();
 });

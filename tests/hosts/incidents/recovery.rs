@@ -120,7 +120,9 @@ fn restore_stops_for_a_quorum_that_its_plan_has_not_named() {
     wait_for_log(m1, "starting a new election");
     diagnose(m2).expect("m2 is not restored yet", "on m1, get the command that restores m2");
     for host in [m2, m3] {
-        for path in [file.clone(), format!("{file}.json")] {
+        for path in
+            [file.clone(), etcdtop::snapshot::SnapshotMetadata::path_of(file.as_ref()).display().to_string()]
+        {
             m1.copy_to(host, &path);
         }
         let line = printed.lines().find(|line| line.contains(&format!("--name={}", host.name))).unwrap();

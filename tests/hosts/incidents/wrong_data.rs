@@ -73,7 +73,7 @@ fn recovered_member_without_its_disk_does_not_call_the_old_cluster_back() {
     let good = save_snapshot(m1);
     m1.run(&etcdctl(m1, "put newest changed-byte"));
     let bad = save_snapshot(m1);
-    m1.run(&format!("sed -i s/changed-byte/CHANGED-byte/ {bad}; touch {bad}.json"));
+    m1.run(&format!("sed -i s/changed-byte/CHANGED-byte/ {bad}; touch $(dirname {bad})/.*.json"));
     restart_after(m1, WIPE);
     wait_for_log(m1, "starting a new election");
 

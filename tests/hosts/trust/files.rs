@@ -47,6 +47,48 @@ fn no_command_writes_through_a_link_or_into_a_directory_that_a_user_has_planted(
 }
 
 #[test]
+fn directory_that_is_swapped_for_a_link_does_not_redirect_a_removal() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run(
+        "install -d -o 33 /theirs /theirs/backup; mkdir /victim
+         for name in 1.db 2.db; do etcdtop snapshot save /theirs/backup/$name; done
+         cp -al /theirs/backup/. /victim/; chown root /victim",
+    );
+    let before = m1.run("ls -A /victim");
+    // The question of `prune` leaves time for the swap. The hard links pass each comparison of the files, as
+    // any file does if the user swaps the directory at the right moment.
+    let swap = format!("{AS_USER} bash -ec 'mv /theirs/backup /theirs/old; ln -s /victim /theirs/backup'");
+    let output = m1.try_run(&format!(
+        "touch out; (until grep -q y/N out; do sleep 0.1; done; {swap}; echo y) |
+         script -qefc 'etcdtop snapshot prune /theirs/backup --keep-last 1' out"
+    ));
+    assert_eq!(m1.run("ls -A /victim"), before, "{output}");
+    output.expect_code(1).expect_text("is a link of another user");
+}
+
+#[test]
+fn link_into_the_mount_namespace_of_a_user_is_not_followed() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run("install -d -o 33 /theirs /theirs/own /theirs/own/etcd; mkdir /victim");
+    let link =
+        format!("exec {AS_USER} bash -c 'ln -s /proc/\\$\\$/root/theirs/own /theirs/link; sleep 1h; true'");
+    super::start_in_background(
+        m1,
+        &format!(r#"unshare -m bash -c "mount --bind /victim /theirs/own/etcd; {link}""#),
+    );
+    crate::wait_for("the link", || m1.try_run("test -d /theirs/link/etcd").into_result());
+    let output =
+        m1.try_run("etcdtop snapshot save /theirs/link/etcd/a.db --metrics-file /theirs/link/etcd/a.prom");
+    assert_eq!(m1.run("ls -A /victim"), "", "{output}");
+    output.expect_code(3).expect_text("is a link of another user");
+    // The link ends in `/proc`, and a name in the path of root does the rest.
+    m1.run(&format!("{AS_USER} ln -s $(readlink /theirs/link | cut -d/ -f1-3) /theirs/process"));
+    m1.try_run("etcdtop snapshot save /theirs/process/root/victim/a.db").expect_code(3);
+}
+
+#[test]
 fn snapshot_and_config_file_that_a_user_has_planted_are_not_used() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];

@@ -179,4 +179,7 @@ async fn alerts_fire_for_old_and_failed_runs() {
     // A run that the user stopped is not a failure.
     expect(&with_exit(143), 0, &[]);
     expect(&[good.concat().replace("how=\"full\"} 1", "how=\"no\"} 0")], 0, &["EtcdSnapshotNotVerified"]);
+    let all = good.concat();
+    let held = all.lines().find(|line| line.starts_with("etcdtop_snapshot_held_files{")).unwrap();
+    expect(&[all.replace(held, &held.replace("} 0", "} 1"))], 0, &["EtcdSnapshotHeld"]);
 }

@@ -132,7 +132,10 @@ async fn run_command(site: &mut Site, args: &[&str], step: Step) -> Result<Optio
 }
 
 async fn restore(site: &mut Site, file: &str) -> Result<(), String> {
-    let metadata: Value = serde_json::from_slice(&std::fs::read(format!("{file}.json")).unwrap()).unwrap();
+    let metadata: Value = serde_json::from_slice(
+        &std::fs::read(etcdtop::snapshot::SnapshotMetadata::path_of(file.as_ref())).unwrap(),
+    )
+    .unwrap();
     site.stop_for_restore(metadata["revision"].as_i64().unwrap());
     let (peers, endpoints, mut id) = (site.peers(&site.voters()), site.endpoints(), String::new());
     for index in site.voters() {

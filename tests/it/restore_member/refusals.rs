@@ -52,9 +52,9 @@ fn refusals_name_commands_and_flags_that_work() {
     );
     host.expect(&flags, 0, "");
 
-    fs::write(host.path("prod.db.json"), "{").unwrap();
-    host.expect(&flags, 3, "prod.db.json away");
-    fs::remove_file(host.path("prod.db.json")).unwrap();
+    fs::write(host.path(".prod.db.json"), "{").unwrap();
+    host.expect(&flags, 3, ".prod.db.json away");
+    fs::remove_file(host.path(".prod.db.json")).unwrap();
     let mut bytes = fs::read(host.path("prod.db")).unwrap();
     fs::write(host.path("other.db"), &bytes).unwrap();
     *bytes.last_mut().unwrap() ^= 1;

@@ -12,7 +12,8 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::rclone::{self, hide_secrets, without_parameters};
+use super::rclone::{Remote, hide_secrets, without_parameters};
+use super::remote_copy;
 use crate::cli::exit::Exit;
 use crate::cli::output::print_json;
 use crate::cli::runtime::{
@@ -28,7 +29,8 @@ use crate::os::activity::Activity;
 use crate::os::require_linux;
 use crate::os::signals::Signals;
 use crate::snapshot::{
-    SnapshotMetadata, Verification, check_directory, check_trailer_and_metadata, verify_and_store,
+    HeldSnapshot, NewSnapshot, PlacementReport, SnapshotMetadata, SnapshotOrigin, Verification,
+    check_directory, check_trailer_and_metadata, verify_and_store,
 };
 
 const RCLONE_PROBE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -106,7 +108,7 @@ impl CopyTarget {
                 checked.ok_or_eyre("its disk does not respond")?
             }
             Self::Rclone(remote) => run_async(async {
-                let listed = timeout(RCLONE_PROBE_TIMEOUT, Box::pin(rclone::list(&remote))).await;
+                let listed = timeout(RCLONE_PROBE_TIMEOUT, Box::pin(Remote(&remote).list())).await;
                 let listed = listed.map_err(|_| eyre!("rclone does not respond"))?;
                 listed.map(drop).map_err(|e| eyre!(hide_secrets(&format!("{e:#}"), &remote)))
             }),
@@ -132,8 +134,25 @@ impl fmt::Display for CopyTarget {
     }
 }
 
-/// The result goes to standard error, unless `format` is JSON.
+pub(super) enum CopyOutcome {
+    /// Has the file that is now held at the target, if the copy has shown a drop.
+    Copied(Option<HeldSnapshot>),
+    Signal(u8),
+}
+
 pub(super) fn run(args: &CopyArgs, format: OutputFormat) -> Result<Exit> {
+    match copy(args, format)? {
+        CopyOutcome::Copied(None) => Ok(Exit::Done),
+        CopyOutcome::Copied(Some(held)) => {
+            stderr_line!("etcdtop: the snapshot was copied, but {held}");
+            Ok(Exit::Failed)
+        }
+        CopyOutcome::Signal(number) => Ok(Exit::Signal(number)),
+    }
+}
+
+/// The result goes to standard error, unless `format` is JSON.
+pub(super) fn copy(args: &CopyArgs, format: OutputFormat) -> Result<CopyOutcome> {
     args.target.check()?;
     let limit = args.timeout.unwrap_or_else(|| default_timeout(args.file.clone()));
     let file = args.file.clone();
@@ -161,18 +180,21 @@ pub(super) fn run(args: &CopyArgs, format: OutputFormat) -> Result<Exit> {
         Ok(outcome)
     })?;
     let failure = format!("{} was not copied to {}", args.file.display(), args.target);
-    let copy = match outcome {
+    let (copy, report) = match outcome {
         Ok(copy) => copy?.map_err(|e| eyre!("{failure}: {e:#}"))?,
-        Err(Interruption::Signal(number)) => return Ok(Exit::Signal(number)),
+        Err(Interruption::Signal(number)) => return Ok(CopyOutcome::Signal(number)),
         Err(Interruption::Timeout(_)) => {
             bail!("{failure}: the copy exceeded --timeout of {}", short_duration(limit))
         }
     };
+    for warning in report.warnings {
+        warning!("{warning}");
+    }
     match format {
         OutputFormat::Table => stderr_line!("{copy}: the copy was read back, and equals the original"),
         OutputFormat::Json | OutputFormat::Jsonl => print_json(&serde_json::json!({ "copy": copy }))?,
     }
-    Ok(Exit::Done)
+    Ok(CopyOutcome::Copied(report.held))
 }
 
 /// An hour for each GiB is enough for the upload and the comparison at 5 Mbit/s.
@@ -192,7 +214,7 @@ fn check_target_directory(directory: &Path, source: &Path) -> Result<()> {
 }
 
 /// Returns the path of the copy.
-async fn verify_and_copy(file: &Path, target: &CopyTarget) -> Result<String> {
+async fn verify_and_copy(file: &Path, target: &CopyTarget) -> Result<(String, PlacementReport)> {
     // The name and the metadata file are those of the snapshot, not of a link to it.
     let file = file.canonicalize()?;
     let path = file.clone();
@@ -201,30 +223,40 @@ async fn verify_and_copy(file: &Path, target: &CopyTarget) -> Result<String> {
     if let Some(damage) = report.damages.iter().chain(&check_trailer_and_metadata(&snapshot, false)).next() {
         bail!("it is damaged: {damage}");
     }
-    if SnapshotMetadata::read_valid(&file)
-        .is_some_and(|metadata| metadata.verified == Verification::DrillFailed)
-    {
+    let metadata = SnapshotMetadata::from_snapshot(&snapshot);
+    if metadata.as_ref().is_some_and(|metadata| metadata.verified == Verification::DrillFailed) {
         warning!("a restore drill of this snapshot has failed: save a new one");
     }
     let name = file.file_name().and_then(|name| name.to_str()).ok_or_eyre("its name is not UTF-8")?;
     let _activity = Activity::new(format!("copying {}", snapshot.size()));
+    let original = file.metadata()?;
+    let taken_at = match &metadata {
+        Some(metadata) => metadata.taken_at,
+        None => original.modified()?.try_into()?,
+    };
+    let new = NewSnapshot {
+        file: &snapshot,
+        path: Path::new(name),
+        metadata,
+        keys_without_lease: Some(report.keys_without_lease),
+        origin: SnapshotOrigin::File { taken_at },
+    };
     match target {
         CopyTarget::Directory(directory) => {
             check_target_directory(directory, file.parent().unwrap_or(&file))?;
             let copy = directory.join(name);
-            let original = file.metadata()?;
             let is_original = copy.metadata().is_ok_and(|found| is_same_file(&found, &original));
             ensure!(!is_original, "the file there is the snapshot itself: use another directory");
-            for warning in copy_snapshot(&file, &copy).await? {
-                warning!("{warning}");
-            }
-            Ok(copy.display().to_string())
+            let report = copy_snapshot(&NewSnapshot { path: &copy, ..new }).await?;
+            Ok((copy.display().to_string(), report))
         }
         CopyTarget::Rclone(remote) => {
-            Box::pin(rclone::copy(&file, remote, name))
-                .await
-                .map_err(|e| eyre!(hide_secrets(&format!("{e:#}"), remote)))?;
-            Ok(format!("{target}{name}"))
+            let report = Box::pin(remote_copy::copy(&new, remote)).await;
+            let mut report = report.map_err(|e| eyre!(hide_secrets(&format!("{e:#}"), remote)))?;
+            if let Some(held) = &mut report.held {
+                held.file = format!("{target}{}", held.file.display()).into();
+            }
+            Ok((format!("{target}{name}"), report))
         }
     }
 }

@@ -37,7 +37,9 @@ pub(super) fn run(args: &DiffArgs, format: OutputFormat) -> Result<Exit> {
     let before = open_verified(&args.before)?;
     let after = open_verified(&args.after)?;
     if verify_fast(&before).revision > verify_fast(&after).revision {
-        warning!("the first snapshot has the higher revision, so deleted keys appear as added");
+        warning!(
+            "the first snapshot has the higher revision. If it is the newer one, deleted keys appear as added"
+        );
     }
     let sums = diff(&before, &after, prefix)?;
     let total = sums.total;

@@ -24,8 +24,8 @@ use crate::ops::journal::history::read_all;
 use crate::ops::last_snapshots_elsewhere;
 use crate::ops::operations::snapshot::other_tools::distribution_snapshots;
 use crate::snapshot::{
-    DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, cluster_in_name, list,
-    mark_shared_ids, prune,
+    DataDrop, DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention,
+    cluster_in_name, list, mark_shared_ids, prune,
 };
 
 #[derive(Args, Debug)]
@@ -53,6 +53,8 @@ struct SnapshotRow<'a> {
     keys: Option<u64>,
     verified: Option<&'a str>,
     problem: Option<&'a str>,
+    /// The drop after this snapshot.
+    held: Option<DataDrop>,
     /// `prune` sets this to `remove`, or to the reason to keep the snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     decision: Option<String>,
@@ -76,6 +78,7 @@ impl<'a> SnapshotRow<'a> {
             keys: metadata.and_then(|m| m.status.as_ref()).map(|s| s.total_key),
             verified: if is_verified { metadata.map(|m| m.verified.into()) } else { None },
             problem: saved.warning(),
+            held: saved.hold.as_ref().map(|hold| hold.drop),
             decision: None,
             is_damaged: saved.is_damaged,
             context: metadata.and_then(|m| {
@@ -91,10 +94,13 @@ impl<'a> SnapshotRow<'a> {
     }
 
     fn cells(&self, now: Timestamp, names: &BTreeMap<ClusterId, String>) -> Vec<String> {
-        let verified = match self.problem {
+        let mut verified = match self.problem {
             Some(problem) if self.is_damaged => format!("DAMAGED: {problem}"),
             problem => or_dash(problem.or(self.verified)),
         };
+        if self.held.is_some() {
+            verified.push_str(", HELD");
+        }
         let mut cells: Vec<_> = self.decision.iter().cloned().collect();
         cells.extend([
             or_dash(self.cluster_id.map(|id| {
@@ -161,6 +167,14 @@ pub(super) fn run_list(settings: &Settings, named: Option<&Path>) -> Result<Exit
     }
     let rows: Vec<_> = listing.snapshots.iter().map(SnapshotRow::new).collect();
     print_rows(&rows, &directory, output_format(settings))?;
+    for row in &rows {
+        if let Some(drop) = row.held {
+            stderr_line!(
+                "etcdtop: {} is held: after it, {drop}. Remove it when you no longer need it",
+                row.file
+            );
+        }
+    }
     for part in &listing.partial_files {
         stderr_line!(
             "etcdtop: {} is incomplete: another process is writing it, or was killed; if no process writes \
@@ -214,7 +228,8 @@ pub(super) fn run_prune(settings: &Settings, args: &PruneArgs) -> Result<Exit> {
         stderr_line!("etcdtop: no snapshot was removed");
         return Ok(Exit::Refused);
     }
-    let is_complete = report_removal(&prune(&decisions, &listing.partial_files)) && shared_ids.is_empty();
+    let is_complete =
+        report_removal(&prune(&directory, &decisions, &listing.partial_files)) && shared_ids.is_empty();
     Ok(if is_complete { Exit::Done } else { Exit::Failed })
 }
 

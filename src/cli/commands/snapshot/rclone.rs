@@ -1,14 +1,13 @@
-//! Copies a snapshot through rclone.
-//! The path of a remote file is `directory` plus its name, without a further separator.
+//! The files of a remote directory, through rclone.
 
 use std::cmp::Reverse;
-use std::io::{self, Seek};
-use std::os::fd::AsRawFd;
-use std::path::Path;
+use std::fs::File;
+use std::io::{self, Seek, Write};
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+use color_eyre::Result;
 use color_eyre::eyre::{OptionExt, bail, ensure};
-use color_eyre::{Report, Result};
 use itertools::Itertools;
 use jiff::Timestamp;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -18,103 +17,87 @@ use tokio::process::{Child, ChildStdout, Command};
 use crate::host::child::child_command;
 use crate::model::Bytes;
 use crate::ops::operations::snapshot::copy::{COPY_DIFFERS, checksum, file_checksum};
-use crate::ops::operations::snapshot::save::snapshot_space;
-use crate::os::files::directory_of;
-use crate::os::{memory_file, programs};
-use crate::snapshot::{SnapshotMetadata, check_replaceable, spare_space};
+use crate::os::{files, memory_file, programs};
 
 const EXIT_DIRECTORY_NOT_FOUND: i32 = 3;
 /// The limit applies to listings and to metadata files.
 const MAX_TEXT_SIZE: u64 = 64 << 20;
 
-/// Returns the names in the directory. Fails if rclone is missing, or cannot list the directory.
-pub(super) async fn list(directory: &str) -> Result<Vec<String>> {
-    let listing = run(&["lsf", "--dir-slash=false", "--", directory], read_text).await?;
-    Ok(listing.lines().map(Into::into).collect())
-}
+/// A directory of rclone. It ends with `:` or `/`, so that a file name can follow.
+#[derive(Clone, Copy)]
+pub(super) struct Remote<'a>(pub(super) &'a str);
 
-/// A complete copy that exists is only compared. Another old file is renamed. It is then removed if it is
-/// known to be this snapshot, or an earlier one of the same cluster.
-pub(super) async fn copy(file: &Path, directory: &str, name: &str) -> Result<()> {
-    let names = list(directory).await?;
-    let metadata_name = format!("{name}.json");
-    let metadata = SnapshotMetadata::read_valid(file);
-    let mut free = (1..u32::MAX).map(|n| format!("{name}.kept-{n}"));
-    let kept = free.find(|kept| !names.contains(kept)).unwrap_or_default();
-    let mut renames = Vec::new();
-    let mut old = None;
-    if names.contains(&metadata_name) {
-        let path = format!("{directory}{metadata_name}");
-        old = serde_json::from_str::<SnapshotMetadata>(&run(&["cat", "--", &path], read_text).await?).ok();
-        renames.push((path, format!("{directory}{kept}.json")));
+impl Remote<'_> {
+    fn path(self, name: &Path) -> String {
+        format!("{}{}", self.0, name.display())
     }
-    let mut is_outdated = old.is_some() || renames.is_empty();
-    if names.iter().any(|found| found == name) {
-        let path = format!("{directory}{name}");
-        let has_own_metadata = old.map(|old| old.sha256) == metadata.clone().map(|own| own.sha256);
-        if has_own_metadata && is_equal(file, &path).await? {
-            return Ok(());
-        }
-        let is_damaged = has_own_metadata && metadata.is_some();
-        is_outdated &= !is_damaged && check_old_copy(&path, file, metadata.as_ref()).await.is_ok();
-        renames.push((path, format!("{directory}{kept}")));
-    }
-    upload(file, directory, name, &renames).await?;
-    if metadata.is_some() {
-        upload(&SnapshotMetadata::path_of(file), directory, &metadata_name, &[]).await?;
-    }
-    if !is_outdated {
-        warning!("the old file is kept as {kept}, because it may have other data");
-        return Ok(());
-    }
-    for (_, outdated) in &renames {
-        run(&["deletefile", "--", outdated], read_text).await?;
-    }
-    Ok(())
-}
 
-/// `renames` free the name after the verification. rclone itself would delete an old file before it moves the
-/// new one.
-async fn upload(file: &Path, directory: &str, name: &str, renames: &[(String, String)]) -> Result<()> {
-    let part_name = format!("{name}.{}.part", Timestamp::now().as_nanosecond());
-    let part = format!("{directory}{part_name}");
-    let uploading = async {
-        run(&["copyto", "--", &file.to_string_lossy(), &part], read_text).await?;
-        ensure!(is_equal(file, &part).await?, COPY_DIFFERS);
-        for (from, to) in renames {
-            run(&["moveto", "--", from, to], read_text).await?;
-        }
-        run(&["moveto", "--ignore-existing", "--", &part, &format!("{directory}{name}")], read_text).await?;
-        // rclone also reports success if it has not moved the file.
-        let names = list(directory).await?;
-        ensure!(names.iter().any(|found| found == name), "rclone does not list {name} after the upload");
-        ensure!(!names.contains(&part_name), "another process has taken the name during the upload");
+    /// Returns the names, the newest first. Fails if rclone is missing, or cannot list the directory.
+    pub(super) async fn list(self) -> Result<Vec<PathBuf>> {
+        // Without the time of the server, S3 needs one request for each file.
+        let args = ["lsf", "--dir-slash=false", "--format=tp", "--use-server-modtime", "--", self.0];
+        let listing = run(&args, read_text).await?;
+        Ok(listing.lines().sorted().rev().filter_map(|line| Some(line.split_once(';')?.1.into())).collect())
+    }
+
+    pub(super) async fn read(self, name: &Path) -> Result<String> {
+        run(&["cat", "--", &self.path(name)], read_text).await
+    }
+
+    /// Stops after `max_size`.
+    pub(super) async fn download(self, name: &Path, to: File, max_size: Bytes) -> Result<()> {
+        let mut to = tokio::fs::File::from(to);
+        run(&["cat", "--", &self.path(name)], async |output| {
+            tokio::io::copy(&mut output.take(max_size.0), &mut to).await.map(drop)
+        })
+        .await
+    }
+
+    /// Creates or replaces a small file.
+    pub(super) async fn write(self, name: &Path, text: &str) -> Result<()> {
+        let mut input = memory_file("input")?;
+        input.write_all(text.as_bytes())?;
+        input.rewind()?;
+        run_with_input(&["rcat", "--", &self.path(name)], input.into(), read_text).await?;
+        ensure!(self.read(name).await? == text, COPY_DIFFERS);
         Ok(())
-    };
-    let outcome = uploading.await;
-    if outcome.is_err() {
-        // The first error is the one to report.
-        let _ = run(&["deletefile", "--", &part], read_text).await;
     }
-    outcome
-}
 
-async fn is_equal(file: &Path, copy: &str) -> Result<bool> {
-    Ok(run(&["cat", "--", copy], checksum).await? == file_checksum(file).await?)
-}
+    pub(super) async fn remove(self, name: &Path) -> Result<()> {
+        run(&["deletefile", "--", &self.path(name)], read_text).await.map(drop)
+    }
 
-/// Fails unless `file` may replace the copy.
-/// Only the data shows that, because a wiped cluster can have the same id.
-async fn check_old_copy(copy: &str, file: &Path, metadata: Option<&SnapshotMetadata>) -> Result<()> {
-    let directory = directory_of(file);
-    let max_size = snapshot_space(directory)?.free.saturating_sub(spare_space(Bytes(file.metadata()?.len())));
-    let mut download = tokio::fs::File::from(tempfile::tempfile_in(directory)?);
-    run(&["cat", "--", copy], async |output| {
-        tokio::io::copy(&mut output.take(max_size.0), &mut download).await.map(|_| String::new())
-    })
-    .await?;
-    let path = format!("/proc/self/fd/{}", download.as_raw_fd());
-    check_replaceable(Path::new(&path), file, metadata).map_err(Report::msg)
+    pub(super) async fn is_equal(self, name: &Path, file: &Path) -> Result<bool> {
+        Ok(run(&["cat", "--", &self.path(name)], checksum).await?
+            == file_checksum(files::open(file)?).await?)
+    }
+
+    /// `renames` free the name after the verification. rclone itself would delete an old file before it moves
+    /// the new one.
+    pub(super) async fn upload(self, file: &Path, name: &Path, renames: &[(PathBuf, PathBuf)]) -> Result<()> {
+        let part = files::with_suffix(name, &format!(".{}.part", Timestamp::now().as_nanosecond()));
+        let uploading = async {
+            run(&["copyto", "--", &file.to_string_lossy(), &self.path(&part)], read_text).await?;
+            ensure!(self.is_equal(&part, file).await?, COPY_DIFFERS);
+            for (from, to) in renames {
+                run(&["moveto", "--", &self.path(from), &self.path(to)], read_text).await?;
+            }
+            run(&["moveto", "--ignore-existing", "--", &self.path(&part), &self.path(name)], read_text)
+                .await?;
+            // rclone also reports success if it has not moved the file.
+            let names = self.list().await?;
+            let is_listed = names.iter().any(|found| found == name);
+            ensure!(is_listed, "rclone does not list {} after the upload", name.display());
+            ensure!(!names.contains(&part), "another process has taken the name during the upload");
+            Ok(())
+        };
+        let outcome = uploading.await;
+        if outcome.is_err() {
+            // The first error is the one to report.
+            let _ = self.remove(&part).await;
+        }
+        outcome
+    }
 }
 
 async fn read_text(output: ChildStdout) -> io::Result<String> {
@@ -134,15 +117,23 @@ impl Drop for RcloneProcess {
     }
 }
 
-/// rclone gets no input and no credentials of etcd, and dies with etcdtop.
-async fn run(args: &[&str], read: impl AsyncFnOnce(ChildStdout) -> io::Result<String>) -> Result<String> {
+async fn run<T>(args: &[&str], read: impl AsyncFnOnce(ChildStdout) -> io::Result<T>) -> Result<T> {
+    run_with_input(args, Stdio::null(), read).await
+}
+
+/// rclone gets no credentials of etcd, and dies with etcdtop.
+async fn run_with_input<T>(
+    args: &[&str],
+    input: Stdio,
+    read: impl AsyncFnOnce(ChildStdout) -> io::Result<T>,
+) -> Result<T> {
     // The file is in memory, because a container may have no writable /tmp.
     let mut errors = memory_file("rclone")?;
     ensure!(!programs::in_path("rclone").is_empty(), "rclone is not in PATH: install it");
     let rclone = programs::find("rclone")?;
     let mut command = Command::from(child_command(Some(&programs::etcdtop()?), &rclone)?);
     command.args(args).env("RCLONE_ASK_PASSWORD", "false").env_remove("RCLONE_PROGRESS").process_group(0);
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors.try_clone()?);
+    command.stdin(input).stdout(Stdio::piped()).stderr(errors.try_clone()?);
     let mut process = RcloneProcess(command.spawn()?);
     let output = read(process.0.stdout.take().ok_or_eyre("rclone has no output")?).await?;
     let status = process.0.wait().await?;

@@ -8,8 +8,9 @@ use color_eyre::Result;
 use color_eyre::eyre::eyre;
 use tokio::time::Instant;
 
-use super::copy::{self, CopyArgs, CopyTarget};
+use super::copy::{self, CopyArgs, CopyOutcome, CopyTarget};
 use super::drill;
+use crate::advice::next_step::NextStep;
 use crate::cli::connect::{output_format, warn};
 use crate::cli::exit::Exit;
 use crate::cli::headless::args::{ChangeArgs, PlanCommand, RunArgs};
@@ -21,8 +22,11 @@ use crate::cli::headless::run_plan;
 use crate::cli::output::{print_json, warn_if_unwritten, write_stdout};
 use crate::cli::runtime::{DIRECTORY_TIMEOUT, run_async};
 use crate::config::{OutputFormat, Settings, snapshot_dir};
+use crate::model::text::quoted_path;
 use crate::model::{ClusterId, ClusterView};
 use crate::ops::journal::history::call_with_timeout;
+use crate::ops::journal::operation::Operation;
+use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::planner::PlanError;
 use crate::ops::plan::run_options::RunOptions;
 use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
@@ -30,8 +34,8 @@ use crate::os::files::directory_of;
 use crate::os::require_linux;
 use crate::os::signals::Signals;
 use crate::snapshot::{
-    RetentionPolicy, SnapshotMetadata, list, mark_other_clusters, mark_shared_ids, newest,
-    warn_of_lower_revision,
+    HeldSnapshot, RetentionPolicy, SavedSnapshot, SnapshotMetadata, list, mark_other_clusters,
+    mark_shared_ids, newest,
 };
 
 #[derive(Args, Debug)]
@@ -108,24 +112,23 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let format = output_format(settings);
     let file = run.report().steps.iter().find_map(|s| s.saved_file().map(Path::to_owned));
     if let Some(file) = &file {
-        match run.change.take() {
-            Some(mut change) => {
-                change.reason =
-                    format!("the snapshot was saved as {}, but {}", file.display(), change.reason);
-                run.set_result(Exit::Failed, RunResult::Failed, change);
-            }
-            None => warn_of_lost_data(&directory, file),
-        }
         if format == OutputFormat::Table {
             // The path is not escaped, because scripts read it.
             // It contains only what the user typed, and safe characters.
             warn_if_unwritten(write_stdout(&format!("{}\n", file.display())).map_err(Into::into));
         }
+        let mut held_copy = None;
         // The copy comes first, because a slow drill can use up the timeout.
         if let Some(target) = args.copy_to.clone() {
             let args = CopyArgs { file: file.clone(), target, timeout: time_left(args.run.timeout, start) };
-            let outcome = copy::run(&args, OutputFormat::Table);
-            add_outcome(&mut run, "the copy", outcome.map_err(|e| eyre!("{e:#}; {}", args.retry_advice())));
+            let outcome = copy::copy(&args, OutputFormat::Table);
+            match outcome {
+                Ok(CopyOutcome::Copied(held)) => held_copy = held,
+                Ok(CopyOutcome::Signal(number)) => {
+                    add_outcome(&mut run, "the copy", Ok(Exit::Signal(number)))
+                }
+                Err(e) => add_outcome(&mut run, "the copy", Err(eyre!("{e:#}; {}", args.retry_advice()))),
+            }
         }
         if args.verify == VerifyChoice::Drill && !matches!(run.exit, Exit::Signal(_)) {
             add_outcome(
@@ -134,6 +137,7 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
                 drill::run(file, OutputFormat::Table, time_left(args.run.timeout, start)),
             );
         }
+        report_lost_data(&mut run, file, held_copy.as_ref());
     }
     if run.exit == Exit::Done && !run.is_pruned {
         let reason = "the snapshot was saved, but not all old ones could be removed";
@@ -172,16 +176,34 @@ fn add_outcome(run: &mut CommandRun, step: &str, outcome: Result<Exit>) {
     }
 }
 
-/// A cluster that lost its data and started empty can have the same id as before.
-fn warn_of_lost_data(directory: &Path, file: &Path) {
-    let directory = directory.to_owned();
-    let file = file.to_owned();
-    let warning = call_with_timeout(DIRECTORY_TIMEOUT, move || {
-        warn_of_lower_revision(&list(&directory).ok()?.snapshots, &file)
-    });
-    if let Some(warning) = warning.flatten() {
-        warning!("{warning}");
+/// Makes the run fail after a drop. A change that only this host remembers counts if the directory had
+/// nothing to compare with.
+fn report_lost_data(run: &mut CommandRun, file: &Path, held_copy: Option<&HeldSnapshot>) {
+    let Some(stats) = run.operation.as_ref().and_then(Operation::snapshot_stats) else { return };
+    let mut loss = match (&stats.held, held_copy, &run.change) {
+        (Some(held), ..) => {
+            if let Some(copy) = held_copy {
+                warning!("a copy is held too: {}", copy.file.display());
+            }
+            Refusal::new(held.to_string(), advise_on_drop(&held.file, file))
+        }
+        (None, Some(held), _) => held.to_string().into(),
+        (None, None, Some(change)) if stats.is_first_snapshot => change.clone(),
+        _ => return,
+    };
+    if run.exit == Exit::Done {
+        loss.reason = format!("the snapshot was saved, but {}", loss.reason);
+        run.set_result(Exit::Failed, RunResult::Failed, loss);
+    } else {
+        warning!("{}", loss.reason);
     }
+}
+
+fn advise_on_drop(held: &Path, new: &Path) -> NextStep {
+    let diff = format!("etcdtop snapshot diff {} {}", quoted_path(held), quoted_path(new));
+    NextStep::shell("see which keys have changed", diff)
+        .then("if you need the old data, restore the held file")
+        .then("when you no longer need that file, remove it")
 }
 
 /// The newest snapshot of a cluster for the metrics file. `just_saved` is the newest one.
@@ -198,8 +220,8 @@ fn newest_snapshot(
         Err(_) => return NewestSnapshot::Unknown,
     };
     if let Some(file) = just_saved {
-        let found = saved.into_iter().find(|s| s.path == file);
-        return found.map(Box::new).map_or(NewestSnapshot::Unknown, NewestSnapshot::Saved);
+        let found = saved.iter().find(|s| s.path == file);
+        return found.map_or(NewestSnapshot::Unknown, |found| with_holds(found, &saved));
     }
     if saved.is_empty() {
         return NewestSnapshot::Missing;
@@ -209,7 +231,12 @@ fn newest_snapshot(
         return NewestSnapshot::Unknown;
     }
     mark_other_clusters(&mut saved, cluster, name, None);
-    newest(&saved, cluster).cloned().map(Box::new).map_or(NewestSnapshot::Missing, NewestSnapshot::Saved)
+    newest(&saved, cluster).map_or(NewestSnapshot::Missing, |found| with_holds(found, &saved))
+}
+
+fn with_holds(newest: &SavedSnapshot, saved: &[SavedSnapshot]) -> NewestSnapshot {
+    let holds = saved.iter().filter_map(|s| s.hold_in_cluster_of(newest.metadata.as_ref()?));
+    NewestSnapshot::Saved { snapshot: Box::new(newest.clone()), held_count: holds.count() }
 }
 
 /// Returns whether a directory is known not to exist. If a network disk hangs, the checks of the plan say so.

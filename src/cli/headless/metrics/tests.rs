@@ -144,8 +144,11 @@ fn cluster_label_is_the_context_or_the_id() {
 fn failed_backup_keeps_the_time_of_the_newest_snapshot() {
     let saved = crate::testing::listing().snapshots.remove(0);
     let at = format!("}} {}\n", saved.taken_at.as_second());
-    let first =
-        format_metrics(&report(RunResult::Done, 0, test_time()), &NewestSnapshot::Saved(Box::new(saved)), "");
+    let first = format_metrics(
+        &report(RunResult::Done, 0, test_time()),
+        &NewestSnapshot::Saved { snapshot: Box::new(saved), held_count: 1 },
+        "",
+    );
     let failed =
         format_metrics(&report(RunResult::Unreachable, 4, test_time()), &NewestSnapshot::Unknown, &first);
     let of_snapshot = |page: &str| page[page.find("# HELP etcdtop_snapshot_").unwrap()..].to_owned();

@@ -72,11 +72,11 @@ impl PruneDialog {
         match self.keep() {
             None => Some("enter how many to keep"),
             Some(keep) if keep.is_empty() => Some("keep at least one snapshot"),
-            Some(_) if self.snapshots.iter().any(|s| s.is_of_other_cluster) => {
-                Some("another cluster has the same id: move its snapshots to another directory")
+            Some(_) if self.removal_total().0 > 0 => None,
+            Some(_) if self.snapshots.iter().any(|s| s.is_of_other_cluster && s.hold.is_none()) => {
+                Some("nothing to remove: some snapshots have the same id, but other data")
             }
-            Some(_) if self.removal_total().0 == 0 => Some("nothing to remove"),
-            Some(_) => None,
+            Some(_) => Some("nothing to remove"),
         }
     }
 

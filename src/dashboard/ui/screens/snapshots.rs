@@ -32,8 +32,13 @@ const COLUMNS: &[Column<SavedSnapshot>] = &[
     sortable(
         SortColumn::Name,
         Column::drawn("FILE", [22, 200], 2, |r, canvas, area| {
-            let is_other = r.state.is_of_other_cluster(r.row);
-            let end = if is_other { canvas.right(area, "  other cluster", r.style()) } else { area.width };
+            let end = if r.row.hold.is_some() {
+                canvas.right(area, "  held", r.theme.warning)
+            } else if r.state.is_of_other_cluster(r.row) {
+                canvas.right(area, "  other cluster", r.style())
+            } else {
+                area.width
+            };
             // The end of a file name contains the revision.
             canvas.text(area, 0, &r.glyphs.fit_middle(&name_of(&r.row.path), end), r.style());
         }),
@@ -130,6 +135,9 @@ fn details(state: &State, canvas: &ThemedBuffer<'_>, saved: &SavedSnapshot) -> F
     let has_damages = result.is_some_and(|result| !result.damages.is_empty());
     if !has_damages && let Some(problem) = saved.warning() {
         fields.push(Field::new("problem", problem, style));
+    }
+    if let Some(hold) = &saved.hold {
+        fields.push(Field::new("held", format!("after it, {}", hold.drop), theme.warning));
     }
     if let Some(result) = result {
         let ago = time_between(result.at, state.shown.data_time);

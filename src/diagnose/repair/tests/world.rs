@@ -234,6 +234,7 @@ impl World {
             (true, false) => OwnRole::Voter,
         };
         let snapshot = self.snapshot.map(|revision| DataCopy {
+            is_held: false,
             path: "/backup/last.db".into(),
             revision: Revision(revision),
             written_at: crate::testing::test_time(),

@@ -1,5 +1,7 @@
 //! The list to which the preflight checks of a restore add their results.
 
+use std::path::Path;
+
 use crate::advice::copy_table::CopyRow;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::ObjectionKind;
@@ -7,6 +9,7 @@ use crate::host::Etcdutl;
 use crate::ops::plan::CheckResult::{Pass, Warn};
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::{CheckResult, PreflightCheck};
+use crate::snapshot::{SnapshotMetadata, Verification, held_before};
 
 /// The results of the preflight checks, and what they have found for the run.
 #[derive(Default)]
@@ -42,6 +45,17 @@ impl RestoreChecks {
             self.block(reason, next);
         } else {
             self.warn(Refusal::new(reason, next).to_string());
+        }
+    }
+
+    /// Warns if another snapshot may be the better choice.
+    pub(super) fn check_metadata(&mut self, file: &Path, metadata: Option<&SnapshotMetadata>) {
+        let Some(metadata) = metadata else { return };
+        if metadata.verified == Verification::DrillFailed {
+            self.warn("a restore drill of this snapshot has failed: use another one if you can");
+        }
+        for held in held_before(file, metadata) {
+            self.warn(format!("this snapshot may lack data, because {held}"));
         }
     }
 

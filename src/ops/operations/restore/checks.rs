@@ -19,9 +19,7 @@ use crate::model::text::quoted_path;
 use crate::model::version::{Release, minor_release};
 use crate::ops::plan::conditions::WAIT;
 use crate::os::is_mount_root;
-use crate::snapshot::{
-    IntegrityCheck, RESTORE_WAL_SIZE, SnapshotMetadata, Verification, spare_space, writable_space,
-};
+use crate::snapshot::{IntegrityCheck, RESTORE_WAL_SIZE, SnapshotMetadata, spare_space, writable_space};
 
 /// Only a running member keeps those without data from starting an empty cluster.
 const STOP_OTHERS_FIRST: &str =
@@ -93,9 +91,7 @@ impl RestoreChecks {
                 "name it with --installation, to get its manual",
             );
         }
-        if restore.metadata.as_ref().is_some_and(|metadata| metadata.verified == Verification::DrillFailed) {
-            self.warn("a restore drill of this snapshot has failed: use another one if you can");
-        }
+        self.check_metadata(file, restore.metadata.as_ref());
         for line in restore.state.warnings(restore.source()) {
             self.warn(line);
         }

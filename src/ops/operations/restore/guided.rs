@@ -18,7 +18,7 @@ use crate::model::text::quoted_path;
 use crate::model::{ClusterView, MemberView, Revision, UntrustedText};
 use crate::os::PathRule;
 use crate::snapshot::{
-    RestoredState, Snapshot, SnapshotError, SnapshotMetadata, Verification, VerifyDepth, applied_index,
+    RestoredState, Snapshot, SnapshotError, SnapshotMetadata, VerifyDepth, applied_index,
     check_trailer_and_metadata, is_compressed, sample_writes, stored_members, verify_file,
 };
 
@@ -156,10 +156,8 @@ impl GuidedRecovery {
         self.expected.snapshot_index = applied_index(&snapshot);
         self.expected.writes = sample_writes(&snapshot);
 
-        let metadata = SnapshotMetadata::read_valid(file);
-        if metadata.as_ref().is_some_and(|metadata| metadata.verified == Verification::DrillFailed) {
-            self.checks.warn("a restore drill of this snapshot has failed: use another one if you can");
-        }
+        let metadata = SnapshotMetadata::from_snapshot(&snapshot);
+        self.checks.check_metadata(file, metadata.as_ref());
         for line in RestoredState::read(&snapshot).warnings(metadata.map(|metadata| metadata.taken_from)) {
             self.checks.warn(line);
         }

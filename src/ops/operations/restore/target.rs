@@ -171,7 +171,7 @@ impl MemberRestore {
             report.damages.iter().find(|d| request.survivor.is_none() || d.check != IntegrityCheck::Meta);
         let damage = damages.first().or(in_pages).or(inspected.as_ref().err()).cloned();
         let inspected = inspected.unwrap_or_default();
-        let metadata = SnapshotMetadata::read_valid(&request.file);
+        let metadata = SnapshotMetadata::from_snapshot(&snapshot);
         let mut members = restored_members(metadata.as_ref(), &request.members)?;
         members.sort();
         let names: Vec<_> = members.iter().map(|(name, _)| name.clone()).collect();

@@ -2,7 +2,6 @@
 //! As with a save, the file gets its final name only when it is complete and verified.
 
 use std::io;
-use std::path::Path;
 
 use ring::digest::{Context, SHA256};
 use tokio::fs::File;
@@ -14,7 +13,7 @@ use crate::model::Bytes;
 use crate::os::activity::Activity;
 use crate::os::bypass_page_cache;
 use crate::os::files;
-use crate::snapshot::{SnapshotMetadata, hex, is_compressed, rename_part};
+use crate::snapshot::{NewSnapshot, PlacementReport, SnapshotMetadata, hex, is_compressed, rename_part};
 
 const CHUNK_SIZE: usize = 1 << 20;
 /// Message for a new copy with a wrong checksum.
@@ -33,25 +32,27 @@ pub async fn checksum(mut reader: impl AsyncRead + Unpin) -> io::Result<String> 
 }
 
 /// Reads from the disk, not from the page cache, where the file system allows that.
-pub async fn file_checksum(path: &Path) -> io::Result<String> {
-    let file = File::from(files::open(path)?);
+pub async fn file_checksum(file: std::fs::File) -> io::Result<String> {
+    let file = File::from(file);
     bypass_page_cache(&file);
     checksum(file).await
 }
 
-/// Returns warnings. A complete copy that exists is only compared. Blocks its thread while a disk hangs.
-pub async fn copy_snapshot(original: &Path, copy: &Path) -> io::Result<Vec<String>> {
-    let metadata = SnapshotMetadata::read_valid(original);
+/// A complete copy that exists is only compared. Blocks its thread while a disk hangs.
+pub async fn copy_snapshot(new: &NewSnapshot<'_>) -> io::Result<PlacementReport> {
+    let original = new.file.path();
+    let copy = new.path;
     if copy.symlink_metadata().is_ok_and(|stat| stat.is_file())
-        && SnapshotMetadata::read_valid(copy).map(|m| m.sha256) == metadata.clone().map(|m| m.sha256)
-        && file_checksum(copy).await? == file_checksum(original).await?
+        && SnapshotMetadata::read_valid(copy).map(|m| m.sha256) == new.metadata.clone().map(|m| m.sha256)
+        && file_checksum(files::open(copy)?).await? == file_checksum(files::open(original)?).await?
     {
-        return Ok(Vec::new());
+        return Ok(PlacementReport::default());
     }
     let mut source = File::from(files::open(original)?);
     let size = Bytes(source.metadata().await?.len());
     let (part, file) = open(copy, Some(size)).map_err(io::Error::other)?;
-    let mut writer = SnapshotWriter::start(file, part.path.clone(), DiskLimits::for_size(Some(size)), None);
+    let limits = DiskLimits::new(&file, Some(size));
+    let mut writer = SnapshotWriter::start(file, part.path.clone(), limits, None);
     let mut chunk = vec![0; CHUNK_SIZE];
     let activity = Activity::with_size("copying", size.0);
     while let length @ 1.. = source.read(&mut chunk).await? {
@@ -61,8 +62,8 @@ pub async fn copy_snapshot(original: &Path, copy: &Path) -> io::Result<Vec<Strin
     let written =
         if is_compressed(original) { writer.finish_unchecked().await } else { writer.finish().await };
     let written = written.map_err(io::Error::other)?;
-    if file_checksum(&part.path).await? != written.file_sha256 {
+    if file_checksum(part.directory.open_file(&part.path)?).await? != written.file_sha256 {
         return Err(io::Error::other(COPY_DIFFERS));
     }
-    rename_part(&part.path, copy, metadata)
+    rename_part(&part.directory, &part.path, new)
 }

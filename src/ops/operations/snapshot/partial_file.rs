@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::stream::STREAM_TIMEOUT;
 use crate::host::is_same_file;
 use crate::ops::outcome::StepStats;
+use crate::os::Directory;
 
 /// Time limit for the removal of the partial file after an error, because the disk may hang.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -18,20 +19,23 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The partial file. It is removed on drop, unless it was renamed or replaced by another file.
 #[derive(Debug)]
 pub(super) struct PartFile {
+    pub(super) directory: Directory,
     pub(super) path: PathBuf,
     pub(super) metadata: fs::Metadata,
 }
 
 impl PartFile {
     pub(super) fn exists(&self) -> bool {
-        fs::symlink_metadata(&self.path).is_ok_and(|found| is_same_file(&found, &self.metadata))
+        self.directory.has_regular_file(&self.path)
+            && self.directory.metadata(&self.path).is_ok_and(|found| is_same_file(&found, &self.metadata))
     }
 }
 
 impl Drop for PartFile {
     fn drop(&mut self) {
-        if self.exists() {
-            let _ = fs::remove_file(&self.path);
+        // In a sticky directory of NFS, a user can create files that it cannot remove.
+        if self.exists() && self.directory.remove(&self.path).is_err() {
+            let _ = self.directory.open_writable(&self.path).and_then(|file| file.set_len(0));
         }
     }
 }

@@ -21,13 +21,16 @@ use crate::ops::event::Progress;
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::outcome::StepStats;
 use crate::ops::plan::{StepAction, VerifyLevel};
-use crate::os::PathRule;
 use crate::os::files::{self, directory_of};
+use crate::os::{Directory, PathRule};
+use crate::poll::PollHandle;
 use crate::snapshot::{
     DirectoryError, DirectorySpace, LeafScanner, LeafSummaries, MIN_PARTIAL_FILE_AGE, MetadataMember,
-    Snapshot, SnapshotError, SnapshotMetadata, Verification, check_directory, cluster_in_name,
-    remove_partial_file, rename_part, verify_fast, verify_streamed,
+    NewSnapshot, Snapshot, SnapshotError, SnapshotMetadata, SnapshotOrigin, Verification, check_directory,
+    cluster_in_name, remove_partial_file, rename_part, verify_fast, verify_streamed,
 };
+
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(in crate::ops) struct SaveOptions {
     pub file: PathBuf,
@@ -51,16 +54,17 @@ pub(in crate::ops) async fn send(
     progress.send_replace(Progress::Bytes { done: Bytes(0), of: size, per_second: None });
     let mut slot = Arc::clone(&handle.part).lock_owned().await;
     // On a thread of its own: while the disk hangs, the members are still polled.
-    let (file, opened, scanner) = run_blocking(move || {
+    let (file, writer) = run_blocking(move || {
         // Another host or cluster may save under this name in the same second.
         let file = if numbered { first_free(file, |file| !part_of(file).exists()) } else { file };
         let (part, opened) = open(&file, size)?;
+        let scanner = if verify == VerifyLevel::Full { LeafScanner::new(&part.directory) } else { None };
         *slot = Some(part);
-        let scanner = if verify == VerifyLevel::Full { LeafScanner::new(directory_of(&file)) } else { None };
-        Ok((file, opened, scanner))
+        let limits = DiskLimits::new(&opened, size);
+        let writer = SnapshotWriter::start(opened, part_of(&file), limits, scanner);
+        Ok((file, writer))
     })
     .await?;
-    let writer = SnapshotWriter::start(opened, part_of(&file), DiskLimits::for_size(size), scanner);
     let written = copy(connection, writer, progress).await;
     if written.is_err() {
         handle.remove_part().await;
@@ -90,6 +94,8 @@ pub(in crate::ops) async fn send(
         members: members.collect(),
         revision: Revision(0),
         status: None,
+        keys_without_lease: None,
+        drop_count: 0,
         verified: Verification::Unknown,
         last_drill_at: None,
         is_after_change: view.alarming_change().is_some(),
@@ -97,14 +103,23 @@ pub(in crate::ops) async fn send(
     let options = SaveOptions { file, numbered, verify };
     let is_cancelled = Arc::clone(&handle.is_cancelled);
     let mut completed = Arc::clone(&handle.output).lock_owned().await;
+    let poll = call.poll.clone();
     run_blocking(move || {
-        let output = finalize(&part, options, metadata, summaries.as_ref(), &is_cancelled)?;
+        let output = finalize(&part, &poll, options, metadata, summaries.as_ref(), &is_cancelled)?;
         // The lock must last until the file has its final name.
         drop(locked);
         *completed = Some(output.clone());
         Ok(output)
     })
     .await
+}
+
+/// Asks the leader, because another host may have saved a snapshot since the last poll. Blocks its thread.
+fn leader_revision(poll: &PollHandle) -> Option<Revision> {
+    let view = poll.view();
+    let connection = poll.connection(view.member(view.leader?)?.endpoint.as_ref()?)?;
+    let status = tokio::runtime::Handle::current().block_on(connection.status(LEADER_TIMEOUT));
+    Some(status.ok()?.revision)
 }
 
 fn raw_urls(urls: &[UntrustedText]) -> Vec<String> {
@@ -128,9 +143,12 @@ fn first_free(file: PathBuf, is_free: impl Fn(&PathBuf) -> bool) -> PathBuf {
     std::iter::once(file.clone()).chain(others).find(is_free).unwrap_or(file)
 }
 
-/// Like [`check_directory`], but a host without etcd needs no spare space.
+/// Like [`check_directory`], but a disk that etcd does not use needs no spare space.
 pub fn snapshot_space(directory: &Path) -> Result<DirectorySpace, DirectoryError> {
-    Ok(DirectorySpace { can_be_filled: !HostFiles::this().may_run_etcd(), ..check_directory(directory)? })
+    Ok(DirectorySpace {
+        can_be_filled: !HostFiles::this().may_share_disk_with_etcd(directory),
+        ..check_directory(directory)?
+    })
 }
 
 /// Checks the directory and creates the partial file.
@@ -141,10 +159,11 @@ pub(super) fn open(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::Fi
     snapshot_space(directory)
         .and_then(|space| space.check(directory, size.unwrap_or_default(), "the snapshot"))
         .map_err(|e| EtcdError::LocalFile { reason: e.to_string() })?;
+    let directory = Directory::open(directory).map_err(|e| disk_error("cannot open", directory, &e))?;
     let path = part_of(file);
     // A killed process may have left it.
-    let _ = remove_partial_file(&path, MIN_PARTIAL_FILE_AGE);
-    let opened = files::create_new(&path).map_err(|e| match e.kind() {
+    let _ = remove_partial_file(&directory, &path, MIN_PARTIAL_FILE_AGE);
+    let opened = directory.create_new(&path).map_err(|e| match e.kind() {
         io::ErrorKind::AlreadyExists => EtcdError::LocalFile {
             reason: format!(
                 "{} exists: another process is writing it, or was killed recently; if none is writing it, \
@@ -158,7 +177,7 @@ pub(super) fn open(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::Fi
     // The lock tells other processes that this file is in use.
     // On a file system without locks the journal's lock does that, for this host.
     let _ = rustix::fs::flock(&opened, rustix::fs::FlockOperation::NonBlockingLockExclusive);
-    Ok((PartFile { path, metadata }, opened))
+    Ok((PartFile { directory, path, metadata }, opened))
 }
 
 /// Replaces the time in a generated name.
@@ -171,21 +190,24 @@ pub(super) fn with_time(file: &Path, at: jiff::Timestamp) -> PathBuf {
 }
 
 /// Returns `x-rev1285023.db` for `x.db`, or `x-rev1285023-2.db` if that exists.
-fn with_revision(file: &Path, revision: Revision) -> PathBuf {
+fn with_revision(directory: &Directory, file: &Path, revision: Revision) -> PathBuf {
     let name = format!("{}-rev{}.db", file.file_stem().unwrap_or_default().display(), revision.0);
-    first_free(file.with_file_name(name), |file| !file.exists())
+    first_free(file.with_file_name(name), |file| !directory.contains(file))
 }
 
 /// Verifies a complete partial file, gives it its final name, and writes its metadata file. Sets the fields
 /// of `metadata` that come from the file: name, revision, status and the kind of verification.
 fn finalize(
     part: &PartFile,
+    poll: &PollHandle,
     SaveOptions { file, numbered, verify }: SaveOptions,
     mut metadata: SnapshotMetadata,
     summaries: Option<&LeafSummaries>,
     is_cancelled: &Arc<AtomicBool>,
 ) -> Result<StepStats, EtcdError> {
-    let snapshot = Snapshot::open_cancellable(&part.path, Arc::clone(is_cancelled)).map_err(read_error)?;
+    let opened =
+        part.directory.open_file(&part.path).map_err(|e| disk_error("cannot read", &part.path, &e))?;
+    let snapshot = Snapshot::from_file(opened, &part.path, Arc::clone(is_cancelled)).map_err(read_error)?;
     let damages = match verify {
         VerifyLevel::Fast => {
             let report = verify_fast(&snapshot);
@@ -195,6 +217,7 @@ fn finalize(
         VerifyLevel::Full => {
             let report = verify_streamed(&snapshot, summaries).map_err(read_error)?;
             (metadata.revision, metadata.verified) = (report.status.revision, Verification::Full);
+            metadata.keys_without_lease = Some(report.keys_without_lease);
             metadata.status = Some(report.status);
             report.damages
         }
@@ -202,10 +225,11 @@ fn finalize(
     if let Some(damage) = damages.first() {
         return Err(invalid_database(damage));
     }
-    // The cluster may have lost its data, so the name stays with the snapshot that a restore needs.
-    let numbered = numbered || metadata.is_after_change && file.metadata().is_ok_and(|old| old.len() > 0);
-    let file =
-        &if numbered { with_revision(&with_time(&file, metadata.taken_at), metadata.revision) } else { file };
+    let file = &if numbered {
+        with_revision(&part.directory, &with_time(&file, metadata.taken_at), metadata.revision)
+    } else {
+        file
+    };
     metadata.file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     if is_cancelled.load(Ordering::Relaxed) {
         return Err(EtcdError::Cancelled { reason: "cancelled".into() });
@@ -214,8 +238,17 @@ fn finalize(
         let reason = format!("another process has replaced {}", part.path.display());
         return Err(EtcdError::LocalFile { reason });
     }
-    let warnings = rename_part(&part.path, file, Some(metadata.clone()))
-        .map_err(|e| disk_error("cannot name", file, &e))?;
+    // A cancelled read would hide a drop.
+    let snapshot = snapshot.without_cancellation();
+    let new = NewSnapshot {
+        file: &snapshot,
+        path: file,
+        metadata: Some(metadata.clone()),
+        keys_without_lease: metadata.keys_without_lease,
+        origin: SnapshotOrigin::Member(&|| leader_revision(poll)),
+    };
+    let report =
+        rename_part(&part.directory, &part.path, &new).map_err(|e| disk_error("cannot name", file, &e))?;
     let keys =
         metadata.status.as_ref().map_or_else(String::new, |s| format!(", {}", quantity(s.total_key, "key")));
     let note = format!(
@@ -226,8 +259,14 @@ fn finalize(
         &metadata.sha256[..12],
         metadata.verified
     );
-    let note = [vec![note], warnings].concat().join("; warning: ");
-    Ok(StepStats { note: Some(note), file: Some(file.clone()), ..StepStats::default() })
+    let note = [vec![note], report.warnings].concat().join("; warning: ");
+    Ok(StepStats {
+        note: Some(note),
+        file: Some(file.clone()),
+        held: report.held.map(Box::new),
+        is_first_snapshot: report.is_first,
+        ..StepStats::default()
+    })
 }
 
 /// The checksum was right, so the member itself has the damage.
@@ -256,7 +295,10 @@ pub fn remove_stale_parts(history: &OperationHistory) -> Vec<String> {
         Some(StepAction::Snapshot { file, .. }) if file.is_absolute() => Some(part_of(file)),
         _ => None,
     });
-    let removed = parts.filter(|part| remove_partial_file(part, Duration::ZERO).unwrap_or(false));
+    let removed = parts.filter(|part| {
+        let Ok(directory) = Directory::from_file(part) else { return false };
+        remove_partial_file(&directory, part, Duration::ZERO).unwrap_or(false)
+    });
     removed.map(|part| part.display().to_string()).collect()
 }
 
@@ -268,7 +310,8 @@ mod tests {
     fn snapshots_of_one_second_get_different_names() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("prod.db");
-        let name = || with_revision(&file, Revision(7)).file_name().unwrap().to_owned();
+        let opened = Directory::open(directory.path()).unwrap();
+        let name = || with_revision(&opened, &file, Revision(7)).file_name().unwrap().to_owned();
         for expected in ["prod-rev7.db", "prod-rev7-2.db", "prod-rev7-3.db"] {
             assert_eq!(name(), expected);
             fs::write(directory.path().join(expected), "").unwrap();

@@ -29,7 +29,8 @@ pub async fn download(
     size: Option<Bytes>,
     progress: &watch::Sender<Progress>,
 ) -> Result<File, EtcdError> {
-    let writer = SnapshotWriter::start(file, path, DiskLimits::for_size(size), None);
+    let limits = DiskLimits::new(&file, size);
+    let writer = SnapshotWriter::start(file, path, limits, None);
     Ok(copy(connection, writer, progress).await?.file)
 }
 
@@ -40,7 +41,7 @@ pub async fn write_to_output(
     output: File,
     size: Option<Bytes>,
 ) -> Result<(Bytes, String), EtcdError> {
-    let limits = DiskLimits { is_output: true, stall: READER_TIMEOUT, ..DiskLimits::for_size(size) };
+    let limits = DiskLimits { is_output: true, stall: READER_TIMEOUT, ..DiskLimits::new(&output, size) };
     let writer = SnapshotWriter::start(output, "standard output".into(), limits, None);
     let written = copy(connection, writer, &watch::Sender::new(Progress::Verifying)).await?;
     Ok((Bytes(written.size), written.file_sha256))

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -44,13 +45,14 @@ pub(super) struct DiskLimits {
 
 impl DiskLimits {
     /// A snapshot of unknown size counts as a large one.
-    pub(super) fn for_size(size: Option<Bytes>) -> Self {
+    pub(super) fn new(file: &File, size: Option<Bytes>) -> Self {
+        let path = std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())).ok();
         Self {
             spare: spare_space(size.unwrap_or(Bytes(u64::MAX))),
             stall: Duration::from_secs(30),
             sync: Duration::from_secs(1_800),
             is_output: false,
-            is_shared: HostFiles::this().may_run_etcd(),
+            is_shared: path.is_none_or(|path| HostFiles::this().may_share_disk_with_etcd(&path)),
         }
     }
 }

@@ -1,3 +1,4 @@
+use std::fs;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -16,6 +17,8 @@ fn snapshot(hours_ago: u64, cluster: u64, is_verified: bool) -> SavedSnapshot {
         file_sha256: None,
         last_drill_at: None,
         is_after_change: false,
+        keys_without_lease: None,
+        drop_count: 0,
         size: Bytes(0),
         cluster_id: Some(ClusterId(cluster)),
         cluster_name: None,
@@ -35,10 +38,7 @@ fn snapshot(hours_ago: u64, cluster: u64, is_verified: bool) -> SavedSnapshot {
         metadata: Some(side),
         problem,
         is_damaged: !is_verified,
-        stamp: (0, 0, 0),
-        is_of_other_cluster: false,
-        cluster_id: None,
-        is_modified: false,
+        ..SavedSnapshot::default()
     }
 }
 
@@ -185,7 +185,10 @@ fn link_to_a_snapshot_is_not_a_second_snapshot() {
     )
     .unwrap();
     let saved = list(directory.path()).unwrap().snapshots;
-    assert_eq!(prune(&apply_retention(&saved, LAST), &[]).removed, [directory.path().join("old.db")]);
+    assert_eq!(
+        prune(directory.path(), &apply_retention(&saved, LAST), &[]).removed,
+        [directory.path().join("old.db")]
+    );
 }
 
 #[test]
@@ -194,7 +197,7 @@ fn damaged_snapshot_that_another_tool_compressed_is_kept_and_does_not_count() {
     fs::write(directory.path().join("old.db"), [0x1f, 0x8b, 8, 0]).unwrap();
     let saved = list(directory.path()).unwrap().snapshots;
     assert_eq!(crate::snapshot::newest(&saved[1..], ClusterId(1)), None);
-    assert_eq!(prune(&apply_retention(&saved, LAST), &[]), PruneResult::default());
+    assert_eq!(prune(directory.path(), &apply_retention(&saved, LAST), &[]), PruneResult::default());
 }
 
 #[test]
@@ -206,7 +209,7 @@ fn snapshot_without_damage_on_second_read_is_kept() {
     (saved[1].problem, saved[1].is_damaged) = (Some("damaged".into()), true);
     let decisions = apply_retention(&saved, TWO);
     assert_eq!(decisions[1].1, None);
-    let result = prune(&decisions, &[]);
+    let result = prune(directory.path(), &decisions, &[]);
     assert!(result.removed.is_empty() && result.kept[0].contains("found no damage"), "{result:?}");
 }
 
@@ -215,7 +218,7 @@ fn good_snapshot_whose_metadata_says_damaged_is_kept_and_counts_again() {
     let directory = directory_with_two_snapshots(Verification::Damaged);
     let saved = list(directory.path()).unwrap().snapshots;
     assert_eq!(saved.iter().map(SavedSnapshot::is_verified).collect::<Vec<_>>(), [true, false]);
-    let result = prune(&apply_retention(&saved, TWO), &[]);
+    let result = prune(directory.path(), &apply_retention(&saved, TWO), &[]);
     assert!(result.removed.is_empty() && result.kept[0].contains("found no damage"), "{result:?}");
     let saved = list(directory.path()).unwrap().snapshots;
     assert_eq!(saved.iter().map(SavedSnapshot::is_verified).collect::<Vec<_>>(), [true, true]);
@@ -230,14 +233,14 @@ fn snapshot_with_proven_damage_is_removed() {
     bytes[middle] ^= 1;
     fs::write(&path, bytes).unwrap();
     let saved = list(directory.path()).unwrap().snapshots;
-    let result = prune(&apply_retention(&saved, TWO), &[]);
+    let result = prune(directory.path(), &apply_retention(&saved, TWO), &[]);
     assert_eq!(result, PruneResult { removed: vec![path], kept: Vec::new() });
 }
 
 /// While old snapshots are verified, another save can finish.
 #[test]
 fn partial_file_that_is_gone_is_no_failure() {
-    assert_eq!(prune(&[], &["/nowhere/x.db.part".into()]), PruneResult::default());
+    assert_eq!(prune("/".as_ref(), &[], &["/x.db.part".into()]), PruneResult::default());
 }
 
 #[test]

@@ -57,6 +57,7 @@ pub fn draw_summary(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, op
             canvas.text(row(area, 1), 1, &text, style);
             return ROWS;
         }
+        Some((OperationOutcome::Done, _)) if operation.held_snapshot().is_some() => theme.warning,
         Some((OperationOutcome::Done, _)) => theme.ok,
         Some((OperationOutcome::StoppedByUser(_), _)) => theme.warning,
         Some(_) => theme.critical,
@@ -208,6 +209,9 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
         OperationOutcome::Done => format!("done in {}", short_duration(progress.elapsed)),
         other => other.to_string(),
     }];
+    if let Some(held) = operation.held_snapshot() {
+        parts.push(format!("{}: the previous snapshot is held", held.drop));
+    }
     if progress.defragmentations().any(StepProgress::is_done) {
         parts.push(format!("{} reclaimed", progress.reclaimed()));
     }

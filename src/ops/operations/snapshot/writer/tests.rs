@@ -13,7 +13,7 @@ fn streamed(size: usize) -> Vec<u8> {
 
 /// Without the limit for free space.
 fn limits() -> DiskLimits {
-    DiskLimits { spare: Bytes(0), is_shared: true, ..DiskLimits::for_size(None) }
+    DiskLimits { spare: Bytes(0), is_shared: true, ..DiskLimits::new(&tempfile::tempfile().unwrap(), None) }
 }
 
 async fn write_stream(

@@ -1,0 +1,164 @@
+//! Copies a snapshot to a remote of rclone, with the same rule for a drop as in a directory.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use color_eyre::Result;
+use serde::de::DeserializeOwned;
+
+use super::rclone::Remote;
+use crate::ops::operations::snapshot::save::snapshot_space;
+use crate::os::Directory;
+use crate::snapshot::{
+    Hold, NewSnapshot, OldFile, Placement, PlacementReport, SavedSnapshot, Snapshot, SnapshotMetadata,
+    spare_space,
+};
+
+/// The search for the previous snapshot reads at most so many metadata files. Each needs a call of rclone.
+const MAX_SEARCHED_FILES: usize = 50;
+/// The search goes on for so many files, because a repeated copy can be uploaded after a newer snapshot.
+const LATE_COPIES: usize = 3;
+
+/// A remote with its names.
+struct RemoteListing<'a> {
+    remote: Remote<'a>,
+    names: HashSet<PathBuf>,
+}
+
+/// A complete copy that exists is only compared. The paths of the result are names without a directory.
+pub(super) async fn copy(new: &NewSnapshot<'_>, directory: &str) -> Result<PlacementReport> {
+    let remote = Remote(directory);
+    let newest_first = remote.list().await?;
+    let listing = RemoteListing { remote, names: newest_first.iter().cloned().collect() };
+    let mut saved = listing.read_snapshots(new, &newest_first).await?;
+    if let Some(old) = saved.iter().find(|s| s.path == new.path)
+        && old.metadata.as_ref().map(|m| &m.sha256) == new.metadata.as_ref().map(|m| &m.sha256)
+        && remote.is_equal(new.path, new.file.path()).await?
+    {
+        return Ok(PlacementReport::default());
+    }
+    let suspect = new.previous(&saved).filter(|old| new.needs_data_of(old)).map(|old| old.path.clone());
+    let mut downloads = BTreeMap::new();
+    for old in saved.iter_mut().filter(|s| s.path == new.path || Some(&s.path) == suspect.as_ref()) {
+        // A file that cannot be compared is not replaced.
+        let Ok(file) = download(remote, &old.path, new.file).await else { continue };
+        let Some(snapshot) = open(&file, &old.path) else { continue };
+        old.metadata.take_if(|metadata| !metadata.describes(&snapshot));
+        downloads.insert(old.path.clone(), file);
+    }
+    let placement = new.place(&saved, &|name| open(downloads.get(name)?, name));
+    drop(downloads);
+    listing.apply(new, &placement).await
+}
+
+fn open(download: &File, name: &Path) -> Option<Snapshot> {
+    Snapshot::unpack(download.try_clone().ok()?, name).ok()
+}
+
+/// Returns a file without a name, on the disk of `original`.
+async fn download(remote: Remote<'_>, name: &Path, original: &Snapshot) -> Result<File> {
+    let directory = Directory::from_file(original.path())?;
+    let space = snapshot_space(directory.path())?;
+    let mut max_size = space.free;
+    if !space.can_be_filled {
+        max_size = max_size.saturating_sub(spare_space(original.size()));
+    }
+    let file = directory.create_unnamed()?;
+    remote.download(name, file.try_clone()?, max_size).await?;
+    Ok(file)
+}
+
+impl RemoteListing<'_> {
+    /// Returns `None` if the file is missing, or is of another program.
+    async fn read_json<T: DeserializeOwned>(&self, name: &Path) -> Result<Option<T>> {
+        if !self.names.contains(name) {
+            return Ok(None);
+        }
+        Ok(serde_json::from_str(&self.remote.read(name).await?).ok())
+    }
+
+    fn metadata_name(&self, snapshot: &Path) -> Option<PathBuf> {
+        let names = [SnapshotMetadata::path_of(snapshot), SnapshotMetadata::old_path_of(snapshot)];
+        names.into_iter().find(|name| self.names.contains(name))
+    }
+
+    async fn read_snapshot(&self, name: &Path) -> Result<SavedSnapshot> {
+        let metadata: Option<SnapshotMetadata> = match self.metadata_name(name) {
+            Some(name) => self.read_json(&name).await?,
+            None => None,
+        };
+        let hold = self.read_json(&Hold::path_of(name)).await?;
+        let taken_at = metadata.as_ref().map(|metadata| metadata.taken_at).unwrap_or_default();
+        Ok(SavedSnapshot { path: name.to_owned(), taken_at, metadata, hold, ..SavedSnapshot::default() })
+    }
+
+    /// Returns the held snapshots, the file with the name of `new`, and the newest snapshots up to the
+    /// previous one of its cluster.
+    async fn read_snapshots(
+        &self,
+        new: &NewSnapshot<'_>,
+        newest_first: &[PathBuf],
+    ) -> Result<Vec<SavedSnapshot>> {
+        let mut saved = Vec::new();
+        let mut searches_left = MAX_SEARCHED_FILES;
+        for name in newest_first {
+            let is_searched = searches_left > 0 && self.metadata_name(name).is_some();
+            if !is_searched && name != new.path && !self.names.contains(&Hold::path_of(name)) {
+                continue;
+            }
+            searches_left = searches_left.saturating_sub(1);
+            match self.read_snapshot(name).await {
+                Ok(snapshot) => saved.push(snapshot),
+                Err(e) if name == new.path => return Err(e),
+                // A lifecycle rule can move old files to an archive that cannot be read.
+                Err(_) => {}
+            }
+            if new.previous(&saved).is_some_and(|previous| previous.hold.is_none()) {
+                searches_left = searches_left.min(LATE_COPIES);
+            }
+        }
+        Ok(saved)
+    }
+
+    /// Returns the files of the snapshot `from` that exist, each with its name for the snapshot `to`.
+    async fn renames(&self, from: &Path, to: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
+        let mut renames = vec![(from.to_owned(), to.to_owned()), (Hold::path_of(from), Hold::path_of(to))];
+        if let Some(name) = self.metadata_name(from)
+            && self.read_json::<SnapshotMetadata>(&name).await?.is_some()
+        {
+            renames.push((name, SnapshotMetadata::path_of(to)));
+        }
+        renames.retain(|(name, _)| self.names.contains(name));
+        Ok(renames)
+    }
+
+    async fn apply(mut self, new: &NewSnapshot<'_>, placement: &Placement) -> Result<PlacementReport> {
+        for (name, hold) in &placement.new_holds {
+            self.remote.write(&Hold::path_of(name), &serde_json::to_string_pretty(hold)?).await?;
+            self.names.insert(Hold::path_of(name));
+        }
+        // A replaced file is renamed too, and removed only when the new one has its name.
+        let old_name = placement.old_file.free_name(new.path, |name| self.names.contains(name));
+        let renames = self.renames(new.path, &old_name).await?;
+        self.remote.upload(new.file.path(), new.path, &renames).await?;
+        if let Some(metadata) = &placement.metadata {
+            self.remote.write(&SnapshotMetadata::path_of(new.path), &metadata.to_json()?).await?;
+        }
+        let mut outdated = Vec::new();
+        if placement.old_file == OldFile::Replace {
+            outdated.extend(renames.into_iter().map(|(_, name)| name));
+        }
+        for name in &placement.ended_holds {
+            if OldFile::is_renamed_for_hold(name) {
+                outdated.push(name.clone());
+                outdated.extend(self.metadata_name(name));
+            }
+            outdated.push(Hold::path_of(name));
+        }
+        for name in outdated {
+            self.remote.remove(&name).await?;
+        }
+        Ok(PlacementReport::new(placement, new.path, &old_name))
+    }
+}

@@ -1,0 +1,81 @@
+//! The hold file, which protects the last snapshot before a drop.
+//!
+//! It is not a part of the metadata file, because a snapshot of another tool can be held too, and because
+//! each verification writes the metadata file again.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::data_drop::DataDrop;
+use super::metadata::{hidden_path, read_json};
+use crate::model::ClusterId;
+use crate::model::text::hex;
+use crate::os::Directory;
+use crate::snapshot::bbolt::compression::Compression;
+use crate::snapshot::bbolt::file::TRAILER_SIZE;
+
+/// The contents of a hold file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hold {
+    /// The checksum at the end of the snapshot, in hex.
+    pub sha256: String,
+    /// `None` if neither snapshot had a metadata file.
+    pub cluster_id: Option<ClusterId>,
+    pub cluster_name: String,
+    /// Starts at 1 with the first drop of the cluster in this directory.
+    pub drop_number: u32,
+    pub drop: DataDrop,
+    pub keys_without_lease: Option<u64>,
+}
+
+impl Hold {
+    /// `a.db` has `.a.db.hold`.
+    pub fn path_of(snapshot: &Path) -> PathBuf {
+        hidden_path(snapshot, ".hold")
+    }
+
+    /// Returns `None` if the snapshot is not held, or if another tool has replaced the held one.
+    pub(super) fn read(directory: &Directory, snapshot: &Path) -> io::Result<Option<Self>> {
+        let path = Self::path_of(snapshot);
+        if !directory.contains(&path) {
+            return Ok(None);
+        }
+        let hold: Self = read_json(directory.open_file(&path)?)?;
+        let file = directory.open_file(snapshot)?;
+        // The checksum of a compressed file cannot be read without unpacking it.
+        let is_same = if Compression::detect(&file)?.is_some() {
+            file.metadata()?.modified()? <= directory.metadata(&path)?.modified()?
+        } else {
+            hold.matches_trailer(&file)?
+        };
+        Ok(is_same.then_some(hold))
+    }
+
+    fn matches_trailer(&self, file: &File) -> io::Result<bool> {
+        let Some(start) = file.metadata()?.len().checked_sub(TRAILER_SIZE as u64) else { return Ok(false) };
+        let mut trailer = [0; TRAILER_SIZE];
+        file.read_exact_at(&mut trailer, start)?;
+        Ok(hex(&trailer) == self.sha256)
+    }
+
+    pub(super) fn store(&self, directory: &Directory, snapshot: &Path) -> io::Result<()> {
+        directory.write_public(&Self::path_of(snapshot), &serde_json::to_vec_pretty(self)?)
+    }
+}
+
+/// A held file, and the drop after it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldSnapshot {
+    pub file: PathBuf,
+    pub drop: DataDrop,
+}
+
+impl std::fmt::Display for HeldSnapshot {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}. The last snapshot before that is held: {}", self.drop, self.file.display())
+    }
+}

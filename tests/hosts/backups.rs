@@ -1,0 +1,91 @@
+//! Backups on the host of a member: its disks, a lag, and the advice for a restore.
+
+use crate::etcd_hosts::{EtcdHosts, etcdctl};
+use crate::host::downloaded;
+use crate::wait_for;
+
+#[test]
+fn space_is_reserved_only_on_the_disks_of_etcd() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run(&format!("for i in 1 2 3; do head -c 1000000 /dev/zero | {}; done", etcdctl(m1, "put $i")));
+    // Only the process knows of its WAL directory.
+    m1.run(
+        "mkdir '/my backup' /wal; mount -t tmpfs -o size=20m none '/my backup'; mount -t tmpfs -o size=200m none /wal
+         ETCD_WAL_DIR=/wal/wal setpriv --reuid=etcd etcd --data-dir=/tmp/data --listen-peer-urls=http://127.0.0.1:12380 \
+           --listen-client-urls=http://127.0.0.1:12379 --advertise-client-urls=http://127.0.0.1:12379 >/tmp/log 2>&1 &",
+    );
+    wait_for("the second etcd", || m1.try_run("grep 'serving client traffic' /tmp/log").into_result());
+    m1.run(&etcdctl(m1, "defrag"));
+    let save = etcdctl(m1, "snapshot save").replace("etcdctl", "etcdtop");
+    for user in ["", "setpriv --bounding-set=-all,+dac_override"] {
+        m1.run(&format!("{user} {save} '/my backup/a.db'"));
+        m1.try_run(&format!("{user} {save} /wal/a.db")).expect_code(3).expect_text("128 MiB must stay free");
+    }
+}
+
+/// bindfs shows the owners as NFS does with `root_squash` or `all_squash`.
+#[test]
+fn all_jobs_work_in_an_export_that_belongs_to_nobody() {
+    let cluster = EtcdHosts::start_on(|host| host.mount(downloaded("bindfs"), "/bindfs"), "", 1);
+    let m1 = &cluster.hosts[0];
+    m1.run(&etcdctl(m1, "put key value"));
+    for (number, (owner, mode, capabilities)) in [
+        (0, 1777, "+dac_override,+fowner"),
+        (65_534, 1777, "+dac_override,+fowner"),
+        (65_534, 777, "+dac_override"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let nfs = format!("/tmp/nfs-{number}");
+        m1.run(&format!(
+            "install -d -o {owner} -m {mode} /export-{number}; mkdir {nfs}
+             /bindfs/bin/bindfs --create-for-user=65534 /export-{number} {nfs}"
+        ));
+        for directory in [format!("{nfs}/etcd/"), format!("{nfs}/")] {
+            let save = format!(
+                "TMPDIR={nfs} setpriv --bounding-set=-all,{capabilities} etcdtop snapshot save {directory} \
+                 --keep-last=1 --metrics-file={directory}a.prom"
+            );
+            m1.run(&format!(
+                "{save}; {save}; {save} --verify=drill; grep 'how=\"drill\"}} 1' {directory}a.prom"
+            ));
+            assert_eq!(
+                m1.run(&format!("ls {directory}*.db | wc -l; stat -c %a {directory}a.prom")),
+                "2\n644"
+            );
+            assert_eq!(m1.run(&format!("find {nfs} -name '*etcdtop-*'")), "", "temporary files");
+        }
+    }
+}
+
+#[test]
+fn snapshot_of_a_member_with_a_lag_is_no_drop() {
+    let cluster = EtcdHosts::start();
+    let [m1, _, m3] = &cluster.hosts;
+    m3.run(&etcdctl(m3, "put key old"));
+    m3.run("ip route add blackhole 10.77.0.1; ip route add blackhole 10.77.0.2");
+    crate::etcd_hosts::wait_until_healthy(&cluster.hosts[..2]);
+    m1.run(&etcdctl(m1, "put key new"));
+    m1.run("etcdtop snapshot save /var/backups/1.db --member m1");
+    for file in ["/var/backups/1.db", "/var/backups/.1.db.json"] {
+        m1.copy_to(m3, file);
+    }
+    m3.run("for n in 2 3 4; do etcdtop snapshot save /var/backups/$n.db --keep-last=1; done");
+    assert_eq!(m3.run("ls /var/backups"), "1.db\n3.db\n4.db");
+}
+
+#[test]
+fn advice_for_a_restore_shows_the_held_snapshot() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run(&format!("{}; etcdtop snapshot save /var/backups/good.db", etcdctl(m1, "put key value")));
+    m1.run(&etcdctl(m1, "del key"));
+    m1.try_run("etcdtop snapshot save /var/backups/").expect_code(1);
+    m1.run("for n in 1 2 3; do etcdtop snapshot save /var/backups/; done");
+    m1.run("systemctl stop etcd; rm -r /var/lib/etcd/member");
+    let list = "etcdtop snapshot list /var/backups";
+    m1.try_run("etcdtop diagnose --for 0s").expect_text("good.db").expect_text("held: ").expect_text(list);
+    m1.try_run(list).expect_text("good.db is held: after it, the keys without a lease fell from 1 to 0");
+}
