@@ -35,14 +35,16 @@ async fn churn(host: &SavingHost, rng: &mut Rng, night: u32) {
     }
 }
 
+async fn restore(host: &mut SavingHost, night: &Night) {
+    fs::write(host.directory.path().join("restored"), &night.bytes).unwrap();
+    host.restore("restored").await;
+}
+
 async fn lose_data(host: &mut SavingHost, rng: &mut Rng, older: &Night, night: u32) {
     match rng.u8(..3) {
         0 => return drop(host.cluster.etcdctl(&["del", "", "--prefix"])),
         1 => host.wipe().await,
-        _ => {
-            fs::write(host.directory.path().join("older"), &older.bytes).unwrap();
-            host.restore("older").await;
-        }
+        _ => restore(host, older).await,
     }
     // The new history may pass the revision of the old one.
     let mut client = host.client().await;
@@ -65,7 +67,12 @@ async fn play(seed: u64) {
     let mut before_drops: Vec<Night> = Vec::new();
     for night in 1..=NIGHTS {
         let is_drop = since_drop.len() > 1 && rng.u8(..5) == 0;
-        if is_drop {
+        // As the guide advises, the operator restores the held file.
+        let is_repair = since_drop.len() == 1 && !before_drops.is_empty() && rng.u8(..3) == 0;
+        if is_repair {
+            restore(&mut host, before_drops.last().unwrap()).await;
+            host.put(&[&format!("repaired in night {night}")]);
+        } else if is_drop {
             before_drops.extend(since_drop.pop());
             let older = rng.choice(std::mem::take(&mut since_drop)).unwrap();
             lose_data(&mut host, &mut rng, &older, night).await;
@@ -79,14 +86,22 @@ async fn play(seed: u64) {
         };
         if rng.u8(..5) == 0 {
             // etcdctl would destroy the good file after a loss, and a held file at any time.
-            let is_free = !name.is_empty() && !is_drop && !host.held("b").contains(&name);
+            let is_free = !name.is_empty() && !is_drop && !is_repair && !host.held("b").contains(&name);
             let name = if is_free { &name } else { "etcdctl.db" };
             host.expect(&format!("etcdctl --endpoints=$URL snapshot save b/{name} 2>log"), 0, "");
         }
+        // A repair is a drop only if it loses writes that the snapshots show.
+        let any_code = if is_repair { "|| true" } else { "" };
         let save = format!(
-            "etcdtop snapshot save b/{name} --endpoints=$URL --keep-last=2 # seed {seed}, night {night}"
+            "etcdtop snapshot save b/{name} --endpoints=$URL --keep-last=2 {any_code} # seed {seed}, night {night}"
         );
         let output = host.expect(&save, i32::from(is_drop), "verified full");
+        if is_repair {
+            let previous = since_drop.remove(0);
+            if output.contains("is held") {
+                before_drops.push(previous);
+            }
+        }
         let bytes = fs::read(output.lines().next().unwrap()).unwrap();
         since_drop.push(Night { bytes, keys_without_lease: count_keys(&host).await });
 

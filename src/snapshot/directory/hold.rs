@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::data_drop::DataDrop;
 use super::metadata::{hidden_path, read_json};
-use crate::model::ClusterId;
 use crate::model::text::hex;
+use crate::model::{Bytes, ClusterId};
 use crate::os::Directory;
 use crate::snapshot::bbolt::compression::Compression;
 use crate::snapshot::bbolt::file::TRAILER_SIZE;
@@ -23,6 +23,8 @@ use crate::snapshot::bbolt::file::TRAILER_SIZE;
 pub struct Hold {
     /// The checksum at the end of the snapshot, in hex.
     pub sha256: String,
+    /// Size of the file, which identifies a compressed one.
+    pub size: Bytes,
     /// `None` if neither snapshot had a metadata file.
     pub cluster_id: Option<ClusterId>,
     pub cluster_name: String,
@@ -48,7 +50,7 @@ impl Hold {
         let file = directory.open_file(snapshot)?;
         // The checksum of a compressed file cannot be read without unpacking it.
         let is_same = if Compression::detect(&file)?.is_some() {
-            file.metadata()?.modified()? <= directory.metadata(&path)?.modified()?
+            file.metadata()?.len() == hold.size.0
         } else {
             hold.matches_trailer(&file)?
         };

@@ -88,24 +88,20 @@ impl NewSnapshot<'_> {
     /// `saved` are the snapshots at the target, the newest first, and any file with the name of the new one.
     /// `open` returns `None` for a file that cannot be read.
     pub fn place(&self, saved: &[SavedSnapshot], open: &dyn Fn(&Path) -> Option<Snapshot>) -> Placement {
-        let previous = self.previous(saved);
-        let holds = saved.iter().filter_map(|s| Some((s, s.hold_in_cluster_of(self.metadata.as_ref()?)?)));
-        let numbers = holds.clone().filter(|(s, _)| self.is_earlier(s)).map(|(_, hold)| hold.drop_number);
-        let mut drop_count = numbers.chain(previous.map(SavedSnapshot::drop_count)).max().unwrap_or_default();
-
-        let new_holds = self.find_holds(saved, open, drop_count.saturating_add(1));
+        let earlier_drops = self.count_drops(saved);
+        let drop_number = earlier_drops.saturating_add(1);
+        let new_holds = self.find_holds(saved, open, drop_number);
+        let drop_count = if new_holds.is_empty() { earlier_drops } else { drop_number };
         let mut ended_holds = Vec::new();
         if !new_holds.is_empty() {
-            drop_count = drop_count.saturating_add(1);
-            let old_holds = holds.map(|(s, hold)| (&s.path, hold));
+            let old_holds = saved.iter().filter_map(|s| Some((&s.path, self.own_hold(s)?)));
             ended_holds = surplus_holds(new_holds.iter().map(|(path, hold)| (path, hold)).chain(old_holds));
             let alternating = find_alternating(saved, open);
             ended_holds.retain(|path| !alternating.contains(path));
         }
         let mut metadata = self.metadata.clone();
         if let Some(metadata) = &mut metadata {
-            drop_count = drop_count.max(metadata.drop_count);
-            metadata.drop_count = drop_count;
+            metadata.drop_count = metadata.drop_count.max(drop_count);
             metadata.keys_without_lease = self.keys_without_lease;
         }
         let old_file = match saved.iter().find(|s| s.path == self.path) {
@@ -115,16 +111,27 @@ impl NewSnapshot<'_> {
             Some(old) => self.reason_to_keep(old, open, drop_count).map_or(OldFile::Replace, OldFile::Keep),
         };
         ended_holds.retain(|path| path != self.path);
-        Placement { metadata, new_holds, ended_holds, old_file, is_first: previous.is_none() }
+        Placement { metadata, new_holds, ended_holds, old_file, is_first: self.previous(saved).is_none() }
+    }
+
+    /// Returns how many drops the cluster has had at the target, before the new snapshot.
+    fn count_drops(&self, saved: &[SavedSnapshot]) -> u32 {
+        let holds = saved.iter().filter(|s| self.is_earlier(s)).filter_map(|s| self.own_hold(s));
+        let of_previous = self.previous(saved).map_or(0, SavedSnapshot::drop_count);
+        holds.map(|hold| hold.drop_number).fold(of_previous, u32::max)
+    }
+
+    fn own_hold<'s>(&self, old: &'s SavedSnapshot) -> Option<&'s Hold> {
+        old.hold_in_cluster_of(self.metadata.as_ref()?)
     }
 
     /// Returns the last snapshot of the cluster that has a metadata file.
     pub fn previous<'s>(&self, saved: &'s [SavedSnapshot]) -> Option<&'s SavedSnapshot> {
-        saved.iter().filter(|s| self.follows(s)).max_by_key(|s| (s.position(), s.taken_at))
+        saved.iter().filter(|s| self.is_successor_of(s)).max_by_key(|s| (s.position(), s.taken_at))
     }
 
     /// Returns whether `old` is a usable, earlier snapshot of the cluster, according to its metadata file.
-    fn follows(&self, old: &SavedSnapshot) -> bool {
+    fn is_successor_of(&self, old: &SavedSnapshot) -> bool {
         !old.is_damaged
             && self.is_earlier(old)
             && old.metadata.as_ref().is_some_and(|m| self.is_of_same_cluster(m))
@@ -139,7 +146,7 @@ impl NewSnapshot<'_> {
         drop_number: u32,
     ) -> Vec<(PathBuf, Hold)> {
         // A file from another directory has the drop count of that directory, so the time counts too.
-        let latest = saved.iter().filter(|s| self.follows(s)).max_by_key(|s| s.taken_at);
+        let latest = saved.iter().filter(|s| self.is_successor_of(s)).max_by_key(|s| s.taken_at);
         let mut holds = Vec::new();
         for old in self.previous(saved).into_iter().chain(latest).unique_by(|s| s.drop_count()) {
             holds.extend(self.hold_if_dropped(old, open(&old.path).as_ref(), drop_number));
@@ -180,7 +187,8 @@ impl NewSnapshot<'_> {
         let cluster = old.metadata.as_ref().or(self.metadata.as_ref()).map(SnapshotMetadata::cluster);
         let (cluster_id, cluster_name) = cluster.unwrap_or_default();
         let keys_without_lease = count_keys(old, file);
-        let hold = Hold { sha256, cluster_id, cluster_name, drop_number, drop, keys_without_lease };
+        let hold =
+            Hold { sha256, size: old.size, cluster_id, cluster_name, drop_number, drop, keys_without_lease };
         Some((old.path.clone(), hold))
     }
 
@@ -235,14 +243,12 @@ impl NewSnapshot<'_> {
         if file.trailer().is_none() {
             return Some("it is a db file, not a snapshot");
         }
-        let is_of_cluster = match &old.metadata {
-            Some(metadata) if self.is_of_same_cluster(metadata) => {
-                // Names such as `monday.db` come back after a drop. The last file before it is held.
-                if metadata.drop_count < drop_count && old.is_verified() && self.is_earlier(old) {
-                    return None;
-                }
-                true
-            }
+        // Names such as `monday.db` come back after a drop. The last file before it is held.
+        if self.is_successor_of(old) && old.is_verified() && old.drop_count() < drop_count {
+            return None;
+        }
+        let is_same_cluster = match &old.metadata {
+            Some(metadata) if self.is_of_same_cluster(metadata) => true,
             // A context can get a new name.
             Some(metadata) => {
                 self.metadata.as_ref().is_some_and(|new| new.cluster_id == metadata.cluster_id)
@@ -250,7 +256,7 @@ impl NewSnapshot<'_> {
             }
             None => is_of_cluster(&file, &self.members(), None),
         };
-        if !is_of_cluster {
+        if !is_same_cluster {
             Some("it is of another cluster")
         } else if current_revision(&file) > current_revision(self.file) {
             Some("it has a higher revision")
@@ -292,7 +298,9 @@ fn count_keys(saved: &SavedSnapshot, file: Option<&Snapshot>) -> Option<u64> {
 
 /// Returns the held files of a cluster, except that with the most keys and the latest others.
 fn surplus_holds<'a>(holds: impl Iterator<Item = (&'a PathBuf, &'a Hold)>) -> Vec<PathBuf> {
-    let mut holds = holds.sorted_by_key(|(_, hold)| Reverse(hold.drop_number)).collect_vec();
+    // A file whose keys could not be counted may be the fullest.
+    let counted = holds.filter(|(_, hold)| hold.keys_without_lease.is_some());
+    let mut holds = counted.sorted_by_key(|(_, hold)| Reverse(hold.drop_number)).collect_vec();
     if let Some(fullest) = holds.iter().position_max_by_key(|(_, hold)| hold.keys_without_lease) {
         holds.remove(fullest);
     }

@@ -45,7 +45,7 @@ impl PlacementReport {
 }
 
 /// Renames `part` to the name of `new`, and writes the metadata file. A crash can leave a snapshot without
-/// its metadata file, but no drop without its hold.
+/// its metadata file. The new snapshot appears only after the holds.
 pub fn rename_part(directory: &Directory, part: &Path, new: &NewSnapshot<'_>) -> io::Result<PlacementReport> {
     let file = new.path;
     let saved = files_at_target(directory, file)?;
