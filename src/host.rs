@@ -17,6 +17,7 @@ mod process;
 mod programs;
 mod settings;
 mod sockets;
+mod sudo;
 
 pub use data::reader::DataReader;
 pub use data::repair_evidence::{MemberFiles, RememberedState};
@@ -45,3 +46,4 @@ pub use settings::reader::{EtcdSettings, SettingsError};
 pub use settings::setup::EtcdSetup;
 pub(crate) use settings::static_pods;
 pub(crate) use sockets::{is_own_address, server_user};
+pub(crate) use sudo::SudoCaller;

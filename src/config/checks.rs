@@ -7,7 +7,6 @@ use super::error::ConfigError;
 use super::origin::{Origin, Sourced};
 use super::settings::{Secret, Settings};
 use crate::model::endpoint::Transport;
-use crate::os::files;
 
 /// Splits `--user name:password` as etcdctl does.
 /// A separate `--password` wins over it, and over the password file.
@@ -29,16 +28,16 @@ pub(super) fn choose_password(
     if let Some((name, inline)) = user.value.split_once(':')
         && (inline_first || !user.origin.is_config_file())
     {
-        let password = Sourced { value: Secret::new(inline), origin: user.origin.clone() };
+        let password =
+            Sourced { value: Secret::from_setting(inline, &user.origin), origin: user.origin.clone() };
         user.value.truncate(name.len());
         if inline_first {
             return Ok(Some(password));
         }
     }
     let Some(file) = password_file else { return Ok(None) };
-    let text = files::read_input_to_string(&file.value);
-    let text = text.map_err(|e| ConfigError::file("password_file", file, e))?;
-    Ok(Some(Sourced { value: Secret::new(text.trim_end_matches(['\r', '\n'])), origin: file.origin.clone() }))
+    let value = Secret::read(&file.value).map_err(|e| ConfigError::file("password_file", file, e))?;
+    Ok(Some(Sourced { value, origin: file.origin.clone() }))
 }
 
 pub(super) fn check_transport(settings: &Settings) -> Result<(), ConfigError> {

@@ -134,16 +134,19 @@ pub(super) fn read_file(inputs: &Inputs<'_>) -> Result<Option<ConfigFile>, Confi
 /// If no layer names endpoints, the files of this host are searched.
 pub(super) fn resolve(mut layers: Layers<'_>) -> Result<Settings, ConfigError> {
     let mut warnings: Vec<_> = layers.choose_target()?.into_iter().collect();
+    let mut is_chosen_by_caller = false;
     if layers.find("endpoints").is_none() && layers.find("discovery_srv").is_none() {
         let found = layers.inputs.host.client_access();
         let origin = Origin::Host { what: found.label, path: found.path };
         warnings.extend(found.warnings);
         layers.host_candidates = found.candidates;
+        is_chosen_by_caller = found.is_chosen_by_caller;
         for (name, value) in found.values {
             layers.host.insert(name, Sourced { value, origin: origin.clone() });
         }
     }
-    SettingsReader { layers, rows: Vec::new(), warnings }.read_all()
+    let settings = SettingsReader { layers, rows: Vec::new(), warnings }.read_all()?;
+    Ok(Settings { is_chosen_by_caller, ..settings })
 }
 
 pub(super) fn resolve_without_cluster(mut layers: Layers<'_>) -> Result<Settings, ConfigError> {
@@ -369,7 +372,9 @@ impl SettingsReader<'_> {
         let cert = self.existing_file("cert")?;
         let key = self.existing_file("key")?;
         let mut user = self.optional("user", parse_text)?;
-        let password = self.optional("password", |t| Ok(Secret::new(t)))?;
+        let password = self.optional("password", |text| Ok(text.to_owned()))?;
+        let password =
+            password.map(|p| Sourced { value: Secret::from_setting(&p.value, &p.origin), origin: p.origin });
         let is_other_user = user.as_ref().is_some_and(|user| self.layers.is_other_user(&user.value));
         let password_file = self
             .existing_file("password_file")?
@@ -389,6 +394,7 @@ impl SettingsReader<'_> {
             config_file: file.map(|f| f.path.clone()),
             endpoints,
             host_candidates: self.layers.host_candidates.clone(),
+            is_chosen_by_caller: false,
             pods: None,
             plugin_flags: Vec::new(),
             memory_files: BTreeMap::new(),

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,25 +13,53 @@ use serde::Serialize;
 
 use super::origin::{Origin, Sourced};
 use super::prometheus::PrometheusSettings;
+use crate::host::SudoCaller;
 use crate::model::endpoint::Transport;
 use crate::model::host::pods::{EtcdPod, PodCluster};
 use crate::model::ids::cluster_name;
 use crate::model::installation::InstallationKind;
 use crate::model::{ClusterId, ConnectionFlag, Endpoint};
+use crate::os::files;
 
 /// A secret is never shown, logged or written.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Secret(String);
+pub struct Secret {
+    text: String,
+    hidden_from: Option<SudoCaller>,
+}
 
 impl Secret {
-    /// Wraps a password or the text of a key file.
+    /// Wraps a password that the user has typed, or the text of a key file, which is never sent.
     pub fn new(text: impl Into<String>) -> Self {
-        Self(text.into())
+        Self { text: text.into(), hidden_from: None }
+    }
+
+    /// Every user can see a flag. A variable can be from the settings of sudo, or from a script of root.
+    pub(super) fn from_setting(text: &str, origin: &Origin) -> Self {
+        let hidden_from = if matches!(origin, Origin::Flag(_)) { None } else { SudoCaller::find() };
+        Self { text: text.into(), hidden_from }
+    }
+
+    /// Reads a password or a token, without the end of its line.
+    pub(crate) fn read(path: &Path) -> io::Result<Self> {
+        const MAX_SIZE: usize = 1 << 20;
+        let file = files::open_input(path)?;
+        let text = io::read_to_string((&file).take(MAX_SIZE as u64 + 1))?;
+        if text.len() > MAX_SIZE {
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, "it is larger than 1 MiB"));
+        }
+        let hidden_from = SudoCaller::find().filter(|caller| !caller.can_read(&file));
+        Ok(Self { text: text.trim_end_matches(['\r', '\n']).into(), hidden_from })
+    }
+
+    /// Returns the user whose processes must not get it. Check each connection against that user.
+    pub(crate) const fn hidden_from(&self) -> Option<SudoCaller> {
+        self.hidden_from
     }
 
     /// Only authentication may use the result.
     pub(crate) fn expose(&self) -> &str {
-        &self.0
+        &self.text
     }
 }
 
@@ -93,6 +122,8 @@ pub struct Settings {
     /// The etcd processes of this host, if it has several and nothing says which one is meant.
     /// etcdtop then connects to none.
     pub host_candidates: Vec<String>,
+    /// Whether a process of the caller of sudo has chosen the endpoint or the CA.
+    pub is_chosen_by_caller: bool,
     /// `kubectl etcdtop` has found the endpoints in these pods.
     pub pods: Option<Arc<PodCluster>>,
     /// With these flags, `kubectl etcdtop` finds the same pods and certificates again.

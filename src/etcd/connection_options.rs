@@ -86,6 +86,9 @@ pub(super) const NO_PASSWORD: &str = "the password was not sent, because plain h
 const GUESSED_ENDPOINT: &str = "the password was not sent, because no endpoint was given or found, and any \
     user can listen on the default port. If ss -ltp shows your etcd there, use --endpoints 127.0.0.1:2379";
 
+const ENDPOINT_OF_CALLER: &str = "a process of the caller of sudo has named the endpoint, and must not get \
+    this password. If it is your etcd, use a --password-file that you own";
+
 impl ConnectionOptions {
     /// Fails if the settings have a user without a password, or if an endpoint must not get the password.
     pub(crate) fn from_settings(settings: &Settings) -> Result<Self, ConfigError> {
@@ -139,6 +142,9 @@ impl ConnectionOptions {
             Some(password) => password.value.clone(),
             None => Secret::new(prompt(user)?),
         };
+        if settings.is_chosen_by_caller && password.hidden_from().is_some() {
+            return Err(ConfigError(ENDPOINT_OF_CALLER.into()).into());
+        }
         options.user = Some(Credentials { name: user.value.clone(), password });
         Ok(options)
     }

@@ -12,8 +12,6 @@ use crate::model::text::printable;
 use crate::model::units;
 use crate::model::{ClusterId, MemberId, MemberState};
 
-const CHECK_SERVER: &str = "find the program with ss -ltxp; stop it, or use --endpoints if it is your etcd";
-
 /// Reason why a call to a member failed.
 /// The text contains the reason and the remedy, is safe to print, and does not repeat the endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -30,7 +28,7 @@ pub enum EtcdError {
     ConnectTimeout { after: Duration },
     #[error("{reason}{}", .remedy.map_or_else(String::new, |remedy| format!(": {remedy}")))]
     Tls { reason: String, remedy: Option<&'static str> },
-    #[error("{0}: {CHECK_SERVER}")]
+    #[error("{0}: {remedy}", remedy = .0.remedy())]
     UntrustedServer(#[from] UntrustedServer),
     /// kubectl cannot connect to the pod of the member.
     #[error("{0}")]
@@ -106,7 +104,7 @@ impl EtcdError {
         match self {
             Self::NotSent(error) => error.remedy(),
             Self::Tls { remedy, .. } => *remedy,
-            Self::UntrustedServer(_) => Some(CHECK_SERVER),
+            Self::UntrustedServer(error) => Some(error.remedy()),
             Self::Kubectl(error) => Some(error.remedy()),
             _ => None,
         }

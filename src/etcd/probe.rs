@@ -46,7 +46,7 @@ pub async fn probe_addresses(host: &str) -> Option<Vec<IpAddr>> {
 pub async fn probe_peer_certificate(url: &Endpoint) -> Option<CertificateState> {
     let name = rustls::pki_types::ServerName::try_from(url.host().to_owned()).ok()?;
     let mut client = rustls::ClientConnection::new(TlsConfigs::probe()?, name.clone()).ok()?;
-    let mut io = open_socket(url, PEER_TIMEOUT, PortOwner::Any).await.ok()?;
+    let mut io = open_socket(url, PEER_TIMEOUT, PortOwner::ANY).await.ok()?;
     let handshake = async {
         while client.peer_certificates().is_none() {
             let mut bytes = Vec::new();
@@ -64,7 +64,7 @@ pub async fn probe_peer_certificate(url: &Endpoint) -> Option<CertificateState> 
 
 /// Opens a TCP connection, and sends nothing.
 pub async fn port_state(url: Endpoint) -> PortState {
-    match open_socket(&url, PEER_TIMEOUT, PortOwner::Any).await {
+    match open_socket(&url, PEER_TIMEOUT, PortOwner::ANY).await {
         Ok(_) => PortState::Open,
         // On Debian, the name of this host resolves to 127.0.1.1, but only on this host.
         Err(EtcdError::Refused { address }) if address.ip().is_loopback() && !url.is_loopback() => {

@@ -1,6 +1,7 @@
 //! Opens a byte stream to an endpoint: DNS, TCP or Unix socket, TLS. Each step has its own error.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
@@ -17,7 +18,7 @@ use super::connection_options::ConnectionOptions;
 use super::error::EtcdError;
 use super::tls::{self, OwnDefect, ReloadingTls};
 use crate::config::ConfigError;
-use crate::host::{HostFiles, UntrustedServer, server_user};
+use crate::host::{HostFiles, SudoCaller, UntrustedServer, server_user};
 use crate::kubectl::{self, KubectlError};
 use crate::model::Endpoint;
 use crate::model::endpoint::{Address, Transport};
@@ -94,7 +95,7 @@ impl Dialer {
     pub(crate) async fn accepts(&self, endpoint: &Endpoint, limit: Duration) -> Result<(), EtcdError> {
         match &self.options.kubernetes {
             Some(context) if endpoint.is_pod() => Ok(kubectl::check_api_server(context).await?),
-            _ => open_socket(endpoint, limit, PortOwner::Any).await.map(drop),
+            _ => open_socket(endpoint, limit, PortOwner::ANY).await.map(drop),
         }
     }
 
@@ -102,14 +103,18 @@ impl Dialer {
     /// A pod has the timeout of kubectl instead of `limit`.
     pub(super) async fn open(&self, endpoint: &Endpoint, limit: Duration) -> Result<BoxedStream, EtcdError> {
         let is_verified = self.options.uses_tls(endpoint) && !self.options.insecure_skip_verify;
+        let owner = PortOwner {
+            is_etcd: self.options.is_port_guessed && !is_verified,
+            excluded: self.options.user.as_ref().and_then(|user| user.password.hidden_from()),
+        };
         match (endpoint.address(), &self.options.kubernetes) {
             (Address::Pod { name, port }, Some(context)) => {
-                Ok(Box::new(Box::pin(kubectl::forward(context, name, *port)).await?))
+                let stream = Box::pin(kubectl::forward(context, name, *port)).await?;
+                // The port is free if kubectl has exited.
+                PortOwner { is_etcd: false, ..owner }.check(ServerSocket::of(stream.socket())).await?;
+                Ok(Box::new(stream))
             }
-            _ if self.options.is_port_guessed && !is_verified => {
-                open_socket(endpoint, limit, PortOwner::Etcd).await
-            }
-            _ => open_socket(endpoint, limit, PortOwner::Any).await,
+            _ => open_socket(endpoint, limit, owner).await,
         }
     }
 
@@ -181,8 +186,7 @@ pub(super) async fn open_socket(
         Address::Tcp { host, port } => Ok(Box::new(connect_tcp(host, *port, limit, owner).await?)),
         Address::Unix(path) => match timeout(limit, UnixStream::connect(path)).await {
             Ok(Ok(stream)) => {
-                let peer = stream.peer_cred();
-                owner.check(|| Ok(Some(peer?.uid()))).await?;
+                owner.check(stream.peer_cred().map(|peer| ServerSocket::Unix { uid: peer.uid() })).await?;
                 Ok(Box::new(stream))
             }
             Ok(Err(e)) => Err(EtcdError::Unreachable { reason: describe_io_error(&e) }),
@@ -196,27 +200,55 @@ pub(super) async fn open_socket(
 
 /// The user that may listen on a port of this host.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum PortOwner {
-    Any,
-    /// Root, this user or the user of etcd.
-    Etcd,
+pub(super) struct PortOwner {
+    /// It must be root, this user or the user of etcd.
+    is_etcd: bool,
+    /// This user must not get the password.
+    excluded: Option<SudoCaller>,
+}
+
+/// The other end of an open connection.
+#[derive(Clone, Copy)]
+enum ServerSocket {
+    Tcp { client: SocketAddr, server: SocketAddr },
+    Unix { uid: u32 },
+}
+
+impl ServerSocket {
+    fn of(stream: &TcpStream) -> io::Result<Self> {
+        Ok(Self::Tcp { client: stream.local_addr()?, server: stream.peer_addr()? })
+    }
 }
 
 impl PortOwner {
-    /// `find_user` returns the user of the server, or `None` if it is not on this host.
-    async fn check(
-        self,
-        find_user: impl FnOnce() -> io::Result<Option<u32>> + Send + 'static,
-    ) -> Result<(), UntrustedServer> {
-        if self == Self::Any || !IS_LINUX {
+    pub(super) const ANY: Self = Self { is_etcd: false, excluded: None };
+
+    async fn check(self, socket: io::Result<ServerSocket>) -> Result<(), EtcdError> {
+        if self == Self::ANY || !IS_LINUX {
             return Ok(());
         }
-        let checked = spawn_blocking(|| match find_user() {
-            Ok(Some(uid)) => HostFiles::this().check_server(uid),
-            Ok(None) => Ok(()),
-            Err(_) => Err(UntrustedServer::Unknown),
-        });
-        checked.await.unwrap_or(Err(UntrustedServer::Unknown))
+        let socket = socket.map_err(|e| EtcdError::ConnectionLost { reason: describe_io_error(&e) })?;
+        let checked = spawn_blocking(move || self.check_blocking(socket)).await;
+        Ok(checked.unwrap_or(Err(UntrustedServer::Unknown))?)
+    }
+
+    fn check_blocking(self, socket: ServerSocket) -> Result<(), UntrustedServer> {
+        if let Some(caller) = self.excluded {
+            match socket {
+                ServerSocket::Tcp { client, server } => caller.check_connection(client, server)?,
+                ServerSocket::Unix { uid } => caller.check_user(uid)?,
+            }
+        }
+        if !self.is_etcd {
+            return Ok(());
+        }
+        let user = match socket {
+            ServerSocket::Tcp { client, server } => {
+                server_user(client, server).map_err(|_| UntrustedServer::Unknown)?
+            }
+            ServerSocket::Unix { uid } => Some(uid),
+        };
+        user.map_or(Ok(()), |uid| HostFiles::this().check_server(uid))
     }
 }
 
@@ -241,13 +273,13 @@ async fn connect_tcp(
             Ok(Ok(stream)) => {
                 // With Nagle's algorithm, small requests would take up to 40 ms longer.
                 let _ = stream.set_nodelay(true);
-                let client = stream.local_addr();
-                let server = stream.peer_addr().unwrap_or(address);
-                match owner.check(move || server_user(client?, server)).await {
+                match owner.check(ServerSocket::of(&stream)).await {
                     Ok(()) => return Ok(stream),
-                    Err(refusal) => refusal.into(),
+                    Err(refusal) => refusal,
                 }
             }
+            // The refusal of an earlier address says more.
+            _ if matches!(error, EtcdError::UntrustedServer(_)) => continue,
             Ok(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => EtcdError::Refused { address },
             Ok(Err(e)) => EtcdError::Unreachable { reason: describe_io_error(&e) },
             Err(_) => EtcdError::ConnectTimeout { after: limit },

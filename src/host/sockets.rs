@@ -98,6 +98,15 @@ pub fn server_user(client: SocketAddr, server: SocketAddr) -> io::Result<Option<
     Ok(accepted.chain(exact).chain(wildcard).next().map(|socket| socket.uid))
 }
 
+/// Returns whether a socket of this host has the address. Behind a rule of NAT, none has it.
+pub(super) fn is_address_in_use(address: SocketAddr) -> bool {
+    let address = if address.ip().to_canonical().is_ipv4() { canonical(address) } else { address };
+    // Unlike `TcpListener`, this does not set `SO_REUSEADDR`, so an accepted connection counts too.
+    let socket =
+        if address.is_ipv4() { tokio::net::TcpSocket::new_v4() } else { tokio::net::TcpSocket::new_v6() };
+    socket.and_then(|socket| socket.bind(address)).is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse)
+}
+
 /// Returns the addresses in the network namespace of the process with this directory in `/proc`, or none if
 /// they are unknown.
 pub(super) fn own_addresses(process: &Path) -> Vec<IpAddr> {
@@ -140,6 +149,7 @@ mod tests {
             drop(listener);
             server.shutdown(Shutdown::Write).unwrap();
             assert_eq!(user(), own, "without a listener, and half closed");
+            assert!(is_address_in_use(server.local_addr().unwrap()));
         }
     }
 

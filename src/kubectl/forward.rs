@@ -42,6 +42,12 @@ pub(crate) struct ForwardedStream {
     _shell: Child,
 }
 
+impl ForwardedStream {
+    pub(crate) const fn socket(&self) -> &TcpStream {
+        &self.socket
+    }
+}
+
 /// Starts a kubectl, and connects through it.
 /// After a timeout, the error says whether the API server responds.
 pub(crate) async fn forward(

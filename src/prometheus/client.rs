@@ -5,21 +5,25 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use hyper_util::client::legacy::connect::{Connection, HttpInfo};
 use jiff::Timestamp;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::LOCATION;
 use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, StatusCode};
+use tokio::task::spawn_blocking;
+use tower::BoxError;
+use tower::util::AndThenLayer;
 
 use super::error::PrometheusError;
 use super::response::{Series, read_error, read_series};
 use super::secret_filter::SecretFilter;
-use crate::config::PrometheusSettings;
+use crate::config::{PrometheusSettings, Secret};
 use crate::etcd::{TlsFiles, https_config};
+use crate::host::{SudoCaller, UntrustedServer};
 use crate::model::endpoint::without_secrets;
 use crate::model::text::{printable, shortened};
 use crate::model::units::age;
-use crate::os::files;
 use crate::resolver::resolve;
 
 /// Each query must be answered within this time.
@@ -35,8 +39,8 @@ const TENANT_HEADERS: [&str; 2] = ["X-Scope-OrgID", "THANOS-TENANT"];
 pub struct PrometheusClient {
     http: Client,
     settings: PrometheusSettings,
-    token: Option<String>,
-    password: Option<String>,
+    token: Option<Secret>,
+    password: Option<Secret>,
     warning: OnceLock<String>,
 }
 
@@ -81,11 +85,17 @@ impl PrometheusClient {
             .timeout(TIMEOUT)
             .user_agent(concat!("etcdtop/", env!("CARGO_PKG_VERSION")));
         // As in Go, loopback is never reached through a proxy.
-        let builder = if settings.is_loopback() { builder.no_proxy() } else { builder };
+        let mut builder = if settings.is_loopback() { builder.no_proxy() } else { builder };
+        let token = read_secret("token", settings.token_file.as_deref())?;
+        let password = read_secret("password", settings.password_file.as_deref())?;
+        if let Some(caller) = token.iter().chain(&password).find_map(Secret::hidden_from) {
+            builder = builder
+                .connector_layer(AndThenLayer::new(move |connection| check_server(connection, caller)));
+        }
         Ok(Self {
             http: builder.build().map_err(|e| PrometheusError::Client { cause: cause(&e) })?,
-            token: read_secret("token", settings.token_file.as_deref())?,
-            password: read_secret("password", settings.password_file.as_deref())?,
+            token,
+            password,
             settings: settings.clone(),
             warning: OnceLock::new(),
         })
@@ -136,7 +146,11 @@ impl PrometheusClient {
     }
 
     fn secret_filter(&self) -> SecretFilter {
-        SecretFilter::new(self.token.as_deref(), self.settings.user.as_deref(), self.password.as_deref())
+        SecretFilter::new(
+            self.token.as_ref().map(Secret::expose),
+            self.settings.user.as_deref(),
+            self.password.as_ref().map(Secret::expose),
+        )
     }
 
     fn error(&self, problem: String) -> PrometheusError {
@@ -153,8 +167,8 @@ impl PrometheusClient {
             request = TENANT_HEADERS.iter().fold(request, |request, name| request.header(*name, tenant));
         }
         match (&self.token, &self.settings.user) {
-            (Some(token), _) => request.bearer_auth(token),
-            (None, Some(user)) => request.basic_auth(user, self.password.as_ref()),
+            (Some(token), _) => request.bearer_auth(token.expose()),
+            (None, Some(user)) => request.basic_auth(user, self.password.as_ref().map(Secret::expose)),
             (None, None) => request,
         }
     }
@@ -200,10 +214,18 @@ impl PrometheusClient {
     }
 }
 
-fn read_secret(name: &'static str, file: Option<&Path>) -> Result<Option<String>, PrometheusError> {
+async fn check_server<C: Connection>(connection: C, caller: SudoCaller) -> Result<C, BoxError> {
+    let mut extras = http::Extensions::new();
+    connection.connected().get_extras(&mut extras);
+    let ends = extras.remove::<HttpInfo>().ok_or(UntrustedServer::MayBeSudoCaller)?;
+    spawn_blocking(move || caller.check_connection(ends.local_addr(), ends.remote_addr())).await??;
+    Ok(connection)
+}
+
+fn read_secret(name: &'static str, file: Option<&Path>) -> Result<Option<Secret>, PrometheusError> {
     let Some(file) = file else { return Ok(None) };
-    match files::read_input_to_string(file) {
-        Ok(text) => Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned())),
+    match Secret::read(file) {
+        Ok(secret) => Ok(Some(secret)),
         Err(error) => {
             let file = printable(&file.display().to_string()).into_owned();
             Err(PrometheusError::SecretFile { name, file, cause: error.to_string() })
@@ -223,7 +245,11 @@ fn describe_failure(error: &reqwest::Error) -> String {
     }
     let cause = cause(error);
     let cause = cause.split(" (os error").next().unwrap_or_default();
+    let mut sources = std::iter::successors(error.source(), |&e| e.source());
     let remedy = match cause.to_lowercase() {
+        _ if sources.any(<dyn Error>::is::<UntrustedServer>) => {
+            "if it is your Prometheus or tunnel, use a token or password file that you own"
+        }
         _ if error.is_builder() => "a token and a tenant must be one line of ASCII",
         text if text.contains("invalidcontenttype") => "this port has no TLS, so use http://",
         text if text.contains("certificate") => "check --prometheus-cacert and --prometheus-cert",

@@ -2,6 +2,7 @@
 
 mod files;
 pub mod processes;
+mod sudo;
 
 use crate::host::Host;
 use crate::wait_for;

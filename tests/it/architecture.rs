@@ -32,7 +32,7 @@ const MODULES: &[(&str, &str)] = &[
     ("ops", "advice config diagnose etcd glossary host model os poll snapshot"),
     ("keys", "config etcd host kubernetes model ops poll snapshot"),
     ("recording", "lab::view model ops os snapshot"),
-    ("prometheus", "advice config diagnose etcd model os poll recording resolver"),
+    ("prometheus", "advice config diagnose etcd host model os poll recording resolver"),
     ("dashboard::state", "advice config diagnose kubernetes lab::view model ops poll recording snapshot"),
     (
         "dashboard::ui",

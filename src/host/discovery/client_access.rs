@@ -19,6 +19,7 @@ use crate::host::process::trust::HostTrust;
 use crate::host::settings::reader::{EtcdSettings, has_variable};
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::unit::parse_variables;
+use crate::host::sudo::SudoCaller;
 use crate::model::Endpoint;
 use crate::model::installation::InstallationKind;
 use crate::model::text::{printable, shell_quoted};
@@ -40,6 +41,8 @@ pub struct ClientAccess {
     /// The processes with their endpoints, if there are several and no settings choose one.
     /// `values` is then empty.
     pub candidates: Vec<String>,
+    /// Whether a process of the caller of sudo has chosen the endpoint or the CA. They can lead to any host.
+    pub is_chosen_by_caller: bool,
 }
 
 impl ClientAccess {
@@ -125,13 +128,27 @@ fn choose<'a>(stored: &'a [Candidate], running: &'a [Candidate]) -> Vec<&'a Cand
 impl HostFiles {
     /// Finds the endpoint and the TLS files of the etcd of this host. It opens no connection.
     pub fn client_access(&self) -> ClientAccess {
-        let mut warnings = Vec::new();
         let servers = self.etcd_processes().into_iter().filter(HostProcess::is_lasting_server);
         // An etcd of the caller of sudo counts only if the host has no other.
-        let processes = servers.min_set_by_key(|process| is_caller(process.uid) && !is_own_user(process.uid));
+        let mut processes =
+            servers.min_set_by_key(|process| is_caller(process.uid) && !is_own_user(process.uid));
+        let mut access = self.access_with(&processes);
+        if let Some(caller) = SudoCaller::find()
+            && processes.iter().any(|process| caller.check_user(process.uid).is_err())
+        {
+            processes.retain(|process| caller.check_user(process.uid).is_ok());
+            let without = self.access_with(&processes).values;
+            access.is_chosen_by_caller =
+                ["endpoints", "cacert"].iter().any(|name| access.values.get(name) != without.get(name));
+        }
+        access
+    }
+
+    fn access_with(&self, processes: &[HostProcess]) -> ClientAccess {
+        let mut warnings = Vec::new();
         let running = processes.iter().map(|p| Candidate::from_process(p, &mut warnings)).collect_vec();
         let setup = self.stored_setups().next();
-        let of_distribution = self.usual_access(setup.as_ref(), &processes);
+        let of_distribution = self.usual_access(setup.as_ref(), processes);
         let mut access = of_distribution.unwrap_or_else(|| {
             let mut access = self.installed_access(&running, warnings);
             let of_process = processes.iter().exactly_one().ok().map(HostProcess::installation_kind);

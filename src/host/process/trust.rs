@@ -29,7 +29,7 @@ const ACCOUNTS: [&str; 2] = ["etcd", "kube-apiserver"];
 const ENGINE_CGROUPS: [&str; 4] =
     ["/docker/", "/system.slice/docker-", "/libpod_parent/libpod-", "/machine.slice/libpod-"];
 
-/// The reason why etcdtop does not use a port that the user has not named.
+/// The reason why etcdtop does not use a port.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UntrustedServer {
     #[error("another user (uid {0}) listens there")]
@@ -38,6 +38,26 @@ pub enum UntrustedServer {
     Pod(u32),
     #[error("/proc does not show which user listens there")]
     Unknown,
+    #[error("the caller of sudo (uid {0}) listens there, and must not get this password")]
+    SudoCaller(u32),
+    #[error(
+        "/proc does not show which user listens there, and the caller of sudo must not get this password"
+    )]
+    MayBeSudoCaller,
+}
+
+impl UntrustedServer {
+    /// Returns the steps in the notation of `NextStep::parse`.
+    pub(crate) const fn remedy(&self) -> &'static str {
+        match self {
+            Self::User(_) | Self::Pod(_) | Self::Unknown => {
+                "find the program with ss -ltxp; stop it, or use --endpoints if it is your etcd"
+            }
+            Self::SudoCaller(_) | Self::MayBeSudoCaller => {
+                "find the program with ss -ltxp; if it is your etcd or tunnel, use a --password-file that you own"
+            }
+        }
+    }
 }
 
 /// The facts about this host that confirm a process.
@@ -94,15 +114,11 @@ impl HostTrust {
     /// Reads the accounts, and the data directories of the stored settings and of the distributions.
     pub(crate) fn new(host: &HostFiles) -> Self {
         let proc = host.path("/proc");
-        let passwd = host.read("/etc/passwd").unwrap_or_default();
-        let of_unit = unit_user(host);
-        let accounts = ACCOUNTS.into_iter().chain(of_unit.as_deref());
-        let users = accounts.filter_map(|account| account_id(&passwd, account)).collect();
+        let users = configured_accounts(host);
         let mut trust =
             Self { mounts: read_mounts(&proc.join("self")), proc, users, data_directories: Vec::new() };
-        let stored = host.stored_setups().filter_map(|setup| setup.path("data-dir"));
-        for directory in stored.chain(data_directories().map(PathBuf::from)) {
-            trust.add_data_directory(&host.path(directory));
+        for directory in configured_directories(host) {
+            trust.add_data_directory(&directory);
         }
         trust
     }
@@ -151,6 +167,30 @@ impl HostTrust {
     }
 }
 
+fn configured_accounts(host: &HostFiles) -> Vec<u32> {
+    let passwd = host.read("/etc/passwd").unwrap_or_default();
+    let of_unit = unit_user(host);
+    let accounts = ACCOUNTS.into_iter().chain(of_unit.as_deref());
+    accounts.filter_map(|account| account_id(&passwd, account)).collect()
+}
+
+fn configured_directories(host: &HostFiles) -> Vec<PathBuf> {
+    let stored = host.stored_setups().filter_map(|setup| setup.path("data-dir"));
+    stored.chain(data_directories().map(PathBuf::from)).map(|directory| host.path(directory)).collect()
+}
+
+/// Returns `None` below a directory such as `/tmp`, where any user can create the missing one.
+fn appointed_owner(directory: &Path) -> Option<u32> {
+    const OTHERS_WRITE: u32 = 0o002;
+    let resolved = resolve(directory);
+    for parent in directory.ancestors().skip(1).chain(resolved.ancestors().skip(1)) {
+        if parent.metadata().ok()?.mode() & OTHERS_WRITE != 0 {
+            return None;
+        }
+    }
+    Some(resolved.metadata().ok()?.uid())
+}
+
 /// An image can have any user, but only for the main process of its container.
 fn is_started_by_engine(process: &HostProcess) -> bool {
     let status = process.read("status");
@@ -178,6 +218,13 @@ impl HostFiles {
     pub(crate) fn has_etcd(&self) -> bool {
         self.stored_setups().next().is_some()
             || HostTrust::new(self).trusted_servers().any(|p| p.is_lasting_server())
+    }
+
+    /// Returns whether root has chosen this user for etcd. Having run sudo does not count.
+    pub(crate) fn is_configured_user(&self, uid: u32) -> bool {
+        configured_accounts(self).contains(&uid)
+            || configured_directories(self).iter().any(|directory| appointed_owner(directory) == Some(uid))
+            || self.etcd_processes().iter().any(|process| process.uid == uid && is_started_by_engine(process))
     }
 
     /// Checks that a server with this user can be the etcd of this host.

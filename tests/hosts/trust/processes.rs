@@ -15,7 +15,7 @@ fn expect_snapshots_of(host: &Host, member: &str) {
     }
 }
 
-fn login_count(host: &Host) -> String {
+pub fn login_count(host: &Host) -> String {
     host.run(
         r#"exec 3<>/dev/tcp/127.0.0.1/2379; printf 'GET /metrics HTTP/1.0\r\n\r\n' >&3
            awk '/^grpc_server_started_total.*"Authenticate"/ { count = $2 } END { print count + 0 }' <&3"#,
