@@ -41,7 +41,7 @@ impl Cause {
             Remedy::Flags { by_user, by_distribution } => {
                 Some(NextStep::parse(installation.by_owner(by_user, by_distribution)))
             }
-            Remedy::NewData | Remedy::Membership | Remedy::OneCluster => None,
+            Remedy::NewData | Remedy::Membership | Remedy::OneCluster | Remedy::UnknownSide => None,
         }
     }
 
@@ -105,6 +105,8 @@ pub enum Remedy {
     Membership,
     /// The members must become one cluster again.
     OneCluster,
+    /// An etcd outside the member list sends to the member. Either side can have the right data.
+    UnknownSide,
 }
 
 impl Remedy {

@@ -1,11 +1,8 @@
 //! Next steps that depend on the state of the cluster, and on the host where etcdtop runs.
 
-use std::fmt::Display;
-
 use itertools::Itertools;
 
-use super::installation::Procedure;
-use super::next_step::{Means, NextStep};
+use super::next_step::NextStep;
 use crate::model::endpoint::is_loopback_url;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::keys::revisions::format_revision;
@@ -50,15 +47,6 @@ impl ClusterView {
             host: peer_host(m),
             ..local.cloned().unwrap_or_else(|| self.installation())
         }
-    }
-
-    /// Returns the step that replaces a member. `text` is such as `replace it`.
-    pub(crate) fn replace_step(&self, text: impl Display, m: &MemberView) -> NextStep {
-        let means = match m.id {
-            Some(_) => Means::Etcdtop(format!("member replace {}", m.argument())),
-            None => Means::Advice,
-        };
-        self.installation().repair_step(Procedure::Replace, text, means)
     }
 
     /// Names the best copy of the data that is known without the files of a host.

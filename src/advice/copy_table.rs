@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::model::Revision;
 use crate::model::keys::revisions::format_revision;
-use crate::model::units::{age, time_between};
+use crate::model::units::{age, thousands, time_between};
 
 /// A longer place gets a line of its own, so that the table fits into 80 columns.
 const MAX_PLACE_WIDTH: usize = 20;
@@ -16,6 +16,8 @@ pub struct CopyRow {
     /// A path, or the names of members.
     pub place: String,
     pub revision: Option<Revision>,
+    /// Known only for a member that runs.
+    pub keys: Option<u64>,
     pub age_seconds: Option<u64>,
     pub state: String,
     /// Whether it is one of many older files, which only `--explain` lists.
@@ -45,15 +47,22 @@ pub fn format_copies(rows: &[CopyRow], shows_all: bool) -> Vec<String> {
         shown.iter().map(|row| row.place.len()).filter(|width| *width <= MAX_PLACE_WIDTH).fold(4, usize::max);
     let revision_width =
         shown.iter().filter_map(|row| Some(format_revision(row.revision?).len())).fold(9, usize::max);
-    let mut lines = vec![format!("{:width$}  {:>revision_width$}  {:6}  STATE", "COPY", "REVISION", "AGE")];
+    // A file has an age, and a member that runs has a number of keys.
+    let has_keys = shown.iter().any(|row| row.keys.is_some());
+    let title = if has_keys { "     KEYS" } else { "AGE" };
+    let mut lines = vec![format!("{:width$}  {:>revision_width$}  {title:6}  STATE", "COPY", "REVISION")];
     for row in shown {
         let mut place = row.place.as_str();
         if place.len() > width {
             lines.push(std::mem::take(&mut place).into());
         }
         let revision = row.revision.map_or("?".into(), format_revision);
-        let age = row.age_seconds.map(std::time::Duration::from_secs).map(age).unwrap_or_default();
-        lines.push(format!("{place:width$}  {revision:>revision_width$}  {age:6}  {}", row.state));
+        let detail = if has_keys {
+            format!("{:>9}", row.keys.map_or("?".into(), thousands))
+        } else {
+            row.age_seconds.map(std::time::Duration::from_secs).map(age).unwrap_or_default()
+        };
+        lines.push(format!("{place:width$}  {revision:>revision_width$}  {detail:6}  {}", row.state));
     }
     if !folded.is_empty() {
         lines.push(format!("and {} more: use --explain", folded.len()));

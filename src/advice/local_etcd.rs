@@ -20,6 +20,8 @@ impl BlockingProcess {
             (ProcessState::Suspended, "etcd") => {
                 NextStep::shell("end that old etcd, which keeps its data", format!("kill -9 {pid}"))
             }
+            (_, "etcd") if self.port.is_some() => NextStep::shell("see what it is", format!("ps -fp {pid}"))
+                .then("stop it, unless it is the etcd that has your data"),
             _ => NextStep::shell("see what it is", format!("ps -fp {pid}")).then("stop it"),
         }
     }

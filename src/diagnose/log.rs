@@ -7,7 +7,8 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::evidence::Evidence;
-use crate::advice::causes::CauseKind;
+use super::repair::advise_on_unknown_side;
+use crate::advice::causes::{CauseKind, Remedy};
 use crate::advice::next_step::{Means, NextStep};
 use crate::model::installation::Installation;
 use crate::model::log::{Cause, LogEvent, LogReport, Tally, WarningGroup};
@@ -97,6 +98,9 @@ impl<'a> JudgedLog<'a> {
         }
         let advice = match cause.advice(&installation) {
             Some(advice) => advice,
+            None if cause.row().remedy == Remedy::UnknownSide => {
+                advise_on_unknown_side(self.input.view, self.member)
+            }
             None => installation.diagnose_advice("each host").after("keep the data of all members"),
         };
         let has_tls = self.input.view.connection.etcdctl.iter().any(|flag| flag.name == "cacert");

@@ -86,6 +86,7 @@ fn explains_state(cause: &Finding, effect: &Finding) -> bool {
         (AlarmNospace, QuotaSoon)
         | (SharedEndpoint, MemberOutOfReach | MetricsMissing)
         | (StartedAlone, PeerUrlDiffers | SeparateCluster | VoterCount) => true,
+        (DataDiffers, DataDiffers) => cause.next == effect.next,
         (LocalMemberDown, Unreachable) => effect.members.is_empty() || has_any(cause, &effect.members),
         (LocalMemberDown, QuorumRecovery) => cause.next.steps().ends_with(effect.next.steps()),
         (LocalMemberDown, MemberNotServing | StrayEndpoint | PeerUrlDiffers | TlsSetting | UrlUnusable)

@@ -243,13 +243,6 @@ impl ClusterView {
         self.alarming_change().map(|change| change.before.cluster_id)
     }
 
-    /// Returns whether the revision of the member contradicts a majority, and is the higher one.
-    pub(crate) fn is_ahead_with_different_data(&self, m: &MemberView) -> bool {
-        self.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
-            && self.responding().all(|other| other.last_revision() <= m.last_revision())
-            && self.responding().any(|other| other.last_revision() < m.last_revision())
-    }
-
     /// Returns whether a CORRUPT alarm names the member, or its revision contradicts a majority.
     /// Only a hash check finds more.
     pub(crate) fn has_different_data(&self, m: &MemberView) -> bool {

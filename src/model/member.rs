@@ -531,7 +531,7 @@ impl MemberView {
     }
 
     /// Returns the revision in the last `Status` response, however old.
-    pub(super) fn last_revision(&self) -> Option<Revision> {
+    pub(crate) fn last_revision(&self) -> Option<Revision> {
         Some(self.status.as_ref()?.revision)
     }
 

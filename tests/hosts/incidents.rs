@@ -8,6 +8,7 @@ mod one_cause;
 mod random_recoveries;
 mod recovery;
 mod settings;
+mod sides;
 mod signals;
 mod slow_cluster;
 mod wrong_data;

@@ -130,7 +130,7 @@ const STATES: [ClusterState; 16] = [
         killed: &[],
         extra_fault: ExtraFault::Corrupt,
         verdict: "CORRUPT",
-        advice: "H: find the member with different data, and replace it",
+        advice: "H: find the member with different data",
     },
     ClusterState {
         description: "A learner was added and never started.",

@@ -123,6 +123,8 @@ impl HostFiles {
             return Some(self.with_error_context(&setup, etcd));
         };
         let wal = self.wal_of(&setup, &data);
+        let created = data.member().metadata().and_then(|directory| directory.created());
+        etcd.data_created_at = created.ok().and_then(|at| at.try_into().ok());
         etcd.disk_free = [&data.path, &wal].into_iter().filter_map(|path| free_space(path)).min();
         etcd.lacks_inodes = [&data.path, &wal].into_iter().any(|path| lacks_inodes(path));
         etcd.has_deleted_db =

@@ -36,6 +36,8 @@ pub struct LocalEtcd {
     pub has_deleted_db: bool,
     /// Path on the host, which can differ from that in a container.
     pub data_dir: Option<PathBuf>,
+    /// `None` if the file system does not store this time.
+    pub data_created_at: Option<Timestamp>,
     /// The disks of the data directory and of the WAL have at least this much free space.
     pub disk_free: Option<Bytes>,
     /// Whether one of these disks has no free inode.

@@ -38,8 +38,8 @@ impl PlanBuilder<'_> {
         if is_corrupt {
             self.plan.confirm_reason = Some("CORRUPT means that the data of the members differs".into());
             self.add_consequence(
-                "CORRUPT: disarming it allows writes again and does not repair the data. Find the member \
-                 with different data (hash check) and replace it first.",
+                "CORRUPT: disarming it allows writes again and does not repair the data. First compare \
+                 the members (hash check), and repair any difference.",
             );
         }
         if is_corrupt && is_full {

@@ -155,7 +155,7 @@ pub(in crate::ops) fn no_corrupt(view: &ClusterView) -> Condition {
         return Met;
     }
     let next = compare_hashes(view)
-        .then("replace the member with different data, if there is one")
+        .then("if the data differs, follow the steps that it prints")
         .then("disarm CORRUPT");
     failed(format!("CORRUPT raised by {raisers}"), next)
 }

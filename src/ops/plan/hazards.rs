@@ -13,13 +13,14 @@ use super::conditions::{
 };
 use super::{Plan, StepAction};
 use crate::advice::next_step::NextStep;
+use crate::diagnose::repair::advise_on_learner;
 use crate::diagnose::{Finding, MemberKey, RuleId};
 use crate::model::cluster::verdict::conflict_line;
 use crate::model::log::Cause;
 use crate::model::member::join_labels;
 use crate::model::{ClusterView, Conflict, MemberId, MemberView, Severity};
 use crate::ops::operations::member::MemberChange;
-use crate::ops::operations::member::checks::{listed, may_be_healthy_voter, member_at, member_step};
+use crate::ops::operations::member::checks::{listed, may_be_healthy_voter, member_at};
 use crate::ops::operations::move_leader::move_to_best_voter;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumIter, strum::Display)]
@@ -188,7 +189,7 @@ fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHaz
     }
     let without_majority = Conflict::RevisionsDiffer { member: None };
     if view.conflicts.contains(&without_majority) {
-        let next = diagnose(view).then("remove the members that have the wrong data");
+        let next = compare_hashes(view);
         add(Hazard::UnknownDifference, None, Refusal::new(conflict_line(view, &without_majority), next));
     }
     if let Condition::Failed(refusal) = no_corrupt(view) {
@@ -209,22 +210,25 @@ fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHaz
 }
 
 fn advise_hash_check(view: &ClusterView) -> NextStep {
-    compare_hashes(view).then("disarm CORRUPT if all members agree, or after you have removed the wrong ones")
+    compare_hashes(view).then("disarm CORRUPT if all members agree, or after the repair that it prints")
 }
 
-/// The leader cannot be replaced while another voter is down, and a learner cannot be replaced at all.
+/// The majority may be the wrong side, so the comparison comes first.
+/// The leader cannot be replaced while another voter is down, and a hash check skips learners.
 fn advise_repair(view: &ClusterView, m: &MemberView, different_data: &[MemberId]) -> NextStep {
+    if m.learner {
+        return advise_on_learner(m).with_flags(&view.connection);
+    }
+    let compare = compare_hashes(view);
     if let Some(leader) = view.leader
         && m.id == Some(leader)
         && let Some(step) = move_to_best_voter(view, leader, different_data, &[])
         && let Some(to) = step.action.member().and_then(|id| view.member(id))
     {
-        command_step(view, "first move the leader", &format!("move-leader {}", to.argument()))
-    } else if m.learner {
-        member_step(view, "remove it", "remove", m).then("add it again")
-    } else {
-        view.replace_step("replace it", m).with_flags(&view.connection)
+        let text = "if you keep the data of the majority, first move the leader";
+        return compare.then(command_step(view, text, &format!("move-leader {}", to.argument())));
     }
+    compare
 }
 
 fn find(input: &PlanInput) -> Vec<FoundHazard> {

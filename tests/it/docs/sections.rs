@@ -107,7 +107,9 @@ fn describe_cause(cause: Cause) -> String {
     let advice = cause.advice(&InstallationKind::Systemd.into());
     let advice = advice.map(|next| next.print(Reader::Shell, &ConnectionFlags::default()));
     let next = advice.as_deref().unwrap_or(match row.remedy {
-        Remedy::OneCluster => "finish the restore, or replace the member that has lost its data",
+        Remedy::OneCluster | Remedy::UnknownSide => {
+            "[compare both sides](../runbooks/member-down.md#another-cluster-sends-to-a-member)"
+        }
         _ => "see [new data for a member](../runbooks/member-down.md#new-data-for-a-member)",
     });
     let texts = texts_of(cause).map(str::trim).sorted().dedup().join("\n");

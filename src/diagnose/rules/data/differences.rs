@@ -1,23 +1,19 @@
 //! Rules about members that contradict each other.
 
-use itertools::Itertools;
-
-use crate::advice::installation::{Procedure, Repairs};
-use crate::advice::next_step::{Action, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
+use crate::diagnose::repair::{advise_on_different_data, advise_on_two_clusters, list_members};
 use crate::diagnose::rules::rule::{FindingCollector, Rule};
 use crate::model::cluster::hashes::HashCheckResult;
 use crate::model::cluster::verdict::conflict_line;
-use crate::model::keys::revisions::format_revision;
-use crate::model::{ClusterView, Conflict, Severity};
+use crate::model::{Conflict, Severity};
 
 pub const RULES: &[Rule] = &[
     Rule {
         id: RuleId::DataDiffers,
         meaning: "Members that applied the same entries must have the same revision and hash. If they do \
-            not, a read depends on the member that answers it. etcd does not repair this. etcdtop saves \
-            snapshots from another member.",
+            not, a read depends on the member that answers it. etcd does not repair this. The majority \
+            can be the side that lacks writes. Without --member, etcdtop saves snapshots from the majority.",
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: data_differs,
@@ -39,7 +35,10 @@ fn members_disagree(input: &Evidence<'_>, found: &mut FindingCollector) {
             Conflict::MemberListsDiffer { member } => {
                 let first =
                     input.view.member(*member).map(|m| input.view.cause_advice(m)).unwrap_or_default();
-                let next = first.then("if it was removed or restored alone, stop it and replace it");
+                let next = first
+                    .then("continue only if it runs as a cluster of its own")
+                    .then(advise_on_two_clusters())
+                    .with_copies(list_members(input.view));
                 found.add(Severity::Critical, Some(*member), line, next);
             }
             Conflict::LeadersDiffer { .. } => {
@@ -58,13 +57,7 @@ fn data_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     if !members.is_empty() && members.iter().all(|id| input.view.member(*id).is_none()) {
         return;
     }
-    let next = if members.is_empty() {
-        let text = "save a snapshot of each member, and find out which one is right";
-        NextStep::with_action(text, Action::SaveSnapshot).after("stop all writes")
-    } else {
-        NextStep::with_action("save a snapshot of another member", Action::SaveSnapshot)
-            .then("then replace the member that differs")
-    };
+    let next = advise_on_different_data(input.view, Some(check));
     let member = if let [only] = members[..] { Some(only) } else { None };
     let f = found.add(Severity::Critical, member, check.describe(), next);
     f.key.subject = Some("hash".into());
@@ -80,43 +73,10 @@ fn data_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     f.evidence.push(format!("compared on {}", check.at));
 }
 
-/// The member with the highest revision may have writes that a majority lacks.
-fn advise_on_revisions(view: &ClusterView) -> NextStep {
-    let revisions = view.responding().filter_map(|m| Some((m, m.status.as_ref()?.revision))).collect_vec();
-    let list = revisions
-        .iter()
-        .map(|(m, revision)| format!("{} {}", m.label(), format_revision(*revision)))
-        .join(", ");
-    let newest = revisions.iter().max_by_key(|(_, revision)| *revision);
-    let save = newest
-        .map_or(Means::Advice, |(m, _)| Means::Etcdtop(format!("snapshot save --member {}", m.argument())));
-    let recover = match view.installation().row().repairs {
-        Repairs::Etcdtop => NextStep::parse(
-            "stop etcd everywhere, last on the right host; on that host, make a new cluster if no majority \
-             is right $ etcdtop recover quorum",
-        ),
-        Repairs::Guided { .. } => "restore the right snapshot".into(),
-        Repairs::Manual(manuals) => NextStep::shell(
-            "restore the right snapshot, as the manual says",
-            manuals.of(Procedure::Restore).url,
-        ),
-    };
-    NextStep::from("stop all writes")
-        .then(NextStep::new("save a snapshot of each member", save))
-        .then(format!("compare them (revisions: {list})"))
-        .then("if a majority is right, replace the others")
-        .then(recover.only_if("if not"))
-}
-
 fn revisions_differ(input: &Evidence<'_>, found: &mut FindingCollector) {
     for conflict in &input.view.conflicts {
         let Conflict::RevisionsDiffer { member } = conflict else { continue };
-        let next = match member.and_then(|id| input.view.member(id)) {
-            Some(m) if !input.view.is_ahead_with_different_data(m) => {
-                input.view.replace_step("replace it", m).after("save a snapshot")
-            }
-            _ => advise_on_revisions(input.view),
-        };
+        let next = advise_on_different_data(input.view, input.sources.hashes);
         let f = found.add(Severity::Critical, *member, conflict_line(input.view, conflict), next);
         for m in input.view.responding() {
             let Some(status) = &m.status else { continue };

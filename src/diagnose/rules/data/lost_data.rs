@@ -8,7 +8,9 @@ use crate::advice::next_step::{Action, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
 use crate::diagnose::repair::{
-    Repair, advise, advise_on_two_clusters, choose_repair, diagnose_on, host_of, old_members, repair_evidence,
+    Repair, advise, advise_on_emptied_member, advise_on_lone_member, advise_on_old_members,
+    advise_on_two_clusters, advise_remote_restore, choose_repair, diagnose_on, host_of, list_members,
+    old_members, repair_evidence,
 };
 use crate::diagnose::rules::rule::{FindingCollector, Rule};
 use crate::model::cluster::change::ClusterChange;
@@ -16,7 +18,7 @@ use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::repair::{CopyKind, PeerState, RepairEvidence};
 use crate::model::keys::revisions::format_revision;
 use crate::model::member::join_labels;
-use crate::model::text::{printable, quoted_path, shell_quoted};
+use crate::model::text::{printable, quoted_path};
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterView, MemberView, Severity, UntrustedText};
 
@@ -93,19 +95,13 @@ fn changed(input: &Evidence<'_>, found: &mut FindingCollector) {
     let next = match (change.separate_member(), repair) {
         _ if !change.is_alarm => "check that these endpoints lead to the cluster that you mean".into(),
         (_, Some((choice, evidence))) => advise(&evidence, &choice),
-        // While this member runs, a command on this host reaches it, and not the other members.
-        (Some(name), _) if input.view.member_count() == 1 => {
-            let replace = Means::Etcdtop(format!("member replace {}", shell_quoted(name.raw())));
-            let installation = input.view.installation();
-            let stop = installation.stop_advice();
-            installation.repair_step(Procedure::Replace, "replace it", replace).after(stop.on(name))
-        }
+        (Some(name), _) if input.view.member_count() == 1 => advise_on_lone_member(input.view, name, change),
         _ if !down.is_empty() && !input.view.installation().row().can_inspect_host => {
             format!("keep etcd stopped on {down}, and copy that data: it may have the lost writes").into()
         }
         _ if !down.is_empty() => diagnose_on(&down, "check the data")
             .after(format!("keep etcd stopped on {down}: that data may have the lost writes")),
-        _ if is_still_empty && !is_local => advise_remote_restore(input),
+        _ if is_still_empty && !is_local => advise_remote_restore(input.view, input.sources.backup_file),
         _ => advice_on_keys,
     };
     let accept =
@@ -167,22 +163,15 @@ fn separate(input: &Evidence<'_>, found: &mut FindingCollector) {
         }
         let name = m.label();
         let revision = format_revision(other.revision);
-        let stop = format!("stop etcd on {}", host_of(m).map_or_else(|| m.label(), |host| host.to_string()));
-        let loss = if other.revision.0 > 1 {
-            format!(" (loses its writes up to revision {revision})")
-        } else {
-            String::new()
-        };
-        let separate = format!("{name} is a separate cluster: its clients use other data");
+        let host = host_of(m).map_or_else(|| m.label(), |host| host.to_string());
         let (line, next) = match (is_empty_cluster(view, m), view.outage()) {
-            (true, None) => (separate, view.replace_step(format!("replace it{loss}"), m).after(stop)),
-            (true, Some(_)) => {
-                let next = format!("repair the other voters, and replace it when they have a quorum{loss}");
-                (separate, NextStep::from(next).after(stop))
-            }
+            (true, _) => (
+                format!("{name} is a separate cluster: its clients use other data"),
+                advise_on_emptied_member(view, m, &host),
+            ),
             (false, None) => (
                 format!("two clusters accept writes: {name} at revision {revision}, and {ours}"),
-                advise_on_two_clusters(),
+                advise_on_two_clusters().with_copies(list_members(view)),
             ),
             (false, Some(_)) => (
                 format!("{name} is a separate cluster at revision {revision}, without {ours}"),
@@ -213,9 +202,7 @@ fn old_cluster(evidence: &RepairEvidence, ours: &str, found: &mut FindingCollect
         found.add(Severity::Critical, None, line, advise(evidence, &choice)).evidence.extend(common);
     } else if evidence.own.is_restored() && !old.is_empty() {
         let line = format!("etcd on {old} runs with the data from before the restore");
-        let next = NextStep::from(format!("stop etcd on {old} before the old cluster has a quorum"))
-            .then(diagnose_on(&old, "see how to add it"));
-        found.add(Severity::Warning, None, line, next);
+        found.add(Severity::Warning, None, line, advise_on_old_members(&old));
     }
 }
 
@@ -276,34 +263,6 @@ fn not_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
 
 fn has_old_data(view: &ClusterView, m: &MemberView) -> bool {
     if is_left_behind(view) { m.state.is_responding() } else { waits_for_restore(view, m) }
-}
-
-/// Returns the step for a host that has no member, so its data directory is unknown.
-fn advise_remote_restore(input: &Evidence<'_>) -> NextStep {
-    let installation = input.view.installation();
-    // Without a known file, the hosts may have a better copy.
-    if let Some(manual) = installation.manual(Procedure::Restore)
-        && (input.sources.backup_file.is_some() || !installation.row().can_inspect_host)
-    {
-        let file =
-            input.sources.backup_file.map(|file| format!(", {}", quoted_path(file))).unwrap_or_default();
-        return NextStep::from(format!("restore the last good snapshot{file}")).then(manual);
-    }
-    let compare = diagnose_on("the host of a member", "compare the copies of the data");
-    match input.sources.backup_file {
-        file if !installation.row().can_inspect_host => NextStep::new(
-            "get the steps to restore the last good snapshot",
-            Means::Etcdtop(format!(
-                "snapshot restore --dry-run {}",
-                file.map_or_else(|| "FILE".into(), quoted_path)
-            )),
-        ),
-        Some(file) => compare.then(NextStep::new(
-            "if it finds no newer data, copy the last good snapshot there, and read the plan",
-            Means::Offline(format!("snapshot restore --dry-run {}", quoted_path(file))),
-        )),
-        None => compare,
-    }
 }
 
 /// `etcd` has been restored, and the member `name` must get the same snapshot.

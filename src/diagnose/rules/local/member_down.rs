@@ -13,8 +13,9 @@ use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{FlapPolicy, MemberKey, Pane, RuleId};
 use crate::diagnose::repair::{
-    ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise, check_new_cluster,
-    choose_repair, copy_first, describe_cause, repair_evidence, started_members,
+    ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise,
+    advise_on_uncompared_member, advise_on_unknown_side, check_new_cluster, choose_repair, copy_first,
+    describe_cause, repair_evidence, started_members,
 };
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::network::peer_ports::{has_certificate_cause, has_unknown_name};
@@ -181,7 +182,7 @@ fn advise_on_lost_data(input: &Evidence<'_>, etcd: &LocalEtcd) -> NextStep {
         Some(manual) => manual.url,
         None => "etcdtop member replace --help",
     };
-    let replace = NextStep::shell("if the other members have a quorum, replace it there", help);
+    let replace = NextStep::shell("if the other members have a quorum and your keys, replace it there", help);
     if etcd.installation.row().repairs != Repairs::Etcdtop {
         let new_cluster =
             etcd.installation.new_cluster_step("if they have no quorum", "the host with the newest data");
@@ -190,7 +191,7 @@ fn advise_on_lost_data(input: &Evidence<'_>, etcd: &LocalEtcd) -> NextStep {
     let stop = etcd.installation.stop_advice();
     let is_cluster_intact = input.view.outage().is_none() && input.view.alarming_change().is_none();
     if let Some(m) = input.view.row_of(etcd).filter(|m| m.listed && is_cluster_intact) {
-        return input.view.replace_step("replace it", m).after(stop);
+        return advise_on_uncompared_member(input.view, m).after(stop);
     }
     if let Some(advice) = etcd.installation.volume_advice() {
         if let Some(next) = ask_other_hosts(input.view, etcd) {
@@ -338,7 +339,7 @@ fn from_log(input: &Evidence<'_>, etcd: &LocalEtcd, state: &str, error: &LogErro
             format!("this member is restored: restore the others too, with --restore-id={}", restore.id)
                 .into()
         }
-        _ if !etcd.installation.row().can_inspect_host => "replace the member that has lost its data".into(),
+        _ if !etcd.installation.row().can_inspect_host => advise_on_unknown_side(input.view, None),
         _ => NextStep::parse("on the other hosts, find the member with the wrong data $ etcdtop diagnose"),
     };
     // A failed start creates an empty db in the place of a missing one.

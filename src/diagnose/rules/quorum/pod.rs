@@ -3,6 +3,7 @@
 use crate::advice::causes::more_memory_advice;
 use crate::advice::installation::Procedure;
 use crate::advice::next_step::{Means, NextStep};
+use crate::diagnose::repair::advise_on_uncompared_member;
 use crate::diagnose::rules::data::split;
 use crate::model::host::pods::{PodReport, PodState};
 use crate::model::log::{Cause, LogError};
@@ -108,7 +109,7 @@ fn advise(view: &ClusterView, m: &MemberView, known: Cause) -> NextStep {
             .new_cluster_step("if no majority can start", "the host with the newest data")
             .after("keep all volumes")
     } else if m.listed && m.state != MemberState::Unstarted {
-        view.replace_step("the others have a quorum, so replace it", m)
+        advise_on_uncompared_member(view, m)
     } else if let Some(manual) = installation.manual(Procedure::Replace) {
         NextStep::from("if you still need it, let it join again").then(manual)
     } else if view.has_member_in(MemberState::Unstarted) {

@@ -4,11 +4,13 @@ use itertools::Itertools;
 
 use super::configured::{ConfiguredMember, configured_members, is_served, parse_urls};
 use super::urls::{REPLACE_ADDRESS, find_lost_listener};
-use crate::advice::installation::Procedure;
 use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::MemberKey;
-use crate::diagnose::repair::{Repair, advise, advise_on_two_clusters, choose_repair, repair_evidence};
+use crate::diagnose::repair::{
+    Repair, advise, advise_on_moved_member, advise_on_two_clusters, choose_repair, list_copies,
+    repair_evidence,
+};
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::repair::Peer;
@@ -82,6 +84,7 @@ pub fn started_alone(input: &Evidence<'_>, found: &mut FindingCollector) {
         _ => NextStep::new(format!("{keep}, run this and diagnose again"), update_command(m.row, &urls))
             .after("save a snapshot on each host"),
     };
+    let next = if running.is_empty() { next } else { next.with_copies(list_copies(&evidence)) };
     // With another peer URL, the cluster may have grown and shrunk since its start.
     let severity = match (running.is_empty(), m.has_default_peer_url()) {
         (false, _) => Severity::Critical,
@@ -207,11 +210,6 @@ fn describe_move(
         _ => format!("give the host {from} again"),
     };
     let back = format!("{back}, and restart {}", etcd.installation.row().name);
-    let next = if view.voter_count() == 1 {
-        let text = "or save a snapshot, and restore it here";
-        etcd.installation.repair_step(Procedure::Restore, text, Means::Advice)
-    } else {
-        view.replace_step("or let it join again", m)
-    };
+    let next = advise_on_moved_member(view, m);
     (format!("is at {to} now, but the member list has {from}"), next.after(back))
 }

@@ -28,8 +28,8 @@ pub const RULES: &[Rule] = &[
     Rule {
         id: RuleId::AlarmCorrupt,
         meaning: "Members have different data at the same revision. etcd refuses writes until the alarm is \
-            disarmed, which does not repair the data. Find the member with different data (hash check) and \
-            replace it.",
+            disarmed, which does not repair the data. A hash check shows which members differ, but not \
+            which are right.",
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::MemberDetails,
         find: corrupt,
@@ -92,10 +92,11 @@ fn corrupt(input: &Evidence<'_>, found: &mut FindingCollector) {
                 "disarm the alarm: the hash check found the same data on all members",
                 Action::Disarm,
             )
-        } else if input.sources.hashes.is_some_and(|check| !check.different_members().is_empty()) {
-            "replace the member that the hash check found".into()
+        } else if input.sources.hashes.is_some_and(|check| check.severity() == Severity::Critical) {
+            NextStep::from("follow the steps for the different data")
+                .then(NextStep::with_action("compare the data again", Action::HashCheck))
         } else {
-            NextStep::with_action("find the member with different data, and replace it", Action::HashCheck)
+            NextStep::with_action("find the member with different data", Action::HashCheck)
         };
         let f = found.add(Severity::Critical, None, line, next);
         f.cause = Some(Cause::Corruption);

@@ -7,6 +7,7 @@ use itertools::Itertools;
 
 use super::{MemberChange, MemberRequest, NewMember};
 use crate::advice::next_step::NextStep;
+use crate::diagnose::repair::advise_on_empty_member;
 use crate::model::endpoint::is_loopback_url;
 use crate::model::host::settings::DEFAULT_PEER_URL;
 use crate::model::units::thousands;
@@ -182,7 +183,7 @@ pub(super) fn url_is_taken(view: &ClusterView, owner: &MemberView) -> Refusal {
         _ if owner.learner || !has_started(owner) => {
             member_step(view, "start it, or first remove it", "remove", owner)
         }
-        _ => view.replace_step("if it has lost its data, replace it", owner).with_flags(&view.connection),
+        _ => advise_on_empty_member(view, owner).with_flags(&view.connection),
     };
     Refusal::new(format!("{} has this peer URL", owner.label()), next)
 }

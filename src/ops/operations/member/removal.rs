@@ -1,11 +1,11 @@
 //! Checks what a removal means for the data and the process of the old member.
 
 use super::checks::has_started;
-use crate::advice::copy_table::format_copies;
+use crate::advice::copy_table::{CopyRow, format_copies};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::{
-    Repair, advise, advise_on_two_clusters, choose_repair, copy_first, list_copies, needs_private_copy,
-    repair_evidence,
+    Repair, advise, advise_on_two_clusters, choose_repair, copy_first, list_copies, list_members,
+    needs_private_copy, repair_evidence, save_member,
 };
 use crate::model::installation::InstallationKind;
 use crate::model::{MemberState, MemberView};
@@ -14,6 +14,10 @@ use crate::ops::plan::builder::PlanBuilder;
 use crate::ops::plan::conditions::Refusal;
 
 impl PlanBuilder<'_> {
+    fn show_copies(&mut self, rows: &[CopyRow]) {
+        self.plan.consequences.splice(..0, format_copies(rows, true).iter().map(|line| format!(" {line}")));
+    }
+
     /// The member that is removed is on this host, so its data is known.
     fn compare_with_repair(&mut self, name: &str) {
         let view = &self.input.view;
@@ -24,8 +28,7 @@ impl PlanBuilder<'_> {
         let next = advise(&evidence, &choice);
         let is_uncompared = needs_private_copy(&evidence, &choice.repair);
         if choice.loses_own_writes || is_uncompared {
-            let table = format_copies(&list_copies(&evidence), true);
-            self.plan.consequences.splice(..0, table.iter().map(|line| format!(" {line}")));
+            self.show_copies(&list_copies(&evidence));
         }
         match choice.repair {
             Repair::Mount(_) => self.block(format!("the disk of {name} is not mounted"), next),
@@ -75,9 +78,11 @@ impl PlanBuilder<'_> {
                 view.cause_advice(m)
             ));
         }
-        if view.is_ahead_with_different_data(m) {
-            let save = view.connection.etcdtop(&format!("snapshot save --member {}", m.argument()));
-            self.warn(format!("{name} may have writes that the others lack: first run {save}"));
+        if self.has_different_data(m) && m.state.is_responding() && !m.learner {
+            self.show_copies(&list_members(view));
+            let save = save_member(m).with_flags(&view.connection);
+            let warning = Refusal::new(format!("{name} may have writes that the others lack"), save);
+            self.plan.checks.push(PreflightCheck::warning(warning));
         }
         if is_down && local.is_some_and(|etcd| etcd.installation.is_active_static_pod()) {
             self.block(

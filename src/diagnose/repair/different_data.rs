@@ -1,0 +1,142 @@
+//! Members of one cluster that have different data.
+//!
+//! A majority is no proof: two hosts can have restored an old snapshot, and the third one the newest.
+
+use itertools::Itertools;
+
+use super::copies::diagnose_on;
+use super::members::{key_count, list_members, replace_step};
+use crate::advice::installation::{Procedure, Repairs};
+use crate::advice::next_step::{Means, NextStep};
+use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
+use crate::model::member::join_labels;
+use crate::model::{ClusterView, Conflict, MemberView};
+
+/// Returns the steps that save and compare all sides, and then the repair for each choice.
+pub fn advise_on_different_data(view: &ClusterView, hashes: Option<&HashCheck>) -> NextStep {
+    let majority = find_majority(view, hashes);
+    let others = view.responding().filter(|m| m.listed && !majority.contains(m));
+    let others = others.filter(|m| majority.is_empty() || is_named(view, hashes, m)).collect_vec();
+    let sides = majority.iter().take(1).chain(&others).copied().collect_vec();
+    let mut next = save_and_compare(&sides);
+    if sides.len() < 2 {
+        next =
+            next.then(view.installation().diagnose_advice("each host").after("keep the data of all members"));
+    } else if majority.is_empty() {
+        next =
+            next.then("choose the member whose data you keep").then(keep_only(view, "that member", "FILE"));
+    } else {
+        next = next.then(list_choices(view, &majority, &others));
+    }
+    next.after("stop all writes").with_copies(list_members(view))
+}
+
+/// The choice that probably loses least is first. With its flags, the other one is not the command of the finding.
+fn list_choices(view: &ClusterView, majority: &[&MemberView], others: &[&MemberView]) -> NextStep {
+    let mut keep_majority = NextStep::default();
+    for m in others {
+        keep_majority = keep_majority.then(give_up(view, m));
+    }
+    let candidates = others.iter().filter(|m| !is_behind(m, majority));
+    let Some(best) = candidates.max_by_key(|m| (m.last_revision(), key_count(m))) else {
+        return keep_majority;
+    };
+    let name = best.label();
+    let keep_best = keep_only(view, &name, &file_of(best));
+    let loss = format!("keep the data of {name}, and lose that of {}", join_labels(majority.iter().copied()));
+    if is_ahead(view, best, majority) {
+        let instead = keep_majority.only_if("or instead").with_flags(&view.connection);
+        return keep_best.after(format!("choose: the next steps {loss}")).then(instead);
+    }
+    keep_majority.then(format!("continue only to {loss}")).then(keep_best.with_flags(&view.connection))
+}
+
+/// Returns the step for a learner with different data. It has got all of it from a leader.
+pub fn advise_on_learner(m: &MemberView) -> NextStep {
+    NextStep::new("remove it, and add it again", Means::Etcdtop(format!("member remove {}", m.argument())))
+}
+
+/// Returns the step that saves the data of a member before it is given up.
+pub fn save_member(m: &MemberView) -> NextStep {
+    let command = format!("snapshot save {} --member {}", file_of(m), m.argument());
+    NextStep::new(format!("save the data of {}", m.label()), Means::Etcdtop(command))
+}
+
+fn is_named(view: &ClusterView, hashes: Option<&HashCheck>, m: &MemberView) -> bool {
+    let Some(id) = m.id else { return false };
+    view.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
+        || hashes.is_some_and(|check| check.different_members().contains(&id))
+}
+
+/// Returns the voters that agree, or none if they are no quorum.
+fn find_majority<'a>(view: &'a ClusterView, hashes: Option<&HashCheck>) -> Vec<&'a MemberView> {
+    let undecided = HashCheckResult::Differ { different_members: Vec::new() };
+    if view.conflicts.contains(&Conflict::RevisionsDiffer { member: None })
+        || hashes.is_some_and(|check| check.agreement() == undecided)
+    {
+        return Vec::new();
+    }
+    let agreeing = view.responding().filter(|m| m.is_voter() && !is_named(view, hashes, m)).collect_vec();
+    if Some(agreeing.len()) >= view.quorum() { agreeing } else { Vec::new() }
+}
+
+/// Without the conflict, a higher revision only shows a later poll.
+fn is_ahead(view: &ClusterView, m: &MemberView, majority: &[&MemberView]) -> bool {
+    let has_more_keys =
+        majority.iter().all(|other| key_count(other).is_some_and(|keys| Some(keys) < key_count(m)));
+    view.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
+        && (has_more_keys || majority.iter().all(|other| other.last_revision() < m.last_revision()))
+}
+
+/// The revision alone says too little: a restore can raise it. An unknown number of keys proves nothing.
+fn is_behind(m: &MemberView, majority: &[&MemberView]) -> bool {
+    let Some(keys) = key_count(m) else { return false };
+    majority.iter().all(|other| m.last_revision() < other.last_revision() && Some(keys) < key_count(other))
+}
+
+/// The name of a member must not choose the directory.
+fn file_of(m: &MemberView) -> String {
+    format!("etcd-{}.db", m.argument().replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_"))
+}
+
+fn save_and_compare(sides: &[&MemberView]) -> NextStep {
+    let mut next = NextStep::default();
+    for m in sides {
+        next = next.then(save_member(m));
+    }
+    for (older, newer) in sides.iter().sorted_by_key(|m| m.last_revision()).tuple_windows() {
+        let text = format!(
+            "compare them: only {} has the ADDED keys, and only {} the REMOVED ones",
+            newer.label(),
+            older.label()
+        );
+        let command = format!("snapshot diff {} {}", file_of(older), file_of(newer));
+        next = next.then(NextStep::new(text, Means::Offline(command)));
+    }
+    next
+}
+
+fn give_up(view: &ClusterView, m: &MemberView) -> NextStep {
+    let condition = format!("if you need nothing that only {} has", m.label());
+    if m.learner {
+        return advise_on_learner(m).only_if(&condition);
+    }
+    replace_step(view, format!("{condition}, replace it"), m)
+}
+
+/// Returns the steps that make a new cluster with the data of one member. `file` is its snapshot.
+fn keep_only(view: &ClusterView, name: &str, file: &str) -> NextStep {
+    let installation = view.installation();
+    if installation.row().repairs != Repairs::Etcdtop {
+        let restore = Means::Etcdtop(format!("snapshot restore {file}"));
+        return installation.repair_step(
+            Procedure::Restore,
+            format!("restore the snapshot of {name}"),
+            restore,
+        );
+    }
+    let recover = Means::EtcdtopOnHost("recover quorum".into());
+    NextStep::from(format!("stop etcd on all hosts, last on {name}"))
+        .then(NextStep::new("make a new cluster, and start it", recover).on(name))
+        .then(diagnose_on("the other hosts", "get the steps to join it"))
+}

@@ -1,0 +1,97 @@
+//! The members of a cluster view as copies of the data, and the repairs that need no files of a host.
+
+use std::fmt::Display;
+use std::path::Path;
+
+use super::copies::diagnose_on;
+use crate::advice::copy_table::CopyRow;
+use crate::advice::installation::Procedure;
+use crate::advice::next_step::{Means, NextStep};
+use crate::model::text::quoted_path;
+use crate::model::units::{age, time_between};
+use crate::model::{ClusterView, MemberView};
+
+/// Returns a row for each member. etcd stores no time of a write, so only this host knows the age of its data.
+pub fn list_members(view: &ClusterView) -> Vec<CopyRow> {
+    view.members.iter().filter(|m| m.listed).map(|m| member_row(view, m)).collect()
+}
+
+fn member_row(view: &ClusterView, m: &MemberView) -> CopyRow {
+    if let Some(other) = m.separate {
+        return CopyRow::new(m.label(), Some(other.revision), "runs another cluster");
+    }
+    if !m.state.is_responding() {
+        return CopyRow::new(m.label(), None, "no response: not checked");
+    }
+    let mut state = String::from(if view.member_count() == 1 { "runs alone" } else { "runs" });
+    let local = view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd) == Some(m));
+    if let Some(at) = local.and_then(|etcd| etcd.data_created_at) {
+        state += &format!(", directory made {} ago", age(time_between(at, view.at)));
+    }
+    CopyRow { keys: key_count(m), ..CopyRow::new(m.label(), m.last_revision(), state) }
+}
+
+pub(super) fn key_count(m: &MemberView) -> Option<u64> {
+    m.metrics.as_ref()?.keys
+}
+
+/// Returns the step that gives a member the data of the others. `text` is such as `replace it`.
+pub(super) fn replace_step(view: &ClusterView, text: impl Display, m: &MemberView) -> NextStep {
+    let means = match m.id {
+        Some(_) => Means::Etcdtop(format!("member replace {}", m.argument())),
+        None => Means::Advice,
+    };
+    view.installation().repair_step(Procedure::Replace, text, means)
+}
+
+/// Returns the steps for a member that is down, and whose data was not compared.
+/// The quorum of the others proves nothing: they may have started empty.
+pub fn advise_on_uncompared_member(view: &ClusterView, m: &MemberView) -> NextStep {
+    replace_step(view, "if the others have your keys, replace it", m)
+        .then("if they lack keys, keep its data: it may be the only copy")
+        .with_copies(list_members(view))
+}
+
+/// Returns the step for a member that may have no data to lose.
+pub fn advise_on_empty_member(view: &ClusterView, m: &MemberView) -> NextStep {
+    replace_step(view, "if it has lost its data, replace it", m)
+}
+
+/// Returns the alternative to giving a host its old address back.
+pub fn advise_on_moved_member(view: &ClusterView, m: &MemberView) -> NextStep {
+    if view.voter_count() > 1 {
+        return replace_step(view, "or let it join again", m);
+    }
+    view.installation().repair_step(
+        Procedure::Restore,
+        "or save a snapshot, and restore it here",
+        Means::Advice,
+    )
+}
+
+/// Returns the step for a host that has no member, so its data directory is unknown.
+pub fn advise_remote_restore(view: &ClusterView, backup_file: Option<&Path>) -> NextStep {
+    let installation = view.installation();
+    // Without a known file, the hosts may have a better copy.
+    if let Some(manual) = installation.manual(Procedure::Restore)
+        && (backup_file.is_some() || !installation.row().can_inspect_host)
+    {
+        let file = backup_file.map(|file| format!(", {}", quoted_path(file))).unwrap_or_default();
+        return NextStep::from(format!("restore the last good snapshot{file}")).then(manual);
+    }
+    let compare = diagnose_on("the host of a member", "compare the copies of the data");
+    match backup_file {
+        file if !installation.row().can_inspect_host => NextStep::new(
+            "get the steps to restore the last good snapshot",
+            Means::Etcdtop(format!(
+                "snapshot restore --dry-run {}",
+                file.map_or_else(|| "FILE".into(), quoted_path)
+            )),
+        ),
+        Some(file) => compare.then(NextStep::new(
+            "if it finds no newer data, copy the last good snapshot there, and read the plan",
+            Means::Offline(format!("snapshot restore --dry-run {}", quoted_path(file))),
+        )),
+        None => compare,
+    }
+}

@@ -1,0 +1,77 @@
+//! Members that run in different clusters, as the polls and the log show them.
+
+use super::copies::diagnose_on;
+use super::members::{list_members, replace_step};
+use crate::advice::copy_table::CopyRow;
+use crate::advice::installation::Procedure;
+use crate::advice::next_step::{Means, NextStep};
+use crate::model::cluster::change::ClusterChange;
+use crate::model::endpoint::Address;
+use crate::model::keys::revisions::format_revision;
+use crate::model::text::shell_quoted;
+use crate::model::{ClusterView, Endpoint, MemberView, Revision, UntrustedText};
+
+const DEFAULT_PEER_PORT: u16 = 2380;
+
+/// Returns the steps if the log of `member` shows an etcd that its cluster does not know.
+/// The lines are the same if `member` has started empty, and the senders are the real cluster.
+pub fn advise_on_unknown_side(view: &ClusterView, member: Option<&MemberView>) -> NextStep {
+    let mut next = NextStep::from("stop nothing yet: the other side may be the cluster with your data");
+    if view.installation().row().can_inspect_host {
+        let port = member.and_then(peer_port).unwrap_or(DEFAULT_PEER_PORT);
+        let command = format!("ss -tn state connected '( sport = :{port} or dport = :{port} )'");
+        next = next
+            .then(NextStep::shell("find its hosts among the peers", command))
+            .then(diagnose_on("those hosts", "see that side, and get the repair"));
+    } else {
+        next = next.then("connect etcdtop to each etcd that has this peer URL in its member list");
+    }
+    let mut rows = list_members(view);
+    if !rows.is_empty() {
+        rows.push(CopyRow::new("other side", None, "not checked"));
+    }
+    next.then("compare the members, revisions and keys before you give up a side").with_copies(rows)
+}
+
+fn peer_port(m: &MemberView) -> Option<u16> {
+    let url = Endpoint::parse(m.peer_urls.first()?.raw()).ok()?;
+    if let Address::Tcp { port, .. } = url.address() { Some(*port) } else { None }
+}
+
+/// Returns the steps for a member that runs alone on `host`, with far less data than the polled cluster.
+pub fn advise_on_emptied_member(view: &ClusterView, m: &MemberView, host: &str) -> NextStep {
+    let mut next = NextStep::default();
+    let mut loss = String::new();
+    if let Some(other) = m.separate.filter(|other| other.revision > Revision(1)) {
+        // A restore of an old snapshot has a low revision too.
+        next = NextStep::from(format!(
+            "save a snapshot of {}, and check that the others have your keys",
+            m.label()
+        ));
+        loss = format!(" (loses its writes up to revision {})", format_revision(other.revision));
+    }
+    let replace = match view.outage() {
+        None => replace_step(view, format!("replace it{loss}"), m),
+        Some(_) => format!("repair the other voters, and replace it when they have a quorum{loss}").into(),
+    };
+    next.then(format!("stop etcd on {host}")).then(replace).with_copies(list_members(view))
+}
+
+/// Returns the steps if the polled member is alone, and an earlier run has seen it with others and far more
+/// data. While it runs, a command on this host reaches it, and not the others.
+pub fn advise_on_lone_member(view: &ClusterView, name: &UntrustedText, change: &ClusterChange) -> NextStep {
+    let installation = view.installation();
+    let replace = Means::Etcdtop(format!("member replace {}", shell_quoted(name.raw())));
+    let mut rows = list_members(view);
+    rows.push(CopyRow::new("former members", Some(change.before.revision), "seen earlier: not checked"));
+    NextStep::from("continue only if its former members still run with your data")
+        .then(installation.stop_advice().on(name))
+        .then(installation.repair_step(Procedure::Replace, "replace it", replace))
+        .with_copies(rows)
+}
+
+/// Returns the steps for members that run without a quorum, after the user has restored this host.
+pub fn advise_on_old_members(names: &str) -> NextStep {
+    NextStep::from(format!("stop etcd on {names} before the old cluster has a quorum"))
+        .then(diagnose_on(names, "see how to add it"))
+}
