@@ -29,7 +29,6 @@ fn member_that_has_started_empty_does_not_stop_the_real_cluster() {
     assert_eq!(found.copy("m1")["keys"], 0);
     assert!(m1.run(&found.command_of("find its hosts")).contains(&m2.address));
     assert_eq!(found.command_of("see that side"), "etcdtop diagnose");
-    println!("{}", m1.try_run("etcdtop diagnose")); //DEBUG
 
     let found = diagnose(m2)
         .expect("m1 is a separate cluster", "stop etcd on 10.77.0.1")
@@ -68,7 +67,6 @@ fn only_member_with_the_newest_snapshot_keeps_its_keys() {
         .expect_copy("m1", Some(3))
         .expect_copy("m3", Some(13));
     assert_eq!([&found.copy("m1")["keys"], &found.copy("m3")["keys"]], [2, 12]);
-    println!("{}", m1.try_run("etcdtop diagnose --hashkv; etcdtop member replace m3 --dry-run")); //DEBUG
     m1.run(&found.command_of("save the data of m1"));
     m1.run(&found.command_of("save the data of m3"));
     let difference = m1.try_run(&format!("{} -o json", found.command_of("only m3 has the ADDED"))).json();

@@ -116,7 +116,7 @@ fn caller_of_sudo_gets_no_credentials_of_prometheus() {
     let host = &cluster.hosts[0];
     prepare(host);
     start_other_etcd(host, AS_USER, 9090, "");
-    let fleet = format!("{HEALTH} --all-contexts --prometheus http://127.0.0.1:9090");
+    let fleet = "SUDO_UID=33 etcdtop diagnose --all-contexts --prometheus http://127.0.0.1:9090";
     for flag in ["--prometheus-token-file", "--prometheus-user root --prometheus-password-file"] {
         host.try_run(&format!("{fleet} {flag} /password")).expect_text(REFUSAL).expect_text("that you own");
         host.try_run(&format!("{fleet} {flag} /own")).expect_text("has no /api/v1/query");
