@@ -5,6 +5,7 @@ mod count;
 mod estimate;
 mod kept_writes;
 mod reader;
+mod sample;
 mod sizes;
 mod tally;
 mod temp_directories;

@@ -1,20 +1,24 @@
 //! A gRPC connection to one member, and the calls that only read.
 
+mod token;
+
 use std::error::Error;
 use std::future::ready;
 use std::time::Duration;
 
-use etcd_client::{Channel, Client, ConnectOptions, GetOptions};
+use etcd_client::{Client, ConnectOptions, GetOptions};
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Endpoint as TonicEndpoint;
 use tower::service_fn;
 
+use self::token::TokenRenewal;
 use super::connection_options::{MIN_KEEPALIVE, NO_PASSWORD};
 use super::error::EtcdError;
 use super::permit::Permit;
 use super::stream::{Dialer, LastError, Protocol};
+use crate::host::log::own_calls::{MARKER_LIMIT, RECORDS_PAGE};
 use crate::model::endpoint::Address;
 use crate::model::keys::record::StoredKey;
 use crate::model::member::PeerCertificate;
@@ -37,6 +41,7 @@ pub struct KvHash {
 #[derive(Clone)]
 pub struct Connection {
     client: Client,
+    renewal: TokenRenewal,
     last_error: LastError,
     certificate: Option<PeerCertificate>,
     /// [`Self::verify_member`] sets this.
@@ -49,12 +54,14 @@ impl std::fmt::Debug for Connection {
     }
 }
 
+pub(super) const MIN_WINDOW: u32 = 2 << 20;
+
 /// Returns the size of the HTTP/2 flow-control window, in bytes. A member sends at most one window in a round
 /// trip, and a slow disk keeps a whole window in memory. etcdctl's window grows to 16 MiB.
 fn window_size(latency: Duration) -> u32 {
     const BYTES_PER_MS: u32 = 256 << 10;
     let millis = u32::try_from(latency.as_millis()).unwrap_or(u32::MAX);
-    millis.saturating_mul(BYTES_PER_MS).clamp(2 << 20, 24 << 20)
+    millis.saturating_mul(BYTES_PER_MS).clamp(MIN_WINDOW, 24 << 20)
 }
 
 /// The limit is in bytes. tonic accepts 4 MiB by default, but `--max-request-bytes` can allow larger values.
@@ -91,7 +98,8 @@ impl Dialer {
             .keep_alive_timeout(options.keepalive_timeout)
             .keep_alive_while_idle(false)
             .initial_stream_window_size(window_size(self.latency))
-            .initial_connection_window_size(window_size(self.latency));
+            // The unread events of a watch must not block the other calls.
+            .initial_connection_window_size(MIN_WINDOW + window_size(self.latency));
         // The channel gets exactly one stream. Otherwise tonic would reconnect on its own, and the caller
         // would not learn why the first connection broke.
         let mut stream = Some(TokioIo::new(stream));
@@ -108,13 +116,14 @@ impl Dialer {
         if let Some(user) = &options.user {
             login = login.with_user(user.name.clone(), user.password.expose()).with_auto_token_refresh(true);
         }
-        let connecting = Client::from_channel(Channel::Tonic(channel), Some(login));
+        let renewal = TokenRenewal::default();
+        let connecting = Client::from_channel(renewal.observe(channel), Some(login));
         let client = match timeout(options.command_timeout, connecting).await {
             Ok(Ok(client)) => client,
             Ok(Err(e)) => return Err(convert_error(e, &last_error)),
             Err(_) => return Err(EtcdError::AuthTimeout { after: options.command_timeout }),
         };
-        Ok(Connection { client, last_error, certificate, cluster: None })
+        Ok(Connection { client, renewal, last_error, certificate, cluster: None })
     }
 }
 
@@ -168,7 +177,7 @@ impl Connection {
     /// quorum, as in `etcdctl endpoint health`. "Permission denied" counts as success, because the read
     /// reached the store.
     pub(crate) async fn time_read(&self, limit: Duration) -> Result<Duration, EtcdError> {
-        let options = GetOptions::new().with_keys_only().with_limit(1);
+        let options = marked_read().with_keys_only();
         let started = Instant::now();
         loop {
             let left = limit.saturating_sub(started.elapsed());
@@ -189,7 +198,7 @@ impl Connection {
     /// By then the member has applied everything that its cluster had committed before.
     /// Fails with [`EtcdError::WrongMember`] behind a proxy that sends each call to another member.
     pub(crate) async fn status_after_read(&self, limit: Duration) -> Result<MemberStatus, EtcdError> {
-        let options = GetOptions::new().with_keys_only();
+        let options = marked_read().with_keys_only();
         let read = self.call(limit, self.kv().get("health", Some(options))).await?;
         let status = self.status(limit).await?;
         if read.header().is_none_or(|h| h.member_id() != status.member_id.0) {
@@ -200,7 +209,7 @@ impl Connection {
 
     /// Returns the number of keys at a revision, by a linearizable count.
     pub(crate) async fn count_keys(&self, at: Revision, limit: Duration) -> Result<u64, EtcdError> {
-        let options = GetOptions::new().with_all_keys().with_count_only().with_revision(at.0);
+        let options = marked_read().with_all_keys().with_count_only().with_revision(at.0);
         let reply = self.call(limit, self.kv().get([0_u8], Some(options))).await?;
         Ok(u64::try_from(reply.count()).unwrap_or_default())
     }
@@ -214,7 +223,7 @@ impl Connection {
         limit: Duration,
     ) -> Result<Option<KeyRecord>, EtcdError> {
         if let Some(known) = known {
-            let options = GetOptions::new().with_keys_only().with_serializable();
+            let options = marked_read().with_keys_only().with_serializable();
             let reply = self.call(limit, self.kv().get(known.key.as_slice(), Some(options))).await?;
             let is_same = reply.header().is_some_and(|h| ClusterId(h.cluster_id()) == known.cluster)
                 && reply.kvs().first().is_some_and(|kv| kv.mod_revision() == known.revision.0);
@@ -233,13 +242,17 @@ impl Connection {
     /// Looks at the first 16 keys, and ignores those with a lease.
     /// etcd still visits every key with the prefix.
     async fn oldest_record(&self, prefix: &str, limit: Duration) -> Result<Option<KeyRecord>, EtcdError> {
-        let first = GetOptions::new().with_prefix().with_keys_only().with_limit(16).with_serializable();
+        let first = GetOptions::new()
+            .with_prefix()
+            .with_keys_only()
+            .with_limit(RECORDS_PAGE.into())
+            .with_serializable();
         let keys = self.call(limit, self.kv().get(prefix, Some(first))).await?;
         let cluster = keys.header().map_or(ClusterId(0), |h| ClusterId(h.cluster_id()));
         let mut oldest_first: Vec<_> = keys.kvs().iter().filter(|kv| kv.lease() == 0).collect();
         oldest_first.sort_by_key(|kv| kv.mod_revision());
         for key in oldest_first {
-            let options = GetOptions::new().with_serializable();
+            let options = marked_read().with_serializable();
             let found = self.call(limit, self.kv().get(key.key(), Some(options))).await?;
             // From 3.7 on, only a read with the value returns the lease.
             if let Some(kv) = found.kvs().first().filter(|kv| kv.lease() == 0) {
@@ -257,7 +270,7 @@ impl Connection {
     /// Reads from this member's own copy (serializable), so it works without a quorum.
     pub(crate) async fn get_key(&self, key: &[u8], limit: Duration) -> Result<Option<StoredKey>, EtcdError> {
         let mut client = self.kv().max_decoding_message_size(MAX_VALUE_RESPONSE);
-        let reply = self.call(limit, client.get(key, Some(GetOptions::new().with_serializable()))).await?;
+        let reply = self.call(limit, client.get(key, Some(marked_read().with_serializable()))).await?;
         Ok(reply.kvs().first().map(|kv| StoredKey {
             key: kv.key().to_vec(),
             value: kv.value().to_vec(),
@@ -338,12 +351,19 @@ impl Connection {
         limit: Duration,
         call: impl Future<Output = Result<T, etcd_client::Error>>,
     ) -> Result<T, EtcdError> {
-        match timeout(limit, call).await {
+        let started_at = Instant::now();
+        self.renewal.renew_if_due(&self.client, limit).await;
+        match timeout(limit.saturating_sub(started_at.elapsed()), call).await {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(error)) => Err(convert_error(error, &self.last_error)),
             Err(_) => Err(EtcdError::Timeout { after: limit }),
         }
     }
+}
+
+/// Returns the options for a count or for one key, by which the log of etcd shows a read of etcdtop.
+pub(super) const fn marked_read() -> GetOptions {
+    GetOptions::new().with_limit(MARKER_LIMIT)
 }
 
 fn non_empty(text: &str) -> Option<UntrustedText> {

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use etcd_client::{GetOptions, KeyValue};
+use etcd_client::KeyValue;
 use futures_util::future::try_join_all;
 
-use super::connection::Connection;
+use super::connection::{Connection, marked_read};
 use super::error::EtcdError;
 use super::ranges::MAX_MESSAGE;
 use crate::model::keys::history::{KeyChange, KeyHistory, KeyVersion};
@@ -103,14 +103,14 @@ struct PastReader<'a> {
 impl PastReader<'_> {
     async fn read(&self, revision: i64) -> Result<Option<KeyValue>, EtcdError> {
         let mut kv = self.connection.kv().max_decoding_message_size(MAX_MESSAGE);
-        let options = GetOptions::new().with_serializable().with_revision(revision);
+        let options = marked_read().with_serializable().with_revision(revision);
         Ok(self.connection.call(self.limit, kv.get(self.key, Some(options))).await?.take_kvs().pop())
     }
 
     /// The member answers from its index in memory.
     async fn has_key_at(&self, revision: i64) -> Result<bool, EtcdError> {
         let mut kv = self.connection.kv();
-        let options = GetOptions::new().with_serializable().with_count_only().with_revision(revision);
+        let options = marked_read().with_serializable().with_count_only().with_revision(revision);
         Ok(self.connection.call(self.limit, kv.get(self.key, Some(options))).await?.count() > 0)
     }
 

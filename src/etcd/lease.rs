@@ -20,7 +20,7 @@ use crate::model::text::shortened;
 
 /// All versions of etcdtop must use the same key. `--test-key-prefix` does not change it.
 /// The first line of its value names the holder, and an optional second line names the running step.
-pub const KEY: &str = "etcdtop/lock";
+pub const KEY: &str = crate::host::log::own_calls::LOCK_KEY;
 
 /// An operation runs without a lock that cannot be written within this time.
 pub const LOCK_TIMEOUT: Duration = Duration::from_secs(5);

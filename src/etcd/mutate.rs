@@ -8,7 +8,7 @@ use etcd_client::{
     MemberAddOptions, ResponseHeader, SnapshotResponse, Txn, TxnOp, TxnOpResponse,
 };
 
-use super::connection::{Connection, MAX_VALUE_RESPONSE};
+use super::connection::{Connection, MAX_VALUE_RESPONSE, marked_read};
 use super::error::EtcdError;
 use super::permit::Permit;
 use crate::model::keys::is_kubernetes_object;
@@ -182,8 +182,7 @@ impl Connection {
         end: &[u8],
         at: Option<Revision>,
     ) -> Result<(u64, Revision), EtcdError> {
-        let options =
-            GetOptions::new().with_range(end).with_count_only().with_revision(at.map_or(0, |at| at.0));
+        let options = marked_read().with_range(end).with_count_only().with_revision(at.map_or(0, |at| at.0));
         self.read_to_delete(start, options).await.map(|page| (page.count, page.revision))
     }
 

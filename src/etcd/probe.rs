@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use super::error::EtcdError;
 use super::http::HttpConnection;
@@ -99,6 +98,9 @@ impl Dialer {
 
     /// Checks after a failed TLS handshake whether the port speaks plain HTTP.
     async fn probe_plain_http(&self, endpoint: &Endpoint) -> Option<EtcdError> {
+        if self.has_tls(endpoint).await {
+            return None;
+        }
         let reply = self.plain_reply(endpoint, "/version").await?;
         if !reply.starts_with("HTTP/") {
             return Some(EtcdError::NotEtcd { reason: describe_server(&reply) });
@@ -158,24 +160,29 @@ impl Dialer {
         let remedy =
             if endpoint.is_pod() { "use --secret, or --cacert" } else { "use https:// and --cacert" };
         let speaks_tls = EtcdError::tls("the server uses TLS on this port", Some(remedy));
-        if let Some(reply) = self.plain_reply(endpoint, "/version").await {
-            if reply.contains("HTTP request to an HTTPS server") {
-                return Some(speaks_tls);
-            }
-            let metrics_port = self.metrics_port(endpoint, &reply).await;
-            return metrics_port.or_else(|| Some(EtcdError::NotEtcd { reason: describe_server(&reply) }));
+        if self.has_tls(endpoint).await {
+            return Some(speaks_tls);
         }
-        let config = TlsConfigs::probe()?;
-        let io = self.open(endpoint, PROBE_TIMEOUT).await.ok()?;
-        let name = rustls::pki_types::ServerName::try_from("probe.invalid").ok()?;
-        match timeout(PROBE_TIMEOUT, TlsConnector::from(config).connect(name, io)).await.ok()? {
-            Ok(_) => Some(speaks_tls),
-            // A TLS alert, or a certificate that rustls cannot read, proves TLS too.
-            Err(e) => match e.get_ref()?.downcast_ref::<rustls::Error>()? {
-                rustls::Error::InvalidMessage(_) => None,
-                _ => Some(speaks_tls),
-            },
+        let reply = self.plain_reply(endpoint, "/version").await?;
+        if reply.contains("HTTP request to an HTTPS server") {
+            return Some(speaks_tls);
         }
+        let metrics_port = self.metrics_port(endpoint, &reply).await;
+        metrics_port.or_else(|| Some(EtcdError::NotEtcd { reason: describe_server(&reply) }))
+    }
+
+    /// Starts a handshake, and does not end it. After a plain request or a whole handshake, etcd would log a
+    /// client without TLS or without a certificate.
+    async fn has_tls(&self, endpoint: &Endpoint) -> bool {
+        const ALERT: u8 = 21;
+        const HANDSHAKE: u8 = 22;
+        let Some(hello) = client_hello() else { return false };
+        let Ok(mut io) = self.open(endpoint, PROBE_TIMEOUT).await else { return false };
+        let record_type = async {
+            io.write_all(&hello).await?;
+            io.read_u8().await
+        };
+        matches!(timeout(PROBE_TIMEOUT, record_type).await, Ok(Ok(ALERT | HANDSHAKE)))
     }
 
     /// Returns the first kilobyte of the response to a plain `GET`. The result is `None` if it is not text.
@@ -197,6 +204,13 @@ impl Dialer {
         let reply = String::from_utf8(reply).ok()?;
         if reply.lines().next()?.contains(char::is_control) { None } else { Some(reply) }
     }
+}
+
+fn client_hello() -> Option<Vec<u8>> {
+    let name = rustls::pki_types::ServerName::try_from("probe.invalid").ok()?;
+    let mut hello = Vec::new();
+    rustls::ClientConnection::new(TlsConfigs::probe()?, name).ok()?.write_tls(&mut hello).ok()?;
+    Some(hello)
 }
 
 /// Returns the version of etcd in a response to `GET /version`.

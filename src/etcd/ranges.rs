@@ -3,17 +3,19 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use etcd_client::{
-    EventType, GetOptions, KeyValue, WatchFilterType, WatchOptions, WatchResponse, WatchStream,
-};
+use etcd_client::{EventType, GetOptions, WatchOptions, WatchResponse, WatchStream};
 
-use super::connection::Connection;
+use super::connection::{Connection, MIN_WINDOW, marked_read};
 use super::error::EtcdError;
+use crate::host::log::own_calls::record_refusal;
 use crate::model::{Bytes, Revision};
 
 /// The limit is in bytes.
 /// One write can be as large as `--max-request-bytes`, for which etcd suggests at most 10 MiB.
 pub(super) const MAX_MESSAGE: usize = 64 << 20;
+
+/// The bytes of an event besides its key and value: headers, revisions and frames.
+const EVENT_OVERHEAD: usize = 80;
 
 /// Keys in the order of their bytes, without the end.
 pub type KeyRange = Range<Vec<u8>>;
@@ -35,7 +37,7 @@ impl Connection {
         max_keys: u16,
         limit: Duration,
     ) -> Result<KeyPage, EtcdError> {
-        let options = GetOptions::new().with_range(range.end).with_serializable();
+        let options = marked_read().with_range(range.end).with_serializable();
         let options = match max_keys {
             0 => options.with_count_only(),
             _ => options.with_keys_only().with_limit(max_keys.into()),
@@ -62,8 +64,8 @@ impl Connection {
 
     /// Watches the keys with this prefix. Also returns the revision after which the watch starts.
     ///
-    /// Puts come with the previous value. Deletes have a second watcher without it: for the delete of a large
-    /// prefix, the member would read all values into its memory.
+    /// The watch has no filter, because etcd counts each event that a filter drops as pending until it restarts.
+    /// It has no previous values, because the member would read all values of a deleted prefix into its memory.
     pub(crate) async fn watch_writes(
         &self,
         prefix: &[u8],
@@ -71,22 +73,40 @@ impl Connection {
     ) -> Result<(WriteStream, Revision), EtcdError> {
         // Without fragments, the delete of a large prefix is one message with all its keys.
         let options = WatchOptions::new().with_prefix().with_fragment();
-        let puts = options.clone().with_filters([WatchFilterType::NoDelete]).with_prev_key();
         let mut client = self.watch().max_decoding_message_size(MAX_MESSAGE);
-        let stream = self.call(limit, client.watch(prefix, Some(puts))).await?;
-        let mut stream = WriteStream { stream, from: Box::new(self.clone()) };
-        let start = stream.next(limit).await?.0.header().map_or(0, etcd_client::ResponseHeader::revision);
-        let deletes =
-            options.with_filters([WatchFilterType::NoPut]).with_start_revision(start.saturating_add(1));
-        self.call(limit, stream.stream.watch(prefix, Some(deletes))).await?;
-        Ok((stream, Revision(start)))
+        let sent_at = jiff::Timestamp::now();
+        let stream = self.call(limit, client.watch(prefix, Some(options))).await?;
+        let mut stream = WriteStream { stream, id: 0, from: Box::new(self.clone()) };
+        // etcd refuses the token of a watch in a message, not with a status.
+        let WriteBatch(created) = stream.next(limit).await.inspect_err(|_| record_refusal(sent_at))?;
+        stream.id = created.watch_id();
+        Ok((stream, Revision(created.header().map_or(0, etcd_client::ResponseHeader::revision))))
+    }
+
+    /// Returns the value that an update has replaced, unless a compaction has removed it.
+    pub(crate) async fn previous_value(
+        &self,
+        write: &KeyWrite,
+        limit: Duration,
+    ) -> Result<Option<Vec<u8>>, EtcdError> {
+        let options = marked_read().with_serializable().with_revision(write.revision.0.saturating_sub(1));
+        let mut kv = self.kv().max_decoding_message_size(MAX_MESSAGE);
+        match self.call(limit, kv.get(&*write.key, Some(options))).await {
+            Ok(reply) => Ok(reply.kvs().first().map(|kv| kv.value().to_vec())),
+            Err(error) if error.is_compacted() => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 }
 
-/// The member ends the watch when this is dropped.
+/// A stream with one watcher. The member ends both when this is dropped.
+///
+/// A stream is never used for a second watcher. The unsent events of a cancelled one stay in memory, and count
+/// as pending, until the stream ends (`sendLoop` in etcd's `v3rpc/watch.go`).
 #[derive(Debug)]
 pub struct WriteStream {
     stream: WatchStream,
+    id: i64,
     from: Box<Connection>,
 }
 
@@ -101,17 +121,39 @@ pub enum WriteKind {
     Delete,
 }
 
-#[derive(Debug)]
-pub struct KeyWrite<'a> {
+/// Without `Debug`, so that a value never reaches a log.
+pub struct KeyWrite {
     pub kind: WriteKind,
     pub revision: Revision,
-    pub key: &'a [u8],
-    pub value: &'a [u8],
-    /// Only an update has a previous value, and only until a compaction removes it.
-    pub previous: Option<&'a [u8]>,
+    pub key: Vec<u8>,
+    pub value: Vec<u8>,
+}
+
+impl KeyWrite {
+    pub const fn sent_bytes(&self) -> u64 {
+        (self.key.len() + self.value.len() + EVENT_OVERHEAD) as u64
+    }
 }
 
 impl WriteStream {
+    /// Ends the watch, and returns how many more bytes the member has sent.
+    ///
+    /// It waits for the confirmation of the member. If a stream breaks while etcd sends the first events of a
+    /// watcher, etcd subtracts them twice from its pending events.
+    pub async fn close(mut self, limit: Duration) -> u64 {
+        let window = u64::from(MIN_WINDOW);
+        let mut bytes = 0;
+        let _ = self.from.call(limit, self.stream.cancel(self.id)).await;
+        // The rest of a large delete would come first.
+        while bytes < 2 * window {
+            match self.next(limit).await {
+                Ok(batch) => bytes += batch.sent_bytes(),
+                Err(_) => return bytes,
+            }
+        }
+        bytes + window
+    }
+
     /// The stream can still be used after [`EtcdError::Timeout`].
     pub async fn next(&mut self, limit: Duration) -> Result<WriteBatch, EtcdError> {
         match self.from.call(limit, self.stream.message()).await? {
@@ -125,8 +167,13 @@ impl WriteStream {
 }
 
 impl WriteBatch {
+    pub fn sent_bytes(&self) -> u64 {
+        let records = self.0.events().iter().filter_map(etcd_client::Event::kv);
+        records.map(|kv| (kv.key().len() + kv.value().len() + EVENT_OVERHEAD) as u64).sum()
+    }
+
     /// Returns the events of one response of the watch.
-    pub fn writes(&self) -> impl Iterator<Item = KeyWrite<'_>> {
+    pub fn writes(&self) -> impl Iterator<Item = KeyWrite> {
         self.0.events().iter().filter_map(|event| {
             let kv = event.kv()?;
             let kind = match event.event_type() {
@@ -135,8 +182,7 @@ impl WriteBatch {
                 EventType::Put => WriteKind::Update,
             };
             let revision = Revision(kv.mod_revision());
-            let previous = event.prev_kv().map(KeyValue::value);
-            Some(KeyWrite { kind, revision, key: kv.key(), value: kv.value(), previous })
+            Some(KeyWrite { kind, revision, key: kv.key().to_vec(), value: kv.value().to_vec() })
         })
     }
 }

@@ -18,6 +18,7 @@ use super::connection_options::ConnectionOptions;
 use super::error::EtcdError;
 use super::tls::{self, OwnDefect, ReloadingTls};
 use crate::config::ConfigError;
+use crate::host::log::own_calls::record_connection;
 use crate::host::{HostFiles, SudoCaller, UntrustedServer, server_user};
 use crate::kubectl::{self, KubectlError};
 use crate::model::Endpoint;
@@ -273,6 +274,9 @@ async fn connect_tcp(
             Ok(Ok(stream)) => {
                 // With Nagle's algorithm, small requests would take up to 40 ms longer.
                 let _ = stream.set_nodelay(true);
+                if let Ok(client) = stream.local_addr() {
+                    record_connection(client);
+                }
                 match owner.check(ServerSocket::of(&stream)).await {
                     Ok(()) => return Ok(stream),
                     Err(refusal) => refusal,

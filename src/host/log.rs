@@ -8,6 +8,7 @@ mod input;
 mod meaning;
 mod member;
 pub mod messages;
+pub(crate) mod own_calls;
 
 mod parse;
 mod report;

@@ -7,6 +7,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::count::count_keys;
 use super::reader::MemberReader;
+use crate::host::log::own_calls::SIZES_PAGE;
 use crate::model::Bytes;
 use crate::model::keys::{KeyGroup, SizeEstimate};
 
@@ -15,7 +16,6 @@ const MAX_TIME: Duration = Duration::from_secs(10);
 const MAX_BYTES: u64 = 64 << 20;
 /// Only so many groups of a level are read, those with the most keys.
 const MAX_GROUPS: usize = 50;
-const VALUES_PER_GROUP: u16 = 4;
 /// So many Kubernetes resources are read by namespace, because their first namespace is often not typical.
 const MAX_RESOURCES: usize = 5;
 /// The db needs about this many bytes for the revisions and the header of each key.
@@ -61,7 +61,7 @@ impl Sampler<'_> {
         }
         let limit = self.deadline.checked_duration_since(Instant::now())?;
         let range = group.path.clone()..group.end();
-        let sizes = self.member.connection.first_sizes(range, VALUES_PER_GROUP, limit).await.ok()?;
+        let sizes = self.member.connection.first_sizes(range, SIZES_PAGE, limit).await.ok()?;
         let sum: u64 = sizes.iter().map(|size| size.0).sum();
         self.bytes_read += sum;
         Some(sum / sizes.len().max(1) as u64 + KEY_OVERHEAD)

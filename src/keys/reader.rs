@@ -49,13 +49,23 @@ impl KeyReader {
         self.connect_to(view.member_for_reads().ok_or(KeysError::NoMember)?).await
     }
 
+    /// Like [`Self::connect`], with the smallest window: the member can send a whole one after a watch is full.
+    pub(super) async fn connect_for_watch(&self) -> Result<MemberReader, KeysError> {
+        let view = self.poll.view();
+        self.open(view.member_for_reads().ok_or(KeysError::NoMember)?, None).await
+    }
+
     /// Like [`Self::connect`], for this member. Fails if another member responds at its endpoint.
     pub async fn connect_to(&self, member: &MemberView) -> Result<MemberReader, KeysError> {
+        self.open(member, member.latency).await
+    }
+
+    async fn open(&self, member: &MemberView, latency: Option<Duration>) -> Result<MemberReader, KeysError> {
         let view = self.poll.view();
         let (Some(cluster), Some(id), Some(endpoint)) = (view.cluster_id, member.id, &member.endpoint) else {
             return Err(KeysError::NoMember);
         };
-        let dialer = self.dialer.for_latency(member.latency);
+        let dialer = self.dialer.for_latency(latency);
         let connection = Box::pin(dialer.connect_to(endpoint, cluster, id)).await.map(Box::new);
         let connection = connection.map_err(|error| KeysError::Member(member.label(), error))?;
         let timeout = self.dialer.options().command_timeout;

@@ -13,12 +13,33 @@ use crate::model::{Bytes, MemberId};
 /// The limit applies to each kind: resources, longer prefixes, keys and writers.
 const MAX_NAMES: usize = 400;
 
+/// One write without its values.
+pub(super) struct AttributedWrite {
+    key: Vec<u8>,
+    size: u64,
+    is_create: bool,
+    /// `None` for a delete.
+    attribution: Option<Attribution>,
+}
+
+impl AttributedWrite {
+    pub(super) fn new(key: &[u8], previous: PreviousValue<'_>, value: Option<&[u8]>) -> Self {
+        Self {
+            key: key.to_vec(),
+            size: (key.len() + value.unwrap_or_default().len()) as u64,
+            is_create: matches!(previous, PreviousValue::Absent),
+            attribution: value.map(|value| attribute_write(previous, value)),
+        }
+    }
+}
+
 /// Sums of the writes during `span`. The number of names in it is limited.
 #[derive(Clone, Debug)]
 pub struct WriteTally {
     pub span: Duration,
     pub(super) member: MemberId,
     pub(super) missed: u64,
+    pub(super) is_sample: bool,
     groups: GroupSums<WriteCounts>,
     writers: LargestSums<WriterName, WriteCounts>,
 }
@@ -27,36 +48,42 @@ impl Default for WriteTally {
     fn default() -> Self {
         let groups = GroupSums::new(MAX_NAMES, MAX_NAMES);
         let writers = LargestSums::new(MAX_NAMES);
-        Self { span: Duration::ZERO, member: MemberId(0), missed: 0, groups, writers }
+        Self { span: Duration::ZERO, member: MemberId(0), missed: 0, is_sample: false, groups, writers }
     }
 }
 
 impl WriteTally {
     /// Adds a put, or a delete if there is no value.
     pub fn add(&mut self, key: &[u8], previous: PreviousValue<'_>, value: Option<&[u8]>) {
-        let is_create = matches!(previous, PreviousValue::Absent);
-        let mut counts = WriteCounts {
-            creates: (value.is_some() && is_create).into(),
-            updates: (value.is_some() && !is_create).into(),
-            deletes: value.is_none().into(),
-            bytes: Bytes((key.len() + value.unwrap_or_default().len()) as u64),
-            ..WriteCounts::default()
-        };
+        self.add_repeated(&AttributedWrite::new(key, previous, value), 1);
+    }
+
+    /// Adds a write of a sample, which stands for `times` writes.
+    pub(super) fn add_repeated(&mut self, write: &AttributedWrite, times: u64) {
+        let key = &write.key;
+        let mut counts =
+            WriteCounts { bytes: Bytes(write.size.saturating_mul(times)), ..WriteCounts::default() };
+        match write.attribution {
+            None => counts.deletes = times,
+            Some(_) if write.is_create => counts.creates = times,
+            Some(_) => counts.updates = times,
+        }
         let resource = KeyLevel::new(b"").group_of(key);
         let has_row = resource.is_prefix && resource.path.len() <= MAX_PATH;
-        let writer = match value.map(|value| attribute_write(previous, value)) {
+        let writer = match write.attribution.clone() {
             Some(Attribution::Writer { name, is_takeover }) => {
-                counts.managers = vec![(name.clone(), 1)];
+                counts.managers = vec![(name.clone(), times)];
                 counts.manager_bytes = vec![(name.clone(), counts.bytes.0)];
+                // Only takeovers that were seen prove a fight.
                 counts.takeovers.extend(is_takeover.then(|| (name.clone(), 1)));
                 Some(WriterName { manager: name, resource, cause: None })
             }
             Some(Attribution::Candidates(names)) => {
-                counts.candidates = names.into_iter().map(|name| (name, 1)).collect();
+                counts.candidates = names.into_iter().map(|name| (name, times)).collect();
                 Some(WriterName::unknown(resource, UnknownCause::NoEvidence))
             }
             Some(Attribution::Encrypted) => {
-                counts.encrypted = 1;
+                counts.encrypted = times;
                 Some(WriterName::unknown(resource, UnknownCause::Encrypted))
             }
             None if resource.resource().is_some() => {
@@ -75,11 +102,12 @@ impl WriteTally {
         self.span += later.span;
         self.member = later.member;
         self.missed = self.missed.saturating_add(later.missed);
+        self.is_sample |= later.is_sample;
         self.groups.append(&later.groups);
         self.writers.append(&later.writers);
     }
 
-    /// Returns the sums, dated now. They are not exact if revisions were missed or names were dropped.
+    /// Returns the sums, dated now. They are not exact if revisions or names were left out.
     pub fn into_report(self) -> WriteReport {
         WriteReport {
             at: Timestamp::now(),
@@ -87,7 +115,11 @@ impl WriteTally {
             member: self.member,
             total: self.groups.total.clone(),
             missed: self.missed,
-            is_exact: self.missed == 0 && self.groups.has_all_prefixes() && self.groups.has_all_keys(),
+            is_sample: self.is_sample,
+            is_exact: self.missed == 0
+                && !self.is_sample
+                && self.groups.has_all_prefixes()
+                && self.groups.has_all_keys(),
             groups: self.groups.into_groups(),
             writers: self.writers.into_sorted().collect(),
         }

@@ -1,103 +1,91 @@
-//! Counts writes with a watch.
+//! Counts writes with a watch, at a limited cost for the member.
 //!
 //! A watcher that reads too slowly makes the member buffer events and read them from its disk again.
-//! So above its limit the watch is closed, and a new one starts later at the current revision.
-//! The revisions in between are counted as missed.
+//! So at its limit the watch is closed, and a new one starts after a pause, at the current revision.
+//! The writes before the pause are the sample for the revisions during it.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
 use super::reader::{KeyReader, KeysError, MemberReader};
+use super::sample::{WatchSample, read_sample};
 use super::tally::WriteTally;
-use crate::etcd::EtcdError;
-use crate::etcd::ranges::{WriteKind, WriteStream};
-use crate::kubernetes::PreviousValue;
+use crate::etcd::ranges::WriteStream;
 use crate::model::{MemberId, Revision};
 
 /// Rates on the dashboard and in recordings are the average of this time.
 pub const REPORT_SPAN: Duration = Duration::from_secs(10);
 
-const MAX_BYTES: u64 = 16 << 20;
-/// A smaller write counts with this size, which limits the watch to 32,768 writes a second.
-const MIN_WRITE_COST: u64 = 512;
+/// An open screen may read 2 MiB/s from a member. Polls, scrapes and counts need the rest.
+const BYTES_PER_SECOND: u64 = 1_500_000;
+/// Without a random part in the pause, every sample could miss a client that writes once a second.
+const MAX_JITTER_MS: u64 = 400;
 
 /// The watch ends when this is dropped.
 #[derive(Debug)]
 pub struct WriteWatcher {
-    /// At most this many bytes of keys, values and previous values are read in each second.
+    /// The watch pauses when the writes of one second have cost this many bytes.
     pub max_bytes: u64,
     reader: KeyReader,
     /// Other keys are not watched, because the user may lack the right to read them.
-    /// A gap also counts their revisions as missed.
+    /// An interruption also counts their revisions as missed.
     prefix: Vec<u8>,
-    watch: Option<(MemberReader, WriteStream)>,
-    /// Writes since the last result.
-    tally: WriteTally,
-    /// Start of `tally`, and the last revision that it accounts for. `None` before the first watch.
+    watch: Option<OpenWatch>,
+    /// End of the last result, and the last revision that it accounts for. `None` before the first watch.
     position: Option<(Instant, Revision)>,
+}
+
+#[derive(Debug)]
+struct OpenWatch {
+    member: MemberReader,
+    stream: WriteStream,
+    /// The stream has the writes after this revision.
+    revision: Revision,
+    follows_pause: bool,
 }
 
 impl WriteWatcher {
     /// Connects to no member until the first call of [`Self::next_second`].
     pub fn new(reader: KeyReader, prefix: &[u8]) -> Self {
-        Self {
-            max_bytes: MAX_BYTES,
-            reader,
-            prefix: prefix.to_vec(),
-            watch: None,
-            tally: WriteTally::default(),
-            position: None,
-        }
+        Self { max_bytes: BYTES_PER_SECOND, reader, prefix: prefix.to_vec(), watch: None, position: None }
     }
 
-    /// Watches for a second.
+    /// Watches for a second, or takes one sample and pauses.
     /// After an error, the next result also covers the time of this call, and may come from another member.
     pub async fn next_second(&mut self) -> Result<WriteTally, KeysError> {
-        let (member, mut stream) = match self.watch.take().filter(|(member, _)| self.is_suitable(member.id)) {
-            Some(watch) => watch,
-            None => self.start_watch(self.reader.connect().await?).await?,
+        let OpenWatch { member, stream, revision: start, follows_pause } = match self.watch.take() {
+            Some(watch) if self.is_suitable(watch.member.id) => watch,
+            _ => self.start_watch(self.reader.connect_for_watch().await?).await?,
         };
-        let end = Instant::now() + Duration::from_secs(1);
-        let mut cost = 0;
-        let mut is_at_limit = false;
-        while !is_at_limit && Instant::now() < end {
-            let batch = match stream.next(end - Instant::now()).await {
-                Ok(batch) => batch,
-                Err(EtcdError::Timeout { .. }) => break,
-                Err(error) => return Err(member.error(error)),
-            };
-            for write in batch.writes() {
-                // Stop only between revisions: the delete of a prefix is one revision, and the number of its
-                // remaining keys is unknown.
-                is_at_limit =
-                    cost >= self.max_bytes && self.position.is_some_and(|(_, last)| last < write.revision);
-                if is_at_limit {
-                    break;
-                }
-                let size = write.key.len() + write.value.len() + write.previous.unwrap_or_default().len();
-                cost += (size as u64).max(MIN_WRITE_COST);
-                let previous = match write.kind {
-                    WriteKind::Create => PreviousValue::Absent,
-                    _ => write.previous.map_or(PreviousValue::Unknown, PreviousValue::Value),
-                };
-                self.tally.add(write.key, previous, (write.kind != WriteKind::Delete).then_some(write.value));
-                // Deletes can arrive after later puts.
-                self.position = self.position.map(|(since, last)| (since, last.max(write.revision)));
-            }
-        }
-        self.tally.member = member.id;
-        self.watch = Some(if is_at_limit {
-            drop(stream);
-            sleep_until(end).await;
-            self.start_watch(member).await?
+        let started_at = Instant::now();
+        let (since, counted_until) = *self.position.get_or_insert((started_at, start));
+        let mut tally = WriteTally::default();
+        tally.member = member.id;
+        tally.missed = revisions_between(counted_until, start);
+
+        let (sample, stream) =
+            Box::pin(read_sample(&member, stream, self.max_bytes)).await.map_err(|e| member.error(e))?;
+        let end = sample.last_revision.unwrap_or(start);
+        let watch = if let Some(stream) = stream {
+            OpenWatch { member, stream, revision: end, follows_pause: false }
         } else {
-            (member, stream)
-        });
-        if let Some((since, _)) = &mut self.position {
-            self.tally.span = std::mem::replace(since, Instant::now()).elapsed();
+            let millis = sample.cost * 1_000 / BYTES_PER_SECOND + fastrand::u64(..MAX_JITTER_MS);
+            sleep_until(started_at + Duration::from_millis(millis)).await;
+            OpenWatch { follows_pause: true, ..self.start_watch(member).await? }
+        };
+
+        let mut skipped = revisions_between(end, watch.revision);
+        // The delete of a large prefix says nothing about the writes after it.
+        if sample.is_one_large_change && !follows_pause {
+            tally.missed += std::mem::take(&mut skipped);
         }
-        Ok(std::mem::take(&mut self.tally))
+        tally.missed += u64::from(sample.is_cut);
+        add_sample(&mut tally, &sample, revisions_between(start, end), skipped);
+        tally.span = since.elapsed();
+        self.position = Some((since + tally.span, watch.revision));
+        self.watch = Some(watch);
+        Ok(tally)
     }
 
     /// A watch on a member that is hung or cut off has no error. It would only show that nothing is written.
@@ -107,12 +95,25 @@ impl WriteWatcher {
         is_best || view.member(id).is_some_and(|m| m.state.is_healthy() && !m.is_lagging())
     }
 
-    async fn start_watch(&mut self, member: MemberReader) -> Result<(MemberReader, WriteStream), KeysError> {
+    async fn start_watch(&self, member: MemberReader) -> Result<OpenWatch, KeysError> {
         let watch = member.connection.watch_writes(&self.prefix, member.timeout).await;
-        let (stream, start) = watch.map_err(|e| member.error(e))?;
-        let (since, last) = self.position.unwrap_or((Instant::now(), start));
-        self.tally.missed += u64::try_from(start.0.saturating_sub(last.0)).unwrap_or_default();
-        self.position = Some((since, start));
-        Ok((member, stream))
+        let (stream, revision) = watch.map_err(|e| member.error(e))?;
+        Ok(OpenWatch { member, stream, revision, follows_pause: false })
+    }
+}
+
+fn revisions_between(from: Revision, to: Revision) -> u64 {
+    u64::try_from(to.0.saturating_sub(from.0)).unwrap_or_default()
+}
+
+/// Adds the writes of `watched` revisions so often that they also stand for the `skipped` ones.
+fn add_sample(tally: &mut WriteTally, sample: &WatchSample, watched: u64, skipped: u64) {
+    tally.is_sample = skipped > 0;
+    let watched = watched.max(1);
+    let mut remainder = 0_u64;
+    for write in &sample.writes {
+        remainder = remainder.saturating_add(skipped);
+        tally.add_repeated(write, (remainder / watched).saturating_add(1));
+        remainder %= watched;
     }
 }

@@ -1,6 +1,7 @@
 //! Counts, sizes and differences of keys on real clusters.
 
 mod culprits;
+mod no_trace;
 mod screen;
 mod writers;
 

@@ -54,6 +54,7 @@ mod operating;
 mod ops;
 mod other_clients;
 mod other_process;
+mod own_calls;
 mod packaging;
 mod paste;
 mod printed_commands;

@@ -116,9 +116,11 @@ async fn poll_location(reader: KeyReader, location: KeyGroup, delay: Duration, e
     // The user may only pass through this screen or level.
     sleep(delay.max(Duration::from_millis(150))).await;
     loop {
-        let (result, pause) = match reader.connect().await {
+        // It stays open during the pause. The Load screen of another etcdtop cannot name a closed connection.
+        let connected = reader.connect().await;
+        let (result, pause) = match &connected {
             Ok(member) if location.is_prefix => {
-                let counts = count_keys(&member, &location.path).await;
+                let counts = count_keys(member, &location.path).await;
                 let pause = counts.as_ref().map_or(FAILED_COUNT_INTERVAL, pause_after);
                 (counts.map(|counts| KeysEvent::Report(KeyReport::Counts(Arc::new(counts)))), pause)
             }
@@ -128,7 +130,7 @@ async fn poll_location(reader: KeyReader, location: KeyGroup, delay: Duration, e
                 let details = stored.map(|stored| stored.map(|stored| Box::new(KeyDetails::new(&stored))));
                 (details.map(|details| KeysEvent::Details(location.clone(), details)), MIN_COUNT_INTERVAL)
             }
-            Err(error) => (Err(error), RETRY_INTERVAL),
+            Err(error) => (Err(error.clone()), RETRY_INTERVAL),
         };
         send(&events, KeyQuery::Keys, result).await;
         sleep(pause).await;

@@ -186,7 +186,7 @@ fn dominant_writer(input: &Evidence<'_>, found: &mut FindingCollector) {
         .filter(|c| c.counts.writes() > 1 && report.rate(c.counts.bytes.0) >= MIN_BYTE_RATE)
         .map(|culprit| {
             let part = percent(share(culprit.counts.bytes.0, report.total.bytes.0));
-            let bound = if report.missed > 0 { "at least " } else { "" };
+            let bound = report.rate_qualifier();
             (format!("{part} of the bytes ({bound}{}/s)", report.byte_rate(culprit.counts)), culprit)
         });
     let culprits = by_count
@@ -293,7 +293,7 @@ fn is_resource(group: &KeyGroup, name: &str) -> bool {
 /// Returns a text such as `72% of the writes (310/s)`, unless the share or the rate is too low.
 fn describe_share(report: &WriteReport, writes: u64, min_share: f64) -> Option<String> {
     let part = share(writes, report.total.writes());
-    let bound = if report.missed > 0 { "at least " } else { "" };
+    let bound = report.rate_qualifier();
     (part > min_share && report.rate(writes) >= MIN_RATE)
         .then(|| format!("{} of the writes ({bound}{}/s)", percent(part), report.format_rate(writes)))
 }

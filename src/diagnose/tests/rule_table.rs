@@ -143,6 +143,7 @@ fn diagnose_writes(key: &[u8]) -> Vec<Finding> {
         member: MemberId(0),
         total,
         missed: 0,
+        is_sample: false,
         groups: groups.into_groups(),
         is_exact: true,
         writers: Vec::new(),

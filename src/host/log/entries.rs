@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::groups::{quote, raw_text, safe_text, without_values};
 use super::meaning::{Change, StartStage};
 use super::member::Entry;
-use super::parse::line::{LogLevel, LogLine, Logger};
+use super::parse::line::{LogLevel, Logger};
 use crate::advice::causes::CauseKind;
 use crate::model::log::entry::{EntryLevel, LogEntry};
 use crate::model::text::shortened;
@@ -59,14 +59,15 @@ impl RecentEntries {
             None => without_values(&line.message, &mut self.buffer).hash(&mut hasher),
         }
         (level, values.peer, without_values(&values.error, &mut self.buffer)).hash(&mut hasher);
-        meaning.cause.map(<&str>::from).hash(&mut hasher);
+        (meaning.cause.map(<&str>::from), entry.is_own_call).hash(&mut hasher);
 
         let folded = self.fold(level, hasher.finish(), at, max_pause);
         if folded.count > 1 && !folded.has_other_subjects {
-            folded.has_other_subjects = !folded.text.raw().ends_with(&describe_subject(line));
+            folded.has_other_subjects = !folded.text.raw().ends_with(&describe_subject(entry));
         }
         if folded.count == 1 || values.duration > folded.worst {
-            folded.cause = meaning.cause;
+            // The advice for a cause is about a client.
+            folded.cause = if entry.is_own_call { None } else { meaning.cause };
             folded.worst = values.duration;
             folded.text = describe(entry).into();
             folded.raw = raw_text(line);
@@ -139,7 +140,8 @@ fn level_of(entry: &Entry<'_>) -> EntryLevel {
     }
 }
 
-fn describe(Entry { line, values, .. }: &Entry<'_>) -> String {
+fn describe(entry: &Entry<'_>) -> String {
+    let Entry { line, values, .. } = entry;
     let mut text = quote(line, &values.error).raw().to_owned();
     // etcd 3.4 writes the problem after the request.
     if line.logger != Logger::Zap
@@ -151,12 +153,14 @@ fn describe(Entry { line, values, .. }: &Entry<'_>) -> String {
     if let Some(peer) = values.peer.filter(|peer| !text.contains(&peer.to_string())) {
         text += &format!("; peer {peer}");
     }
-    text + &describe_subject(line)
+    text + &describe_subject(entry)
 }
 
-fn describe_subject(line: &LogLine<'_>) -> String {
+fn describe_subject(Entry { line, is_own_call, .. }: &Entry<'_>) -> String {
     let mut text = String::new();
-    if let Some(client) = line.client() {
+    if *is_own_call {
+        text += "; from etcdtop";
+    } else if let Some(client) = line.client() {
         text += &format!("; from {client}");
     }
     if let Some(key) = line.key() {

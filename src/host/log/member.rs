@@ -9,6 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::groups::{Groups, quote, safe_text};
 use super::meaning::{Change, Meaning, Meanings, StartStage};
 use super::messages::classify_exit;
+use super::own_calls::is_own_call;
 use super::parse::line::{LogLevel, LogLine, Logger, Values};
 use super::parse::prefix::Prefix;
 use super::parse::time::{Calendar, Precision};
@@ -33,6 +34,7 @@ pub(super) struct Entry<'a> {
     pub(super) meaning: Meaning,
     pub(super) at: Option<Timestamp>,
     pub(super) values: Values<'a>,
+    pub(super) is_own_call: bool,
     program: &'a str,
 }
 
@@ -47,7 +49,8 @@ impl<'a> Entry<'a> {
         let values = if is_unknown_info { Values::default() } else { line.values() };
         let meaning = if is_unknown_info { Meaning::default() } else { meanings.get(line, &values.error) };
         let at = line.time.and_then(|time| calendar.resolve(time));
-        Self { line, meaning, at, values, program: prefix.program }
+        let is_own_call = is_own_call(line, meaning.cause, at);
+        Self { line, meaning, at, values, is_own_call, program: prefix.program }
     }
 
     fn distribution(&self) -> Option<InstallationKind> {
@@ -128,7 +131,7 @@ impl MemberSummary {
             if self.fail(LogError { known, quote: quote(line, &entry.values.error) }, line.logger) {
                 self.groups.add(line, &entry.values, Meaning { cause: known, ..meaning }, self.now);
             }
-        } else {
+        } else if !entry.is_own_call {
             self.count_warning(entry);
         }
     }

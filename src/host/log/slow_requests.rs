@@ -18,8 +18,11 @@ const MAX_KEY_CHARS: usize = 200;
 /// With `--log-level=debug`, etcd writes "request stats" for fast requests too.
 const MIN_STATS_DURATION: Duration = Duration::from_millis(100);
 
-/// Adds the line to `parts` if it is about a slow request.
+/// Adds the line to `parts` if it is about a slow request of a client.
 pub(super) fn count_slow_request(parts: &mut Vec<SlowRequests>, entry: &Entry<'_>, at: Timestamp) {
+    if entry.is_own_call {
+        return;
+    }
     let Some(request) = parse(entry, at) else { return };
     let last = parts.iter_mut().rfind(|part| part.has_range_of(&request));
     if let Some(part) = last.filter(|part| time_between(part.first_at, at) < PART_SPAN) {

@@ -80,7 +80,7 @@ impl ClientLoad {
         }
     }
 
-    /// Returns whether it is an etcdtop that only looks. Its watch gets a copy of each write.
+    /// Returns whether it is an etcdtop that only looks. A snapshot reads more.
     pub fn is_monitoring(&self) -> bool {
         let is_etcdtop = match &self.name {
             ClientName::Process { name, .. } => name.raw() == "etcdtop",

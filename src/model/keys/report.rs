@@ -87,9 +87,12 @@ pub struct WriteReport {
     pub span: Duration,
     pub member: MemberId,
     pub total: WriteCounts,
-    /// Number of revisions that the watch did not receive, because it was at its limit or not connected.
+    /// Number of revisions that the watch did not receive, and that no sample stands for.
     /// Each has at least one write. They are not in `total`.
     pub missed: u64,
+    /// Whether the watch has paused at its limit. The sums are then estimates for the whole span.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_sample: bool,
     pub groups: Vec<(KeyGroup, WriteCounts)>,
     /// If false, a group that is missing may still have writes.
     pub is_exact: bool,
@@ -140,6 +143,17 @@ impl WriteReport {
     fn with_groups(&self, groups: Vec<(KeyGroup, WriteCounts)>) -> Self {
         let writers = self.writers.iter().take(RECORDED_ROWS).cloned().collect();
         Self { groups, writers, is_exact: false, total: self.total.clone(), ..*self }
+    }
+
+    /// Returns the words before a rate that is not exact.
+    pub(crate) const fn rate_qualifier(&self) -> &'static str {
+        if self.is_sample {
+            "sample: about "
+        } else if self.missed > 0 {
+            "at least "
+        } else {
+            ""
+        }
     }
 
     /// Divides a count of this report by its seconds.

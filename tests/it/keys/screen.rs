@@ -31,7 +31,7 @@ async fn screen_leads_to_the_hot_key_and_watches_only_while_it_is_open() {
     wait_for_watchers(&cluster, 0);
     p.keys("5");
     p.wait_words("widgets.acme.io 10 acme-operator");
-    wait_for_watchers(&cluster, 2);
+    wait_for_watchers(&cluster, 1);
     p.wait("press u (reads");
     p.keys("u");
     p.wait("live values");

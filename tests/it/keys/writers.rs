@@ -86,7 +86,7 @@ async fn count_writes(version: &str) {
 test_each_version!(each_write_is_counted_once, count_writes);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_above_the_limit_are_counted_as_missed() {
+async fn writes_after_one_large_change_are_counted_as_missed() {
     let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let mut client = client(&cluster).await;
     let (_poller, mut watcher, _) = start_watch(&cluster).await;
@@ -96,8 +96,8 @@ async fn writes_above_the_limit_are_counted_as_missed() {
     }
     let report = watch_until(&mut watcher, 40).await;
     assert_eq!((report.total.writes(), report.missed, report.is_exact), (1, 39, false));
-    // The first watch was closed, and the second one works. It has one watcher for puts and one for deletes.
-    super::screen::wait_for_watchers(&cluster, 2);
+    // The first watch was closed, and the second one works.
+    super::screen::wait_for_watchers(&cluster, 1);
     client.put("a", "", None).await.unwrap();
     assert_eq!(watch_until(&mut watcher, 1).await.total.updates, 1);
 
@@ -106,6 +106,24 @@ async fn writes_above_the_limit_are_counted_as_missed() {
     watch_until(&mut watcher, 109).await;
     client.delete("long/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
     assert_eq!(watch_until(&mut watcher, 1_000).await.total.deletes, 1_000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sample_stands_for_the_skipped_writes_and_names_the_writer_of_updates() {
+    let cluster = TestCluster::start(options(NEWEST, 1)).await;
+    let mut client = client(&cluster).await;
+    let keys = (0..100).map(|i| format!("/registry/pods/shop/{i}"));
+    put_all(&client, keys.clone(), &pod("helm", 500)).await;
+    let (_poller, mut watcher, _) = start_watch(&cluster).await;
+    watcher.max_bytes = 30_000;
+    for key in keys {
+        client.put(key, pod("hot", 500), None).await.unwrap();
+    }
+    let report = watch_until(&mut watcher, 100).await;
+    assert!(report.is_sample && !report.is_exact);
+    let writers: Vec<_> =
+        report.writers.iter().map(|(w, counts)| (w.manager.raw(), counts.updates)).collect();
+    assert_eq!((writers, report.missed), (vec![("hot", 100)], 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

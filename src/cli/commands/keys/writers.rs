@@ -46,6 +46,7 @@ struct WritersJson {
     watched: ReportJson,
     seconds: f64,
     missed_revisions: u64,
+    sampled: bool,
     kept_revisions: Option<ReportJson>,
     findings: Vec<KeyFindingJson>,
 }
@@ -192,7 +193,9 @@ fn print_reports(
     text += &format_findings(&findings);
     let seconds = report.span.as_secs_f64();
     let missed_revisions = report.missed;
-    print_result(format, &text, &WritersJson { watched, seconds, missed_revisions, kept_revisions, findings })
+    let sampled = report.is_sample;
+    let json = WritersJson { watched, seconds, missed_revisions, sampled, kept_revisions, findings };
+    print_result(format, &text, &json)
 }
 
 /// The tables have rates for a watch, and sums for kept revisions, which have no time.
@@ -205,6 +208,9 @@ fn format_report(report: &WriteReport, args: &WritersArgs, format: OutputFormat)
     let mut text = rows.format_table(["WRITES", "CREATES", "UPDATES", "DELETES", "BYTES"], |c| {
         [number(c.writes()), number(c.creates), number(c.updates), number(c.deletes), bytes(c)]
     });
+    if report.is_sample {
+        text += "These numbers are estimates from a sample, which keeps the load on the member low.\n";
+    }
     if report.missed > 0 {
         text += &format!(
             "Not in these numbers: {} revisions of any key ({}/s), because the watch was at its limit or \

@@ -48,15 +48,18 @@ fn lists(state: &State, parent: &KeyGroup) -> Vec<TopList> {
         lists.push(TopList { title: "WRITERS BEFORE NOSPACE", has_keys: false, unit: "kept", rows });
     }
     if let Some(report) = state.shown.keys.current_writes(state.shown.display_time) {
+        let is_partial = report.is_sample || report.missed > 0;
+        let title = if is_partial { "WRITERS (SAMPLE)" } else { "WRITERS" };
         if state.screen == Screen::Load {
             let rows = writers(report, |counts| format_rates(report, counts));
-            lists.push(TopList { title: "WRITERS", has_keys: false, unit: RATES, rows });
+            lists.push(TopList { title, has_keys: false, unit: RATES, rows });
         } else if let Some((_, counts)) = report.groups.iter().find(|(group, _)| group == parent) {
             let rows = writers_of_group(report, counts);
-            lists.push(TopList { title: "WRITERS", has_keys: false, unit: "writes/s", rows });
+            lists.push(TopList { title, has_keys: false, unit: "writes/s", rows });
         }
         let rows = keys_below(parent, &report.groups, |counts| format_rates(report, counts));
-        lists.push(TopList { title: "MOST WRITTEN KEYS", has_keys: true, unit: RATES, rows });
+        let title = if is_partial { "TOP KEYS (SAMPLE)" } else { "MOST WRITTEN KEYS" };
+        lists.push(TopList { title, has_keys: true, unit: RATES, rows });
     }
     if state.screen == Screen::Keys
         && let Some(sizes) = &state.shown.keys.sizes

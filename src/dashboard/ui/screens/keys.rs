@@ -135,8 +135,10 @@ fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, locatio
     let theme = canvas.theme;
     let data = &state.shown.keys;
     let counts = data.counts_of(location).map(|c| format!("keys: {} old", age(state.shown.time_since(c.at))));
-    let watch = writes(state)
-        .map(|w| format!("writes: last {} on {}", age(w.span), state.shown.view.name_of(w.member)));
+    let watch = writes(state).map(|w| {
+        let part = if w.is_sample { "sample of" } else { "last" };
+        format!("writes: {part} {} on {}", age(w.span), state.shown.view.name_of(w.member))
+    });
     let sources: Vec<_> = [describe_sizes(state), watch, counts].into_iter().flatten().collect();
     canvas.side_by_side(area, &sources, theme.muted);
     let mut rest = below(area, 1);

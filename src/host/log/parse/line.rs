@@ -192,11 +192,15 @@ impl<'a> LogLine<'a> {
     }
 
     pub(crate) fn client(&self) -> Option<IpAddr> {
+        Some(self.client_address()?.ip())
+    }
+
+    pub(crate) fn client_address(&self) -> Option<SocketAddr> {
         let address = match self.field("remote-addr").or_else(|| self.field("remote")) {
             Some(address) => address,
             None => split_string(self.bare_message().strip_prefix("rejected connection from \"")?).0,
         };
-        Some(address.parse::<SocketAddr>().ok()?.ip())
+        address.parse().ok()
     }
 
     /// Returns the request in the text format of protobuf, still escaped.

@@ -1,0 +1,173 @@
+//! Receives the writes of at most one second, and reads the previous values that show their writers.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use itertools::Itertools;
+use tokio::time::Instant;
+
+use super::reader::MemberReader;
+use super::tally::AttributedWrite;
+use crate::etcd::EtcdError;
+use crate::etcd::ranges::{KeyWrite, WriteKind, WriteStream};
+use crate::kubernetes::PreviousValue;
+use crate::model::Revision;
+use crate::model::keys::is_kubernetes_object;
+
+/// A call costs the member more than its bytes. This limits the reads to about 350 a second.
+const READ_COST: u64 = 4 << 10;
+const PARALLEL_READS: usize = 8;
+/// The limit is in bytes, for what cannot be known before: the keys of one delete, or the previous values.
+const MAX_BURST: u64 = 4 << 20;
+
+/// The writes of consecutive revisions.
+pub(super) struct WatchSample {
+    pub writes: Vec<AttributedWrite>,
+    pub last_revision: Option<Revision>,
+    /// The bytes that the member has sent, and [`READ_COST`] for each read.
+    pub cost: u64,
+    /// Whether the last revision has most of the bytes.
+    pub is_one_large_change: bool,
+    /// Whether the last revision was too large, so that some of its writes are missing.
+    pub is_cut: bool,
+}
+
+/// Returns the stream too, unless the sample has reached a limit.
+pub(super) async fn read_sample(
+    member: &MemberReader,
+    mut stream: WriteStream,
+    max_cost: u64,
+) -> Result<(WatchSample, Option<WriteStream>), EtcdError> {
+    let mut received = ReceivedWrites::default();
+    let is_full = received.receive(&mut stream, max_cost).await?;
+    let mut stream = Some(stream);
+    if is_full && let Some(stream) = stream.take() {
+        received.cost += stream.close(member.timeout).await;
+    }
+    let is_complete = received.read_previous_values(member).await?;
+    if (!is_complete || received.cost > max_cost)
+        && let Some(stream) = stream.take()
+    {
+        received.cost += stream.close(member.timeout).await;
+    }
+    Ok((received.into_sample(), stream))
+}
+
+enum PreviousSource {
+    NotNeeded,
+    /// Position of the write before it to the same key.
+    EarlierWrite(usize),
+    /// `None` before the read, and after a compaction.
+    Member(Option<Vec<u8>>),
+}
+
+#[derive(Default)]
+struct ReceivedWrites {
+    writes: Vec<(KeyWrite, PreviousSource)>,
+    /// Position of the last put of each object.
+    last_puts: HashMap<Vec<u8>, usize>,
+    cost: u64,
+    is_cut: bool,
+}
+
+impl ReceivedWrites {
+    /// Returns whether it has stopped at the limit.
+    async fn receive(&mut self, stream: &mut WriteStream, max_cost: u64) -> Result<bool, EtcdError> {
+        let end = Instant::now() + Duration::from_secs(1);
+        let mut expected_cost = 0;
+        while Instant::now() < end {
+            let batch = match stream.next(end - Instant::now()).await {
+                Ok(batch) => batch,
+                Err(EtcdError::Timeout { .. }) => break,
+                Err(error) => return Err(error),
+            };
+            self.cost += batch.sent_bytes();
+            for write in batch.writes() {
+                // Stop between revisions if possible: the number of keys in the rest of one is unknown.
+                if expected_cost >= max_cost && self.last_revision() < Some(write.revision) {
+                    return Ok(true);
+                }
+                if expected_cost >= MAX_BURST {
+                    self.is_cut = true;
+                    return Ok(true);
+                }
+                let source = self.find_source(&write);
+                expected_cost += write.sent_bytes();
+                if matches!(source, PreviousSource::Member(_)) {
+                    expected_cost += READ_COST + write.sent_bytes();
+                }
+                self.writes.push((write, source));
+            }
+        }
+        Ok(false)
+    }
+
+    fn last_revision(&self) -> Option<Revision> {
+        self.writes.last().map(|(write, _)| write.revision)
+    }
+
+    fn find_source(&mut self, write: &KeyWrite) -> PreviousSource {
+        if !is_kubernetes_object(&write.value) || write.value.starts_with(b"k8s:enc:") {
+            self.last_puts.remove(&write.key);
+            return PreviousSource::NotNeeded;
+        }
+        match self.last_puts.insert(write.key.clone(), self.writes.len()) {
+            _ if write.kind == WriteKind::Create => PreviousSource::NotNeeded,
+            Some(position) => PreviousSource::EarlierWrite(position),
+            None => PreviousSource::Member(None),
+        }
+    }
+
+    /// Returns `false` if the member is too slow or the values are too large. The sample then ends earlier,
+    /// because writes without their previous values would hide the top writer.
+    async fn read_previous_values(&mut self, member: &MemberReader) -> Result<bool, EtcdError> {
+        let deadline = Instant::now() + member.timeout;
+        let max_cost = self.cost + MAX_BURST;
+        let unread = self.writes.iter().positions(|(_, source)| matches!(source, PreviousSource::Member(_)));
+        for positions in unread.collect_vec().chunks(PARALLEL_READS) {
+            if self.cost > max_cost || Instant::now() > deadline {
+                self.is_cut = self.writes[..positions[0]].last().map(|(write, _)| write.revision)
+                    == Some(self.writes[positions[0]].0.revision);
+                self.writes.truncate(positions[0]);
+                return Ok(false);
+            }
+            let reads = positions
+                .iter()
+                .map(|at| member.connection.previous_value(&self.writes[*at].0, member.timeout));
+            let values = try_join_all(reads).await?;
+            for (position, value) in positions.iter().zip(values) {
+                let (write, source) = &mut self.writes[*position];
+                self.cost += READ_COST + (write.key.len() + value.as_ref().map_or(0, Vec::len)) as u64;
+                *source = PreviousSource::Member(value);
+            }
+        }
+        Ok(true)
+    }
+
+    fn into_sample(self) -> WatchSample {
+        let last_revision = self.last_revision();
+        let mut writes = Vec::with_capacity(self.writes.len());
+        let mut earlier_bytes = 0;
+        let mut last_bytes = 0;
+        for (write, source) in &self.writes {
+            let previous = match source {
+                _ if write.kind == WriteKind::Create => PreviousValue::Absent,
+                PreviousSource::EarlierWrite(position) => {
+                    PreviousValue::Value(&self.writes[*position].0.value)
+                }
+                PreviousSource::Member(Some(value)) => PreviousValue::Value(value),
+                PreviousSource::Member(None) | PreviousSource::NotNeeded => PreviousValue::Unknown,
+            };
+            let value = if write.kind == WriteKind::Delete { None } else { Some(&*write.value) };
+            writes.push(AttributedWrite::new(&write.key, previous, value));
+            if Some(write.revision) == last_revision {
+                last_bytes += write.sent_bytes();
+            } else {
+                earlier_bytes += write.sent_bytes();
+            }
+        }
+        let is_one_large_change = last_bytes > earlier_bytes;
+        WatchSample { writes, last_revision, cost: self.cost, is_one_large_change, is_cut: self.is_cut }
+    }
+}
