@@ -136,18 +136,21 @@ impl KeyWrite {
 }
 
 impl WriteStream {
-    /// Ends the watch, and returns how many more bytes the member has sent.
+    /// Ends the watch, and returns how many more bytes the member has sent. `receive` gets these events.
     ///
     /// It waits for the confirmation of the member. If a stream breaks while etcd sends the first events of a
     /// watcher, etcd subtracts them twice from its pending events.
-    pub async fn close(mut self, limit: Duration) -> u64 {
+    pub async fn close(mut self, limit: Duration, mut receive: impl FnMut(&WriteBatch)) -> u64 {
         let window = u64::from(MIN_WINDOW);
         let mut bytes = 0;
         let _ = self.from.call(limit, self.stream.cancel(self.id)).await;
         // The rest of a large delete would come first.
         while bytes < 2 * window {
             match self.next(limit).await {
-                Ok(batch) => bytes += batch.sent_bytes(),
+                Ok(batch) => {
+                    bytes += batch.sent_bytes();
+                    receive(&batch);
+                }
                 Err(_) => return bytes,
             }
         }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::reader::MemberReader;
 use super::tally::AttributedWrite;
 use crate::etcd::EtcdError;
-use crate::etcd::ranges::{KeyWrite, WriteKind, WriteStream};
+use crate::etcd::ranges::{KeyWrite, WriteBatch, WriteKind, WriteStream};
 use crate::kubernetes::PreviousValue;
 use crate::model::Revision;
 use crate::model::keys::is_kubernetes_object;
@@ -40,16 +40,20 @@ pub(super) async fn read_sample(
     max_cost: u64,
 ) -> Result<(WatchSample, Option<WriteStream>), EtcdError> {
     let mut received = ReceivedWrites::default();
-    let is_full = received.receive(&mut stream, max_cost).await?;
+    received.receive(&mut stream, max_cost).await?;
     let mut stream = Some(stream);
-    if is_full && let Some(stream) = stream.take() {
-        received.cost += stream.close(member.timeout).await;
+    if received.expected_cost >= max_cost
+        && let Some(stream) = stream.take()
+    {
+        // The last revision can have more fragments.
+        let bytes = stream.close(member.timeout, |batch| received.add(batch, max_cost)).await;
+        received.cost += bytes;
     }
     let is_complete = received.read_previous_values(member).await?;
     if (!is_complete || received.cost > max_cost)
         && let Some(stream) = stream.take()
     {
-        received.cost += stream.close(member.timeout).await;
+        received.cost += stream.close(member.timeout, |_| {}).await;
     }
     Ok((received.into_sample(), stream))
 }
@@ -67,40 +71,44 @@ struct ReceivedWrites {
     writes: Vec<(KeyWrite, PreviousSource)>,
     /// Position of the last put of each object.
     last_puts: HashMap<Vec<u8>, usize>,
+    /// The cost of `writes`, if each previous value is as large as the new one.
+    expected_cost: u64,
     cost: u64,
     is_cut: bool,
 }
 
 impl ReceivedWrites {
-    /// Returns whether it has stopped at the limit.
-    async fn receive(&mut self, stream: &mut WriteStream, max_cost: u64) -> Result<bool, EtcdError> {
+    async fn receive(&mut self, stream: &mut WriteStream, max_cost: u64) -> Result<(), EtcdError> {
         let end = Instant::now() + Duration::from_secs(1);
-        let mut expected_cost = 0;
-        while Instant::now() < end {
+        while self.expected_cost < max_cost && Instant::now() < end {
             let batch = match stream.next(end - Instant::now()).await {
                 Ok(batch) => batch,
                 Err(EtcdError::Timeout { .. }) => break,
                 Err(error) => return Err(error),
             };
             self.cost += batch.sent_bytes();
-            for write in batch.writes() {
-                // Stop between revisions if possible: the number of keys in the rest of one is unknown.
-                if expected_cost >= max_cost && self.last_revision() < Some(write.revision) {
-                    return Ok(true);
-                }
-                if expected_cost >= MAX_BURST {
-                    self.is_cut = true;
-                    return Ok(true);
-                }
-                let source = self.find_source(&write);
-                expected_cost += write.sent_bytes();
-                if matches!(source, PreviousSource::Member(_)) {
-                    expected_cost += READ_COST + write.sent_bytes();
-                }
-                self.writes.push((write, source));
-            }
+            self.add(&batch, max_cost);
         }
-        Ok(false)
+        Ok(())
+    }
+
+    fn add(&mut self, batch: &WriteBatch, max_cost: u64) {
+        for write in batch.writes() {
+            // Stop between revisions if possible: the number of keys in the rest of one is unknown.
+            if self.expected_cost >= max_cost && self.last_revision() < Some(write.revision) {
+                return;
+            }
+            if self.expected_cost >= MAX_BURST {
+                self.is_cut = true;
+                return;
+            }
+            let source = self.find_source(&write);
+            self.expected_cost += write.sent_bytes();
+            if matches!(source, PreviousSource::Member(_)) {
+                self.expected_cost += READ_COST + write.sent_bytes();
+            }
+            self.writes.push((write, source));
+        }
     }
 
     fn last_revision(&self) -> Option<Revision> {
