@@ -289,6 +289,15 @@ impl NextStep {
         self
     }
 
+    /// Marks each step as a part of one of several choices.
+    #[must_use]
+    pub(crate) fn with_label(mut self, choice: &str) -> Self {
+        for step in &mut self.steps {
+            step.text = format!("for choice {choice}: {}", step.text);
+        }
+        self
+    }
+
     /// Returns the first action that has a key on the dashboard.
     pub fn action(&self) -> Option<&Action> {
         self.steps.iter().find_map(Instruction::action)

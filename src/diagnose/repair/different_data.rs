@@ -31,24 +31,25 @@ pub fn advise_on_different_data(view: &ClusterView, hashes: Option<&HashCheck>) 
     next.after("stop all writes").with_copies(list_members(view))
 }
 
-/// The choice that probably loses least is first. With its flags, the other one is not the command of the finding.
+/// Choice A probably loses least. Choice B has only shell commands, so `NextStep::command` is that of A.
 fn list_choices(view: &ClusterView, majority: &[&MemberView], others: &[&MemberView]) -> NextStep {
     let mut keep_majority = NextStep::default();
     for m in others {
         keep_majority = keep_majority.then(give_up(view, m));
     }
-    let candidates = others.iter().filter(|m| !is_behind(m, majority));
-    let Some(best) = candidates.max_by_key(|m| (m.last_revision(), key_count(m))) else {
+    let Some(best) = others.iter().max_by_key(|m| (m.last_revision(), key_count(m))) else {
         return keep_majority;
     };
     let name = best.label();
     let keep_best = keep_only(view, &name, &file_of(best));
-    let loss = format!("keep the data of {name}, and lose that of {}", join_labels(majority.iter().copied()));
+    let mut choices = [(join_labels(majority.iter().copied()), keep_majority), (name, keep_best)];
     if is_ahead(view, best, majority) {
-        let instead = keep_majority.only_if("or instead").with_flags(&view.connection);
-        return keep_best.after(format!("choose: the next steps {loss}")).then(instead);
+        choices.reverse();
     }
-    keep_majority.then(format!("continue only to {loss}")).then(keep_best.with_flags(&view.connection))
+    let [(a, keep_a), (b, keep_b)] = choices;
+    NextStep::from(format!("choose only one: A keeps the data of {a}, and B that of {b}"))
+        .then(keep_a.with_label("A"))
+        .then(keep_b.with_label("B").with_flags(&view.connection))
 }
 
 /// Returns the step for a learner with different data. It has got all of it from a leader.
@@ -58,7 +59,14 @@ pub fn advise_on_learner(m: &MemberView) -> NextStep {
 
 /// Returns the step that saves the data of a member before it is given up.
 pub fn save_member(m: &MemberView) -> NextStep {
-    let command = format!("snapshot save {} --member {}", file_of(m), m.argument());
+    if !m.state.is_responding() {
+        return "first copy its data directory".into();
+    }
+    save_to(m, &directory_of(m))
+}
+
+fn save_to(m: &MemberView, path: &str) -> NextStep {
+    let command = format!("snapshot save {path} --member {}", m.argument());
     NextStep::new(format!("save the data of {}", m.label()), Means::Etcdtop(command))
 }
 
@@ -82,27 +90,28 @@ fn find_majority<'a>(view: &'a ClusterView, hashes: Option<&HashCheck>) -> Vec<&
 
 /// Without the conflict, a higher revision only shows a later poll.
 fn is_ahead(view: &ClusterView, m: &MemberView, majority: &[&MemberView]) -> bool {
-    let has_more_keys =
-        majority.iter().all(|other| key_count(other).is_some_and(|keys| Some(keys) < key_count(m)));
     view.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
-        && (has_more_keys || majority.iter().all(|other| other.last_revision() < m.last_revision()))
+        && majority.iter().all(|other| other.last_revision() < m.last_revision())
 }
 
-/// The revision alone says too little: a restore can raise it. An unknown number of keys proves nothing.
-fn is_behind(m: &MemberView, majority: &[&MemberView]) -> bool {
-    let Some(keys) = key_count(m) else { return false };
-    majority.iter().all(|other| m.last_revision() < other.last_revision() && Some(keys) < key_count(other))
+/// In one directory, the snapshots of two sides would look like a drop.
+/// The name of a member must not choose the parent directory.
+fn directory_of(m: &MemberView) -> String {
+    format!("etcd-{}/", m.argument().replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_"))
 }
 
-/// The name of a member must not choose the directory.
 fn file_of(m: &MemberView) -> String {
-    format!("etcd-{}.db", m.argument().replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_"))
+    directory_of(m) + "snapshot.db"
 }
 
 fn save_and_compare(sides: &[&MemberView]) -> NextStep {
-    let mut next = NextStep::default();
+    if sides.is_empty() {
+        return NextStep::default();
+    }
+    let directories = sides.iter().map(|m| directory_of(m)).join(" ");
+    let mut next = NextStep::shell("make a directory for each side", format!("mkdir -p {directories}"));
     for m in sides {
-        next = next.then(save_member(m));
+        next = next.then(save_to(m, &file_of(m)));
     }
     for (older, newer) in sides.iter().sorted_by_key(|m| m.last_revision()).tuple_windows() {
         let text = format!(

@@ -30,7 +30,9 @@ pub fn advise_on_unknown_side(view: &ClusterView, member: Option<&MemberView>) -
     if !rows.is_empty() {
         rows.push(CopyRow::new("other side", None, "not checked"));
     }
-    next.then("compare the members, revisions and keys before you give up a side").with_copies(rows)
+    next.then("compare the members, revisions and keys of both sides")
+        .then("only then stop etcd on the side that lacks your data")
+        .with_copies(rows)
 }
 
 fn peer_port(m: &MemberView) -> Option<u16> {
@@ -44,10 +46,9 @@ pub fn advise_on_emptied_member(view: &ClusterView, m: &MemberView, host: &str) 
     let mut loss = String::new();
     if let Some(other) = m.separate.filter(|other| other.revision > Revision(1)) {
         // A restore of an old snapshot has a low revision too.
-        next = NextStep::from(format!(
-            "save a snapshot of {}, and check that the others have your keys",
-            m.label()
-        ));
+        next = NextStep::shell(format!("save a snapshot of {}", m.label()), "etcdtop snapshot save")
+            .on(host)
+            .then("check that the other members have your keys");
         loss = format!(" (loses its writes up to revision {})", format_revision(other.revision));
     }
     let replace = match view.outage() {

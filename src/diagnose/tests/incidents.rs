@@ -110,7 +110,7 @@ fn force_new_cluster_is_critical_on_a_healthy_cluster() {
 }
 
 #[test]
-fn member_with_different_data_is_saved_and_can_be_kept_unless_it_has_less() {
+fn member_with_different_data_is_saved_and_can_be_kept() {
     for (difference, keys) in itertools::iproduct!([5, -5], [None, Some(9), Some(10), Some(11)]) {
         let view = changed(|v| {
             v.conflicts.push(Conflict::RevisionsDiffer { member: v.members[2].id });
@@ -121,8 +121,8 @@ fn member_with_different_data_is_saved_and_can_be_kept_unless_it_has_less() {
         let next = first(&view, RuleId::DataDiffers).next;
         assert!(next.to_string().contains("save the data of m1; save the data of m3; compare"), "{next}");
         assert_eq!(next.copies()[2].keys, keys);
-        assert_eq!(next.to_string().contains("keep the data of m3"), difference > 0 || keys != Some(9));
-        let last = if difference < 0 && keys != Some(11) { "member replace m3" } else { "recover quorum" };
+        assert!(next.to_string().contains("make a new cluster") && next.to_string().contains("replace it"));
+        let last = if difference < 0 { "member replace m3" } else { "recover quorum" };
         assert!(next.command(&view.connection).unwrap().ends_with(last), "{next}");
     }
 }

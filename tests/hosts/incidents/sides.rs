@@ -63,10 +63,11 @@ fn only_member_with_the_newest_snapshot_keeps_its_keys() {
     let report = m1.try_run("etcdtop diagnose --for 0s --hashkv -o json").expect_code(2).json();
     assert!(!report.to_string().contains("replace the member"), "{report:#}");
     let found = Diagnosis::new(report)
-        .expect("m3 has different data", "the next steps keep the data of m3")
+        .expect("m3 has different data", "A keeps the data of m3")
         .expect_copy("m1", Some(3))
         .expect_copy("m3", Some(13));
     assert_eq!([&found.copy("m1")["keys"], &found.copy("m3")["keys"]], [2, 12]);
+    m1.run(&found.command_of("make a directory"));
     m1.run(&found.command_of("save the data of m1"));
     m1.run(&found.command_of("save the data of m3"));
     let difference = m1.try_run(&format!("{} -o json", found.command_of("only m3 has the ADDED"))).json();

@@ -58,7 +58,6 @@ pub(super) fn format_findings(
     for f in findings {
         let since = f.since.map(|at| format!(" (since {})", format_time(view, at))).unwrap_or_default();
         out.push_str(&format!("\n{:<8}  {}{since}\n", f.severity.as_str(), f.line));
-        // All repairs of a host have the same table.
         if !f.next.copies().is_empty() && !tables.contains(&f.next.copies()) {
             tables.push(f.next.copies());
             out += &format!("\n{}\n\n", format_copies(f.next.copies(), explain).join("\n"));

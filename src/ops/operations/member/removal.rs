@@ -78,7 +78,7 @@ impl PlanBuilder<'_> {
                 view.cause_advice(m)
             ));
         }
-        if self.has_different_data(m) && m.state.is_responding() && !m.learner {
+        if self.has_different_data(m) && !m.learner {
             self.show_copies(&list_members(view));
             let save = save_member(m).with_flags(&view.connection);
             let warning = Refusal::new(format!("{name} may have writes that the others lack"), save);
