@@ -359,9 +359,19 @@ impl Connection {
             Err(_) => Err(EtcdError::Timeout { after: limit }),
         }
     }
+
+    /// Like [`Self::call`], for a message of an open stream. That needs no token.
+    pub(super) async fn call_on_stream<T>(
+        &self,
+        limit: Duration,
+        call: impl Future<Output = Result<T, etcd_client::Error>>,
+    ) -> Result<T, EtcdError> {
+        let reply = timeout(limit, call).await.map_err(|_| EtcdError::Timeout { after: limit })?;
+        reply.map_err(|error| convert_error(error, &self.last_error))
+    }
 }
 
-/// Returns the options for a count or for one key, by which the log of etcd shows a read of etcdtop.
+/// Returns the options for a count or for one key. `MARKER_LIMIT` identifies these reads in etcd's log.
 pub(super) const fn marked_read() -> GetOptions {
     GetOptions::new().with_limit(MARKER_LIMIT)
 }

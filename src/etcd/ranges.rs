@@ -143,7 +143,7 @@ impl WriteStream {
     pub async fn close(mut self, limit: Duration, mut receive: impl FnMut(&WriteBatch)) -> u64 {
         let window = u64::from(MIN_WINDOW);
         let mut bytes = 0;
-        let _ = self.from.call(limit, self.stream.cancel(self.id)).await;
+        let _ = self.from.call_on_stream(limit, self.stream.cancel(self.id)).await;
         // The rest of a large delete would come first.
         while bytes < 2 * window {
             match self.next(limit).await {
@@ -159,7 +159,7 @@ impl WriteStream {
 
     /// The stream can still be used after [`EtcdError::Timeout`].
     pub async fn next(&mut self, limit: Duration) -> Result<WriteBatch, EtcdError> {
-        match self.from.call(limit, self.stream.message()).await? {
+        match self.from.call_on_stream(limit, self.stream.message()).await? {
             Some(reply) if !reply.canceled() => Ok(WriteBatch(reply)),
             Some(reply) if reply.cancel_reason().contains("permission denied") => {
                 Err(EtcdError::PermissionDenied)

@@ -18,13 +18,11 @@ use jiff::Timestamp;
 use super::reader::{KeysError, MemberReader};
 use crate::etcd::EtcdError;
 use crate::etcd::ranges::{KeyPage, KeyRange};
-use crate::host::log::own_calls::COUNT_PAGE;
+use crate::host::log::own_calls::{COUNT_PAGE, LIST_PAGE};
 use crate::model::keys::{
     KUBERNETES_ROOTS, KeyCounts, KeyGroup, KeyLevel, LARGE_RESOURCES, prefix_end, successor,
 };
 
-/// A response has at most this many keys while listing, as in the pages of the API server.
-const LIST_PAGE: u16 = 500;
 /// To visit this many keys takes about as long as the requests for the parts of their range.
 const LARGE_RANGE: u64 = 10_000;
 /// After this many groups, the remaining keys only count for the total.

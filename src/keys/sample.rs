@@ -18,17 +18,19 @@ use crate::model::keys::is_kubernetes_object;
 /// A call costs the member more than its bytes. This limits the reads to about 350 a second.
 const READ_COST: u64 = 4 << 10;
 const PARALLEL_READS: usize = 8;
-/// The limit is in bytes, for what cannot be known before: the keys of one delete, or the previous values.
+/// Most bytes to read for the keys of one delete, or for the previous values of one sample.
 const MAX_BURST: u64 = 4 << 20;
+/// Default of `--max-txn-ops`. A revision with more writes is the delete of a prefix.
+const MAX_ORDINARY_WRITES: usize = 128;
 
 /// The writes of consecutive revisions.
 pub(super) struct WatchSample {
     pub writes: Vec<AttributedWrite>,
+    /// The writes of large deletes, which say nothing about other revisions. They are not in `writes`.
+    pub large_deletes: Vec<AttributedWrite>,
     pub last_revision: Option<Revision>,
     /// The bytes that the member has sent, and [`READ_COST`] for each read.
     pub cost: u64,
-    /// Whether the last revision has most of the bytes.
-    pub is_one_large_change: bool,
     /// Whether the last revision was too large, so that some of its writes are missing.
     pub is_cut: bool,
 }
@@ -156,8 +158,8 @@ impl ReceivedWrites {
     fn into_sample(self) -> WatchSample {
         let last_revision = self.last_revision();
         let mut writes = Vec::with_capacity(self.writes.len());
-        let mut earlier_bytes = 0;
-        let mut last_bytes = 0;
+        let mut large_deletes = Vec::new();
+        let counts = self.writes.iter().counts_by(|(write, _)| write.revision.0);
         for (write, source) in &self.writes {
             let previous = match source {
                 _ if write.kind == WriteKind::Create => PreviousValue::Absent,
@@ -168,14 +170,13 @@ impl ReceivedWrites {
                 PreviousSource::Member(None) | PreviousSource::NotNeeded => PreviousValue::Unknown,
             };
             let value = if write.kind == WriteKind::Delete { None } else { Some(&*write.value) };
-            writes.push(AttributedWrite::new(&write.key, previous, value));
-            if Some(write.revision) == last_revision {
-                last_bytes += write.sent_bytes();
+            let attributed = AttributedWrite::new(&write.key, previous, value);
+            if write.kind == WriteKind::Delete && counts[&write.revision.0] > MAX_ORDINARY_WRITES {
+                large_deletes.push(attributed);
             } else {
-                earlier_bytes += write.sent_bytes();
+                writes.push(attributed);
             }
         }
-        let is_one_large_change = last_bytes > earlier_bytes;
-        WatchSample { writes, last_revision, cost: self.cost, is_one_large_change, is_cut: self.is_cut }
+        WatchSample { writes, large_deletes, last_revision, cost: self.cost, is_cut: self.is_cut }
     }
 }

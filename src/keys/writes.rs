@@ -2,7 +2,7 @@
 //!
 //! A watcher that reads too slowly makes the member buffer events and read them from its disk again.
 //! So at its limit the watch is closed, and a new one starts after a pause, at the current revision.
-//! The writes before the pause are the sample for the revisions during it.
+//! If that happens again, the writes before a pause are the sample for the revisions during it.
 
 use std::time::Duration;
 
@@ -34,6 +34,8 @@ pub struct WriteWatcher {
     watch: Option<OpenWatch>,
     /// End of the last result, and the last revision that it accounts for. `None` before the first watch.
     position: Option<(Instant, Revision)>,
+    /// The revisions of a first pause. Only the next sample shows whether the load has lasted.
+    undecided: u64,
 }
 
 #[derive(Debug)]
@@ -48,7 +50,14 @@ struct OpenWatch {
 impl WriteWatcher {
     /// Connects to no member until the first call of [`Self::next_second`].
     pub fn new(reader: KeyReader, prefix: &[u8]) -> Self {
-        Self { max_bytes: BYTES_PER_SECOND, reader, prefix: prefix.to_vec(), watch: None, position: None }
+        Self {
+            max_bytes: BYTES_PER_SECOND,
+            reader,
+            prefix: prefix.to_vec(),
+            watch: None,
+            position: None,
+            undecided: 0,
+        }
     }
 
     /// Watches for a second, or takes one sample and pauses.
@@ -76,10 +85,15 @@ impl WriteWatcher {
         };
 
         let mut skipped = revisions_between(end, watch.revision);
-        // The delete of a large prefix says nothing about the writes after it.
-        if sample.is_one_large_change && !follows_pause {
-            tally.missed += std::mem::take(&mut skipped);
+        let earlier = std::mem::take(&mut self.undecided);
+        if follows_pause && watch.follows_pause && !sample.writes.is_empty() {
+            skipped += earlier;
+        } else {
+            // One burst says nothing about the writes after it.
+            tally.missed += earlier;
+            self.undecided = std::mem::take(&mut skipped);
         }
+        tally.is_sample = skipped > 0 || self.undecided > 0;
         tally.missed += u64::from(sample.is_cut);
         add_sample(&mut tally, &sample, revisions_between(start, end), skipped);
         tally.span = since.elapsed();
@@ -108,7 +122,9 @@ fn revisions_between(from: Revision, to: Revision) -> u64 {
 
 /// Adds the writes of `watched` revisions so often that they also stand for the `skipped` ones.
 fn add_sample(tally: &mut WriteTally, sample: &WatchSample, watched: u64, skipped: u64) {
-    tally.is_sample = skipped > 0;
+    for write in &sample.large_deletes {
+        tally.add_repeated(write, 1);
+    }
     let watched = watched.max(1);
     let mut remainder = 0_u64;
     for write in &sample.writes {

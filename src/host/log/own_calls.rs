@@ -19,10 +19,12 @@ const PROOF_KEY: &str = "etcdtop/proof";
 
 /// The limit of each count, and of each read of one key. It has no effect there, but etcd logs it.
 pub const MARKER_LIMIT: i64 = 1_382_386_700;
-/// The limits of the serializable reads of a range: for sizes, for the identity of a cluster, and for counts.
+/// The limits of the serializable reads of a range: for sizes, for the identity of a cluster, for counts and
+/// for lists. Clients prefer round numbers.
 pub const SIZES_PAGE: u16 = 4;
-pub const RECORDS_PAGE: u16 = 16;
-pub const COUNT_PAGE: u16 = 32;
+pub const RECORDS_PAGE: u16 = 17;
+pub const COUNT_PAGE: u16 = 33;
+pub const LIST_PAGE: u16 = 499;
 
 const MAX_RECORDS: usize = 4_096;
 /// Later, another client may have the port of a connection.
@@ -50,7 +52,7 @@ pub fn record_connection(address: SocketAddr) {
 
 /// Remembers that the authentication of etcd has just refused a call.
 pub fn record_refusal(sent_at: Timestamp) {
-    record(OwnCall::Refusal, sent_at, Timestamp::now());
+    record(OwnCall::Refusal, sent_at, Timestamp::now().min(sent_at + MAX_REFUSAL_TIME));
 }
 
 /// A call with a password or a token that has no response yet. It counts as refused until it is dropped, because
@@ -112,6 +114,6 @@ fn is_own_request(line: &LogLine<'_>) -> bool {
     let Some((_, options)) = request.rsplit_once(" limit:") else { return false };
     let digits = options.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default();
     digits.parse() == Ok(MARKER_LIMIT)
-        || matches!(digits.parse(), Ok(SIZES_PAGE | RECORDS_PAGE | COUNT_PAGE))
+        || matches!(digits.parse(), Ok(SIZES_PAGE | RECORDS_PAGE | COUNT_PAGE | LIST_PAGE))
             && options.contains("serializable:true")
 }

@@ -99,7 +99,6 @@ async fn open_every_screen(version: &str) {
 
 test_each_version!(screens_leave_the_gauges_as_before_and_write_nothing, open_every_screen);
 
-/// A slow machine only lowers the rate.
 #[tokio::test(flavor = "multi_thread")]
 async fn top_writer_of_a_flood_is_found_with_two_mib_a_second() {
     let cluster = TestCluster::start(options(NEWEST, 1)).await;
@@ -110,5 +109,6 @@ async fn top_writer_of_a_flood_is_found_with_two_mib_a_second() {
     let sent: f64 = metric(&cluster, "etcd_network_client_grpc_sent_bytes_total").parse().unwrap();
     let rate = sent / started_at.elapsed().as_secs_f64();
     assert!(rate <= f64::from(2 << 20), "{rate} bytes a second");
+    assert_eq!(report["sampled"], true);
     assert_eq!(report["writers"][0]["writer"], "flood");
 }

@@ -116,10 +116,18 @@ async fn sample_stands_for_the_skipped_writes_and_names_the_writer_of_updates() 
     put_all(&client, keys.clone(), &pod("helm", 500)).await;
     let (_poller, mut watcher, _) = start_watch(&cluster).await;
     watcher.max_bytes = 30_000;
-    for key in keys {
-        client.put(key, pod("hot", 500), None).await.unwrap();
+    let mut tally = WriteTally::default();
+    for half in keys.collect::<Vec<_>>().chunks(50) {
+        for key in half {
+            client.put(key.as_str(), pod("hot", 500), None).await.unwrap();
+        }
+        let before = tally.clone().into_report().total.writes();
+        assert!(before < 50, "one burst is not multiplied");
+        while tally.clone().into_report().total.writes() == before {
+            tally.append(&watcher.next_second().await.unwrap());
+        }
     }
-    let report = watch_until(&mut watcher, 100).await;
+    let report = tally.into_report();
     assert!(report.is_sample && !report.is_exact);
     let writers: Vec<_> =
         report.writers.iter().map(|(w, counts)| (w.manager.raw(), counts.updates)).collect();
