@@ -83,9 +83,13 @@ fn advice_for_a_restore_shows_the_held_snapshot() {
     m1.run(&format!("{}; etcdtop snapshot save /var/backups/good.db", etcdctl(m1, "put key value")));
     m1.run(&etcdctl(m1, "del key"));
     m1.try_run("etcdtop snapshot save /var/backups/").expect_code(1);
-    m1.run("for n in 1 2 3; do etcdtop snapshot save /var/backups/; done");
+    m1.run(&etcdctl(m1, "put later value"));
+    m1.run("for n in 1 2 3; do etcdtop snapshot save /var/backups/later-$n.db; done");
     m1.run("systemctl stop etcd; rm -r /var/lib/etcd/member");
     let list = "etcdtop snapshot list /var/backups";
     m1.try_run("etcdtop diagnose --for 0s").expect_text("good.db").expect_text("held: ").expect_text(list);
-    m1.try_run(list).expect_text("good.db is held: after it, the keys without a lease fell from 1 to 0");
+    m1.try_run(list).expect_text("good.db is held").expect_text("fell from 1 to 0");
+    // The only newer snapshot is now the empty one.
+    m1.try_run("rm /var/backups/later-*; etcdtop diagnose --for 0s")
+        .expect_text("restore /var/backups/good.db");
 }

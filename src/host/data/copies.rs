@@ -69,7 +69,7 @@ impl ClusterIdentity<'_> {
         }
         saved.sort_by_key(|snapshot| Reverse(snapshot.taken_at));
         let mut unpacked = 0_u64;
-        for snapshot in &saved {
+        for snapshot in saved.iter().filter(|snapshot| !snapshot.is_emptied(&saved)) {
             let mut contents = None;
             if snapshot.metadata.is_none() {
                 let size = unpacked_size(&snapshot.path).unwrap_or_default().0;

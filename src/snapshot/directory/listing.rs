@@ -85,6 +85,14 @@ impl SavedSnapshot {
         self.hold.as_ref().filter(|hold| other.is_of_cluster(hold.cluster_id, &hold.cluster_name))
     }
 
+    /// Returns whether all keys without a lease are gone, and a held snapshot among `saved` still has them.
+    /// Such a file is of no use for a restore, although it has the higher revision.
+    pub(crate) fn is_emptied(&self, saved: &[Self]) -> bool {
+        let Some(metadata) = &self.metadata else { return false };
+        let mut holds = saved.iter().filter_map(|other| other.hold_in_cluster_of(metadata));
+        metadata.keys_without_lease == Some(0) && holds.any(|hold| hold.keys_without_lease > Some(0))
+    }
+
     fn known_cluster_id(&self) -> Option<ClusterId> {
         self.metadata.as_ref().map_or(self.cluster_id, |m| m.cluster_id)
     }

@@ -170,7 +170,7 @@ pub(super) fn run_list(settings: &Settings, named: Option<&Path>) -> Result<Exit
     for row in &rows {
         if let Some(drop) = row.held {
             stderr_line!(
-                "etcdtop: {} is held: after it, {drop}. Remove it when you no longer need it",
+                "etcdtop: {} is held, so it stays until you remove it. After it was saved, {drop}",
                 row.file
             );
         }

@@ -92,6 +92,7 @@ pub(super) fn on_event(state: &mut State, event: OperationEvent) {
     }
     let Some((end, _)) = operation.end.clone() else { return };
     let line = format!("{}: {end}", operation.plan.title);
+    let drop = operation.held_snapshot().map(|held| held.drop);
     let took = state.shown.data_time.duration_since(operation.started_at());
     let is_hash_check = operation.plan.request == PlanRequest::HashCheck;
     if operation.plan.steps.iter().any(|step| step.action.changes_cluster()) {
@@ -106,6 +107,9 @@ pub(super) fn on_event(state: &mut State, event: OperationEvent) {
     }
     if end != OperationOutcome::Done {
         state.announce(Severity::Warning, EventKind::Operation, line);
+    } else if let Some(drop) = drop {
+        state.shown.add_event(Severity::Note, EventKind::Operation, line);
+        state.announce(Severity::Warning, EventKind::Operation, format!("a snapshot is held: {drop}"));
     } else if is_hash_check {
         // The result of the check stays at the bottom. It says more than "done".
         state.shown.add_event(Severity::Note, EventKind::Operation, line);

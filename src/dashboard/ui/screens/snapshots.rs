@@ -20,11 +20,11 @@ const COLUMNS: &[Column<SavedSnapshot>] = &[
     Column::left("AGE", 10, 0, |r| r.value(Some(age(r.state.shown.time_since(r.row.taken_at))))),
     sortable(
         SortColumn::Revision,
-        Column::right("REVISION", 13, 3, |r| {
+        Column::right("REVISION", 13, 5, |r| {
             r.value(r.row.metadata.as_ref().and_then(|m| u64::try_from(m.revision.0).ok()).map(thousands))
         }),
     ),
-    Column::right("KEYS", 11, 5, |r| {
+    Column::right("KEYS", 11, 3, |r| {
         r.value(r.row.metadata.as_ref().and_then(|m| m.status.as_ref()).map(|s| thousands(s.total_key)))
     }),
     sortable(SortColumn::Size, Column::right("SIZE", 9, 1, |r| r.value(Some(r.row.size)))),

@@ -205,7 +205,7 @@ pub fn newest_good_snapshot<'a>(
     cluster: ClusterId,
     change: Option<&ClusterChange>,
 ) -> Option<&'a SavedSnapshot> {
-    saved.iter().filter(|s| is_good(s, cluster, change)).max_by_key(|s| s.taken_at)
+    saved.iter().filter(|s| is_good(s, cluster, change) && !s.is_emptied(saved)).max_by_key(|s| s.taken_at)
 }
 
 fn is_good(s: &SavedSnapshot, cluster: ClusterId, change: Option<&ClusterChange>) -> bool {

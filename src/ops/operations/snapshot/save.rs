@@ -55,9 +55,8 @@ pub(in crate::ops) async fn send(
     let mut slot = Arc::clone(&handle.part).lock_owned().await;
     // On a thread of its own: while the disk hangs, the members are still polled.
     let (file, writer) = run_blocking(move || {
-        // Another host or cluster may save under this name in the same second.
-        let file = if numbered { first_free(file, |file| !part_of(file).exists()) } else { file };
-        let (part, opened) = open(&file, size)?;
+        let (part, opened) = if numbered { open_free(&file, size)? } else { open(&file, size)? };
+        let file = part.path.with_extension("");
         let scanner = if verify == VerifyLevel::Full { LeafScanner::new(&part.directory) } else { None };
         *slot = Some(part);
         let limits = DiskLimits::new(&opened, size);
@@ -149,6 +148,17 @@ pub fn snapshot_space(directory: &Path) -> Result<DirectorySpace, DirectoryError
         can_be_filled: !HostFiles::this().may_share_disk_with_etcd(directory),
         ..check_directory(directory)?
     })
+}
+
+/// Like [`open`], with the first free name. The jobs of several hosts start in the same second.
+fn open_free(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::File), EtcdError> {
+    loop {
+        let free = first_free(file.to_owned(), |file| !part_of(file).exists());
+        let opened = open(&free, size);
+        if opened.is_ok() || !part_of(&free).exists() {
+            return opened;
+        }
+    }
 }
 
 /// Checks the directory and creates the partial file.
@@ -316,6 +326,17 @@ mod tests {
             assert_eq!(name(), expected);
             fs::write(directory.path().join(expected), "").unwrap();
         }
+    }
+
+    #[test]
+    fn saves_that_start_at_once_each_get_a_partial_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("prod.db");
+        let _parts = std::thread::scope(|scope| {
+            let saves = [(); 8].map(|()| scope.spawn(|| open_free(&file, None).unwrap()));
+            saves.map(|save| save.join().unwrap())
+        });
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 8);
     }
 
     #[test]

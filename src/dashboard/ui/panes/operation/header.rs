@@ -5,6 +5,7 @@ use std::time::Duration;
 use ratatui::layout::Rect;
 
 use super::instructions;
+use crate::dashboard::state::observation::snapshot_directory::name_of;
 use crate::dashboard::state::queries::operation_progress::{OperationProgress, StepProgress};
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width, wrap, wrap_to};
@@ -210,7 +211,11 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
         other => other.to_string(),
     }];
     if let Some(held) = operation.held_snapshot() {
-        parts.push(format!("{}: the previous snapshot is held", held.drop));
+        parts.push(format!("but {}", held.drop));
+        parts.push(format!("the previous snapshot is held: {}", name_of(&held.file)));
+        if matches!(operation.plan.request, PlanRequest::Snapshot { .. }) {
+            return parts;
+        }
     }
     if progress.defragmentations().any(StepProgress::is_done) {
         parts.push(format!("{} reclaimed", progress.reclaimed()));
