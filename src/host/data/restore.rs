@@ -248,6 +248,11 @@ impl RestoreDirectory<'_> {
         path_of(&self.directory)
     }
 
+    /// Like [`Self::path`], for the data directory. The user of etcd can own its parent too.
+    pub fn data_path(&self) -> PathBuf {
+        path_of(&self.data_directory)
+    }
+
     /// Returns the first of `PREFIX-1`, `PREFIX-2`, ... that does not exist in this directory.
     pub fn unused_name(&self, prefix: &str) -> String {
         unused_name(&self.path(), prefix)
@@ -268,7 +273,7 @@ impl RestoreDirectory<'_> {
     /// Its files are replaced while no `member` is in place, so that a WAL never meets the wrong db.
     pub fn replace_data(&self, wal_dir: Option<&Path>) -> io::Result<()> {
         const IN_USE: &str = "etcd has started on this data directory: stop it";
-        let member = path_of(&self.data_directory).join("member");
+        let member = self.data_path().join("member");
         let new = self.path().join("new/member");
         // Without the new data, the old data must stay.
         new.metadata()?;

@@ -156,7 +156,7 @@ impl<'a> RestoreRun<'a> {
                     {
                         return Err(RestoreRunError::NewWrites);
                     }
-                    survivor.create_link()?;
+                    survivor.create_link(&self.directory)?;
                 }
                 self.directory.replace_data(self.restore.wal_dir.as_deref())?;
                 expect_restored_cluster(self.restore.revision());
@@ -178,7 +178,10 @@ impl<'a> RestoreRun<'a> {
     /// Records that the user has seen the result.
     pub fn finish(self) -> io::Result<()> {
         self.directory.finish()?;
-        self.restore.request.survivor.as_ref().map_or(Ok(()), Survivor::remove_link)
+        if self.restore.request.survivor.is_some() {
+            Survivor::remove_link(&self.directory)?;
+        }
+        Ok(())
     }
 
     async fn prepare(&self) -> Result<(), RestoreRunError> {

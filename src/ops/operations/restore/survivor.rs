@@ -11,7 +11,7 @@ use itertools::Itertools;
 
 use crate::advice::next_step::NextStep;
 use crate::host::data::directory::DataDir;
-use crate::host::data::restore::RestoreStage;
+use crate::host::data::restore::{RestoreDirectory, RestoreStage};
 use crate::host::{DataReader, EtcdSetup, is_same_file};
 use crate::model::host::local_etcd::DataReport;
 use crate::model::membership::MemberRecord;
@@ -50,7 +50,6 @@ pub struct Survivor {
     /// The number of members in the db, with those that were never started.
     pub(super) member_count: usize,
     pub(super) data: DataReport,
-    link: PathBuf,
     /// Names and peer URLs that are newer than those in the db.
     moved: Vec<(UntrustedText, UntrustedText)>,
 }
@@ -71,7 +70,7 @@ impl Survivor {
             .metadata()
             .is_ok_and(|old| !data.database().metadata().is_ok_and(|db| is_same_file(&old, &db)));
         let is_resumed = has_other_db && (is_replaced || !data.member().is_dir());
-        let file = if is_resumed { link.clone() } else { data.database() };
+        let file = if is_resumed { link } else { data.database() };
         let mut others = read_members(&file).map_err(|e| refuse_db(&e))?;
         let report = if is_resumed { DataReport::default() } else { DataReader::default().read(&file, wal) };
 
@@ -96,7 +95,7 @@ impl Survivor {
         others.retain(|m| !m.name.is_empty());
         others.sort_by(|a, b| a.name.cmp(&b.name));
         let moved = setup.map(|setup| setup.members_after_move(&member)).unwrap_or_default();
-        Ok(Self { member, others, file, is_resumed, member_count, data: report, link, moved })
+        Ok(Self { member, others, file, is_resumed, member_count, data: report, moved })
     }
 
     /// Returns the command that adds each other member, after a sentence that introduces them.
@@ -116,17 +115,17 @@ impl Survivor {
         lines
     }
 
-    pub(super) fn create_link(&self) -> io::Result<()> {
+    pub(super) fn create_link(&self, directory: &RestoreDirectory<'_>) -> io::Result<()> {
         if self.is_resumed {
             return Ok(());
         }
-        self.remove_link()?;
-        fs::hard_link(&self.file, &self.link)?;
-        files::sync_directory(files::directory_of(&self.link))
+        Self::remove_link(directory)?;
+        fs::hard_link(&self.file, directory.data_path().join(LINK))?;
+        files::sync_directory(&directory.data_path())
     }
 
-    pub(super) fn remove_link(&self) -> io::Result<()> {
-        fs::remove_file(&self.link)
+    pub(super) fn remove_link(directory: &RestoreDirectory<'_>) -> io::Result<()> {
+        fs::remove_file(directory.data_path().join(LINK))
             .or_else(|e| if e.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(e) })
     }
 }
