@@ -261,6 +261,10 @@ async fn frequent_leader_changes_are_found() {
     let cluster = TestCluster::new().await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     let mut view = diagnosis_watch.wait_healthy().await;
+    let counted = |view: &etcdtop::model::ClusterView| {
+        view.members.iter().filter_map(|m| m.metrics.as_ref()?.leader_changes).min().unwrap()
+    };
+    let before = counted(&view);
     for _ in 0..4 {
         let leader = view.leader_view().unwrap();
         let other = view.members.iter().find(|m| m.id != leader.id).unwrap();
@@ -276,6 +280,10 @@ async fn frequent_leader_changes_are_found() {
             now = diagnosis_watch.next_view().await;
         }
         view = now;
+    }
+    // A poll can show the last change before a scrape has counted it. Three changes are only a note.
+    while counted(&view) < before + 4 {
+        view = diagnosis_watch.next_view().await;
     }
     let changes = diagnosis_watch.wait_for_finding("leader_changes", |_| true).await;
     assert_eq!(changes.severity, Severity::Warning);
