@@ -1,6 +1,6 @@
 //! Backups on the host of a member: its disks, a lag, and the advice for a restore.
 
-use crate::etcd_hosts::{EtcdHosts, etcdctl};
+use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::downloaded;
 use crate::wait_for;
 
@@ -66,8 +66,13 @@ fn snapshot_of_a_member_with_a_lag_is_no_drop() {
     let [m1, _, m3] = &cluster.hosts;
     m3.run(&etcdctl(m3, "put key old"));
     m3.run("ip route add blackhole 10.77.0.1; ip route add blackhole 10.77.0.2");
-    crate::etcd_hosts::wait_until_healthy(&cluster.hosts[..2]);
+    // A route stops only the packets that a host sends.
+    for host in &cluster.hosts[..2] {
+        host.run("ip route add blackhole 10.77.0.3");
+    }
+    wait_until_healthy(&cluster.hosts[..2]);
     m1.run(&etcdctl(m1, "put key new"));
+    assert_eq!(m3.run(&etcdctl(m3, "get key --consistency=s --print-value-only")), "old");
     m1.run("etcdtop snapshot save /var/backups/1.db --member m1");
     for file in ["/var/backups/1.db", "/var/backups/.1.db.json"] {
         m1.copy_to(m3, file);

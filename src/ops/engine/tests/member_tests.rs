@@ -280,7 +280,7 @@ fn learner_with_a_constant_lag_is_reported_once() {
 
 /// `--yes` confirms only a removal without a warning.
 #[test]
-fn removal_has_a_warning_unless_the_host_is_down_and_the_right_data_stays() {
+fn removal_has_a_warning_unless_the_host_is_down_and_no_data_differs() {
     use MemberState::{Hung, NoLeader, OutOfReach, Refused, Slow, Starting, Unreachable};
     let has_warning = |state, different_data: &[MemberId]| {
         let view = with_state(healthy(3), 2, state, "");
@@ -293,8 +293,8 @@ fn removal_has_a_warning_unless_the_host_is_down_and_the_right_data_stays() {
         assert!(has_warning(state, &[]), "{state:?}");
     }
     let [other, removed] = [1, 2].map(|i| healthy(3).members[i].id.unwrap());
-    assert!(!has_warning(Unreachable, &[]) && !has_warning(Unreachable, &[removed]));
-    assert!(has_warning(Unreachable, &[other]));
+    assert!(!has_warning(Unreachable, &[]));
+    assert!(has_warning(Unreachable, &[other]) && has_warning(Unreachable, &[removed]));
 }
 
 #[test]

@@ -116,6 +116,10 @@ pub(in crate::ops) async fn send(
 /// Asks the leader, because another host may have saved a snapshot since the last poll. Blocks its thread.
 fn leader_revision(poll: &PollHandle) -> Option<Revision> {
     let view = poll.view();
+    // A leader that is cut off keeps its role for a moment.
+    if view.responding().filter(|m| m.is_voter()).count() < view.quorum()? {
+        return None;
+    }
     let connection = poll.connection(view.member(view.leader?)?.endpoint.as_ref()?)?;
     let status = tokio::runtime::Handle::current().block_on(connection.status(LEADER_TIMEOUT));
     Some(status.ok()?.revision)
