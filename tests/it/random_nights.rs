@@ -123,6 +123,6 @@ async fn play(seed: u64) {
 #[ignore = "make test-rest: slow"]
 async fn no_sequence_of_nights_loses_the_snapshot_before_a_drop() {
     for seed in 0..std::env::var("NIGHT_SEEDS").map_or(3, |count| count.parse().unwrap()) {
-        play(seed).await;
+        Box::pin(play(seed)).await;
     }
 }

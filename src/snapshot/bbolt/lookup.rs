@@ -49,8 +49,9 @@ pub(crate) fn entries_from_end<'a>(
     max_key: Vec<u8>,
 ) -> impl Iterator<Item = Result<KeyAndValue, Damage>> + 'a {
     let mut max_key = Some(max_key);
+    let mut reader = snapshot.reader();
     std::iter::from_fn(move || {
-        let entry = last_entry(snapshot, bucket, &max_key.take()?).transpose()?;
+        let entry = last_entry_with_reader(snapshot, &mut reader, bucket, &max_key.take()?).transpose()?;
         if let Ok((key, _)) = &entry {
             max_key = key.split_last().map(|(last, start)| match last.checked_sub(1) {
                 Some(lower) => [start, &[lower], &[u8::MAX; 32]].concat(),

@@ -2,7 +2,7 @@
 //!
 //! etcd writes each revision once. A compaction removes records, the oldest first, and changes none.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use itertools::Itertools;
 
@@ -10,7 +10,7 @@ use crate::model::{PutSample, Revision, WriteSample};
 use crate::snapshot::bbolt::damage::Damage;
 use crate::snapshot::bbolt::file::Snapshot;
 use crate::snapshot::bbolt::lookup::{
-    compact_revision, entries_from_end, finished_compact_revision, last_entry, value,
+    compact_revision, entries_from_end, finished_compact_revision, last_entry, last_entry_with_reader,
 };
 use crate::snapshot::bbolt::mvcc::{KeyValue, RevisionKey};
 
@@ -70,7 +70,9 @@ pub fn compare_history(a: &Snapshot, b: &Snapshot) -> Result<HistoryComparison, 
     let max_key = end_of(end);
     let compacted = compact_revision(older);
     let is_compacted_further = finished_compact_revision(newer) >= compacted;
+    let mut compared = HashSet::new();
     let mut oldest_records = HashMap::new();
+    let mut reader = older.reader();
     let mut result = HistoryComparison::NoCommonRevision;
     for (i, entry) in entries_from_end(newer, b"key", max_key).take(MAX_COMPARED_RECORDS).enumerate() {
         let (key, record) = entry?;
@@ -79,21 +81,22 @@ pub fn compare_history(a: &Snapshot, b: &Snapshot) -> Result<HistoryComparison, 
         let was_live = i == 0 || is_compacted_further;
         // The empty record of `--bump-revision` belongs to no key.
         let must_exist = at.main > compacted.0 || was_live && !at.tombstone && !record.is_empty();
-        match value(older, b"key", &key)? {
-            Some(found) if found == record => result = HistoryComparison::Same,
+        let nearest = last_entry_with_reader(older, &mut reader, b"key", &key)?;
+        match nearest.filter(|(found, _)| *found == key) {
+            Some((_, found)) if found == record => result = HistoryComparison::Same,
             None if !must_exist => {}
             _ => return Ok(HistoryComparison::DiffersAt(Revision(at.main))),
         }
         if let Some(kv) = KeyValue::read(&record).filter(|kv| !kv.key.is_empty()) {
-            oldest_records.insert(kv.key.to_vec(), key);
+            oldest_records.insert(kv.key.to_vec(), key.clone());
         }
+        compared.insert(key);
     }
     // No compaction removes a record while it keeps an earlier one of the same key.
     for entry in entries_from_end(older, b"key", end_of(end)).take(MAX_COMPARED_RECORDS) {
         let (key, record) = entry?;
         let (Some(at), Some(kv)) = (RevisionKey::read(&key), KeyValue::read(&record)) else { continue };
-        if oldest_records.get(kv.key).is_some_and(|kept| *kept < key) && value(newer, b"key", &key)?.is_none()
-        {
+        if oldest_records.get(kv.key).is_some_and(|kept| *kept < key) && !compared.contains(&key) {
             return Ok(HistoryComparison::DiffersAt(Revision(at.main)));
         }
     }

@@ -125,7 +125,7 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
             match outcome {
                 Ok(CopyOutcome::Copied(held)) => held_copy = held,
                 Ok(CopyOutcome::Signal(number)) => {
-                    add_outcome(&mut run, "the copy", Ok(Exit::Signal(number)))
+                    add_outcome(&mut run, "the copy", Ok(Exit::Signal(number)));
                 }
                 Err(e) => add_outcome(&mut run, "the copy", Err(eyre!("{e:#}; {}", args.retry_advice()))),
             }
