@@ -452,7 +452,9 @@ fn full_disk_fails_the_snapshot_and_leaves_no_file() {
     fill(&test.cluster, 16, 1, 512);
     // Another process fills the disk as soon as the partial file exists.
     let fill_disk = "(until ls *.part; do sleep 0.02; done; fallocate -l 300m junk) >/dev/null 2>&1 & true";
-    let mut p = test.etcdtop_on_a_small_disk(&test.snapshots(), "400m", fill_disk);
+    // Without the list of locks, etcdtop must assume that etcd uses this disk.
+    let script = format!("mount --bind /dev/null /proc/locks; {fill_disk}");
+    let mut p = test.etcdtop_on_a_small_disk(&test.snapshots(), "400m", &script);
     p.wait("1 of 1 members healthy");
     test.set_fault(ProxyFault::Delay(Duration::from_millis(20)));
     p.open_plan("s", " passed");
