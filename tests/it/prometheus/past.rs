@@ -99,12 +99,14 @@ async fn short_incident_and_gap_of_days_ago_have_their_times() {
             .unwrap();
         let shape: String = line.chars().skip(12).map(|c| if c == '━' { '─' } else { c }).dedup().collect();
         assert_eq!(shape.trim(), "─█─ ─", "{kind:?}: {screen}");
-        // The chart of the writes has the same gap.
+        // The chart of the writes has the same gap in its last row. Its height depends on the findings above it.
         let gap = line.chars().skip(30).position(|c| c == ' ').unwrap() + 31;
         let writes = screen
             .lines()
             .skip_while(|line| !line.starts_with(" writes/s"))
-            .nth(2)
+            .take_while(|line| !line.starts_with(" fsync"))
+            .filter(|line| !line.trim().is_empty())
+            .last()
             .unwrap()
             .chars()
             .collect_vec();
