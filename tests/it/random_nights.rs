@@ -65,10 +65,13 @@ async fn play(seed: u64) {
     fs::create_dir(&directory).unwrap();
     let mut since_drop: Vec<Night> = Vec::new();
     let mut before_drops: Vec<Night> = Vec::new();
+    let mut was_drop = false;
     for night in 1..=NIGHTS {
         let is_drop = since_drop.len() > 1 && rng.u8(..5) == 0;
-        // As the guide advises, the operator restores the held file.
-        let is_repair = since_drop.len() == 1 && !before_drops.is_empty() && rng.u8(..3) == 0;
+        // As the guide advises, the operator restores the held file. A second such restore would make
+        // two histories alternate, and retention keeps those: see `same_id.rs`.
+        let is_repair = was_drop && rng.u8(..3) == 0;
+        was_drop = is_drop;
         if is_repair {
             restore(&mut host, before_drops.last().unwrap()).await;
             host.put(&[&format!("repaired in night {night}")]);
