@@ -144,6 +144,7 @@ async fn dashboard_shows_latencies() {
         p.keys("e");
         p.wait("values on this screen");
         p.resize(120, 200);
+        p.wait_until("the larger screen", |s| s.lines().skip(40).any(|line| line.contains('│')));
         p.wait("VALUES ON");
         p.wait("wal_fsync_duration_seconds");
         p.keys("\u{1b}");
