@@ -1,6 +1,6 @@
 //! The hold file, which protects the last snapshot before a drop.
 //!
-//! It is not a part of the metadata file, because a snapshot of another tool can be held too, and because
+//! A hold is not in the metadata file, because a snapshot of another tool can be held too, and because
 //! each verification writes the metadata file again.
 
 use std::fs::File;

@@ -64,9 +64,9 @@ pub struct Placement {
 pub enum OldFile {
     #[default]
     Replace,
-    /// It is renamed to `FILE.held-N`.
+    /// Rename it to `FILE.held-N`.
     Hold,
-    /// It is renamed to `FILE.kept-N`, for this reason.
+    /// Rename it to `FILE.kept-N`, for this reason.
     Keep(&'static str),
 }
 
