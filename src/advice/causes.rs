@@ -28,18 +28,18 @@ impl Cause {
     pub fn advice(self, installation: &Installation) -> Option<NextStep> {
         let row = installation.row();
         match &self.row().remedy {
-            Remedy::OnPeer(text) if row.can_inspect_host => {
-                Some(NextStep::parse(text).then(installation.diagnose_advice("the host of that member")))
+            Remedy::OnPeer(steps) if row.can_inspect_host => {
+                Some(join_steps(steps).then(installation.diagnose_advice("the host of that member")))
             }
-            Remedy::OnHost(text) | Remedy::OnPeer(text) => {
-                Some(NextStep::parse(text).map_texts(|text| text.replace("{file_limit}", row.file_limit)))
+            Remedy::OnHost(steps) | Remedy::OnPeer(steps) => {
+                Some(join_steps(steps).map_texts(|text| text.replace("{file_limit}", row.file_limit)))
             }
-            Remedy::MayReplace(text) => {
+            Remedy::MayReplace(steps) => {
                 let manual = installation.manual(Procedure::Replace).map(NextStep::from);
-                Some(NextStep::parse(text).then(manual.unwrap_or_default()))
+                Some(join_steps(steps).then(manual.unwrap_or_default()))
             }
             Remedy::Flags { by_user, by_distribution } => {
-                Some(NextStep::parse(installation.by_owner(by_user, by_distribution)))
+                Some(join_steps(installation.by_owner(by_user, by_distribution).as_slice()))
             }
             Remedy::NewData | Remedy::Membership | Remedy::OneCluster | Remedy::UnknownSide => None,
         }
@@ -87,18 +87,37 @@ pub enum CauseKind {
     Noise,
 }
 
-/// Kind of repair that an error needs. The texts have the notation of [`NextStep::parse`].
+/// A step of a [`Remedy`].
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+#[serde(untagged, deny_unknown_fields)]
+pub enum CauseStep {
+    Advice(String),
+    Shell { host: Option<String>, text: String, shell: String },
+    Etcdtop { text: String, etcdtop: String },
+}
+
+pub(crate) fn join_steps(steps: &[CauseStep]) -> NextStep {
+    let steps = steps.iter().map(|step| match step {
+        CauseStep::Advice(text) => NextStep::from(text.as_str()),
+        CauseStep::Shell { host: None, text, shell } => NextStep::shell(text, shell),
+        CauseStep::Shell { host: Some(host), text, shell } => NextStep::shell(text, shell).on(host),
+        CauseStep::Etcdtop { text, etcdtop } => NextStep::etcdtop(text, etcdtop),
+    });
+    steps.fold(NextStep::default(), NextStep::then)
+}
+
+/// Kind of repair that an error needs.
 #[derive(Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Remedy {
-    /// The data is good. The text is an instruction for the host of the member.
-    OnHost(String),
+    /// The data is good. The steps are for the host of the member.
+    OnHost(Vec<CauseStep>),
     /// The same for flags that a distribution writes by itself.
-    Flags { by_user: String, by_distribution: String },
+    Flags { by_user: Vec<CauseStep>, by_distribution: Vec<CauseStep> },
     /// The last step replaces the member, so the manual of a distribution follows it.
-    MayReplace(String),
+    MayReplace(Vec<CauseStep>),
     /// The cause is on the host of another member.
-    OnPeer(String),
+    OnPeer(Vec<CauseStep>),
     /// The member cannot use its data. The repair depends on the other members.
     NewData,
     /// The cluster does not list the member any more.

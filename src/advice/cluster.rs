@@ -9,6 +9,17 @@ use crate::model::keys::revisions::format_revision;
 use crate::model::member::join_labels;
 use crate::model::{Bytes, ClusterView, Conflict, Endpoint, MemberView};
 
+impl MemberView {
+    /// Returns what to do about an error of TLS or kubectl, or about an untrusted server.
+    pub(crate) fn remedy_advice(&self) -> Option<NextStep> {
+        let remedy = self.remedy.as_ref()?;
+        if self.remedy_steps.is_empty() {
+            return Some(remedy.to_string().into());
+        }
+        Some(self.remedy_steps.iter().map(ToString::to_string).fold(NextStep::default(), NextStep::then))
+    }
+}
+
 impl ClusterView {
     /// Returns the installation of the cluster, without the names of one member.
     pub fn installation(&self) -> Installation {

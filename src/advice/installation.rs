@@ -107,9 +107,9 @@ impl Installation {
         value.map(shell_quoted)
     }
 
-    /// Returns the steps of a text in the notation of [`NextStep::parse`]. See [`Self::fill`].
-    pub fn steps(&self, steps: &str, values: &[(&str, &str)]) -> NextStep {
-        NextStep::parse(steps).map_texts(|text| self.fill(text, values))
+    /// Replaces the placeholders in steps. See [`Self::fill`].
+    pub fn steps(&self, steps: impl Into<NextStep>, values: &[(&str, &str)]) -> NextStep {
+        steps.into().map_texts(|text| self.fill(text, values))
     }
 
     /// Returns the state after the user has followed [`Self::stop_advice`].

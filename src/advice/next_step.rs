@@ -95,21 +95,6 @@ pub struct Instruction {
 }
 
 impl Instruction {
-    fn parse(step: &str) -> Self {
-        let (host, step) = match step.strip_prefix("on ").and_then(|rest| rest.split_once(", ")) {
-            Some((host, rest)) => (Some(host.to_owned()), rest),
-            None => (None, step),
-        };
-        let Some((text, command)) = step.split_once(" $ ") else {
-            return Self { host, text: step.into(), means: Means::Advice, is_about_log: false };
-        };
-        let means = match command.strip_prefix("etcdtop ") {
-            Some(arguments) if host.is_none() => Means::Etcdtop(arguments.into()),
-            _ => Means::Shell(command.into()),
-        };
-        Self { host, text: text.into(), means, is_about_log: false }
-    }
-
     /// Returns `None` if no key of the dashboard does this step.
     pub const fn action(&self) -> Option<&Action> {
         if let Means::Action(action) = &self.means { Some(action) } else { None }
@@ -151,6 +136,56 @@ impl Instruction {
     }
 }
 
+/// A step in a constant table. See [`Instruction::text`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FixedStep {
+    host: Option<&'static str>,
+    pub text: &'static str,
+    means: FixedMeans,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FixedMeans {
+    Advice,
+    Shell(&'static str),
+    Etcdtop(&'static str),
+}
+
+impl FixedStep {
+    /// Returns a step without a command.
+    pub const fn advice(text: &'static str) -> Self {
+        Self { host: None, text, means: FixedMeans::Advice }
+    }
+
+    /// Returns a step with a command line of another program.
+    pub const fn shell(text: &'static str, command: &'static str) -> Self {
+        Self { host: None, text, means: FixedMeans::Shell(command) }
+    }
+
+    /// Returns a step with a command of etcdtop. Only a command for this host gets the connection flags.
+    pub const fn etcdtop(text: &'static str, arguments: &'static str) -> Self {
+        Self { host: None, text, means: FixedMeans::Etcdtop(arguments) }
+    }
+
+    /// Sets [`Instruction::host`].
+    #[must_use]
+    pub const fn on(self, host: &'static str) -> Self {
+        Self { host: Some(host), ..self }
+    }
+}
+
+impl From<&FixedStep> for Instruction {
+    fn from(step: &FixedStep) -> Self {
+        let means = match step.means {
+            FixedMeans::Advice => Means::Advice,
+            FixedMeans::Shell(command) => Means::Shell(command.into()),
+            FixedMeans::Etcdtop(arguments) if step.host.is_none() => Means::Etcdtop(arguments.into()),
+            FixedMeans::Etcdtop(arguments) => Means::Shell(format!("etcdtop {arguments}")),
+        };
+        Self { host: step.host.map(String::from), text: step.text.into(), means, is_about_log: false }
+    }
+}
+
 /// The steps that the user should take after a finding or a refusal, in order. Safe to print.
 ///
 /// [`Display`](fmt::Display) joins them in one line, without the commands that need connection flags.
@@ -180,12 +215,9 @@ impl NextStep {
         Self::new(text, Means::Shell(command.into()))
     }
 
-    /// Reads the notation for fixed texts: `stop etcd; on each host, read the log $ dmesg`.
-    ///
-    /// A command of etcdtop for this host gets the connection flags.
-    /// A name or a path could contain the separators, so add those afterwards, with [`Self::map_texts`].
-    pub fn parse(steps: &str) -> Self {
-        Self { steps: steps.split("; ").map(Instruction::parse).collect(), copies: Vec::new() }
+    /// Returns a step with a command of etcdtop, which gets the connection flags of this run.
+    pub fn etcdtop(text: impl Into<String>, arguments: impl Into<String>) -> Self {
+        Self::new(text, Means::Etcdtop(arguments.into()))
     }
 
     /// Changes each text, and each command of another program.
@@ -347,6 +379,12 @@ impl fmt::Display for NextStep {
             _ => step.sentence(),
         });
         write!(f, "{}", steps.format("; "))
+    }
+}
+
+impl From<&[FixedStep]> for NextStep {
+    fn from(steps: &[FixedStep]) -> Self {
+        Self { steps: steps.iter().map(Instruction::from).collect(), copies: Vec::new() }
     }
 }
 

@@ -28,7 +28,7 @@ pub enum EtcdError {
     ConnectTimeout { after: Duration },
     #[error("{reason}{}", .remedy.map_or_else(String::new, |remedy| format!(": {remedy}")))]
     Tls { reason: String, remedy: Option<&'static str> },
-    #[error("{0}: {remedy}", remedy = .0.remedy())]
+    #[error("{0}: {remedy}", remedy = .0.remedy().join("; "))]
     UntrustedServer(#[from] UntrustedServer),
     /// kubectl cannot connect to the pod of the member.
     #[error("{0}")]
@@ -100,13 +100,13 @@ impl EtcdError {
 
     /// Returns what to do about an error of TLS or kubectl, or about an untrusted server.
     /// Except for kubectl, the text ends with it.
-    pub(crate) fn remedy(&self) -> Option<&'static str> {
+    pub(crate) fn remedy(&self) -> &[&'static str] {
         match self {
             Self::NotSent(error) => error.remedy(),
-            Self::Tls { remedy, .. } => *remedy,
-            Self::UntrustedServer(error) => Some(error.remedy()),
-            Self::Kubectl(error) => Some(error.remedy()),
-            _ => None,
+            Self::Tls { remedy, .. } => remedy.as_slice(),
+            Self::UntrustedServer(error) => error.remedy(),
+            Self::Kubectl(error) => error.remedy(),
+            _ => &[],
         }
     }
 

@@ -48,7 +48,7 @@ async fn read_context(query: &PodQuery) -> Result<KubeContext, PluginError> {
                 "the kubeconfig names no usable context ({reason}); use --kubeconfig FILE, or --context \
                  with a name from kubectl config get-contexts"
             ),
-            other => format!("{other}; {}", other.remedy()),
+            other => format!("{other}; {}", other.remedy().join("; ")),
         })
     })?;
     let context = &config["contexts"][0];

@@ -6,7 +6,7 @@ use crate::model::host::pods::KubeContext;
 use crate::model::text::printable;
 
 /// On the node of a `StatefulSet`, etcdtop would find the etcd of the control plane.
-const ON_HOST: &str = "for the control plane, run etcdtop as root on its host; else use --endpoints";
+const ON_HOST: &[&str] = &["for the control plane, run etcdtop as root on its host", "else use --endpoints"];
 
 /// Reason why a call of kubectl failed. The text is safe to print.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -77,15 +77,15 @@ impl KubectlError {
         matches!(self, Self::PodDown | Self::NotListening)
     }
 
-    /// Returns the next step, which the message does not contain.
-    pub const fn remedy(&self) -> &'static str {
+    /// Returns the next steps, which the message does not contain.
+    pub const fn remedy(&self) -> &'static [&'static str] {
         match self {
-            Self::NotStarted(_) => "install kubectl where no other user can change it, or use --endpoints",
+            Self::NotStarted(_) => &["install kubectl where no other user can change it, or use --endpoints"],
             Self::Forbidden(_) => {
-                "ask for this right; for the control plane, you can also run etcdtop as root on its host"
+                &["ask for this right", "for the control plane, you can also run etcdtop as root on its host"]
             }
-            Self::Login => "log in again, until kubectl get pods works",
-            Self::PodDown | Self::NotListening => "read the events and the log of the pod",
+            Self::Login => &["log in again, until kubectl get pods works"],
+            Self::PodDown | Self::NotListening => &["read the events and the log of the pod"],
             Self::ApiServer(_) | Self::NoResponse | Self::Kubelet | Self::Other(_) => ON_HOST,
         }
     }
@@ -143,7 +143,7 @@ impl PluginError {
             }
             _ => String::new(),
         };
-        Self::Unreachable(format!("context {}: {error}{detail}; {}", context.name, error.remedy()))
+        Self::Unreachable(format!("context {}: {error}{detail}; {}", context.name, error.remedy().join("; ")))
     }
 }
 

@@ -277,6 +277,9 @@ pub struct MemberView {
     /// End of `detail` that says what to do about a TLS error, such as `use https://`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<UntrustedText>,
+    /// The steps of `remedy`. Older recordings lack them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remedy_steps: Vec<UntrustedText>,
     /// Whether other members report a connection to the member.
     /// Known only if it has never responded to this host, or if kubectl fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -356,6 +359,12 @@ impl MemberView {
             Some(Ok(clients)) => clients,
             _ => &[],
         }
+    }
+
+    /// Without steps, the member has no remedy.
+    pub(crate) fn set_remedy(&mut self, steps: &[&str]) {
+        self.remedy = (!steps.is_empty()).then(|| steps.join("; ").into());
+        self.remedy_steps = steps.iter().copied().map(UntrustedText::from).collect();
     }
 
     /// Returns an empty row in the state [`MemberState::Connecting`].

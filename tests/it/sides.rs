@@ -79,7 +79,7 @@ const REVIEWED: &[(&str, &str, Reason)] = &[
     ("member/instructions", "stop etcd, move its data aside", Reason::UserHasChosen),
     ("etcd-causes", "the others have your keys, replace the member", Reason::UserCompares),
     ("etcd-causes", "stop it, unless it is an etcd that has your data", Reason::UserCompares),
-    ("etcd-causes", "lslocks; stop it", Reason::NoCopy),
+    ("etcd-causes", "lslocks\" }, \"stop it\"", Reason::NoCopy),
     ("etcd-causes", "another process, stop it", Reason::NoCopy),
     ("etcd-causes", "lost its data, replace it", Reason::NoOwnWrites),
 ];

@@ -11,21 +11,24 @@ impl Installation {
     /// Returns the words that follow the name of the member, and the next step.
     pub fn explain_container(&self, problem: &ContainerProblem) -> (String, NextStep) {
         let (text, next) = match problem {
-            ContainerProblem::Paused => {
-                ("does not respond: its container is paused".into(), "resume it $ {kind} unpause {container}")
-            }
+            ContainerProblem::Paused => (
+                "does not respond: its container is paused".into(),
+                NextStep::shell("resume it", "{kind} unpause {container}"),
+            ),
             ContainerProblem::StartFailed(error) => (
                 format!("does not run: its container cannot start. The engine says: {error}"),
-                "correct that; then start it $ {kind} start {container}",
+                NextStep::from("correct that")
+                    .then(NextStep::shell("then start it", "{kind} start {container}")),
             ),
             ContainerProblem::Dead => (
                 "does not run: its container is partly removed".into(),
-                "note its volume $ {kind} inspect {container}; then create the container again with that \
-                 volume",
+                NextStep::shell("note its volume", "{kind} inspect {container}")
+                    .then("then create the container again with that volume"),
             ),
             ContainerProblem::DockerStopped => (
                 "does not run, because Docker does not run".into(),
-                "start Docker $ systemctl start docker; if that fails, read its log $ journalctl -u docker",
+                NextStep::shell("start Docker", "systemctl start docker")
+                    .then(NextStep::shell("if that fails, read its log", "journalctl -u docker")),
             ),
         };
         (text, self.steps(next, &[]))
@@ -33,16 +36,22 @@ impl Installation {
 
     /// Returns the steps that move the data into a volume. `None` if it is in one.
     pub fn volume_advice(&self) -> Option<NextStep> {
-        let text = if self.has_wal_dir {
-            "stop {container}, and copy both {path} and its --wal-dir into volumes; then create the \
-             container again with them"
+        let next = if self.has_wal_dir {
+            NextStep::from("stop {container}, and copy both {path} and its --wal-dir into volumes")
+                .then("then create the container again with them")
         } else {
             // `mkdir` fails if the directory exists, so the files of two copies never mix.
-            "stop it, and copy its data $ mkdir -m 700 /var/lib/{container}-data && {kind} stop \
-             {container} && {kind} cp -a {container}:{path}/. /var/lib/{container}-data; only if that \
-             succeeds, create the container again with the volume /var/lib/{container}-data:{path}"
+            NextStep::shell(
+                "stop it, and copy its data",
+                "mkdir -m 700 /var/lib/{container}-data && {kind} stop {container} && {kind} cp -a \
+                 {container}:{path}/. /var/lib/{container}-data",
+            )
+            .then(
+                "only if that succeeds, create the container again with the volume \
+                 /var/lib/{container}-data:{path}",
+            )
         };
-        Some(self.steps(text, &[("path", self.unmounted_data_dir.as_deref()?)]))
+        Some(self.steps(next, &[("path", self.unmounted_data_dir.as_deref()?)]))
     }
 
     /// Returns the steps after which etcd sees these files.
@@ -54,7 +63,7 @@ impl Installation {
             _ if is_pod => changes,
             Some(advice) => changes.then(advice.only_if("if it has data")),
             None if self.compose.is_some() => {
-                changes.then(self.steps("then create the container again $ {compose}", &[]))
+                changes.then(self.steps(NextStep::shell("then create the container again", "{compose}"), &[]))
             }
             None => changes.then("then create the container again, and keep its volumes"),
         }

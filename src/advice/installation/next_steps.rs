@@ -51,7 +51,7 @@ impl Installation {
         let row = self.row();
         let run_alone = self.stop_advice().then(self.steps(row.run_alone?, &[])).on("each server");
         let recover =
-            NextStep::parse("on one server, free space and disarm the alarm $ etcdtop recover nospace");
+            NextStep::shell("free space and disarm the alarm", "etcdtop recover nospace").on("one server");
         let start = self.start_advice().only_if(&format!("now that {} can write again", row.name));
         Some(run_alone.then(recover).then(start.after("end the separate etcd").on("each server")))
     }
@@ -67,11 +67,10 @@ impl Installation {
         match self.row().repairs {
             Repairs::Etcdtop => NextStep::new(text, Means::EtcdtopOnHost("recover quorum".into())).on(place),
             Repairs::Guided { .. } => {
-                let save = "delete no pod and no volume; if a pod responds, first save its data $ etcdtop \
-                    snapshot save";
+                let save = NextStep::from("delete no pod and no volume")
+                    .then(NextStep::etcdtop("if a pod responds, first save its data", "snapshot save"));
                 let restore = Means::Etcdtop("snapshot restore FILE".into());
-                NextStep::parse(save)
-                    .then(NextStep::new(format!("{text} with the steps that this prints"), restore))
+                save.then(NextStep::new(format!("{text} with the steps that this prints"), restore))
             }
             Repairs::Manual(manuals) => {
                 let manual = manuals.of(Procedure::RecoverQuorum);
@@ -107,10 +106,8 @@ impl Installation {
     /// A renewal by kubeadm keeps the old names.
     pub fn peer_certificate_advice(&self, file: &CertificateFile, host: impl Display) -> NextStep {
         if kubeadm_name(file).is_some() {
-            return NextStep::parse(
-                "move peer.crt and peer.key away; issue a new certificate $ kubeadm init phase certs \
-                 etcd-peer",
-            );
+            return NextStep::from("move peer.crt and peer.key away")
+                .then(NextStep::shell("issue a new certificate", "kubeadm init phase certs etcd-peer"));
         }
         let issue = format!("issue a certificate for this host, with {host} as a subject alternative name");
         self.by_owner(issue.into(), self.renewal_advice())

@@ -1,6 +1,7 @@
 //! The rows of installations on hosts where the user manages the members.
 
 use super::row::{InstallationRow, Repairs};
+use crate::advice::next_step::FixedStep;
 
 /// Names no command, because a command of another kind can do harm.
 pub(super) const UNKNOWN: InstallationRow = InstallationRow {
@@ -8,19 +9,23 @@ pub(super) const UNKNOWN: InstallationRow = InstallationRow {
     data_dir: None,
     can_inspect_host: true,
     repairs: Repairs::Etcdtop,
-    read_log: "read etcd's log",
+    read_log: &[FixedStep::advice("read etcd's log")],
     print_log: None,
-    find_stopper: "read the log of what starts etcd; look for a probe, a timeout, a watchdog, or on \
-        Kubernetes containerd's cgroup driver",
-    stop: "stop etcd",
-    start: "start it",
+    find_stopper: &[
+        FixedStep::advice("read the log of what starts etcd"),
+        FixedStep::advice(
+            "look for a probe, a timeout, a watchdog, or on Kubernetes containerd's cgroup driver",
+        ),
+    ],
+    stop: &[FixedStep::advice("stop etcd")],
+    start: &[FixedStep::advice("start it")],
     check_kubelet: None,
     set_flag: "set --{flag}={value}",
     rejoin: &["For the exact commands, use --installation KIND."],
     rejoin_variables: Some("Or set these variables, without the flags:"),
     may_start_empty: true,
     remove_member: None,
-    renew_certificates: "renew it",
+    renew_certificates: &[FixedStep::advice("renew it")],
     file_limit: "its limit of open files",
     metrics_url: None,
     embedded_in: None,
@@ -30,11 +35,14 @@ pub(super) const UNKNOWN: InstallationRow = InstallationRow {
 
 pub(super) const PROCESS: InstallationRow = InstallationRow {
     name: "a plain process",
-    read_log: "read the output of the etcd process",
+    read_log: &[FixedStep::advice("read the output of the etcd process")],
     print_log: None,
-    find_stopper: "find the script or the supervisor that stops it; check its health check and its timeouts",
-    stop: "stop the etcd process",
-    start: "start it with its former command line",
+    find_stopper: &[
+        FixedStep::advice("find the script or the supervisor that stops it"),
+        FixedStep::advice("check its health check and its timeouts"),
+    ],
+    stop: &[FixedStep::advice("stop the etcd process")],
+    start: &[FixedStep::advice("start it with its former command line")],
     set_flag: "set --{flag}={value} in its command line",
     rejoin: &["Set the flags in its command line, or in its --config-file if it has one."],
     ..UNKNOWN
@@ -42,12 +50,14 @@ pub(super) const PROCESS: InstallationRow = InstallationRow {
 
 pub(super) const SYSTEMD: InstallationRow = InstallationRow {
     name: "systemd",
-    read_log: "read etcd's log $ journalctl -u etcd",
+    read_log: &[FixedStep::shell("read etcd's log", "journalctl -u etcd")],
     print_log: Some("journalctl -u etcd -n 5000 -o short-iso"),
-    find_stopper: "if you did not stop it, read its log $ journalctl -u etcd; if systemd stops it, remove \
-        WatchdogSec, or raise TimeoutStartSec",
-    stop: "stop etcd $ systemctl stop etcd",
-    start: "start it $ systemctl start etcd",
+    find_stopper: &[
+        FixedStep::shell("if you did not stop it, read its log", "journalctl -u etcd"),
+        FixedStep::advice("if systemd stops it, remove WatchdogSec, or raise TimeoutStartSec"),
+    ],
+    stop: &[FixedStep::shell("stop etcd", "systemctl stop etcd")],
+    start: &[FixedStep::shell("start it", "systemctl start etcd")],
     set_flag: "set --{flag}={value} in ExecStart or {variable}={value} in the EnvironmentFile (not both)",
     rejoin: &[
         "The flags belong in ExecStart. Stop etcd with systemctl stop etcd. When its data is moved, start \
@@ -62,13 +72,17 @@ pub(super) const SYSTEMD: InstallationRow = InstallationRow {
 pub(super) const KUBEADM: InstallationRow = InstallationRow {
     name: "kubeadm",
     data_dir: Some("/var/lib/etcd"),
-    read_log: "read its log in /var/log/pods/kube-system_etcd-*",
+    read_log: &[FixedStep::advice("read its log in /var/log/pods/kube-system_etcd-*")],
     print_log: Some("cat $(ls -tr /var/log/pods/kube-system_etcd-*/etcd/*.log)"),
-    find_stopper: "check the likely cause: SystemdCgroup of containerd differs from the kubelet's \
-        cgroupDriver; look for a probe that fails $ journalctl -u kubelet -g etcd",
-    stop: "stop etcd $ mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/",
-    start: "start it $ mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/",
-    check_kubelet: Some("check that the kubelet runs $ systemctl status kubelet"),
+    find_stopper: &[
+        FixedStep::advice(
+            "check the likely cause: SystemdCgroup of containerd differs from the kubelet's cgroupDriver",
+        ),
+        FixedStep::shell("look for a probe that fails", "journalctl -u kubelet -g etcd"),
+    ],
+    stop: &[FixedStep::shell("stop etcd", "mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/")],
+    start: &[FixedStep::shell("start it", "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/")],
+    check_kubelet: Some(&[FixedStep::shell("check that the kubelet runs", "systemctl status kubelet")]),
     set_flag: "set --{flag}={value} in etcd.yaml and in the ConfigMap kubeadm-config",
     rejoin: &[
         "Move /etc/kubernetes/manifests/etcd.yaml out of its directory to stop etcd. Set the flags under \
@@ -76,18 +90,20 @@ pub(super) const KUBEADM: InstallationRow = InstallationRow {
         "kubeadm join adds its own member: to use it, stop any running plan and remove this member.",
     ],
     rejoin_variables: None,
-    renew_certificates: "renew it $ kubeadm certs renew {certificate}",
+    renew_certificates: &[FixedStep::shell("renew it", "kubeadm certs renew {certificate}")],
     ..UNKNOWN
 };
 
 pub(super) const DOCKER: InstallationRow = InstallationRow {
     name: "Docker",
-    read_log: "read etcd's log $ {kind} logs {container}",
+    read_log: &[FixedStep::shell("read etcd's log", "{kind} logs {container}")],
     print_log: Some("{kind} logs {container} 2>&1"),
-    find_stopper: "check its health check and its memory limit $ {kind} events --since 1h --until 0s \
-        --filter container={container}",
-    stop: "stop etcd $ {kind} stop {container}",
-    start: "start it $ {kind} start {container}",
+    find_stopper: &[FixedStep::shell(
+        "check its health check and its memory limit",
+        "{kind} events --since 1h --until 0s --filter container={container}",
+    )],
+    stop: &[FixedStep::shell("stop etcd", "{kind} stop {container}")],
+    start: &[FixedStep::shell("start it", "{kind} start {container}")],
     set_flag: "set --{flag}={value} in the command of the container",
     rejoin: &[
         "On the host, its data is in {data_dir}/member.",

@@ -2,6 +2,7 @@
 
 use super::manuals;
 use super::row::{InstallationRow, Repairs};
+use crate::advice::next_step::FixedStep;
 
 const ON_DELETE: &str = r#"  {kubectl} patch statefulset {stateful_set} -p '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'"#;
 /// Kubernetes cannot stop one pod of a `StatefulSet`, but the pod can get an image without etcd.
@@ -14,11 +15,17 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
     name: "a StatefulSet",
     data_dir: None,
     can_inspect_host: false,
-    read_log: "read etcd's log $ {kubectl} logs {pod} --all-containers",
+    read_log: &[FixedStep::shell("read etcd's log", "{kubectl} logs {pod} --all-containers")],
     print_log: Some("{kubectl} logs {pod} --all-containers"),
-    find_stopper: "if a probe fails, correct it or give it more time $ {kubectl} describe pod {pod}",
-    stop: "stop etcd $ {kubectl} set image pod/{pod} {container}=registry.k8s.io/pause:3.10",
-    start: "find out why its pod does not start $ {kubectl} describe pod {pod}",
+    find_stopper: &[FixedStep::shell(
+        "if a probe fails, correct it or give it more time",
+        "{kubectl} describe pod {pod}",
+    )],
+    stop: &[FixedStep::shell(
+        "stop etcd",
+        "{kubectl} set image pod/{pod} {container}=registry.k8s.io/pause:3.10",
+    )],
+    start: &[FixedStep::shell("find out why its pod does not start", "{kubectl} describe pod {pod}")],
     check_kubelet: None,
     set_flag: "set --{flag}={value} in the StatefulSet",
     rejoin: &[
@@ -55,7 +62,7 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
             "Give the files to the user of etcd. Delete your own pods, and set the replicas back.",
         ],
     },
-    renew_certificates: "renew it in the Secret that the pods mount",
+    renew_certificates: &[FixedStep::advice("renew it in the Secret that the pods mount")],
     file_limit: "its limit of open files",
     metrics_url: None,
     embedded_in: None,
@@ -71,7 +78,9 @@ pub(super) const BITNAMI: InstallationRow = InstallationRow {
     remove_member: Some(
         "lower replicaCount with helm upgrade. Otherwise its pod deletes its data, and joins again",
     ),
-    renew_certificates: "renew it in the Secret that existingSecret names in the Helm values",
+    renew_certificates: &[FixedStep::advice(
+        "renew it in the Secret that existingSecret names in the Helm values",
+    )],
     ..STATEFUL_SET
 };
 
@@ -81,9 +90,11 @@ pub(super) const OPERATOR: InstallationRow = InstallationRow {
     repairs: Repairs::Manual(&manuals::OPERATOR),
     may_start_empty: false,
     remove_member: Some("lower the size in the resource of the operator"),
-    stop: "stop it through the resource of the operator",
+    stop: &[FixedStep::advice("stop it through the resource of the operator")],
     set_flag: "set {flag} to {value} in the resource of the operator",
     rejoin: &[],
-    renew_certificates: "renew it in the Secret that the resource of the operator names",
+    renew_certificates: &[FixedStep::advice(
+        "renew it in the Secret that the resource of the operator names",
+    )],
     ..STATEFUL_SET
 };

@@ -1,12 +1,12 @@
 //! The columns of the table of installations.
 
 use super::manuals::Manuals;
+use crate::advice::next_step::FixedStep;
 
 /// Lines for the user. A line that starts with two spaces is a command, or text to copy.
 pub type Guide = &'static [&'static str];
 
-/// Steps in the notation of [`NextStep::parse`](crate::advice::next_step::NextStep::parse).
-type Steps = &'static str;
+type Steps = &'static [FixedStep];
 
 /// The words and paths of one kind of installation.
 ///

@@ -106,8 +106,8 @@ pub fn assert_fit(texts: impl IntoIterator<Item = (InstallationKind, String)>) {
 fn each_row_and_each_cause_has_short_steps() {
     for kind in InstallationKind::iter() {
         let (installation, row) = (super::Installation::from(kind), kind.row());
-        let cells =
-            [row.read_log, row.find_stopper, row.stop, row.start, row.renew_certificates, row.set_flag];
+        let cells = [row.read_log, row.find_stopper, row.stop, row.start, row.renew_certificates];
+        installation.steps(row.set_flag, &[]).assert_short_steps();
         for cell in cells.into_iter().chain(row.check_kubelet).chain(row.run_alone) {
             installation.steps(cell, &[]).assert_short_steps();
         }

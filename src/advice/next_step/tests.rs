@@ -11,8 +11,13 @@ fn diagnosis_at_other_endpoints_keeps_the_credentials() {
 }
 
 #[test]
-fn notation_gives_connection_flags_only_to_commands_for_this_host() {
-    let next = NextStep::parse("wait; look $ etcdtop status; on m2, look $ etcdtop diagnose");
+fn fixed_steps_give_connection_flags_only_to_commands_for_this_host() {
+    const STEPS: &[FixedStep] = &[
+        FixedStep::advice("wait"),
+        FixedStep::etcdtop("look", "status"),
+        FixedStep::etcdtop("look", "diagnose").on("m2"),
+    ];
+    let next = NextStep::from(STEPS);
     assert_eq!(next.steps()[2].host.as_deref(), Some("m2"));
     assert_eq!(
         next.lines(&ConnectionFlags::of_endpoints("a:1")),

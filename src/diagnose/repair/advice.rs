@@ -24,12 +24,13 @@ pub const REMOVE_FORCE_FLAG: &str = "remove --force-new-cluster from its setting
 
 /// The steps are the same on both sides.
 pub fn advise_on_two_clusters() -> NextStep {
-    NextStep::parse(
-        "stop the clients; on one host of each cluster, save a snapshot $ etcdtop snapshot save; \
-         on any host, compare their writes $ etcdtop snapshot diff FILE1 FILE2; \
-         stop etcd on all members of the cluster that you give up; \
-         on their hosts, get the steps to join the other cluster $ etcdtop diagnose",
-    )
+    NextStep::from("stop the clients")
+        .then(NextStep::shell("save a snapshot", "etcdtop snapshot save").on("one host of each cluster"))
+        .then(NextStep::shell("compare their writes", "etcdtop snapshot diff FILE1 FILE2").on("any host"))
+        .then("stop etcd on all members of the cluster that you give up")
+        .then(
+            NextStep::shell("get the steps to join the other cluster", "etcdtop diagnose").on("their hosts"),
+        )
 }
 
 /// A repair that loses writes. Only the user knows whether its condition holds.
@@ -86,7 +87,7 @@ fn list(names: &[UntrustedText]) -> String {
 pub fn alternatives(evidence: &RepairEvidence, choice: &RepairChoice) -> Vec<Alternative> {
     const KEEP_OWN: &str = "to keep the data of this host, make a new cluster";
     const ON_PURPOSE: &str = "if you have replaced the data on purpose, keep it";
-    let accept = NextStep::parse("accept the change while etcd runs $ etcdtop diagnose --accept-change");
+    let accept = NextStep::etcdtop("accept the change while etcd runs", "diagnose --accept-change");
     let own = &evidence.own;
     let mut after_stop = evidence.clone();
     after_stop.own.setup.installation = own.setup.installation.stopped();
@@ -312,8 +313,9 @@ pub(super) fn advise_new_cluster(evidence: &RepairEvidence, source: &RepairSourc
     let kept = source.revision();
     let mut next = search_files(evidence, kept).then(search_members(evidence));
     if matches!(source, RepairSource::File(_) | RepairSource::Unknown) {
-        next = next.then(NextStep::parse(
-            "if you have backups in another directory, compare them $ etcdtop diagnose --snapshot-dir=DIR",
+        next = next.then(NextStep::etcdtop(
+            "if you have backups in another directory, compare them",
+            "diagnose --snapshot-dir=DIR",
         ));
     }
     if !next.steps().is_empty() {

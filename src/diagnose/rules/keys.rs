@@ -249,7 +249,7 @@ fn many_events(input: &Evidence<'_>, found: &mut FindingCollector) {
     let parts: Vec<_> = of_writes.into_iter().chain(of_data).collect();
     if !parts.is_empty() {
         let line = format!("events are {}", parts.join(" and "));
-        let next = NextStep::parse("find what fails $ kubectl events -n NAMESPACE");
+        let next = NextStep::shell("find what fails", "kubectl events -n NAMESPACE");
         found.add(Severity::Note, None, line, next);
     }
 }

@@ -94,8 +94,7 @@ fn add_unknown(log: &JudgedLog<'_>, found: &mut FindingCollector) {
     let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
     let message: String = commonest.group.message.to_string().chars().take(70).collect();
     let line = format!("{} logs warnings without a known cause ({tally}), such as: {message}", log.name);
-    let next = NextStep::parse(
-        "if something fails, list them $ etcdtop diagnose --explain; search etcd's issues for them",
-    );
+    let next = NextStep::etcdtop("if something fails, list them", "diagnose --explain")
+        .then("search etcd's issues for them");
     found.add_from_log(log, Severity::Note, line, next).evidence.extend(log.describe(&groups));
 }

@@ -12,6 +12,7 @@ use itertools::Itertools;
 
 use self::configured::{ConfiguredMember, configured_members};
 use super::rule::{FindingCollector, Rule};
+use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
 use crate::model::Severity;
@@ -128,14 +129,20 @@ fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
     let name = m.row.label();
     if let Some(directory) = names.iter().find(|name| name.ends_with("-dir")) {
         let line = format!("{name} gets another --{directory} at its next start");
-        let next = "save a snapshot; then undo the change, or check that the new directory has the data \
-            that you want";
+        let next = NextStep::from("save a snapshot")
+            .then("then undo the change, or check that the new directory has the data that you want");
         m.add(found, Severity::Warning, &names, line, next);
     } else if names.contains(&"listen-peer-urls")
         && !m.settings.values.keys().any(|name| name.ends_with("-urls"))
     {
         let line = format!("{name} has started before it was configured, and runs without its settings");
-        m.add(found, Severity::Warning, &names, line, "restart it; diagnose again $ etcdtop diagnose");
+        m.add(
+            found,
+            Severity::Warning,
+            &names,
+            line,
+            NextStep::from("restart it").then(NextStep::etcdtop("diagnose again", "diagnose")),
+        );
     } else if !names.is_empty() {
         let line = format!("{} of {name} changed after its start", describe_flags(&names));
         let next = "restart it while all members are healthy, or undo the change";

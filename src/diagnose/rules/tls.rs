@@ -68,10 +68,9 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
     for authority in known.clone().filter_map(|(_, c)| c.authority.as_ref()).unique() {
         let Some((severity, expires)) = expiry(input, None, authority.not_after) else { continue };
         let line = format!("the certificate authority {} {expires}", authority.subject);
-        let next = NextStep::parse(
-            "add a new authority to the trusted ones of members and clients; restart one member at a time; \
-             then renew the certificates",
-        );
+        let next = NextStep::from("add a new authority to the trusted ones of members and clients")
+            .then("restart one member at a time")
+            .then("then renew the certificates");
         let installation = input.view.installation();
         let manual = format!("replace the authority as the manual of {} says", installation.row().name);
         let f = found.add(severity, None, line, installation.by_owner(next, manual.into()));
@@ -85,9 +84,8 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
 fn handshakes(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in input.view.responding() {
         let Some(error) = &m.handshake_error else { continue };
-        let next = NextStep::parse(
-            "put back or renew its certificate; until then, keep this dashboard and other clients running",
-        );
+        let next = NextStep::from("put back or renew its certificate")
+            .then("until then, keep this dashboard and other clients running");
         found.add(Severity::Critical, m.id, format!("new connections to {} fail: {error}", m.label()), next);
     }
 }

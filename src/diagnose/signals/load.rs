@@ -3,7 +3,7 @@
 use super::resources::MIB;
 use super::signal::Measure::{Events, Gauge, Latency, Level, Poll, Rate, Ratio};
 use super::signal::{Limits, ONE, ROW, Scope, Signal, Subject, Unit, float};
-use crate::advice::next_step::Action;
+use crate::advice::next_step::{Action, FixedStep};
 use crate::diagnose::finding::{Layer, Pane};
 use crate::diagnose::thresholds::{LAG_CRITICAL, LAG_WARNING};
 use crate::model::host::clients::ClientOrder;
@@ -12,11 +12,15 @@ use crate::model::member::SLOW_AFTER;
 use crate::model::metrics::{Histogram, MethodStats};
 use crate::model::{ClusterView, MemberView, MetricsSample};
 
-const SLOW_READER: &str =
-    "on its host, find the client that does not read its events, by its large Send-Q $ ss -tn";
+const SLOW_READER: &[FixedStep] =
+    &[FixedStep::shell("find the client that does not read its events, by its large Send-Q", "ss -tn")
+        .on("its host")];
 /// These signals are effects. An earlier signal or the log has their cause.
-const EFFECT: Signal =
-    Signal { next: "compare all signals of the members", action: Some(Action::ShowSignals), ..ROW };
+const EFFECT: Signal = Signal {
+    next: &[FixedStep::advice("compare all signals of the members")],
+    action: Some(Action::ShowSignals),
+    ..ROW
+};
 const LAG: Limits =
     Limits { note: float(LAG_WARNING), warning: float(LAG_WARNING), critical: float(LAG_CRITICAL) };
 
@@ -44,7 +48,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::note(10.0 * MIB),
         text: "its clients write {}",
         meaning: "Each member receives and stores every write.",
-        next: "see who writes, and slow that client down",
+        next: &[FixedStep::advice("see who writes, and slow that client down")],
         action: Some(Action::ShowWriters),
         pane: Pane::Clients(ClientOrder::Writes),
         ..ROW
@@ -58,7 +62,9 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::note(10.0 * MIB),
         text: "its clients read {}",
         meaning: "Large responses cost CPU, memory and network.",
-        next: "unless a backup runs, make the clients read less: in pages, or less often",
+        next: &[FixedStep::advice(
+            "unless a backup runs, make the clients read less: in pages, or less often",
+        )],
         pane: Pane::Clients(ClientOrder::Reads),
         ..ROW
     },
@@ -71,7 +77,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::note(32.0 * 1024.0),
         text: "its clients send {} per request",
         meaning: "Other requests wait behind a large write, and its old values fill the db.",
-        next: "see who writes, and slow that client down",
+        next: &[FixedStep::advice("see who writes, and slow that client down")],
         action: Some(Action::ShowWriters),
         pane: Pane::Clients(ClientOrder::Writes),
         ..ROW
@@ -87,7 +93,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "the cluster commits writes at {}",
         can_delay: false,
         meaning: "A Kubernetes node makes one write in 10 s. A high rate can be a client in a loop.",
-        next: "see who writes",
+        next: &[FixedStep::advice("see who writes")],
         action: Some(Action::ShowWriters),
         pane: Pane::Clients(ClientOrder::Writes),
         ..ROW
@@ -111,7 +117,9 @@ pub(super) static SIGNALS: &[Signal] = &[
         compare_from: Some(1_000.0),
         text: "it has {} watchers",
         meaning: "Each watcher needs memory, and work for each write to its keys.",
-        next: "if the number keeps growing, restart one client at a time until it falls",
+        next: &[FixedStep::advice(
+            "if the number keeps growing, restart one client at a time until it falls",
+        )],
         ..ROW
     },
     Signal {
@@ -134,7 +142,9 @@ pub(super) static SIGNALS: &[Signal] = &[
         compare_from: Some(1_000.0),
         text: "it has {} new leases",
         meaning: "The leases that were granted since its start, and still exist.",
-        next: "if the number keeps growing, let the client reuse one lease, or use a shorter TTL",
+        next: &[FixedStep::advice(
+            "if the number keeps growing, let the client reuse one lease, or use a shorter TTL",
+        )],
         ..ROW
     },
     Signal {
@@ -146,7 +156,10 @@ pub(super) static SIGNALS: &[Signal] = &[
         scope: Scope::Cluster,
         text: "the cluster has {} keys",
         meaning: "No compaction removes a key that a client has not deleted.",
-        next: "see which keys there are, and whether their client ever deletes them $ etcdtop keys",
+        next: &[FixedStep::etcdtop(
+            "see which keys there are, and whether their client ever deletes them",
+            "keys",
+        )],
         ..ROW
     },
     Signal {
@@ -157,7 +170,9 @@ pub(super) static SIGNALS: &[Signal] = &[
         compare_from: Some(1_000.0),
         text: "it has {} open files",
         meaning: "Most open files are connections of clients.",
-        next: "on its host, look for a client that never closes its connections $ ss -tn",
+        next: &[
+            FixedStep::shell("look for a client that never closes its connections", "ss -tn").on("its host")
+        ],
         pane: Pane::Clients(ClientOrder::Connections),
         ..ROW
     },
@@ -169,7 +184,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         compare_from: Some(5_000.0),
         text: "it has {} goroutines",
         meaning: "Each open request and each stream has one or more.",
-        next: "look for a client that never closes its streams",
+        next: &[FixedStep::advice("look for a client that never closes its streams")],
         ..ROW
     },
     Signal {
@@ -183,7 +198,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "its open streams are {} of the limit for one connection",
         meaning: "Requests wait without a free stream. The limit is for one connection, and etcd reports \
             only the sum.",
-        next: "if requests hang, raise or remove --max-concurrent-streams",
+        next: &[FixedStep::advice("if requests hang, raise or remove --max-concurrent-streams")],
         ..ROW
     },
     Signal {
@@ -250,7 +265,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::warning(1.0, 4.0),
         text: "it has needed the whole db of the leader {}",
         meaning: "The leader sends its whole db if a member is too far behind.",
-        next: "check its disk, and its link to the leader",
+        next: &[FixedStep::advice("check its disk, and its link to the leader")],
         ..ROW
     },
     Signal {
@@ -335,7 +350,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "{} of its {subject} calls fail",
         meaning: "Calls that end with an error of the server, such as Unavailable, DeadlineExceeded or \
             ResourceExhausted.",
-        next: "read the error in a client",
+        next: &[FixedStep::advice("read the error in a client")],
         pane: Pane::Clients(ClientOrder::Traffic),
         ..ROW
     },
@@ -348,8 +363,12 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::note(2.0),
         text: "it has rejected a write as invalid {}",
         meaning: "A write is invalid if it is too large, or has too many operations, a wrong key or no user.",
-        next: "read the error in the client; if its writes exceed --max-request-bytes or --max-txn-ops, \
-            split them or raise that limit",
+        next: &[
+            FixedStep::advice("read the error in the client"),
+            FixedStep::advice(
+                "if its writes exceed --max-request-bytes or --max-txn-ops, split them or raise that limit",
+            ),
+        ],
         can_delay: false,
         pane: Pane::Clients(ClientOrder::Writes),
         ..ROW

@@ -146,13 +146,15 @@ impl Reading {
 
     /// Returns what the user can do about a high value.
     pub fn next_step(&self, view: &ClusterView) -> NextStep {
-        if let Some(action) = &self.signal.action {
-            return NextStep::with_action(self.signal.next, action.clone());
+        if let Some(action) = &self.signal.action
+            && let [step] = self.signal.next
+        {
+            return NextStep::with_action(step.text, action.clone());
         }
         let host = self.member.find(view).and_then(MemberView::known_host);
         let pid = host.map_or_else(|| "PID".into(), |host| host.pid.to_string());
         let file_limit = view.installation().row().file_limit;
-        NextStep::parse(self.signal.next)
+        NextStep::from(self.signal.next)
             .map_texts(|text| text.replace("{pid}", &pid).replace("{file_limit}", file_limit))
     }
 }

@@ -7,6 +7,7 @@ use itertools::Itertools;
 use super::reading::RECENT;
 use super::signal::Measure::{Events, Gauge, Latency, Level, Rate};
 use super::signal::{Limits, ONE, ROW, Scope, Signal, Subject, Unit, float};
+use crate::advice::next_step::FixedStep;
 use crate::diagnose::finding::{Layer, Pane};
 use crate::diagnose::thresholds::{COMMIT, FSYNC, RTT};
 use crate::model::host::ProcessState;
@@ -16,9 +17,12 @@ use crate::model::units::time_between;
 use crate::model::{ClusterView, MemberId, MemberView, MetricsSample};
 
 pub(super) const MIB: f64 = 1024.0 * 1024.0;
-const SLOW_DISK: &str =
-    "look for other writers on its disk $ iotop -o; if there are none, give etcd a faster disk";
-const BUSY_CLIENTS: &str = "make the clients send fewer of the busiest calls, or give etcd more cores";
+const SLOW_DISK: &[FixedStep] = &[
+    FixedStep::shell("look for other writers on its disk", "iotop -o"),
+    FixedStep::advice("if there are none, give etcd a faster disk"),
+];
+const BUSY_CLIENTS: &[FixedStep] =
+    &[FixedStep::advice("make the clients send fewer of the busiest calls, or give etcd more cores")];
 
 pub(super) static SIGNALS: &[Signal] = &[
     Signal {
@@ -30,7 +34,10 @@ pub(super) static SIGNALS: &[Signal] = &[
         stall: Some(1.0),
         text: "its process is suspended",
         meaning: "A process that got SIGSTOP accepts connections, and answers nothing.",
-        next: "unless you have suspended it on purpose, continue the process $ kill -CONT {pid}",
+        next: &[FixedStep::shell(
+            "unless you have suspended it on purpose, continue the process",
+            "kill -CONT {pid}",
+        )],
         ..ROW
     },
     Signal {
@@ -53,7 +60,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::note(3.0),
         text: "it has started {}",
         meaning: "The clients of a member lose their connections at each restart.",
-        next: "if you have not restarted it, find out what stops it",
+        next: &[FixedStep::advice("if you have not restarted it, find out what stops it")],
         can_delay: false,
         ..ROW
     },
@@ -65,7 +72,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::warning(0.8, 0.8),
         text: "{} of the files that it may open are open",
         meaning: "Each client connection needs a file. Without a free one, etcd accepts no connection.",
-        next: "find the client with many connections, or raise {file_limit}",
+        next: &[FixedStep::advice("find the client with many connections, or raise {file_limit}")],
         cause: Some(Cause::TooFewFiles),
         pane: Pane::Clients(ClientOrder::Connections),
         ..ROW
@@ -81,7 +88,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "it is at its CPU limit {} of the time",
         meaning: "The kernel pauses etcd at its CPU limit, which also lengthens the times of its disk and \
             network.",
-        next: "raise or remove the CPU limit of etcd",
+        next: &[FixedStep::advice("raise or remove the CPU limit of etcd")],
         ..ROW
     },
     Signal {
@@ -193,7 +200,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::warning(0.95, 0.99),
         text: "{} of the inodes of its disk are in use",
         meaning: "Without a free inode, etcd cannot create its next WAL file, and exits.",
-        next: "delete small files on that disk, but none in etcd's data directory",
+        next: &[FixedStep::advice("delete small files on that disk, but none in etcd's data directory")],
         can_delay: false,
         ..ROW
     },
@@ -234,7 +241,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::note(0.2),
         text: "other virtual machines take {} of its CPU",
         meaning: "The hypervisor gives this time to other machines.",
-        next: "give its virtual machine CPUs that it does not share",
+        next: &[FixedStep::advice("give its virtual machine CPUs that it does not share")],
         ..ROW
     },
     Signal {
@@ -247,7 +254,10 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::note(0.5),
         text: "it waits for a CPU {} of the time",
         meaning: "etcd is ready to run, and all cores are busy.",
-        next: "find the busy programs on its host $ top; move them away, or add CPUs",
+        next: &[
+            FixedStep::shell("find the busy programs on its host", "top"),
+            FixedStep::advice("move them away, or add CPUs"),
+        ],
         ..ROW
     },
     Signal {
@@ -260,7 +270,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::warning(0.8, 0.8),
         text: "it uses {} of the memory that it can get",
         meaning: "Near the limit, reads wait for the disk. At the limit, the kernel kills etcd.",
-        next: "give it more memory, and look for slow watchers and large ranges",
+        next: &[FixedStep::advice("give it more memory, and look for slow watchers and large ranges")],
         ..ROW
     },
     Signal {
@@ -273,7 +283,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::note(64.0 * MIB),
         text: "{} of its memory are in swap",
         meaning: "etcd waits for the disk when it needs this memory.",
-        next: "give it more memory, then turn off swap on its host",
+        next: &[FixedStep::advice("give it more memory, then turn off swap on its host")],
         ..ROW
     },
     Signal {
@@ -285,7 +295,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         compare_from: Some(1024.0 * MIB),
         text: "it uses {} of memory",
         meaning: "etcd maps its db, and has an index of all keys. Slow watchers and large ranges need more.",
-        next: "look for slow watchers and large ranges",
+        next: &[FixedStep::advice("look for slow watchers and large ranges")],
         ..ROW
     },
     Signal {
@@ -297,7 +307,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::warning(1024.0 * MIB, 1024.0 * MIB),
         text: "it uses {} more memory than its db explains",
         meaning: "The keys do not explain the memory beyond three times the db size.",
-        next: "look for slow watchers and large ranges",
+        next: &[FixedStep::advice("look for slow watchers and large ranges")],
         can_delay: false,
         ..ROW
     },
@@ -311,7 +321,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::warning(1.0, 2.0),
         text: "it has lost its connection to {subject} {}",
         meaning: "A member loses its peer when no message arrives for 5 s.",
-        next: "check its link, and each firewall or proxy on the way to its peers",
+        next: &[FixedStep::advice("check its link, and each firewall or proxy on the way to its peers")],
         cause: Some(Cause::PeerUnreachable),
         ..ROW
     },
@@ -325,7 +335,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::warning(0.1, 0.1),
         text: "messages to or from {subject} fail ({})",
         meaning: "Both members run, but Raft messages do not reach the peer URL.",
-        next: "check the network between their peer URLs",
+        next: &[FixedStep::advice("check the network between their peer URLs")],
         cause: Some(Cause::PeerUnreachable),
         ..ROW
     },
@@ -339,7 +349,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::of_latency(&RTT),
         text: "a round trip to {subject} takes {}",
         meaning: "Every write waits for the round trip from the leader to the nearest majority.",
-        next: "look for delay and packet loss between these members, with ping or mtr",
+        next: &[FixedStep::advice("look for delay and packet loss between these members, with ping or mtr")],
         cause: Some(Cause::SlowNetwork),
         ..ROW
     },
@@ -352,7 +362,9 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::warning(1.0, 4.0),
         text: "a transfer of the db has failed {}",
         meaning: "A member that is far behind needs the whole db of the leader.",
-        next: "check the link between the members, and the free disk space of the receiver",
+        next: &[FixedStep::advice(
+            "check the link between the members, and the free disk space of the receiver",
+        )],
         cause: Some(Cause::SnapshotTransfer),
         ..ROW
     },
@@ -365,7 +377,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::warning(1.0, 1.0),
         text: "its clock differs from the others by {} or more",
         meaning: "Each host checks certificates and login tokens with its own clock.",
-        next: "synchronise the clocks with NTP",
+        next: &[FixedStep::advice("synchronise the clocks with NTP")],
         cause: Some(Cause::ClockDrift),
         can_delay: false,
         ..ROW

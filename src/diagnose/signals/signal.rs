@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::advice::next_step::Action;
+use crate::advice::next_step::{Action, FixedStep};
 use crate::diagnose::finding::{Layer, Pane};
 use crate::diagnose::thresholds::LatencyThresholds;
 use crate::model::host::cores;
@@ -34,9 +34,8 @@ pub struct Signal {
     /// The words after the name of the member. `{}` is the value, and `{subject}` the peer or the method.
     pub text: &'static str,
     pub meaning: &'static str,
-    /// See [`NextStep::parse`](crate::advice::next_step::NextStep::parse).
     /// `{pid}` is the process of the member.
-    pub next: &'static str,
+    pub next: &'static [FixedStep],
     /// With an action, `next` has one step.
     pub(super) action: Option<Action>,
     /// The cause under which the same problem appears in the log of etcd.
@@ -59,7 +58,7 @@ pub(super) const ROW: Signal = Signal {
     stall: None,
     text: "",
     meaning: "",
-    next: "",
+    next: &[],
     action: None,
     cause: None,
     pane: Pane::Signals,

@@ -82,7 +82,7 @@ fn rows_are_in_order_and_each_that_can_be_unusual_has_its_texts() {
         all_signals().filter(|signal| !signal.describe_limits().is_empty() || signal.stall.is_some())
     {
         assert!(!signal.text.is_empty() && !signal.next.is_empty(), "{}", signal.name);
-        NextStep::parse(signal.next).assert_short_steps();
+        NextStep::from(signal.next).assert_short_steps();
     }
 }
 

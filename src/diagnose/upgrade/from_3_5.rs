@@ -142,19 +142,22 @@ pub(super) fn check_v2(stores: &[MemberStores]) -> UpgradeCheck {
     check.not_checked.extend(stores.iter().filter_map(|m| m.v2.clone().err()));
     if let Some(labels) = labels_with(stores, &[V2Store::HasKeys]) {
         let line = format!("3.6 would refuse to start with the v2 keys on {labels}");
-        let next = NextStep::parse(
-            "copy the keys that you need to v3, because no snapshot has them; then delete each $ \
-             ETCDCTL_API=2 etcdctl --endpoints=CLIENT_URL rm --recursive KEY",
+        let next = NextStep::from("copy the keys that you need to v3, because no snapshot has them").then(
+            NextStep::shell(
+                "then delete each",
+                "ETCDCTL_API=2 etcdctl --endpoints=CLIENT_URL rm --recursive KEY",
+            ),
         );
         check.add("v2_keys", Severity::Critical, line, next);
     }
     if let Some(labels) = labels_with(stores, &[V2Store::HasKeys, V2Store::ApiOn]) {
         let line = format!("the v2 API is on at {labels}; 3.6 does not have it");
-        let next = NextStep::parse(
-            "when no v2 keys and clients are left, remove --enable-v2; start each member once with \
-             --snapshot-count=1, so that 3.6 reads no v2 writes from the WAL; then restart it with the old \
-             value",
-        );
+        let next = NextStep::from("when no v2 keys and clients are left, remove --enable-v2")
+            .then(
+                "start each member once with --snapshot-count=1, so that 3.6 reads no v2 writes from the \
+                 WAL",
+            )
+            .then("then restart it with the old value");
         check.add("v2_api_on", Severity::Critical, line, next);
     }
     check

@@ -10,7 +10,7 @@ use procfs_core::FromRead;
 use procfs_core::process::MountInfos;
 use rustix::fs::statvfs;
 
-use crate::advice::causes::Remedy;
+use crate::advice::causes::{Remedy, join_steps};
 use crate::host::files::{HostFiles, resolve};
 use crate::host::process::procfs::HostProcess;
 use crate::host::settings::setup::EtcdSetup;
@@ -29,10 +29,12 @@ impl HostFiles {
     pub(super) fn with_error_context(&self, setup: &EtcdSetup, etcd: LocalEtcd) -> LocalEtcd {
         let Some(error) = etcd.log.as_ref().and_then(|log| log.exit_error.as_ref()) else { return etcd };
         let advice = match error.known.map(|cause| &cause.row().remedy) {
-            Some(Remedy::OnHost(text) | Remedy::Flags { by_user: text, .. }) => text,
-            _ => "",
+            Some(Remedy::OnHost(steps) | Remedy::Flags { by_user: steps, .. }) => {
+                join_steps(steps).to_string()
+            }
+            _ => String::new(),
         };
-        let words = [error.quote.raw(), advice]
+        let words = [error.quote.raw(), &advice]
             .into_iter()
             .flat_map(|text| text.split([' ', '"', '\'', ',', ';', '(', ')', '=']));
         let lines = words.map(|word| word.trim_end_matches([':', '.'])).unique().filter_map(|word| {

@@ -47,15 +47,16 @@ pub enum UntrustedServer {
 }
 
 impl UntrustedServer {
-    /// Returns the steps in the notation of `NextStep::parse`.
-    pub(crate) const fn remedy(&self) -> &'static str {
+    /// Returns the next steps.
+    pub(crate) const fn remedy(&self) -> &'static [&'static str] {
         match self {
             Self::User(_) | Self::Pod(_) | Self::Unknown => {
-                "find the program with ss -ltxp; stop it, or use --endpoints if it is your etcd"
+                &["find the program with ss -ltxp", "stop it, or use --endpoints if it is your etcd"]
             }
-            Self::SudoCaller(_) | Self::MayBeSudoCaller => {
-                "find the program with ss -ltxp; if it is your etcd or tunnel, use a --password-file that you own"
-            }
+            Self::SudoCaller(_) | Self::MayBeSudoCaller => &[
+                "find the program with ss -ltxp",
+                "if it is your etcd or tunnel, use a --password-file that you own",
+            ],
         }
     }
 }

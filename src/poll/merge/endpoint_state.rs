@@ -140,7 +140,7 @@ impl EndpointState {
                 let is_waiting = error == EtcdError::Kubectl(KubectlError::NoResponse);
                 self.silent_for = error.silent_for().or(is_waiting.then_some(Duration::ZERO));
                 self.enter(error.state(), Some(UntrustedText::new(error.to_string())), at);
-                self.row.remedy = error.remedy().map(UntrustedText::from);
+                self.row.set_remedy(error.remedy());
             }
             ReportBody::Members(Ok(members)) => {
                 let applied = self.row.status.as_ref().map_or(RaftIndex(0), |s| s.raft_applied_index);
@@ -291,7 +291,8 @@ impl EndpointState {
             tracing::info!(endpoint = %self.endpoint, state = state.as_str(), was, reason);
             (self.row.state, self.row.since) = (state, at);
         }
-        (self.row.detail, self.row.remedy) = (detail, None);
+        self.row.detail = detail;
+        self.row.set_remedy(&[]);
     }
 }
 

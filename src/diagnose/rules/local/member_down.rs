@@ -197,9 +197,9 @@ fn advise_on_lost_data(input: &Evidence<'_>, etcd: &LocalEtcd) -> NextStep {
         if let Some(next) = ask_other_hosts(input.view, etcd) {
             return next;
         }
-        let first = "continue only if the other members have no quorum; do the next steps for each member: \
-            etcdtop can compare only data in volumes";
-        return NextStep::parse(first).then(advice).then(NextStep::parse(DIAGNOSE_AGAIN));
+        let first = NextStep::from("continue only if the other members have no quorum")
+            .then("do the next steps for each member: etcdtop can compare only data in volumes");
+        return first.then(advice).then(DIAGNOSE_AGAIN);
     }
     let path = etcd.data_dir.as_deref().map(quoted_path);
     let command = format!("recover quorum --dry-run --data-dir={}", path.as_deref().unwrap_or("DIR"));
@@ -340,7 +340,7 @@ fn from_log(input: &Evidence<'_>, etcd: &LocalEtcd, state: &str, error: &LogErro
                 .into()
         }
         _ if !etcd.installation.row().can_inspect_host => advise_on_unknown_side(input.view, None),
-        _ => NextStep::parse("on the other hosts, find the member with the wrong data $ etcdtop diagnose"),
+        _ => NextStep::shell("find the member with the wrong data", "etcdtop diagnose").on("the other hosts"),
     };
     // A failed start creates an empty db in the place of a missing one.
     let has_db = etcd.data.as_ref().and_then(|data| data.db).is_some_and(|db| db.revision > Revision(1));
@@ -469,7 +469,7 @@ fn describe_settings_cause(view: &ClusterView, etcd: &LocalEtcd) -> Option<(Stri
     // etcdtop has connected to the stored URL.
     // With another directory, a restart could start an empty cluster.
     if pending.contains(&"listen-client-urls") && !serves_stored_url {
-        let mut next = NextStep::parse(DIAGNOSE_AGAIN).after("restart it");
+        let mut next = NextStep::from(DIAGNOSE_AGAIN).after("restart it");
         if pending.iter().any(|name| name.ends_with("-dir")) {
             next = next.after("check that its new directory has the data that you want");
         }

@@ -205,7 +205,8 @@ impl JudgedLog<'_> {
             _ if !last.is_ready => ("is stopped again and again before it is ready".into(), find_stopper),
             (Some(RunEnd::Killed), _) => (
                 "is killed again and again".into(),
-                NextStep::parse("look for the OOM killer $ dmesg; continue only if it has not killed etcd")
+                NextStep::shell("look for the OOM killer", "dmesg")
+                    .then("continue only if it has not killed etcd")
                     .then(find_stopper),
             ),
             _ => ("is stopped by a signal again and again".into(), find_stopper),

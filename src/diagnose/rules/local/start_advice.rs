@@ -3,7 +3,7 @@
 use itertools::Itertools;
 
 use crate::advice::causes::Remedy;
-use crate::advice::next_step::{Means, NextStep};
+use crate::advice::next_step::{FixedStep, Means, NextStep};
 use crate::model::endpoint::Address;
 use crate::model::host::WAL_SEGMENT;
 use crate::model::host::local_etcd::{DeniedFile, LocalEtcd};
@@ -13,7 +13,7 @@ use crate::model::{ClusterView, Endpoint};
 
 const FREE_INODES: &str =
     "delete small files on that disk, but none in the data directory: it has no free inode";
-pub const DIAGNOSE_AGAIN: &str = "diagnose again $ etcdtop diagnose";
+pub const DIAGNOSE_AGAIN: &[FixedStep] = &[FixedStep::etcdtop("diagnose again", "diagnose")];
 
 /// Returns the cause and the next step. etcd 3.4 leaves the error of the system out of some messages.
 /// Without an error, the next start will have it.

@@ -78,20 +78,20 @@ fn advertises(m: &MemberView, endpoint: &Endpoint) -> bool {
 }
 
 fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let remedy = input.view.unreached_pod().and_then(|m| m.remedy.as_ref()).map(ToString::to_string);
+    let remedy = input.view.unreached_pod().and_then(MemberView::remedy_advice);
     // If kubectl reaches no pod, the rule `unreachable` says why.
     if remedy.is_some() && !input.view.has_responses() {
         return;
     }
     let mut report = |has_peers, severity, problem: &str, next: &str| {
-        let next = remedy.as_deref().unwrap_or(next);
+        let next = remedy.clone().unwrap_or_else(|| next.into());
         let hidden = input.view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
         let members = hidden.filter(|m| {
             m.has_peers == has_peers && (remedy.is_some() || !has_only_local_urls(input.view, m))
         });
         let names = join_labels(members.clone());
         if !names.is_empty() {
-            let f = found.add(severity, None, format!("{names}: {problem}"), NextStep::parse(next));
+            let f = found.add(severity, None, format!("{names}: {problem}"), next);
             f.key.subject = Some(problem.to_owned());
             f.evidence = details(members);
         }
@@ -139,19 +139,19 @@ fn stray_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
             continue;
         }
         let next = if m.is_in_pod() {
-            "wait until it has joined; if the pod was removed, start etcdtop again"
+            NextStep::from("wait until it has joined").then("if the pod was removed, start etcdtop again")
         } else if container.is_some() {
-            "add it as a member, or remove its container"
+            NextStep::from("add it as a member, or remove its container")
         } else if input.view.has_member_in(MemberState::Unstarted) {
             // A new member reports its client URLs at its first start.
-            "start the new member if this is its endpoint, or correct --endpoints"
+            NextStep::from("start the new member if this is its endpoint, or correct --endpoints")
         } else {
-            "correct --endpoints"
+            NextStep::from("correct --endpoints")
         };
         let has_exited = input.view.pod_report_of(m).is_some_and(|pod| pod.last_exit.is_some());
         let (state, next) = match pod::find_cause(input.view, m) {
             Some((cause, next)) if has_exited => (format!("and {cause}"), next),
-            _ => (m.state_with_detail(), NextStep::parse(next)),
+            _ => (m.state_with_detail(), next),
         };
         let line = format!("{} belongs to no member, {state}", m.label());
         let f = found.add(Severity::Warning, None, line, next);

@@ -27,11 +27,12 @@ fn missing(input: &Evidence<'_>, found: &mut FindingCollector) {
         if without.iter().any(|m| m.quota() == Quota::Unknown) { "; its quota is unknown" } else { "" };
     let line = format!("{}: no /metrics: {reason}{}{quota}", m.label(), others(&without, |m| m.label()));
     let next = if m.serves_only_grpc() {
-        "set --metrics-url to etcd's --listen-client-http-urls, with * for the host"
+        NextStep::from("set --metrics-url to etcd's --listen-client-http-urls, with * for the host")
     } else {
-        "try to read them $ curl URL/metrics; for another port, use --metrics-url http://*:PORT"
+        NextStep::shell("try to read them", "curl URL/metrics")
+            .then("for another port, use --metrics-url http://*:PORT")
     };
-    let f = found.add(Severity::Note, None, line, NextStep::parse(next));
+    let f = found.add(Severity::Note, None, line, next);
     for m in &without {
         f.evidence.extend(m.metrics_error.as_ref().map(|e| format!("{}: {e}", m.label())));
     }

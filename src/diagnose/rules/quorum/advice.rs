@@ -73,9 +73,9 @@ pub fn advise_on_member(
             let remove = NextStep::new("if it is gone for good, remove it", member_command("remove", m));
             critical(remove.after("check host, network and firewall"))
         }
-        MemberState::Unreachable => critical(NextStep::parse(
-            m.remedy.as_ref().map_or("check host, network and firewall", |remedy| remedy.raw()),
-        )),
+        MemberState::Unreachable => {
+            critical(m.remedy_advice().unwrap_or_else(|| "check host, network and firewall".into()))
+        }
         MemberState::Tls => (Severity::Critical, check_certificates()),
         MemberState::Auth => critical("check --user and its role"),
         // See `poll/merge/former_leader.rs`.
@@ -127,9 +127,9 @@ fn advise_on_refusal(view: &ClusterView, m: &MemberView) -> NextStep {
     let find_cause = view.cause_advice(m);
     // A member without its data can start an empty cluster, and the leader can overwrite the only copy of a
     // write.
-    let check_first = NextStep::parse(
-        "on that host, check the data $ etcdtop diagnose; start etcd there if its data is good",
-    );
+    let check_first = NextStep::shell("check the data", "etcdtop diagnose")
+        .on("that host")
+        .then("start etcd there if its data is good");
     match (view.outage(), view.can_host_tell_more(m)) {
         _ if !view.installation().row().can_inspect_host => find_cause,
         (Some(_), false) => find_cause.only_if("if it exits").after("start etcd there if it has its data"),

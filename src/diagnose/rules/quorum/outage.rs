@@ -75,9 +75,9 @@ fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     }
     if let Some(line) = unknown_state_line(input.view)
-        && let Some(next) = input.view.unreached_pod().and_then(|m| m.remedy.as_ref())
+        && let Some(next) = input.view.unreached_pod().and_then(MemberView::remedy_advice)
     {
-        found.add(Severity::Critical, None, line, NextStep::parse(&next.printable()));
+        found.add(Severity::Critical, None, line, next);
         return;
     }
     // The credentials are the same for all members, so one refusal is enough.
@@ -190,7 +190,7 @@ fn check_cut_off_first(view: &ClusterView, line: String, next: NextStep) -> (Str
 
 fn no_leader(input: &Evidence<'_>, found: &mut FindingCollector) {
     if let Some(outage @ Outage::NoLeader { .. }) = input.view.outage() {
-        let next = NextStep::parse("wait some seconds; then check network and disks of the members");
+        let next = NextStep::from("wait some seconds").then("then check network and disks of the members");
         let (line, next) = check_cut_off_first(input.view, format!("no leader: {outage}"), next);
         let f = found.add(Severity::Critical, None, line, next);
         f.members = unhealthy(input.view);
@@ -201,8 +201,8 @@ fn no_leader(input: &Evidence<'_>, found: &mut FindingCollector) {
 /// A finding shows the remedy as its next step, so the reason does not repeat it.
 fn reason_and_remedy(m: &MemberView) -> (String, NextStep) {
     let detail = m.detail.as_ref().map_or_else(|| "TLS fails".to_owned(), ToString::to_string);
-    match &m.remedy {
-        Some(remedy) => (detail.replace(&format!(": {remedy}"), ""), NextStep::parse(&remedy.printable())),
+    match m.remedy.as_ref().zip(m.remedy_advice()) {
+        Some((remedy, next)) => (detail.replace(&format!(": {remedy}"), ""), next),
         None => (detail, check_certificates()),
     }
 }

@@ -23,29 +23,48 @@ pub fn find_cause(view: &ClusterView, m: &MemberView) -> Option<(String, NextSte
         PodState::Missing => (
             "its pod is not running: it does not exist".into(),
             match installation.stateful_set {
-                Some(_) => installation
-                    .steps("check replicas and events $ {kubectl} describe statefulset {stateful_set}", &[]),
+                Some(_) => installation.steps(
+                    NextStep::shell(
+                        "check replicas and events",
+                        "{kubectl} describe statefulset {stateful_set}",
+                    ),
+                    &[],
+                ),
                 None if installation.row().can_inspect_host => view.cause_advice(m),
-                None => installation.steps("find out what has deleted it $ {kubectl} get events", &[]),
+                None => installation
+                    .steps(NextStep::shell("find out what has deleted it", "{kubectl} get events"), &[]),
             },
         ),
         PodState::Terminating => (
             "its pod is not running: it is being deleted".into(),
-            installation.steps("wait; if it stays, check its node $ {kubectl} get nodes", &[]),
+            installation.steps(
+                NextStep::from("wait")
+                    .then(NextStep::shell("if it stays, check its node", "{kubectl} get nodes")),
+                &[],
+            ),
         ),
         PodState::Unscheduled(reason) => (
             format!("its pod has no node ({reason})"),
-            installation.steps("give it a node and a volume that fit $ {kubectl} describe pod {pod}", &[]),
+            installation.steps(
+                NextStep::shell("give it a node and a volume that fit", "{kubectl} describe pod {pod}"),
+                &[],
+            ),
         ),
         PodState::NoImage(reason) => (
             format!("its node cannot get the image ({reason})"),
-            installation.steps("correct the image or its pull secret $ {kubectl} describe pod {pod}", &[]),
+            installation.steps(
+                NextStep::shell("correct the image or its pull secret", "{kubectl} describe pod {pod}"),
+                &[],
+            ),
         ),
         PodState::Waiting(reason) => {
             let event = report.events.first().map(|event| format!(". Last event: {event}"));
             (
                 format!("its pod is not running ({reason}){}", event.unwrap_or_default()),
-                installation.steps("find out what it waits for $ {kubectl} describe pod {pod}", &[]),
+                installation.steps(
+                    NextStep::shell("find out what it waits for", "{kubectl} describe pod {pod}"),
+                    &[],
+                ),
             )
         }
         PodState::Exited | PodState::Restarted => exit_cause(view, m, report)?,

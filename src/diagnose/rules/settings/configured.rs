@@ -52,9 +52,9 @@ impl ConfiguredMember<'_> {
         severity: Severity,
         names: &[&str],
         line: String,
-        next: &str,
+        next: impl Into<NextStep>,
     ) {
-        let f = found.add(severity, self.row.id, line, NextStep::parse(next));
+        let f = found.add(severity, self.row.id, line, next);
         f.members = vec![MemberKey::of(self.row)];
         f.key.subject = names.first().map(ToString::to_string);
         f.evidence.extend(names.iter().map(|name| match self.settings.values.get(name) {

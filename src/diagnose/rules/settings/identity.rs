@@ -4,7 +4,7 @@ use itertools::Itertools;
 
 use super::configured::{ConfiguredMember, configured_members, is_served, parse_urls};
 use super::urls::{REPLACE_ADDRESS, find_lost_listener};
-use crate::advice::next_step::{Means, NextStep};
+use crate::advice::next_step::{FixedStep, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::MemberKey;
 use crate::diagnose::repair::{
@@ -153,7 +153,7 @@ pub fn describe_new_address(view: &ClusterView, etcd: &LocalEtcd) -> Option<(Str
     if let Some(lost) = lost.filter(|lost| etcd.has_process && !lost.may_float) {
         return Some((
             lost.text,
-            NextStep::parse(etcd.installation.by_owner(REPLACE_ADDRESS, RESTART_AT_ADDRESS)),
+            NextStep::from(etcd.installation.by_owner(REPLACE_ADDRESS, RESTART_AT_ADDRESS)),
         ));
     }
     let old = etcd.old_peer_url.as_ref().filter(|url| etcd.has_left(url))?;
@@ -167,14 +167,17 @@ pub fn describe_new_address(view: &ClusterView, etcd: &LocalEtcd) -> Option<(Str
         ),
         None if !etcd.has_process => return None,
         None => etcd.installation.new_cluster_step("if you cannot", "the host with the newest data").after(
-            NextStep::parse("give most hosts their old addresses back; if you cannot, stop etcd everywhere"),
+            NextStep::from("give most hosts their old addresses back")
+                .then("if you cannot, stop etcd everywhere"),
         ),
     };
     Some((format!("has a new address, and the member list still has {old}"), next))
 }
 
-const RESTART_AT_ADDRESS: &str =
-    "give the host that address again; or restart the service, and diagnose again";
+const RESTART_AT_ADDRESS: &[FixedStep] = &[
+    FixedStep::advice("give the host that address again"),
+    FixedStep::advice("or restart the service, and diagnose again"),
+];
 
 fn address_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     let view = input.view;
@@ -184,7 +187,7 @@ fn address_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     let lost = find_lost_listener(&etcd.settings.settings).filter(|lost| etcd.has_process && !lost.may_float);
     let (text, next) = match (etcd.address_change(m), lost) {
         (Some((old, new)), _) => describe_move(view, etcd, m, &old, &new),
-        (None, Some(lost)) => (lost.text, NextStep::parse(RESTART_AT_ADDRESS)),
+        (None, Some(lost)) => (lost.text, NextStep::from(RESTART_AT_ADDRESS)),
         (None, None) => return,
     };
     let is_needed = launcher.checks_peer_url || view.member_count() > 1;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use itertools::Itertools;
 
 use super::configured::{ConfiguredMember, configured_members, is_served, parse_urls};
-use crate::advice::next_step::NextStep;
+use crate::advice::next_step::{FixedStep, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::host::settings::MemberSettings;
@@ -13,8 +13,10 @@ use crate::model::member::join_labels;
 use crate::model::text::printable;
 use crate::model::{ClusterView, Endpoint, MemberView, Severity};
 
-pub const REPLACE_ADDRESS: &str = "give the host that address again; or put the new one into etcd's URLs and \
-    certificates, restart it, and diagnose again";
+pub const REPLACE_ADDRESS: &[FixedStep] = &[
+    FixedStep::advice("give the host that address again"),
+    FixedStep::advice("or put the new one into etcd's URLs and certificates, restart it, and diagnose again"),
+];
 const LISTENERS: [&str; 4] =
     ["listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
 
@@ -91,12 +93,12 @@ fn check_peer_url(input: &Evidence<'_>, m: &ConfiguredMember<'_>, found: &mut Fi
     {
         let is_unknown = m.peer_addresses().is_some_and(<[_]>::is_empty);
         let (problem, next) = if is_unknown {
-            ("has an unknown name", "add the name to DNS, or to /etc/hosts on all members")
+            ("has an unknown name", NextStep::from("add the name to DNS, or to /etc/hosts on all members"))
         } else {
             (
                 "does not lead to its host",
-                "unless it is behind NAT, correct DNS; or put its new address into its settings, restart \
-                 it, and diagnose again",
+                NextStep::from("unless it is behind NAT, correct DNS")
+                    .then("or put its new address into its settings, restart it, and diagnose again"),
             )
         };
         // Only the peers must know the name, and one lookup can fail by chance.
@@ -155,10 +157,9 @@ fn check_local_urls(view: &ClusterView, found: &mut FindingCollector) {
     let names = join_labels(members.iter().map(|(m, _)| *m));
     let verb = if members.len() == 1 { "advertises" } else { "advertise" };
     let urls = members.iter().map(|(_, url)| url.to_string()).unique().join(", ");
-    let next = NextStep::parse(
-        "put only addresses of its host into --advertise-client-urls of each member; check that \
-         --listen-client-urls covers them; restart one member at a time",
-    );
+    let next = NextStep::from("put only addresses of its host into --advertise-client-urls of each member")
+        .then("check that --listen-client-urls covers them")
+        .then("restart one member at a time");
     let line = format!("{names} {verb} {urls}, which other hosts cannot use");
     found.add(Severity::Note, None, line, next).key.subject = Some("advertise-client-urls".into());
 }

@@ -26,7 +26,8 @@ fn disk_space(input: &Evidence<'_>, found: &mut FindingCollector) {
         let local = input.view.local_etcd.as_deref().filter(|etcd| input.view.row_of(etcd) == Some(m));
         let of_restore = local.and_then(LocalEtcd::advise_on_restore_directory);
         let next = of_restore.unwrap_or_else(|| {
-            NextStep::parse("free space on that disk, or enlarge it; delete nothing in etcd's data directory")
+            NextStep::from("free space on that disk, or enlarge it")
+                .then("delete nothing in etcd's data directory")
         });
         if let Some(free) = disk.wal_free.filter(|free| *free < LOW_SPACE) {
             let line = format!("the WAL disk of {} has only {free} free", m.label());

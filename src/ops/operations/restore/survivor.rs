@@ -35,7 +35,9 @@ fn refuse_db(error: &SnapshotError) -> Refusal {
 }
 
 fn refuse_removed_member(others: &str) -> Refusal {
-    let next = NextStep::parse("stop etcd; disable it; on those hosts, check the cluster $ etcdtop diagnose");
+    let next = NextStep::from("stop etcd")
+        .then("disable it")
+        .then(NextStep::shell("check the cluster", "etcdtop diagnose").on("those hosts"));
     Refusal::new(format!("this member was removed from its cluster, which has {others}"), next)
 }
 
