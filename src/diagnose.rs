@@ -22,6 +22,8 @@ mod verdict;
 pub use diagnoser::{Diagnoser, Diagnosis};
 pub use evidence::{LatestSnapshot, Sources, kept_revisions};
 pub use evidence::{NotRead, describe_unread_clients, list_not_read};
+pub use finding::measurement::{Direction, Measurement};
+pub use finding::statement::{NamedMember, Part, Statement};
 pub use finding::{Finding, FindingKey, FlapPolicy, Layer, MemberKey, Pane, RuleId, SizeThreshold};
 pub use recent::{RecentEvent, list_recent_events};
 pub use rules::RULE_GROUPS;

@@ -1,11 +1,18 @@
 //! Problems that a rule found: what is wrong, where, the evidence, and the next step.
 
+pub mod measurement;
+mod member_key;
+pub mod statement;
+
 use jiff::Timestamp;
 
+use self::measurement::Measurement;
+pub use self::member_key::MemberKey;
+use self::statement::Statement;
 use crate::advice::next_step::NextStep;
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::Cause;
-use crate::model::{ClusterView, MemberId, MemberView, Severity};
+use crate::model::{MemberId, Severity};
 
 /// Names the kind of a finding.
 /// JSON and the documentation use these names in snake case, so they must not change.
@@ -131,24 +138,6 @@ pub struct FindingKey {
     pub subject: Option<String>,
 }
 
-/// Identifies a member. The id of a member that has never responded can be unknown.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum MemberKey {
-    Id(MemberId),
-    Label(String),
-}
-
-impl MemberKey {
-    pub fn of(m: &MemberView) -> Self {
-        m.id.map_or_else(|| Self::Label(m.label()), Self::Id)
-    }
-
-    /// Returns the row of the member.
-    pub fn find<'a>(&self, view: &'a ClusterView) -> Option<&'a MemberView> {
-        view.members.iter().find(|m| Self::of(m) == *self)
-    }
-}
-
 /// Where the dashboard shows the evidence of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pane {
@@ -174,12 +163,15 @@ pub enum SizeThreshold {
 }
 
 /// A problem that a rule found. All texts are safe to print.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
     pub key: FindingKey,
     pub severity: Severity,
     /// The problem with its values, in one line.
-    pub line: String,
+    pub statement: Statement,
+    /// The same after the problem has ended: short, in the past tense, and without times.
+    pub past_statement: Statement,
+    pub measurement: Option<Measurement>,
     pub next: NextStep,
     pub pane: Pane,
     /// Values and thresholds, one line each.
@@ -202,8 +194,8 @@ pub struct Finding {
     /// The evidence that is always printed: what the host has, or that the cause is unknown and what is
     /// unusual.
     pub observations: Vec<String>,
-    /// The top client and key range of a load. They are not in `line`, because plans and recordings can quote
-    /// that.
+    /// The top client and key range of a load. They are not in `statement`, because plans and recordings can
+    /// quote that.
     pub top_load: Vec<String>,
     /// All members that it is about. `key.member` has at most one.
     pub members: Vec<MemberKey>,
@@ -214,21 +206,24 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// Returns a finding without subject and evidence.
+    /// Returns a finding without subject and evidence. Its past statement is `statement` too.
     pub fn new(
         rule: RuleId,
         member: Option<MemberId>,
         severity: Severity,
-        line: String,
+        statement: impl Into<Statement>,
         next: impl Into<NextStep>,
         meaning: &'static str,
     ) -> Self {
         let key = FindingKey { rule, member, subject: None };
         let next = next.into();
+        let statement = statement.into();
         Self {
             key,
             severity,
-            line,
+            past_statement: statement.clone(),
+            statement,
+            measurement: None,
             next,
             pane: Pane::Explanation,
             evidence: Vec::new(),
@@ -258,9 +253,24 @@ impl Finding {
         self.severity > Severity::Note && !self.is_over
     }
 
+    /// Returns the statement with the value of now.
+    pub fn line(&self) -> String {
+        self.statement.render(&self.measurement.map(|m| m.unit.format(m.value)).unwrap_or_default())
+    }
+
+    /// Returns the past statement with the worst value.
+    pub fn past_line(&self) -> String {
+        self.past_statement.render(&self.measurement.map(|m| m.unit.format(m.peak)).unwrap_or_default())
+    }
+
+    /// Returns the members in the statement. Merging and plans read `members` instead.
+    pub fn named_members(&self) -> Vec<MemberKey> {
+        self.statement.members().map(|m| m.key.clone()).collect()
+    }
+
     /// Returns the line, with the top client and key range if they are known.
     pub fn full_line(&self) -> String {
-        itertools::join([&self.line].into_iter().chain(&self.top_load), "; ")
+        itertools::join([&self.line()].into_iter().chain(&self.top_load), "; ")
     }
 
     /// Returns whether it is about a load that goes on.

@@ -134,10 +134,7 @@ mod tests {
         member: Option<crate::model::MemberId>,
         severity: Severity,
     ) -> Vec<Finding> {
-        vec![Finding {
-            flap_policy,
-            ..Finding::new(RuleId::UnusualSignal, member, severity, "slow".into(), "", "")
-        }]
+        vec![Finding { flap_policy, ..Finding::new(RuleId::UnusualSignal, member, severity, "slow", "", "") }]
     }
 
     #[test]
@@ -240,7 +237,7 @@ mod tests {
     #[test]
     fn immediate_finding_has_no_delay() {
         let mut filter = FlapFilter::default();
-        let lost = || vec![Finding::new(RuleId::QuorumLost, None, Severity::Critical, "lost".into(), "", "")];
+        let lost = || vec![Finding::new(RuleId::QuorumLost, None, Severity::Critical, "lost", "", "")];
         assert_eq!(shown_severities(&mut filter, 0, lost()), [Severity::Critical]);
         assert_eq!(shown_severities(&mut filter, 1, vec![]), []);
     }

@@ -17,7 +17,7 @@ const WINDOW: Duration = Duration::from_secs(4 * 3600);
 /// The window is divided into at most this many points, which is more than one for each minute of [`WINDOW`].
 const MAX_POINTS: u32 = 300;
 /// The mixin predicts four hours.
-const AHEAD: f64 = 4.0 * 3600.0;
+pub(super) const AHEAD: f64 = 4.0 * 3600.0;
 
 /// How well the history supports a forecast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]

@@ -7,6 +7,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::evidence::Evidence;
+use super::finding::statement::{NamedMember, Statement, statement};
 use super::repair::advise_on_unknown_side;
 use crate::advice::causes::{CauseKind, Remedy};
 use crate::advice::next_step::{Means, NextStep};
@@ -113,12 +114,20 @@ impl<'a> JudgedLog<'a> {
         advice
     }
 
-    pub fn headline(&self, cause: Cause) -> String {
-        let (name, text) = (&self.name, &cause.row().text);
+    pub fn headline(&self, cause: Cause) -> Statement {
+        let member = self.named_member();
+        let text = cause.row().text.as_str();
         if is_lost_peer(cause) && !self.is_healthy() && self.report.has_leader == Some(false) {
-            return format!("{name} has no leader: {text}");
+            return statement![member, " has no leader: ", text];
         }
-        text.strip_prefix("it ").map_or_else(|| format!("{name}: {text}"), |rest| format!("{name} {rest}"))
+        match text.strip_prefix("it ") {
+            Some(rest) => statement![member, " ", rest],
+            None => statement![member, ": ", text],
+        }
+    }
+
+    pub fn named_member(&self) -> NamedMember {
+        NamedMember::with_label(self.member, self.name.clone())
     }
 
     /// Returns one line for each of the first groups.

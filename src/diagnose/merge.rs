@@ -32,7 +32,7 @@ fn add_effect(cause: &mut Finding, effect: &Finding) {
         cause.merged.push(cause.clone());
     }
     cause.severity = cause.severity.max(effect.severity);
-    cause.evidence.extend(effect.parts().iter().map(|f| format!("explains: {}", f.line)));
+    cause.evidence.extend(effect.parts().iter().map(|f| format!("explains: {}", f.line())));
     cause.observations = cause.observations.iter().chain(&effect.observations).unique().cloned().collect();
     cause.merged.extend_from_slice(effect.parts());
 }

@@ -16,4 +16,6 @@ pub use calls::calls_by_method;
 pub use measure::{all_signals, measure};
 pub use reading::{Period, RECENT, Reading, explain_values};
 pub use series::{LevelHistory, counted_series};
-pub use signal::{Signal, Subject, Unit};
+pub use signal::{Signal, Subject};
+
+pub use super::finding::measurement::Unit;

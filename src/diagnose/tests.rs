@@ -92,7 +92,7 @@ fn leaderless(responding: usize) -> ClusterView {
 #[test]
 fn lost_quorum_is_first_and_responding_member_has_no_finding() {
     let found = diagnosed(&leaderless(1));
-    let lines: Vec<_> = found.iter().map(|f| f.line.as_str()).collect();
+    let lines: Vec<_> = found.iter().map(super::Finding::line).collect();
     assert_eq!(
         lines,
         [
@@ -122,7 +122,7 @@ fn running_member_that_this_host_cannot_reach_is_a_note() {
     let found = diagnosed(&view);
     assert_eq!(found.len(), 1, "{found:#?}");
     assert_eq!(found[0].severity, Severity::Note);
-    assert_eq!(found[0].line, "m2: running, but not reachable from this host");
+    assert_eq!(found[0].line(), "m2: running, but not reachable from this host");
     assert!(
         found[0].next.to_string().contains("--endpoints") && !found[0].next.to_string().contains("start"),
         "{found:#?}"
@@ -135,7 +135,7 @@ fn members_near_their_quota_share_one_finding() {
     let view = changed(|v| (0..3).for_each(|i| size(v, i, (1_700 + 100 * i as u64) * MIB, 1_600 * MIB)));
     let found = diagnosed(&view);
     assert_eq!(found.len(), 1, "{found:#?}");
-    assert_eq!(found[0].line, "m3: db 1.86 GiB is 93% of its quota 2.00 GiB; m2, m1 too");
+    assert_eq!(found[0].line(), "m3: db 1.86 GiB is 93% of its quota 2.00 GiB; m2, m1 too");
     assert_eq!(found[0].evidence.len(), 3, "{found:#?}");
 }
 
@@ -341,7 +341,7 @@ fn tls_error_is_one_finding_with_its_remedy() {
     let critical: Vec<_> = found.iter().filter(|f| f.severity == Severity::Critical).collect();
     assert_eq!(critical.len(), 1, "{critical:#?}");
     assert_eq!(critical[0].next.to_string(), "use --cacert with the right CA");
-    assert!(critical[0].line.ends_with("signed by an unknown authority"), "{critical:#?}");
+    assert!(critical[0].line().ends_with("signed by an unknown authority"), "{critical:#?}");
 }
 
 #[test]

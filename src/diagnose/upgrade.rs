@@ -32,7 +32,7 @@ fn add_finding(check: &mut UpgradeCheck, view: &ClusterView, f: Finding) {
     } else {
         f.key.rule.as_str()
     };
-    check.add(name, f.severity, f.line, f.next.with_flags(&view.connection));
+    check.add(name, f.severity, f.line(), f.next.with_flags(&view.connection));
 }
 
 /// The minor version after that of the oldest member. `None` if no member has reported a version.

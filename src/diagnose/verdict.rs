@@ -17,14 +17,14 @@ pub(super) fn verdict(view: &ClusterView, findings: &[Finding]) -> Verdict {
     let is_degraded = state.kind == VerdictKind::Degraded;
     let mut critical = findings.iter().filter(|f| f.severity == Severity::Critical);
     if let Some(f) = critical.find(|f| !(is_degraded && is_about_failed_member(view, f))) {
-        return Verdict::new(VerdictKind::Critical, f.line.clone());
+        return Verdict::new(VerdictKind::Critical, f.line());
     }
     if is_degraded && let Some(reason) = describe_missing_majority(view) {
         return Verdict::new(VerdictKind::Critical, format!("{reason}; {}", state.reason));
     }
     match findings.first() {
         Some(f) if state.kind == VerdictKind::Healthy && f.severity > Severity::Note => {
-            Verdict::new(VerdictKind::Warning, f.line.clone())
+            Verdict::new(VerdictKind::Warning, f.line())
         }
         _ => state,
     }
@@ -65,7 +65,7 @@ pub fn summary(view: &ClusterView, findings: &[Finding]) -> ClusterSummary {
     let advice = findings.first().filter(|f| f.severity > Severity::Note).and_then(|f| {
         let (first, rest) = f.next.steps().split_first()?;
         let count = if rest.is_empty() { String::new() } else { format!(" (step 1 of {})", rest.len() + 1) };
-        Some((f.line.clone(), first.sentence() + &count))
+        Some((f.line(), first.sentence() + &count))
     });
     ClusterSummary::new(view, verdict(view, findings), advice)
 }

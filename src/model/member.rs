@@ -493,7 +493,7 @@ impl MemberView {
     /// Returns the disk space for a defragmentation: a copy of what is in use, and a reserve for the next
     /// segment of the log. A small copy needs a smaller reserve, because it takes only a moment and may be
     /// the way to free a full disk.
-    fn space_to_defragment(&self) -> Option<Bytes> {
+    pub(crate) fn space_to_defragment(&self) -> Option<Bytes> {
         let in_use = self.status.as_ref()?.db_size_in_use?;
         Some(Bytes(in_use.0.saturating_add(in_use.min(WAL_SEGMENT).0)))
     }

@@ -38,7 +38,7 @@ async fn hung_and_dead_members_are_found_until_the_quorum_is_lost() {
     let [stopped, killed] = [first, other].map(|i| cluster.members()[i].name.clone());
     cluster.suspend(first).unwrap();
     let hung = diagnosis_watch
-        .wait_for_finding("member_not_serving", |f| f.line.contains(&format!("{stopped} hung")))
+        .wait_for_finding("member_not_serving", |f| f.line().contains(&format!("{stopped} hung")))
         .await;
     assert_eq!(hung.severity, Severity::Critical);
     // One poll is enough for this finding.
@@ -57,7 +57,7 @@ async fn hung_and_dead_members_are_found_until_the_quorum_is_lost() {
 
     cluster.kill(other);
     diagnosis_watch
-        .wait_for_finding("member_not_serving", |f| f.line.contains(&format!("{killed} refused")))
+        .wait_for_finding("member_not_serving", |f| f.line().contains(&format!("{killed} refused")))
         .await;
     cluster.kill(first);
     let lost = diagnosis_watch.wait_for_finding("quorum_lost", |_| true).await;
@@ -140,7 +140,7 @@ async fn corrupt_alarm_is_critical() {
     };
     client.alarm(AlarmAction::Activate, AlarmType::Corrupt, options_for_m3()).await.unwrap();
     let alarm = diagnosis_watch.wait_for_finding("alarm_corrupt", |_| true).await;
-    assert!(alarm.line.contains("m3") && alarm.next.to_string().contains("different data"), "{alarm:?}");
+    assert!(alarm.line().contains("m3") && alarm.next.to_string().contains("different data"), "{alarm:?}");
     // The data of the members is the same, so the alarm is the only critical finding. After the hash check, it can be disarmed.
     let output = run_blocking(&[
         "diagnose",
@@ -240,7 +240,7 @@ async fn fragmented_and_skipped_members_are_found() {
     cluster.etcdctl(&["compact", "--physical", "--command-timeout=10m", &revision.to_string()]);
     // etcd counts free pages as in use until the next writes.
     let _writer = BackgroundPuts::start(&client, 1);
-    let fragmented = diagnosis_watch.wait_for_finding("fragmented", |f| f.line.contains("too")).await;
+    let fragmented = diagnosis_watch.wait_for_finding("fragmented", |f| f.line().contains("too")).await;
     assert_eq!(
         (fragmented.severity, fragmented.next.action()),
         (Severity::Warning, Some(&Action::Defragment))
@@ -252,7 +252,7 @@ async fn fragmented_and_skipped_members_are_found() {
         .unwrap();
     assert!(done.status.success(), "{done:?}");
     diagnosis_watch
-        .wait_for_finding("fragmented", |f| !f.line.contains("m1") && f.line.contains("too"))
+        .wait_for_finding("fragmented", |f| !f.line().contains("m1") && f.line().contains("too"))
         .await;
 }
 
@@ -343,15 +343,16 @@ async fn slow_disk_is_found_before_its_member_fails() {
     };
     // The real disk may be slow for the followers, too.
     let words = format!("{leader}, the leader");
-    let is_about_leader =
-        |f: &Finding| f.severity >= Severity::Warning && f.line.contains(&words) && f.next.action().is_some();
+    let is_about_leader = |f: &Finding| {
+        f.severity >= Severity::Warning && f.line().contains(&words) && f.next.action().is_some()
+    };
     let slow = diagnosis_watch.wait_for_finding("fsync", is_about_leader).await;
     let mut followers = view.members.iter().filter(|m| m.id != view.leader);
     assert!(
         followers.any(|m| slow.next.action() == Some(&Action::MoveLeader(m.name.to_string()))),
         "{slow:?}"
     );
-    let is_expected = |f: &Finding| f.parts().iter().any(|effect| effect.line.contains("KV/Put takes"));
+    let is_expected = |f: &Finding| f.parts().iter().any(|effect| effect.line().contains("KV/Put takes"));
     diagnosis_watch.wait_for_finding("fsync", is_expected).await;
     drop(stop);
     disk_thread.join().unwrap();
@@ -370,8 +371,9 @@ async fn cut_peer_connection_is_found() {
         proxies[member].set(ProxyFault::Cut);
     }
     let [leader, follower] = pair.map(|member| &cluster.members()[member].name);
-    let names_both =
-        |f: &Finding| f.severity == Severity::Warning && f.line.contains(leader) && f.line.contains(follower);
+    let names_both = |f: &Finding| {
+        f.severity == Severity::Warning && f.line().contains(leader) && f.line().contains(follower)
+    };
     // The follower loses its leader, and the failed messages are the evidence.
     diagnosis_watch
         .wait_for_finding("member_not_serving", |f| {
@@ -387,7 +389,7 @@ async fn learner_and_mixed_versions_are_found() {
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
     let learner = Learner::join(&cluster);
-    let finding = diagnosis_watch.wait_for_finding("learner", |f| f.line.contains("m4")).await;
+    let finding = diagnosis_watch.wait_for_finding("learner", |f| f.line().contains("m4")).await;
     assert_eq!(finding.severity, Severity::Note);
     // A learner does not support HashKV, so only the voters are compared.
     let view = diagnosis_watch.wait_healthy().await;
@@ -402,7 +404,7 @@ async fn learner_and_mixed_versions_are_found() {
     assert!(removed.contains("removed"), "{removed}");
     cluster.restart_as(1, binaries("3.6")).unwrap();
     let mixed = diagnosis_watch.wait_for_finding("versions_differ", |_| true).await;
-    assert!(mixed.line.contains("3.5.") && mixed.line.contains("3.6."), "{mixed:?}");
+    assert!(mixed.line().contains("3.5.") && mixed.line().contains("3.6."), "{mixed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -422,9 +424,9 @@ async fn expiring_certificate_is_found_until_it_is_renewed() {
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     let soon = diagnosis_watch.wait_for_finding("certificate_expires", |_| true).await;
     assert_eq!(soon.severity, Severity::Critical, "{soon:?}");
-    assert!(soon.line.contains("expires in 4 d"), "{soon:?}");
+    assert!(soon.line().contains("expires in 4 d"), "{soon:?}");
     diagnosis_watch.wait_for_finding("voter_count", |f| f.severity == Severity::Note).await;
-    diagnosis_watch.wait_for_finding("quota_setting", |f| f.line.contains("no quota")).await;
+    diagnosis_watch.wait_for_finding("quota_setting", |f| f.line().contains("no quota")).await;
     // etcd uses the new certificate for new connections, and the existing connection of the poller stays open.
     let renewed = certs.issue("renewed", &["localhost", "127.0.0.1"], 2099);
     std::fs::rename(renewed.key, pair.key).unwrap();

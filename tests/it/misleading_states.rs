@@ -46,7 +46,7 @@ async fn member_with_a_small_quota_and_the_name_of_another_is_named_by_its_addre
     cluster.wait_ready(wait_timeout()).await.unwrap();
     let address = cluster.members()[2].client.raw().trim_start_matches("http://");
     let mut watch = DiagnosisWatch::start(cluster.access(), &cluster.endpoints());
-    watch.wait_for_finding("quota_setting", |f| f.line.contains(&format!("{address} has 16 MiB"))).await;
+    watch.wait_for_finding("quota_setting", |f| f.line().contains(&format!("{address} has 16 MiB"))).await;
     fill(&cluster, 128, 1, 256);
     let advice = format!("set --quota-backend-bytes of {address} to 2.00 GiB");
     watch.wait_for_finding("alarm_nospace", |f| f.next.to_string().starts_with(&advice)).await;
@@ -104,7 +104,7 @@ async fn expiring_ca_is_found_behind_a_valid_server_certificate() {
         TestCluster::start(SandboxOptions { tls: Some(certs.mutual_tls().0), ..single_member() }).await;
     let mut watch = DiagnosisWatch::start(cluster.access(), &cluster.endpoints());
     let found = watch.wait_for_finding("certificate_expires", |_| true).await;
-    assert!(found.line.contains("certificate authority CN=old-ca expires"), "{found:?}");
+    assert!(found.line().contains("certificate authority CN=old-ca expires"), "{found:?}");
     assert_eq!((found.severity, found.key.member), (Severity::Critical, None));
 }
 

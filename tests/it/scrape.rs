@@ -240,7 +240,7 @@ async fn clock_differences_of_seconds_are_found() {
     let mut diagnosis_watch = DiagnosisWatch::start(&access(Some(&format!("*:{port}"))), &endpoints);
     let finding = diagnosis_watch.wait_for_finding("clock", |_| true).await;
     assert!(
-        finding.line.starts_with("m1: its clock differs") && finding.line.ends_with("m2 too"),
+        finding.line().starts_with("m1: its clock differs") && finding.line().ends_with("m2 too"),
         "{finding:?}"
     );
     // With more responses, the estimate gets more exact. It starts above one second, and the real difference is three seconds.
@@ -251,8 +251,8 @@ async fn clock_differences_of_seconds_are_found() {
             .findings
             .iter()
             .find(|f| crate::support::diagnosis_watch::name_of(f) == "clock")
-            .map(|f| f.line.clone())
-            .unwrap();
+            .unwrap()
+            .line();
         let difference: f64 = line.split(' ').find_map(|w| w.parse().ok()).unwrap();
         assert!(difference <= 3.05, "the estimate is larger than the real difference: {line}");
         if difference > 2.2 {

@@ -49,7 +49,7 @@ impl Report {
             "{:>4} s  {:<8}  {}  [{}]{}",
             at.as_secs(),
             finding.severity.as_str(),
-            finding.line,
+            finding.line(),
             finding.evidence.join("; "),
             if is_expected { "" } else { "  <- above a note" }
         ));
@@ -58,7 +58,8 @@ impl Report {
 
 /// The text of a finding without its numbers, to detect a change. For example, "m3 refused" and "m3 hung" are different.
 fn summary(finding: &Finding) -> (Severity, String) {
-    let headline = if finding.severity > Severity::Note { finding.line.split(':').next() } else { None };
+    let line = finding.line();
+    let headline = if finding.severity > Severity::Note { line.split(':').next() } else { None };
     let words = headline.unwrap_or_default().chars().filter(|c| c.is_alphabetic() || *c == ' ');
     (finding.severity, words.collect())
 }

@@ -233,7 +233,7 @@ fn findings(view: &ClusterView, sources: &Sources<'_>) -> Vec<KeyFindingJson> {
             severity: f.severity,
             next: f.next.print(Reader::Shell, &view.connection),
             step_lines: f.next.lines(&view.connection),
-            line: f.line,
+            line: f.line(),
         })
         .collect()
 }

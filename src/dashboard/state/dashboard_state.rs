@@ -347,7 +347,7 @@ impl State {
     pub(crate) fn add_notice(&mut self, line: &str) {
         let meaning = "Other users can read a key or a password, or this user cannot read a certificate.";
         let next = NextStep::new("check the settings", Means::Etcdtop("config show".into()));
-        let notice = Finding::new(RuleId::Settings, None, Severity::Note, line.to_owned(), next, meaning);
+        let notice = Finding::new(RuleId::Settings, None, Severity::Note, line, next, meaning);
         self.session.notices.push(notice);
         self.shown.findings.clone_from(&self.session.notices);
     }

@@ -5,10 +5,12 @@ use std::time::Duration;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::rule::{FindingCollector, Rule};
+use super::rule::{FindingCollector, Past, Rule};
 use super::space::quota::describe_free_pages;
 use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::measurement::{Measurement, Unit};
+use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
 use crate::model::keys::{KeyGroup, KeyLevel, Summable, WriteCounts, WriteReport, WriterName, share};
 use crate::model::text::shortened;
@@ -21,6 +23,7 @@ pub const RULES: &[Rule] = &[
         meaning: "A controller in a hot loop writes the same objects again and again. etcd keeps each \
             write until the next compaction, so the db grows quickly. etcdtop names a writer only if the \
             write itself shows it in managedFields.",
+        past: Past::Sentence("a few writers made many of the writes"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Keys,
         find: writers,
@@ -29,6 +32,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::KeyUsage,
         meaning: "A list without pages holds all its objects in memory, several times. Many events mean \
             that something fails again and again. Each lease needs memory, and a proposal when it expires.",
+        past: Past::Sentence("there were many events or unused leases"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Keys,
         find: key_usage,
@@ -228,6 +232,9 @@ fn filled_by_writer(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 const MAX_EVENT_SHARE: f64 = 0.4;
+const RESOURCE_NOTE: Bytes = Bytes(100 << 20);
+const RESOURCE_WARNING: Bytes = Bytes(1 << 30);
+const MIN_UNUSED_LEASES: u64 = 1_000;
 
 fn key_usage(input: &Evidence<'_>, found: &mut FindingCollector) {
     many_events(input, found);
@@ -256,25 +263,32 @@ fn many_events(input: &Evidence<'_>, found: &mut FindingCollector) {
 
 fn large_resource(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(sizes) = input.current_sizes() else { return };
-    let large = sizes.groups.iter().filter(|(_, size)| size.live > Bytes(100 << 20));
+    let large = sizes.groups.iter().filter(|(_, size)| size.live > RESOURCE_NOTE);
     for (resource, size) in large.filter_map(|(group, size)| Some((group.resource()?, size.live))) {
-        let severity = if size > Bytes(1 << 30) { Severity::Warning } else { Severity::Note };
+        let severity = if size > RESOURCE_WARNING { Severity::Warning } else { Severity::Note };
         let ago = measured(input, sizes.at);
-        let line = format!("listing all {resource} costs the API server at least {size}{ago}");
-        found.add(severity, None, line, "list them by namespace, and delete unused ones").key.subject =
-            Some(resource);
+        let line =
+            statement![format!("listing all {resource} costs the API server at least "), Part::Value, ago];
+        let f = found.add(severity, None, line, "list them by namespace, and delete unused ones");
+        let limit = if severity == Severity::Warning { RESOURCE_WARNING } else { RESOURCE_NOTE };
+        f.measurement = Some(Measurement::from_count(size.0, limit.0, Unit::Bytes));
+        f.past_statement = statement![format!("all {resource} had up to "), Part::Value];
+        f.key.subject = Some(resource);
     }
 }
 
 fn leases_without_keys(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let Some(sizes) = input.current_sizes().filter(|sizes| sizes.leases_without_keys >= 1_000) else {
+    let Some(sizes) = input.current_sizes().filter(|sizes| sizes.leases_without_keys >= MIN_UNUSED_LEASES)
+    else {
         return;
     };
     let count = thousands(sizes.leases_without_keys);
     let line = format!("{count} etcd leases have no key{}", measured(input, sizes.at));
     let next = NextStep::new("list the leases", Means::Etcdctl("lease list".into()))
         .then("fix the client that grants them");
-    found.add(Severity::Note, None, line, next).key.subject = Some("etcd leases".into());
+    let f = found.add(Severity::Note, None, line, next);
+    f.measurement = Some(Measurement::from_count(sizes.leases_without_keys, MIN_UNUSED_LEASES, Unit::Number));
+    f.key.subject = Some("etcd leases".into());
 }
 
 /// Below this number of writes a second, a large share does no harm.

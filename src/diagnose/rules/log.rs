@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use itertools::Itertools;
 
-use super::rule::{FindingCollector, Rule};
+use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::causes::CauseKind;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::measurement::{Measurement, Unit};
+use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{FlapPolicy, Layer, MemberKey, Pane, RuleId};
 use crate::diagnose::log::{JudgedLog, RecentGroup};
 use crate::model::Severity;
@@ -19,6 +21,7 @@ pub const RULES: &[Rule] = &[Rule {
     id: RuleId::LogWarning,
     meaning: "etcd logs most problems itself. Lines from a start, a stop or a defragmentation do not \
         count, and neither do those about a peer, a leader or free space that is back.",
+    past: Past::OfMembers("logged warnings"),
     flap_policy: FlapPolicy::Immediate,
     pane: Pane::Log,
     find: warnings,
@@ -34,21 +37,26 @@ fn warnings(input: &Evidence<'_>, found: &mut FindingCollector) {
         }
         add_unknown(&log, found);
     }
+    found.join_common(input.view);
 }
 
 fn add_cause(log: &JudgedLog<'_>, cause: Cause, groups: &[RecentGroup<'_>], found: &mut FindingCollector) {
     let Some(severity) = log.severity(cause, groups) else { return };
     let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
     let ended_at = if log.has_faded(groups) { tally.last_at } else { None };
+    let amount = (tally.count > 1 || tally.worst > Some(Duration::ZERO)).then(|| tally.to_string());
     let details = [
         ended_at
             .map(|at| format!("until {} ago", age(time_between(at, log.input.view.at))))
             .or_else(|| log.subject(groups)),
-        (tally.count > 1 || tally.worst > Some(Duration::ZERO)).then(|| tally.to_string()),
+        amount.clone(),
     ];
     let details = details.into_iter().flatten().join("; ");
-    let line =
-        if details.is_empty() { log.headline(cause) } else { format!("{} ({details})", log.headline(cause)) };
+    let line = if details.is_empty() {
+        log.headline(cause)
+    } else {
+        statement![log.headline(cause), format!(" ({details})")]
+    };
     let f = found.add_from_log(
         log,
         if ended_at.is_some() { Severity::Note } else { severity },
@@ -56,6 +64,10 @@ fn add_cause(log: &JudgedLog<'_>, cause: Cause, groups: &[RecentGroup<'_>], foun
         log.advise(cause),
     );
     f.key.subject = Some(<&str>::from(cause).into());
+    let amount = amount.map(|amount| format!(" ({amount})")).unwrap_or_default();
+    f.past_statement = statement![log.named_member(), " logged: ", cause.row().text.as_str(), amount];
+    let delay = tally.worst.filter(|worst| !worst.is_zero());
+    f.measurement = delay.map(|delay| Measurement::new(delay.as_secs_f64(), None, Unit::Seconds));
     (f.cause, f.layer, f.since, f.is_over) =
         (Some(cause), layer_of(cause), tally.first_at, ended_at.is_some());
     if cause == Cause::SlowRequests {
@@ -93,7 +105,10 @@ fn add_unknown(log: &JudgedLog<'_>, found: &mut FindingCollector) {
     let Some(commonest) = groups.first() else { return };
     let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
     let message: String = commonest.group.message.to_string().chars().take(70).collect();
-    let line = format!("{} logs warnings without a known cause ({tally}), such as: {message}", log.name);
+    let line = statement![
+        log.named_member(),
+        format!(" logs warnings without a known cause ({tally}), such as: {message}")
+    ];
     let next = NextStep::etcdtop("if something fails, list them", "diagnose --explain")
         .then("search etcd's issues for them");
     found.add_from_log(log, Severity::Note, line, next).evidence.extend(log.describe(&groups));

@@ -1,10 +1,34 @@
 //! A rule, and the words that all rules share.
 
+use itertools::Itertools;
+
 use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::measurement::Measurement;
+use crate::diagnose::finding::statement::{NamedMember, Part, Statement, statement};
 use crate::diagnose::finding::{Finding, FlapPolicy, MemberKey, Pane, RuleId};
 use crate::diagnose::log::JudgedLog;
-use crate::model::{MemberId, MemberView, Severity};
+use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::{ClusterView, MemberId, MemberView, Severity};
+
+/// What a finding says after it has ended. A rule that knows more sets [`Finding::past_statement`].
+#[derive(Clone, Copy, Debug)]
+pub enum Past {
+    Sentence(&'static str),
+    /// The words after the members of the statement. They fit one member and several.
+    OfMembers(&'static str),
+}
+
+impl Past {
+    fn to_statement(self, present: &Statement) -> Statement {
+        let members = present.members().cloned().collect_vec();
+        match self {
+            Self::Sentence(text) => text.into(),
+            Self::OfMembers(text) if members.is_empty() => statement!["a member ", text],
+            Self::OfMembers(text) => statement![Part::Members(members), " ", text],
+        }
+    }
+}
 
 /// One state or proven cause: the function that finds it, and its explanation.
 #[derive(Debug)]
@@ -12,6 +36,7 @@ pub struct Rule {
     pub id: RuleId,
     /// What it means, and what etcd does internally.
     pub meaning: &'static str,
+    pub past: Past,
     pub flap_policy: FlapPolicy,
     pub(super) pane: Pane,
     pub(super) find: fn(&Evidence<'_>, &mut FindingCollector),
@@ -36,10 +61,11 @@ impl FindingCollector {
         &mut self,
         severity: Severity,
         id: Option<MemberId>,
-        line: String,
+        line: impl Into<Statement>,
         next: impl Into<NextStep>,
     ) -> &mut Finding {
-        let finding = Finding::new(self.rule.id, id, severity, line, next, self.rule.meaning);
+        let mut finding = Finding::new(self.rule.id, id, severity, line, next, self.rule.meaning);
+        finding.past_statement = self.rule.past.to_statement(&finding.statement);
         self.list.push(Finding { pane: self.rule.pane, flap_policy: self.rule.flap_policy, ..finding });
         let last = self.list.len() - 1;
         &mut self.list[last]
@@ -50,7 +76,7 @@ impl FindingCollector {
         &mut self,
         log: &JudgedLog<'_>,
         severity: Severity,
-        line: String,
+        line: impl Into<Statement>,
         next: NextStep,
     ) -> &mut Finding {
         let f = self.add(severity, log.member.and_then(|m| m.id), line, next);
@@ -58,6 +84,56 @@ impl FindingCollector {
         f.evidence.push(format!("log: {}", log.report.source));
         f
     }
+
+    /// Makes one finding of a problem that all members have. Its key has no member.
+    pub(super) fn join_common(&mut self, view: &ClusterView) {
+        let all = view.members.iter().filter(|m| m.listed).map(MemberKey::of).collect_vec();
+        if all.len() < 2 {
+            return;
+        }
+        let mut index = 0;
+        while let Some(first) = self.list.get(index) {
+            let same = self.list.iter().positions(|f| is_same_problem(first, f)).collect_vec();
+            if all.iter().all(|key| same.iter().any(|at| self.list[*at].members.contains(key))) {
+                let mut group = same.iter().rev().map(|at| self.list.remove(*at)).collect_vec();
+                group.reverse();
+                self.list.insert(index, join(group));
+            }
+            index += 1;
+        }
+    }
+}
+
+/// Plans judge each member of a finding by its severity, and its steps must be right for each of them.
+fn is_same_problem(a: &Finding, b: &Finding) -> bool {
+    a.key.member.is_some()
+        && b.key.member.is_some()
+        && a.key.subject == b.key.subject
+        && a.severity == b.severity
+        && a.is_over == b.is_over
+        && a.next == b.next
+}
+
+fn rank(finding: &Finding) -> f64 {
+    finding.measurement.map_or(f64::MIN, Measurement::rank)
+}
+
+/// The statement is that of the worst member. The lines of the others become evidence.
+fn join(mut group: Vec<Finding>) -> Finding {
+    group.sort_by(|a, b| rank(b).total_cmp(&rank(a)));
+    let mut joined = group.remove(0);
+    let others = Part::Others(group.iter().filter_map(|f| f.statement.members().next().cloned()).collect());
+    joined.key.member = None;
+    joined.statement.push(others.clone());
+    joined.past_statement.push(others);
+    for f in group {
+        joined.evidence.push(f.line());
+        joined.evidence.extend(f.evidence);
+        joined.members.extend(f.members);
+        joined.peers = joined.peers.into_iter().chain(f.peers).unique().collect();
+        joined.since = joined.since.into_iter().chain(f.since).min();
+    }
+    joined
 }
 
 /// Returns a command such as `member remove m2`.
@@ -70,11 +146,12 @@ pub fn details<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> Vec<Str
     members.into_iter().filter_map(|m| Some(format!("{}: {}", m.label(), m.detail.as_ref()?))).collect()
 }
 
-/// Returns a text such as `; m2, m3 too`, which follows the line about the worst member.
-pub fn others<T>(over: &[T], label: impl Fn(&T) -> String) -> String {
-    match over.iter().skip(1).map(label).collect::<Vec<_>>() {
-        names if names.is_empty() => String::new(),
-        names if names.len() > 3 => format!("; {} other members too", names.len()),
-        names => format!("; {} too", names.join(", ")),
-    }
+/// Returns the member of this host, with the name that its settings have.
+pub fn local_member(view: &ClusterView, etcd: &LocalEtcd) -> NamedMember {
+    NamedMember::with_label(view.row_of(etcd), etcd.name.to_string())
+}
+
+/// Also names a member that the cluster no longer has.
+pub fn member_with_id(view: &ClusterView, id: MemberId) -> NamedMember {
+    NamedMember { key: MemberKey::Id(id), label: view.name_of(id) }
 }

@@ -11,9 +11,10 @@ pub mod urls;
 use itertools::Itertools;
 
 use self::configured::{ConfiguredMember, configured_members};
-use super::rule::{FindingCollector, Rule};
+use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
 use crate::model::Severity;
 use crate::model::host::settings::IgnoreReason;
@@ -25,6 +26,7 @@ pub const RULES: &[Rule] = &[
             it is configured, or a restore without flags, leaves a cluster of one member on each host. \
             They have the same ids and different keys. etcd cannot merge them: `etcdtop snapshot diff` \
             shows the keys that you must copy.",
+        past: Past::OfMembers("ran as a cluster of one member"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: identity::started_alone,
@@ -34,6 +36,7 @@ pub const RULES: &[Rule] = &[
         meaning: "etcd reads --initial-advertise-peer-urls only if it has no data. The other members use \
             the URL in the member list. A member with a wrong one can seem healthy, but it gets no \
             snapshot, and new members cannot reach it.",
+        past: Past::OfMembers("had another peer URL than the member list"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: identity::peer_url_differs,
@@ -42,6 +45,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::UrlUnusable,
         meaning: "Peers and many clients connect to the URLs in the member list. Open connections hide a \
             wrong URL until they break. Behind NAT or a proxy, a note can be normal.",
+        past: Past::OfMembers("had an unusable URL"),
         flap_policy: FlapPolicy::DelayShow,
         pane: Pane::Explanation,
         find: urls::unusable,
@@ -50,6 +54,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::TlsSetting,
         meaning: "etcd checks a certificate only for a new connection, so a cluster can work until the \
             next restart. etcdtop assumes that all members trust the same authorities.",
+        past: Past::OfMembers("had a wrong TLS setting"),
         flap_policy: FlapPolicy::DelayShow,
         pane: Pane::Explanation,
         find: tls::problems,
@@ -59,6 +64,7 @@ pub const RULES: &[Rule] = &[
         meaning: "Kubernetes is down although etcd is healthy, at the latest after the next start of the \
             API server. etcdtop compares only those URLs in --etcd-servers that have an address of this \
             host.",
+        past: Past::Sentence("the settings of the API server did not fit etcd"),
         flap_policy: FlapPolicy::DelayShow,
         pane: Pane::Explanation,
         find: api_server::cannot_connect,
@@ -67,6 +73,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::SettingUnused,
         meaning: "etcd reads its settings only at its start. With --config-file it ignores all other flags \
             and variables. It reports no unknown key in that file.",
+        past: Past::OfMembers("had settings that were not in effect"),
         flap_policy: FlapPolicy::DelayShow,
         pane: Pane::Explanation,
         find: unused,
@@ -75,6 +82,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::SettingUnfit,
         meaning: "With a quota above the size of the disk, etcd exits before it raises NOSPACE. \
             --initial-cluster cannot list two members with one name.",
+        past: Past::OfMembers("had a quota or a name that did not fit"),
         flap_policy: FlapPolicy::DelayShow,
         pane: Pane::Explanation,
         find: unfit,
@@ -108,7 +116,7 @@ fn unused(input: &Evidence<'_>, found: &mut FindingCollector) {
                 ),
             };
             let names = group.iter().map(|(_, name)| *name).collect_vec();
-            let line = format!("{} ignores {}: {reason}", m.row.label(), describe_flags(&names));
+            let line = statement![m.row, format!(" ignores {}: {reason}", describe_flags(&names))];
             m.add(found, Severity::Note, &names, line, next);
         }
         // A member that restarts without a quorum answers no client.
@@ -116,6 +124,7 @@ fn unused(input: &Evidence<'_>, found: &mut FindingCollector) {
             pending(&m, found);
         }
     }
+    found.join_common(input.view);
 }
 
 fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
@@ -126,16 +135,16 @@ fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
         .filter(|name| *name != "force-new-cluster")
         .unique()
         .collect_vec();
-    let name = m.row.label();
+
     if let Some(directory) = names.iter().find(|name| name.ends_with("-dir")) {
-        let line = format!("{name} gets another --{directory} at its next start");
+        let line = statement![m.row, format!(" gets another --{directory} at its next start")];
         let next = NextStep::from("save a snapshot")
             .then("then undo the change, or check that the new directory has the data that you want");
         m.add(found, Severity::Warning, &names, line, next);
     } else if names.contains(&"listen-peer-urls")
         && !m.settings.values.keys().any(|name| name.ends_with("-urls"))
     {
-        let line = format!("{name} has started before it was configured, and runs without its settings");
+        let line = statement![m.row, " has started before it was configured, and runs without its settings"];
         m.add(
             found,
             Severity::Warning,
@@ -144,7 +153,7 @@ fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
             NextStep::from("restart it").then(NextStep::etcdtop("diagnose again", "diagnose")),
         );
     } else if !names.is_empty() {
-        let line = format!("{} of {name} changed after its start", describe_flags(&names));
+        let line = statement![format!("{} of ", describe_flags(&names)), m.row, " changed after its start"];
         let next = "restart it while all members are healthy, or undo the change";
         m.add(found, Severity::Note, &names, line, next);
     }
@@ -152,11 +161,14 @@ fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
 
 fn unfit(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in configured_members(input) {
-        let name = m.row.label();
         if let Some((quota, disk)) =
             m.quota().zip(m.row.data_disk()).filter(|(quota, disk)| *quota > disk.size)
         {
-            let line = format!("the quota of {name} ({quota}) is larger than its disk ({})", disk.size);
+            let line = statement![
+                "the quota of ",
+                m.row,
+                format!(" ({quota}) is larger than its disk ({})", disk.size)
+            ];
             let next = "enlarge the disk, or lower the quota";
             m.add(found, Severity::Note, &["quota-backend-bytes"], line, next);
         }
@@ -169,4 +181,5 @@ fn unfit(input: &Evidence<'_>, found: &mut FindingCollector) {
             m.add(found, Severity::Note, &["name"], line, next);
         }
     }
+    found.join_common(input.view);
 }

@@ -5,14 +5,16 @@ use std::time::Duration;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::rule::{FindingCollector, Rule};
+use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::{FlapPolicy, MemberKey, Pane, RuleId};
-use crate::model::Severity;
+use crate::diagnose::finding::measurement::{Measurement, Unit};
+use crate::diagnose::finding::statement::{Part, Statement, statement};
+use crate::diagnose::finding::{Finding, FlapPolicy, MemberKey, Pane, RuleId};
 use crate::model::host::local_etcd::CertificateRole;
 use crate::model::member::EXPIRES_SOON;
-use crate::model::units::{age, time_between};
+use crate::model::units::time_between;
+use crate::model::{MemberId, Severity};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -21,6 +23,7 @@ pub const RULES: &[Rule] = &[
             certificate and key for each connection, so a renewed certificate needs no restart. It reads \
             --trusted-ca-file only at its start, so a new authority needs a restart. etcdtop sees a peer \
             certificate only on the host of its member.",
+        past: Past::Sentence("a certificate was about to expire, or had expired"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::MemberDetails,
         find: certificates,
@@ -29,6 +32,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::HandshakeFails,
         meaning: "etcd reads its certificate for each new connection. After a wrong certificate was \
             installed, open connections keep working, and each client fails when it connects again.",
+        past: Past::OfMembers("failed new TLS connections"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::MemberDetails,
         find: handshakes,
@@ -37,48 +41,94 @@ pub const RULES: &[Rule] = &[
 
 const WEEK: Duration = Duration::from_secs(7 * 86_400);
 
+/// The end of a certificate, which is near or has passed.
+struct Expiry {
+    severity: Severity,
+    /// The words after the name of the certificate.
+    words: Statement,
+    past_words: &'static str,
+    time_left: Measurement,
+}
+
+impl Expiry {
+    fn report(
+        self,
+        found: &mut FindingCollector,
+        id: Option<MemberId>,
+        certificate: Statement,
+        next: NextStep,
+    ) -> &mut Finding {
+        let f = found.add(self.severity, id, statement![certificate.clone(), " ", self.words], next);
+        f.past_statement = statement![certificate, " ", self.past_words];
+        f.measurement = Some(self.time_left);
+        f
+    }
+}
+
 /// Returns `None` if the certificate is valid for long enough.
 /// Tools renew a short one when a third of its life is left.
-fn expiry(
-    input: &Evidence<'_>,
-    not_before: Option<Timestamp>,
-    not_after: Timestamp,
-) -> Option<(Severity, String)> {
+fn expiry(input: &Evidence<'_>, not_before: Option<Timestamp>, not_after: Timestamp) -> Option<Expiry> {
     if not_after <= input.view.at {
-        return Some((Severity::Critical, format!("expired on {}", not_after.strftime("%F"))));
+        return Some(Expiry {
+            severity: Severity::Critical,
+            words: format!("expired on {}", not_after.strftime("%F")).into(),
+            past_words: "had expired",
+            time_left: Measurement::new(0.0, 0.0, Unit::AgeSeconds).lower_is_worse(),
+        });
     }
     let left = time_between(input.view.at, not_after);
     let life = not_before.map_or(Duration::MAX, |start| time_between(start, not_after));
-    let severity = if left < WEEK.min(life / 10) { Severity::Critical } else { Severity::Warning };
-    (left < EXPIRES_SOON.min(life / 4)).then(|| (severity, format!("expires in {}", age(left))))
+    let limits = [(Severity::Critical, WEEK.min(life / 10)), (Severity::Warning, EXPIRES_SOON.min(life / 4))];
+    let (severity, limit) = limits.into_iter().find(|(_, limit)| left < *limit)?;
+    Some(Expiry {
+        severity,
+        words: statement!["expires in ", Part::Value],
+        past_words: "was about to expire",
+        time_left: Measurement::from_count(left.as_secs(), limit.as_secs(), Unit::AgeSeconds)
+            .lower_is_worse(),
+    })
+}
+
+/// Returns whether the server certificates of all members expire, with the same severity.
+fn is_expiry_common(input: &Evidence<'_>) -> bool {
+    let mut severities = input.view.members.iter().filter(|m| m.listed).map(|m| {
+        let certificate = m.certificate.as_ref()?;
+        Some(expiry(input, certificate.not_before, certificate.not_after)?.severity)
+    });
+    input.view.member_count() > 1 && matches!(severities.all_equal_value(), Ok(Some(_)))
 }
 
 fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
     certificate_files(input, found);
     let known = input.view.members.iter().filter_map(|m| Some((m, m.certificate.as_ref()?)));
     for (m, certificate) in known.clone() {
-        let Some((severity, expires)) = expiry(input, certificate.not_before, certificate.not_after) else {
+        let Some(end) = expiry(input, certificate.not_before, certificate.not_after) else {
             continue;
         };
-        let renew = input.view.installation_of(m).renewal_advice();
-        let next = renew.then("check the peer certificate too").on(m.label());
-        let f = found.add(severity, m.id, format!("the server certificate of {} {expires}", m.label()), next);
+        let (installation, host) = if is_expiry_common(input) {
+            (input.view.installation(), "one member at a time".to_owned())
+        } else {
+            (input.view.installation_of(m), m.label())
+        };
+        let next = installation.renewal_advice().then("check the peer certificate too").on(host);
+        let f = end.report(found, m.id, statement!["the server certificate of ", m], next);
         f.evidence.push(format!("{}: valid until {}", certificate.subject, certificate.not_after));
     }
     for authority in known.clone().filter_map(|(_, c)| c.authority.as_ref()).unique() {
-        let Some((severity, expires)) = expiry(input, None, authority.not_after) else { continue };
-        let line = format!("the certificate authority {} {expires}", authority.subject);
+        let Some(end) = expiry(input, None, authority.not_after) else { continue };
+        let name = format!("the certificate authority {}", authority.subject);
         let next = NextStep::from("add a new authority to the trusted ones of members and clients")
             .then("restart one member at a time")
             .then("then renew the certificates");
         let installation = input.view.installation();
         let manual = format!("replace the authority as the manual of {} says", installation.row().name);
-        let f = found.add(severity, None, line, installation.by_owner(next, manual.into()));
+        let f = end.report(found, None, name.into(), installation.by_owner(next, manual.into()));
         f.key.subject = Some(authority.subject.to_string());
         let signed = known.clone().filter(|(_, c)| c.authority.as_ref() == Some(authority));
         f.evidence.extend(signed.map(|(m, c)| format!("{}: {}", m.label(), c.subject)));
         f.evidence.push(format!("valid until {}", authority.not_after));
     }
+    found.join_common(input.view);
 }
 
 fn handshakes(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -86,8 +136,14 @@ fn handshakes(input: &Evidence<'_>, found: &mut FindingCollector) {
         let Some(error) = &m.handshake_error else { continue };
         let next = NextStep::from("put back or renew its certificate")
             .then("until then, keep this dashboard and other clients running");
-        found.add(Severity::Critical, m.id, format!("new connections to {} fail: {error}", m.label()), next);
+        found.add(
+            Severity::Critical,
+            m.id,
+            statement!["new connections to ", m, format!(" fail: {error}")],
+            next,
+        );
     }
+    found.join_common(input.view);
 }
 
 fn certificate_files(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -101,11 +157,13 @@ fn certificate_files(input: &Evidence<'_>, found: &mut FindingCollector) {
             CertificateRole::Peer => "the peer certificate",
             CertificateRole::ApiServer => "the API server's certificate for etcd",
         };
-        let Some((severity, expires)) = expiry(input, Some(file.not_before), file.not_after) else {
+        let Some(end) = expiry(input, Some(file.not_before), file.not_after) else {
             continue;
         };
         let next = etcd.installation.file_renewal_advice(file);
-        let f = found.add(severity, None, format!("{user} {expires}: {}", file.path), next);
+        let f = end.report(found, None, user.into(), next);
+        f.statement.push(format!(": {}", file.path));
+        f.past_statement.push(format!(": {}", file.path));
         f.key.subject = Some(file.path.to_string());
         if file.role == CertificateRole::Peer {
             f.members.extend(row.map(MemberKey::of));

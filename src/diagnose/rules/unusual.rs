@@ -2,9 +2,10 @@
 
 use itertools::Itertools;
 
-use super::rule::{FindingCollector, Rule, others};
+use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{Finding, FlapPolicy, Layer, MemberKey, Pane, RuleId};
 use crate::diagnose::signals::{Reading, Subject};
 use crate::model::{ClusterView, MemberView, Severity};
@@ -12,6 +13,7 @@ use crate::model::{ClusterView, MemberView, Severity};
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::UnusualSignal,
     meaning: "A signal is above its limit, or far above that of the other members or of an earlier time.",
+    past: Past::Sentence("a signal was unusual"),
     flap_policy: FlapPolicy::DelayShowAndHide,
     pane: Pane::Signals,
     find: unusual_signals,
@@ -69,9 +71,15 @@ fn add(input: &Evidence<'_>, readings: &[&Reading], found: &mut FindingCollector
         && view.voter_count() > 1;
     let role = if is_slow_leader { ", the leader" } else { "" };
     let line = if signal.is_of_cluster() {
-        text
+        statement![text]
     } else {
-        format!("{}{role}: {text}{}", first.label(), others(&members, |key| label(view, key)))
+        statement![
+            first,
+            role,
+            ": ",
+            text,
+            Part::others(members[1..].iter().filter_map(|key| key.find(view)))
+        ]
     };
     // Below its warning, a signal is only worth knowing. Without one, its note is the highest that it gets.
     let is_high =

@@ -3,7 +3,7 @@
 
 use itertools::Itertools;
 
-use super::rule::{FindingCollector, Rule};
+use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::next_step::{Action, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
@@ -19,6 +19,7 @@ pub const RULES: &[Rule] = &[
         meaning: "Different versions are only for the time of a rolling upgrade or downgrade. The cluster \
             uses the features of the oldest version. Upgrade one member at a time, the leader last, and \
             only while all voters are healthy.",
+        past: Past::Sentence("members ran different versions"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::MemberDetails,
         find: versions_differ,
@@ -28,6 +29,7 @@ pub const RULES: &[Rule] = &[
         meaning: "With this release, members can have different data after a crash. A patch release does \
             not change the data format: update one member at a time. The command upgrade-check lists the \
             other known defects.",
+        past: Past::Sentence("members ran a release that can corrupt data"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::MemberDetails,
         find: version_known_bad,
@@ -101,6 +103,7 @@ fn downgrade(input: &Evidence<'_>, found: &mut FindingCollector) {
         let next = NextStep::new("or cancel it", Means::Etcdctl("downgrade cancel".into()))
             .after("finish it, one member at a time");
         let f = found.add(Severity::Warning, None, line, next);
+        f.past_statement = format!("a downgrade to {target} was in progress").into();
         (f.key.subject, f.evidence) = (Some("downgrade".into()), version_of_each(input).collect());
     }
 }

@@ -2,8 +2,9 @@
 
 use super::resources::MIB;
 use super::signal::Measure::{Events, Gauge, Latency, Level, Poll, Rate, Ratio};
-use super::signal::{Limits, ONE, ROW, Scope, Signal, Subject, Unit, float};
+use super::signal::{Limits, ONE, ROW, Scope, Signal, Subject, float};
 use crate::advice::next_step::{Action, FixedStep};
+use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::{Layer, Pane};
 use crate::diagnose::thresholds::{LAG_CRITICAL, LAG_WARNING};
 use crate::model::host::clients::ClientOrder;

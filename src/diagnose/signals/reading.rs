@@ -5,8 +5,9 @@ use std::time::Duration;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::signal::{Signal, Subject, Unit};
+use super::signal::{Signal, Subject};
 use crate::advice::next_step::NextStep;
+use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::{Layer, MemberKey};
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterView, MemberView, Severity};

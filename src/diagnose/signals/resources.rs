@@ -6,8 +6,9 @@ use itertools::Itertools;
 
 use super::reading::RECENT;
 use super::signal::Measure::{Events, Gauge, Latency, Level, Rate};
-use super::signal::{Limits, ONE, ROW, Scope, Signal, Subject, Unit, float};
+use super::signal::{Limits, ONE, ROW, Scope, Signal, Subject, float};
 use crate::advice::next_step::FixedStep;
+use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::{Layer, Pane};
 use crate::diagnose::thresholds::{COMMIT, FSYNC, RTT};
 use crate::model::host::ProcessState;

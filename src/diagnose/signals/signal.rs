@@ -1,14 +1,11 @@
 //! A row of the table of signals.
 
-use std::time::Duration;
-
 use crate::advice::next_step::{Action, FixedStep};
+use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::{Layer, Pane};
 use crate::diagnose::thresholds::LatencyThresholds;
-use crate::model::host::cores;
 use crate::model::log::Cause;
 use crate::model::metrics::{GrpcMethod, Histogram};
-use crate::model::units::{age, bytes, latency, percent, thousands};
 use crate::model::{ClusterView, MemberId, MemberView, MetricsSample, Severity};
 use crate::poll::history::Sample;
 
@@ -150,45 +147,6 @@ impl Limits {
 
     pub(super) fn severity(self, value: f64) -> Option<Severity> {
         self.levels().rfind(|(_, limit)| value > *limit).map(|(severity, _)| severity)
-    }
-}
-
-/// The name is that in JSON.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
-#[strum(serialize_all = "snake_case")]
-pub enum Unit {
-    Number,
-    /// 1 for yes, 0 for no.
-    Boolean,
-    Events,
-    PerSecond,
-    Seconds,
-    AgeSeconds,
-    Bytes,
-    BytesPerSecond,
-    /// From 0 to 1.
-    Share,
-    Cores,
-}
-
-impl Unit {
-    /// Returns a text such as `8.2 s` or `41`.
-    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // the cast saturates
-    pub fn format(self, value: f64) -> String {
-        let whole = value.round() as u64;
-        let time = Duration::try_from_secs_f64(value).unwrap_or_default();
-        match self {
-            Self::Number | Self::Events => thousands(whole),
-            Self::Boolean => if whole == 0 { "no" } else { "yes" }.into(),
-            Self::PerSecond if value < 10.0 => format!("{value:.1}/s"),
-            Self::PerSecond => format!("{}/s", thousands(whole)),
-            Self::Seconds => latency(time),
-            Self::AgeSeconds => age(time),
-            Self::Bytes => bytes(whole),
-            Self::BytesPerSecond => format!("{}/s", bytes(whole)),
-            Self::Share => percent(value),
-            Self::Cores => cores(value),
-        }
     }
 }
 

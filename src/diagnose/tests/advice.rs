@@ -50,7 +50,7 @@ fn nospace_with_a_small_quota_recommends_raising_it() {
     let critical = findings_after(&view, &ClusterHistory::default(), Sources::default());
     assert_eq!(critical.iter().filter(|f| f.severity == Severity::Critical).count(), 1, "{critical:#?}");
     let differ = found(&view, "quota_setting");
-    assert_eq!(differ.line, "quotas differ: m2 has 16 MiB, m3 has 2.00 GiB");
+    assert_eq!(differ.line(), "quotas differ: m2 has 16 MiB, m3 has 2.00 GiB");
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn nospace_names_the_member_with_free_pages() {
         raise_nospace(v, 1);
     });
     let f = found(&view, "alarm_nospace");
-    assert!(f.line.ends_with("m2 uses only 10 MiB of its 64 MiB db"), "{f:?}");
+    assert!(f.line().ends_with("m2 uses only 10 MiB of its 64 MiB db"), "{f:?}");
     assert_eq!(f.next.action(), Some(&Action::Recover));
 }
 
@@ -139,12 +139,12 @@ fn negative_quota_means_no_limit() {
         }
     });
     let f = found(&view, "quota_setting");
-    assert!(f.severity == Severity::Note && f.line.contains("no quota"), "{f:?}");
+    assert!(f.severity == Severity::Note && f.line().contains("no quota"), "{f:?}");
     let one = changed(|v| {
         v.members[2].status.as_mut().unwrap().db_quota = None;
         v.members[2].metrics_mut().has_unlimited_quota = true;
     });
-    assert_eq!(found(&one, "quota_setting").line, "quotas differ: m1 has 2.00 GiB, m3 has no limit");
+    assert_eq!(found(&one, "quota_setting").line(), "quotas differ: m1 has 2.00 GiB, m3 has no limit");
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn fragmented_learner_is_promoted_first() {
     assert!(f.next.to_string().starts_with("promote it first") && f.next.action().is_none(), "{f:?}");
     assert_eq!(f.severity, Severity::Note);
     let f = found(&learner(&[1, 2]), "fragmented");
-    assert!(f.line.starts_with("m2") && !f.line.contains("m3"), "etcd defragments no learner: {f:?}");
+    assert!(f.line().starts_with("m2") && !f.line().contains("m3"), "etcd defragments no learner: {f:?}");
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn large_file_with_little_data_gives_a_warning_with_its_memory() {
     });
     let f = found(&view, "fragmented");
     assert_eq!((f.severity, f.next.action()), (Severity::Warning, Some(&Action::Defragment)), "{f:?}");
-    assert_eq!(f.line, "m1: 97% of the db size is reclaimable (1.41 GiB)");
+    assert_eq!(f.line(), "m1: 97% of the db size is reclaimable (1.41 GiB)");
     assert_eq!(f.evidence, ["m1: db 1.45 GiB, 45 MiB in use, quota 2.00 GiB", "m1 uses 1.65 GiB of memory"]);
 }
 
@@ -192,7 +192,10 @@ fn reclaimable_space_of_an_earlier_poll_is_an_upper_limit() {
     history.push(&changed(|v| sizes(v, 0, 1_000, 200, 2_048)));
     let view = changed(|v| sizes(v, 0, 1_000, 400, 2_048));
     let all = findings_after(&view, &history, Sources::default());
-    assert!(all.iter().any(|f| f.line == "m1: up to 80% of the db size is reclaimable (800 MiB)"), "{all:?}");
+    assert!(
+        all.iter().any(|f| f.line() == "m1: up to 80% of the db size is reclaimable (800 MiB)"),
+        "{all:?}"
+    );
 }
 
 #[test]
@@ -215,7 +218,7 @@ fn moving_a_slow_leader_is_recommended_only_with_a_faster_disk() {
         let all = findings_after(&view, &history, Sources::default());
         let leader = all
             .iter()
-            .find(|f| f.key.subject.as_deref() == Some("fsync") && f.line.contains("the leader"))
+            .find(|f| f.key.subject.as_deref() == Some("fsync") && f.line().contains("the leader"))
             .unwrap();
         assert_eq!(matches!(leader.next.action(), Some(Action::MoveLeader(_))), moves_leader, "{leader:?}");
     }
@@ -289,7 +292,7 @@ fn expiring_ca_is_one_finding_for_all_members() {
     let all = findings_after(&view, &ClusterHistory::default(), Sources::default());
     let [f] = all.as_slice() else { panic!("{all:#?}") };
     assert_eq!((f.key.rule.as_str(), f.severity), ("certificate_expires", Severity::Critical));
-    assert_eq!(f.line, "the certificate authority CN=etcd-ca expires in 5 d");
+    assert_eq!(f.line(), "the certificate authority CN=etcd-ca expires in 5 d");
 }
 
 #[test]

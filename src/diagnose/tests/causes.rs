@@ -21,7 +21,7 @@ use crate::testing::{test_time, with_host, with_state};
 const HEALTHY: MemberState = MemberState::Ok;
 
 fn finding(rule: RuleId, member: u64, severity: Severity) -> Finding {
-    Finding::new(rule, Some(MemberId(member)), severity, rule.as_str().into(), "", "")
+    Finding::new(rule, Some(MemberId(member)), severity, rule.as_str(), "", "")
 }
 
 fn rules(findings: &[Finding]) -> Vec<RuleId> {
@@ -84,7 +84,7 @@ fn each_failure_of_a_probe_has_its_own_cause() {
         }
         let found = diagnosed(&view);
         assert_eq!(rules(&found), [RuleId::PeerPortClosed]);
-        assert!(found[0].line.contains(line) && found[0].next.to_string().contains(next), "{found:#?}");
+        assert!(found[0].line().contains(line) && found[0].next.to_string().contains(next), "{found:#?}");
     }
 }
 
@@ -123,7 +123,7 @@ fn guessed_peer_url_needs_a_certificate_that_fits() {
     view.peer_probes[0].certificate = Some(CertificateState::Fits);
     let found = diagnosed(&view);
     assert_eq!(rules(&found), [RuleId::PeerCertificateWrong]);
-    assert_eq!(found[0].line, "the peer certificate of m2 probably lacks its address; m3 too");
+    assert_eq!(found[0].line(), "the peer certificate of m2 probably lacks its address; m3 too");
     assert!(found[0].observations.is_empty());
 }
 
@@ -181,6 +181,6 @@ fn estimate_names_a_prefix_only_if_it_fits_the_db() {
         let estimate = SizeEstimate { groups, others: Bytes(10 << 20) };
         let found =
             findings_after(&view, &history, Sources { size_estimate: Some(&estimate), ..Sources::default() });
-        assert!(found[0].line.contains(expected), "{found:#?}");
+        assert!(found[0].line().contains(expected), "{found:#?}");
     }
 }

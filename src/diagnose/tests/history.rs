@@ -113,7 +113,7 @@ fn quota_forecast_needs_ten_minutes_of_data() {
     assert_eq!(severities(&found(&growing(9, 10 << 20)), rule), []);
     let found_at_20 = found(&growing(20, 10 << 20));
     assert_eq!(severities(&found_at_20, rule), [Severity::Warning], "{found_at_20:#?}");
-    let line = &found_at_20.iter().find(|f| f.key.rule.as_str() == rule).unwrap().line;
+    let line = found_at_20.iter().find(|f| f.key.rule.as_str() == rule).unwrap().line();
     assert!(line.contains("2 h") && line.contains("medium confidence"), "{line}");
     assert_eq!(severities(&found(&growing(20, 1 << 20)), rule), [], "full in a day is not soon");
     assert_eq!(severities(&found(&growing(20, 0)), rule), []);
@@ -239,7 +239,7 @@ fn old_unverified_and_missing_snapshots_are_findings() {
         let found = findings_after(&view, &history, Sources { backup, ..Sources::default() });
         assert_eq!(severities(&found, "no_backup").len(), usize::from(words.is_some()), "{backup:?}");
         if let (Some(words), Some(f)) = (words, found.first()) {
-            assert!(f.severity == Severity::Note && f.line.contains(words), "{f:?}");
+            assert!(f.severity == Severity::Note && f.line().contains(words), "{f:?}");
         }
     }
 }
@@ -263,7 +263,7 @@ fn different_data_is_critical_and_names_the_member() {
     let found = check(&view, [7, 8, 7]);
     assert_eq!(severities(&found, "data_differs"), [Severity::Critical]);
     assert_eq!((found[0].key.member, found[0].evidence.len()), (view.members[1].id, 4), "{found:#?}");
-    assert!(found[0].line.starts_with("m2 has different data"), "{found:#?}");
+    assert!(found[0].line().starts_with("m2 has different data"), "{found:#?}");
     let mut corrupt = view.clone();
     corrupt.alarms.push(Alarm { member: view.members[1].id.unwrap(), kind: AlarmKind::Corrupt });
     let advises_disarm = |revision, seconds, hashes| {
@@ -301,7 +301,7 @@ fn repeated_slow_responses_are_a_finding_and_a_single_one_is_not() {
     };
     let slow = found(&late(6));
     assert_eq!(severities(&slow, "response_time"), [Severity::Warning], "{slow:#?}");
-    assert!(slow[0].line.starts_with("m1: it is slow"), "{slow:#?}");
+    assert!(slow[0].line().starts_with("m1: it is slow"), "{slow:#?}");
     assert_eq!(severities(&found(&late(50)), "response_time"), []);
 }
 
@@ -338,7 +338,7 @@ fn another_failed_member_does_not_change_existing_findings() {
         let view = (0..count).fold(view.clone(), refused);
         let found = findings_after(&view, &history, Sources::default());
         let of = found.into_iter().filter(|f| f.key.rule.as_str() == "member_not_serving");
-        of.map(|f| (f.key.member, f.line)).collect::<Vec<_>>()
+        of.map(|f| (f.key.member, f.line())).collect::<Vec<_>>()
     };
     let (two, three) = (dead(2), dead(3));
     assert_eq!(two[..], three[..2], "a third one changes nothing of the two");

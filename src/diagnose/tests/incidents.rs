@@ -81,7 +81,9 @@ fn restore_is_proven_by_the_cluster_id() {
     let proof = first(&restored(clean().cluster_id), RuleId::Restored);
     assert!(proof.severity == Severity::Note && proof.next.to_string().ends_with("/var/lib/etcd/restore-1"));
     assert!(
-        first(&restored(Some(ClusterId(7))), RuleId::NotRestored).line.contains("without its restored data")
+        first(&restored(Some(ClusterId(7))), RuleId::NotRestored)
+            .line()
+            .contains("without its restored data")
     );
 }
 
@@ -200,7 +202,7 @@ fn kill_for_lack_of_memory_counts_only_if_the_log_ends_at_that_time() {
         let log = Some(LogReport { last_line_at: Some(test_time()), ..LogReport::default() });
         let etcd = LocalEtcd { log, oom_kills: Some(OomKills { count: 1, last_at }), ..LocalEtcd::default() };
         first(&with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd), RuleId::LocalMemberDown)
-            .line
+            .line()
     };
     assert!(line(1).contains("too little memory"));
     assert!(line(60).contains("its log has no error"));
@@ -272,7 +274,7 @@ fn side_without_a_quorum_is_the_one_to_restore() {
     two.members[1..].iter_mut().for_each(|m| {
         m.separate = Some(SeparateCluster { has_our_members: true, ..SeparateCluster::default() });
     });
-    let lines: Vec<_> = diagnosed(&two).into_iter().map(|f| f.line).collect();
+    let lines: Vec<_> = diagnosed(&two).into_iter().map(|f| f.line()).collect();
     assert_eq!(lines, ["m1 is not restored yet"]);
 }
 
@@ -300,7 +302,7 @@ fn waiting_member_names_the_missing_voters() {
         let mut view = with_local(with_state(leaderless(0), 2, MemberState::Starting, ""), etcd);
         view.members.drain(..2);
         let found = first(&view, RuleId::Unreachable);
-        format!("{}. {}. {}", found.line, found.next, found.observations.join("; "))
+        format!("{}. {}. {}", found.line(), found.next, found.observations.join("; "))
     };
     let new = ("", PeerState::Stopped, false);
     for (peers, expected) in [
@@ -320,7 +322,7 @@ fn waiting_member_names_the_missing_voters() {
 #[test]
 fn responding_members_can_have_a_problem() {
     let other_revision = changed(|v| v.conflicts.push(Conflict::RevisionsDiffer { member: v.members[2].id }));
-    assert!(first(&other_revision, RuleId::DataDiffers).line.starts_with("m3 has different data"));
+    assert!(first(&other_revision, RuleId::DataDiffers).line().starts_with("m3 has different data"));
     first(&changed(|v| v.members[0].handshake_error = Some("why".into())), RuleId::HandshakeFails);
     let watchers = |slow| {
         changed(|v| {
@@ -407,6 +409,6 @@ fn member_that_reaches_no_other_host_may_be_cut_off() {
         [(MemberState::Unreachable, RuleId::QuorumLost), (MemberState::OutOfReach, RuleId::NoLeader)]
     {
         let view = with_state(with_state(leaderless(1), 1, state, "why"), 2, state, "why");
-        assert_eq!(first(&view, rule).line, "m1 is cut off, or m2, m3 are down");
+        assert_eq!(first(&view, rule).line(), "m1 is cut off, or m2, m3 are down");
     }
 }

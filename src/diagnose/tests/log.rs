@@ -61,7 +61,7 @@ fn severity(group: WarningGroup, events: &[(u64, LogEvent)]) -> Option<Severity>
 fn lasting_lines_warn_and_a_hiccup_or_old_lines_do_not() {
     let disk = |times| group(Cause::SlowDisk, times, 1_500);
     assert_eq!(
-        judge(log(&[disk(GOES_ON)], &[]))[0].line,
+        judge(log(&[disk(GOES_ON)], &[]))[0].line(),
         "m3: its disk is slow (logged 100x in 40 s, up to 1.5 s)"
     );
     let cases = [GOES_ON, &[700, 450, 200], &[5], &[440, 420, 400], &[1_040, 1_020, 1_000]];
@@ -145,7 +145,7 @@ fn keys_and_unknown_messages_are_shown() {
     let unknown = WarningGroup { cause: None, message: "acme".into(), quote: "acme".into(), ..slow.clone() };
     let log = log(&[slow, unknown], &[]);
     let found = judge(log);
-    assert!(found[0].line.contains("(/acme/pods/; ") && found[1].line.contains("acme"), "{found:#?}");
+    assert!(found[0].line().contains("(/acme/pods/; ") && found[1].line().contains("acme"), "{found:#?}");
     assert_eq!((found[1].key.rule, found[1].severity), (RuleId::LogWarning, Note));
 }
 
@@ -165,8 +165,8 @@ fn restart_loop_is_one_finding_during_and_between_the_stops() {
     let between = judge(counted(&[190, 130, 70, 10]));
     let down = |starts| judge_in(with_state(healthy(3), 2, MemberState::Refused, "why"), counted(starts));
     let during = down(&[170, 110, 50]);
-    assert_eq!(between[0].line, "m3 is stopped by a signal again and again (3 times, last after 40 s)");
-    assert_eq!((during.len(), &during[0].key, &during[0].line), (1, &between[0].key, &between[0].line));
+    assert_eq!(between[0].line(), "m3 is stopped by a signal again and again (3 times, last after 40 s)");
+    assert_eq!((during.len(), &during[0].key, &during[0].line()), (1, &between[0].key, &between[0].line()));
     assert_eq!((between[0].severity, during[0].severity), (Warning, Critical));
     assert_eq!(down(&[270, 210, 150])[0].key.rule, RuleId::MemberNotServing);
 }
@@ -212,12 +212,12 @@ fn stop_for_a_restore_is_no_loop_even_if_the_kubelet_counts_it() {
 #[test]
 fn loop_of_kills_or_crashes_has_its_cause() {
     let mut killed = runs(&[3_700, 2_500, 1_300, 100], None);
-    assert!(judge(killed.clone())[0].line.contains("is killed again"));
+    assert!(judge(killed.clone())[0].line().contains("is killed again"));
     killed.oom_kills = Some(OomKills { count: 3, last_at: ago(105) });
-    assert!(judge(killed)[0].line.contains("too little memory"));
+    assert!(judge(killed)[0].line().contains("too little memory"));
     let mut crashed = runs(&[190, 130, 70, 10], Some(Failed));
     crashed.report.last_failure = Some(LogError { known: Some(Cause::DiskFull), quote: "".into() });
-    assert!(judge(crashed)[0].line.contains("its disk is full"));
+    assert!(judge(crashed)[0].line().contains("its disk is full"));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use super::{
     quota, size, version,
 };
 use crate::diagnose::rules::all_rules;
-use crate::diagnose::{Finding, LatestSnapshot, RuleId, Sources};
+use crate::diagnose::{Finding, LatestSnapshot, MemberKey, RuleId, Sources};
 use crate::model::cluster::change::{ClusterChange, ClusterRecord};
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::peer_probe::{CertificateState, PortState};
@@ -35,6 +35,49 @@ fn each_rule_finds_its_case() {
     }
     assert!(all_rules().map(|rule| rule.id).all_unique(), "two rules have the same id");
     assert!(all_rules().count() <= 50, "add a signal or evidence, and no further rule");
+}
+
+#[test]
+fn each_rule_has_a_short_sentence_in_the_past_tense() {
+    const PAST: &str = "was were had did could ran kept made logged failed refused restarted reached \
+                        reported differed belonged";
+    for rule in all_rules() {
+        let found = diagnose_case(rule.id);
+        for f in found.iter().flat_map(Finding::parts).filter(|f| f.key.rule == rule.id) {
+            let line = f.past_line();
+            let words = line.split(' ').map(|word| word.trim_end_matches(':')).collect_vec();
+            assert!(PAST.split(' ').any(|verb| words.contains(&verb)), "{line}");
+            assert!(words.len() <= 16 && !words.contains(&"ago") && line != f.line(), "{line}");
+            assert!(!words.contains(&""), "a value or a member is missing: {line}");
+        }
+    }
+}
+
+#[test]
+fn line_has_the_value_and_past_line_the_peak() {
+    let mut f = diagnose_case(RuleId::QuotaNearlyFull).remove(0);
+    f.measurement.as_mut().unwrap().peak = 0.93;
+    assert!(f.line().contains(" is 85% of its quota"), "{f:?}");
+    assert_eq!(f.past_line(), "m1: db was up to 93% of its quota");
+    assert_eq!(f.named_members(), [MemberKey::of(&clean().members[0])]);
+}
+
+#[test]
+fn same_problem_on_all_members_is_one_finding() {
+    let joined = diagnose_certificates([20, 10, 15]);
+    assert_eq!((joined.len(), joined[0].key.member, joined[0].members.len()), (1, None, 3));
+    assert_eq!(joined[0].line(), "the server certificate of m2 expires in 10 d; m3, m1 too");
+    assert_eq!(diagnose_certificates([10, 20, 15])[0].key, joined[0].key);
+    assert_eq!(diagnose_certificates([20, 10, 99]).len(), 2);
+    assert_eq!(diagnose_certificates([20, 10, 3]).len(), 3, "the severities differ");
+}
+
+fn diagnose_certificates(days_left: [i64; 3]) -> Vec<Finding> {
+    let mut view = clean();
+    for (m, days) in view.members.iter_mut().zip(days_left) {
+        m.certificate = expires_in(days).members.remove(0).certificate;
+    }
+    diagnosed(&view)
 }
 
 fn diagnose_case(rule: RuleId) -> Vec<Finding> {

@@ -39,7 +39,7 @@ fn m2(view: &mut ClusterView) -> &mut MetricsSample {
 }
 
 fn problems(cluster: &Cluster) -> Vec<String> {
-    found(cluster).into_iter().filter(Finding::is_problem).map(|f| f.line).collect()
+    found(cluster).into_iter().filter(Finding::is_problem).map(|f| f.line()).collect()
 }
 
 fn reading((view, history): &Cluster, name: &str) -> Reading {
@@ -308,7 +308,7 @@ fn busy_cpu_shows_the_busiest_calls() {
         m2(view).methods = vec![method("Auth/Authenticate", s * 21, 0), method("KV/Put", s * 20, 0)];
     };
     let found = found(&observed(DAY, 5, |s, view| busy(view, s)));
-    assert_eq!((found.len(), &*found[0].line), (1, "m2: it uses 90% of its cores"));
+    assert_eq!((found.len(), &*found[0].line()), (1, "m2: it uses 90% of its cores"));
     assert_eq!(found[0].observations, ["busiest calls: Auth/Authenticate 21/s, KV/Put 20/s"]);
     let mut in_k3s = observed(DAY, 5, |s, view| busy(view, s));
     in_k3s.0.connection.installation = InstallationKind::K3s;
@@ -367,12 +367,12 @@ fn hung_member_gets_its_stall_as_the_cause_but_no_old_one() {
     };
     let suspended = hung(|m, _| change_host(m, |host| host.state = ProcessState::Suspended));
     assert!(
-        suspended.line == "m2 hung: its process is suspended"
+        suspended.line() == "m2 hung: its process is suspended"
             && suspended.next.to_string().contains("kill -CONT "),
         "{suspended:?}"
     );
     let stalled = hung(|m, s| m.metrics_mut().wal_fsync = Some(fsyncs(s, u64::from(s > 195))));
-    assert_eq!((&*stalled.line, stalled.observations.len()), ("m2 hung: fsync takes 8.2 s", 0));
+    assert_eq!((&*stalled.line(), stalled.observations.len()), ("m2 hung: fsync takes 8.2 s", 0));
     let earlier = hung(|m, s| m.metrics_mut().wal_fsync = Some(fsyncs(s, u64::from(s > 20))));
     assert!(
         matches!(&earlier.observations[..], [first, stall] if first == "cause unknown" && stall.contains("stalled")),
@@ -388,7 +388,7 @@ fn value_far_above_its_peers_or_its_past_is_a_note() {
                 m.metrics_mut().watchers = Some(count(s, i));
             }
         });
-        found(&cluster).into_iter().map(|f| f.line).join("")
+        found(&cluster).into_iter().map(|f| f.line()).join("")
     };
     assert_eq!(
         watchers(|_, i| if i == 1 { 9_000 } else { 200 }),

@@ -110,7 +110,7 @@ fn failed_calls_are_part_of_the_finding_that_explains_them() {
                 MethodStats { handled: failed, failed, handling: None, stream: false, errors: Vec::new() };
             view.members[1].metrics_mut().methods = vec![(GrpcMethod(method.into()), stats)];
         }));
-        let finding = found.iter().find(|f| f.parts().iter().any(|part| part.line.contains(method)));
+        let finding = found.iter().find(|f| f.parts().iter().any(|part| part.line().contains(method)));
         assert_eq!(finding.unwrap().key.rule.as_str(), cause, "{method}: {found:#?}");
     }
 }

@@ -72,7 +72,7 @@ fn balancer_is_a_warning_only_if_the_members_advertise_it() {
     on_loopback.members[2].has_shared_endpoint = true;
     let found = Diagnoser::once(&on_loopback, &Sources::default());
     assert!(
-        found.verdict.kind == Healthy && found.findings[0].line.contains("it is a load balancer"),
+        found.verdict.kind == Healthy && found.findings[0].line().contains("it is a load balancer"),
         "{found:?}"
     );
 }

@@ -235,7 +235,7 @@ fn find(input: &PlanInput) -> Vec<FoundHazard> {
     let mut found = find_in_view(&input.view, &input.different_data);
     for f in input.findings.iter().flat_map(Finding::parts) {
         let Some(hazard) = Hazard::of(f) else { continue };
-        let refusal = Refusal::new(&f.line, f.next.clone().with_flags(&input.view.connection));
+        let refusal = Refusal::new(f.line(), f.next.clone().with_flags(&input.view.connection));
         // A broken connection is a problem of both of its ends.
         let peers = if hazard == Hazard::PeerCut { f.peers.as_slice() } else { &[] };
         for key in f.members.iter().chain(peers) {

@@ -51,10 +51,10 @@ async fn only_the_slow_peer_connections_are_found() {
     diagnosis_watch.wait_healthy().await;
     // The proxy delays requests and responses.
     proxies[2].set(ProxyFault::Delay(Duration::from_millis(100)));
-    let is_about_m3 = |f: &Finding| f.severity == Severity::Warning && f.line.contains("m3");
+    let is_about_m3 = |f: &Finding| f.severity == Severity::Warning && f.line().contains("m3");
     diagnosis_watch.wait_for_finding("round_trip", is_about_m3).await;
     let is_warning = |f: &&Finding| name_of(f) == "round_trip" && f.severity >= Severity::Warning;
     for warning in diagnosis_watch.findings.iter().filter(is_warning) {
-        assert!(!warning.line.contains("m1 to m2") && !warning.line.contains("m2 to m1"), "{warning:?}");
+        assert!(!warning.line().contains("m1 to m2") && !warning.line().contains("m2 to m1"), "{warning:?}");
     }
 }

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::advice::copy_table::CopyRow;
 use crate::dashboard::state::Keymap;
-use crate::diagnose::Finding;
 use crate::diagnose::signals::Reading;
+use crate::diagnose::{Finding, MemberKey};
 use crate::model::{ClusterView, MemberId, MemberView, Severity};
 
 #[derive(Serialize)]
@@ -18,7 +19,11 @@ pub struct FindingJson<'a> {
     member_id: Option<MemberId>,
     member: Option<String>,
     subject: Option<&'a str>,
-    line: &'a str,
+    members: Vec<String>,
+    line: String,
+    value: Option<f64>,
+    limit: Option<f64>,
+    unit: Option<&'static str>,
     evidence: &'a [String],
     /// The names of the findings that this one replaces.
     explains: BTreeSet<&'static str>,
@@ -55,7 +60,11 @@ impl<'a> FindingJson<'a> {
             member_id: f.key.member,
             member: f.key.member.map(|id| view.name_of(id)),
             subject: f.key.subject.as_deref(),
-            line: &f.line,
+            members: member_labels(view, f),
+            line: f.line(),
+            value: f.measurement.map(|m| m.value),
+            limit: f.measurement.and_then(|m| m.limit),
+            unit: f.measurement.map(|m| m.unit.into()),
             evidence: &f.evidence,
             explains: f.merged.iter().skip(1).map(|effect| effect.key.rule.as_str()).collect(),
             since: f.since,
@@ -68,6 +77,15 @@ impl<'a> FindingJson<'a> {
             steps: steps.collect(),
         }
     }
+}
+
+fn member_labels(view: &ClusterView, f: &Finding) -> Vec<String> {
+    let keys = if f.members.is_empty() { f.named_members() } else { f.members.clone() };
+    let labels = keys.into_iter().unique().map(|key| match key {
+        MemberKey::Id(id) => view.name_of(id),
+        MemberKey::Label(label) => label,
+    });
+    labels.collect()
 }
 
 #[derive(Serialize)]

@@ -188,7 +188,7 @@ impl<'k> DiagnosisReport<'k> {
         new.retain(|f| !first.findings.iter().any(|old| is_same(old, f) && old.next == f.next));
         let mut out = String::new();
         for old in first.findings.iter().filter(|old| !self.findings.iter().any(|f| is_same(old, f))) {
-            out += &format!("\nno longer: {}\n", old.line);
+            out += &format!("\nno longer: {}\n", old.line());
         }
         out += &format_findings(&self.view, &new, self.keys, explain);
         if new.iter().any(|f| f.key.rule == RuleId::UnusualSignal) {

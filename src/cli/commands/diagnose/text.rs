@@ -57,7 +57,7 @@ pub(super) fn format_findings(
     let mut tables = Vec::new();
     for f in findings {
         let since = f.since.map(|at| format!(" (since {})", format_time(view, at))).unwrap_or_default();
-        out.push_str(&format!("\n{:<8}  {}{since}\n", f.severity.as_str(), f.line));
+        out.push_str(&format!("\n{:<8}  {}{since}\n", f.severity.as_str(), f.line()));
         if !f.next.copies().is_empty() && !tables.contains(&f.next.copies()) {
             tables.push(f.next.copies());
             out += &format!("\n{}\n\n", format_copies(f.next.copies(), explain).join("\n"));

@@ -28,6 +28,7 @@ use crate::cli::runtime::run_async;
 use crate::config::{FleetContext, FleetContexts, OutputFormat, PrometheusSettings, Settings};
 use crate::dashboard::keymap;
 use crate::dashboard::state::Keymap;
+use crate::diagnose::Finding;
 use crate::etcd::ConnectionOptions;
 use crate::model::cluster::fleet::{ClusterSummary, ContextStatus, FleetSummary, NOT_IN_METRICS};
 use crate::model::units::{age, latency, percent, time_between};
@@ -153,7 +154,7 @@ async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Re
 fn diagnosis_report(diagnosis: DiagnosisReport<'_>) -> Result<ContextReport> {
     let worst = diagnosis.findings.first();
     let cells = vec![or_dash(worst.map(|f| f.severity.as_str())), diagnosis.findings.len().to_string()];
-    let reason = worst.map_or_else(|| diagnosis.verdict.reason.clone(), |f| f.line.clone());
+    let reason = worst.map_or_else(|| diagnosis.verdict.reason.clone(), Finding::line);
     let exit = diagnosis.exit();
     let json = to_raw_value(&diagnosis.json())?;
     let view = Some(diagnosis.view).filter(|view| !view.is_from_prometheus);

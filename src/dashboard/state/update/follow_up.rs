@@ -104,14 +104,14 @@ fn explain_return(state: &mut State) {
     let sizes = state.shown.view.members.iter().filter_map(DbSizes::of);
     let fullest = sizes.max_by(|a, b| a.in_use.share_of(a.quota).total_cmp(&b.in_use.share_of(b.quota)));
     let Some(finding) = state.shown.findings.iter_mut().find(|f| f.key.rule == RULE) else { return };
-    finding.line = format!("NOSPACE returned after {}", after(since));
+    finding.statement = format!("NOSPACE returned after {}", after(since)).into();
     let mut first = "find the client that writes so much";
     if let Some(DbSizes { in_use, size, quota }) = fullest {
         if in_use.share_of(quota) > MAX_IN_USE {
-            finding.line += &format!(": {in_use} are in use, the quota is {quota}");
+            finding.statement.push(format!(": {in_use} are in use, the quota is {quota}"));
             first = "delete keys";
         } else {
-            finding.line += &format!(": the db has grown to {size} again, the quota is {quota}");
+            finding.statement.push(format!(": the db has grown to {size} again, the quota is {quota}"));
         }
     }
     let first = state.shown.view.quota_advice(format!("{first}, or raise --quota-backend-bytes"));

@@ -41,7 +41,7 @@ pub(super) fn notice(line: &str) -> Finding {
     let next = NextStep::new("check the settings", Means::Etcdtop("config show".into()));
     let meaning = "Prometheus supplies the time before the start of etcdtop. Live values and operations do \
         not need it.";
-    Finding::new(RuleId::Prometheus, None, Severity::Note, line.to_owned(), next, meaning)
+    Finding::new(RuleId::Prometheus, None, Severity::Note, line, next, meaning)
 }
 
 fn set_notices(state: &mut State, lines: &[String]) {

@@ -72,7 +72,7 @@ pub(super) fn on_view(state: &mut State, view: Arc<ClusterView>) {
                 events[0].member = f.key.member;
                 events[0].severity = events[0].severity.max(f.severity);
             } else {
-                events.push(finding_event(&view, &f.key, f.severity, f.line.clone()));
+                events.push(finding_event(&view, &f.key, f.severity, f.line()));
             }
         }
     }
@@ -140,7 +140,7 @@ fn findings_in_verdict_event<'a>(events: &[Event], findings: &'a [Finding]) -> V
     let Some(event) = events.first().filter(|event| event.kind == EventKind::Verdict) else {
         return Vec::new();
     };
-    findings.iter().filter(|f| event.line.contains(&f.line)).map(|f| &f.key).collect()
+    findings.iter().filter(|f| event.line.contains(&f.line())).map(|f| &f.key).collect()
 }
 
 /// Returns whether a member was defragmented between the two views.
@@ -214,7 +214,7 @@ fn ended_findings(state: &mut State, view: &ClusterView, findings: &[Finding]) -
         if is_gone && !is_replaced {
             // The time comes last, because a narrow pane shows only the start of the line.
             let ago = if is_delayed { String::new() } else { format!("; last seen {} ago", age(absence)) };
-            events.push(finding_event(view, key, Severity::Note, format!("ended: {}{ago}", finding.line)));
+            events.push(finding_event(view, key, Severity::Note, format!("ended: {}{ago}", finding.line())));
         }
         !is_gone
     });

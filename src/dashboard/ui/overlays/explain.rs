@@ -33,7 +33,7 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
         .iter()
         .filter(|f| state.screen != Screen::Keys || f.is_about_keys() || Some(&f.key) == opened);
     for f in findings.sorted_by_key(|f| (Some(&f.key) != opened, is_counted_only(state, f))) {
-        lines.extend(wrap_styled(&f.line, columns, theme.severity(f.severity)));
+        lines.extend(wrap_styled(&f.line(), columns, theme.severity(f.severity)));
         for row in &format_copies(f.next.copies(), true) {
             if width(row) <= columns {
                 lines.push((row.clone(), theme.text));

@@ -182,7 +182,7 @@ fn messages(state: &State, canvas: &ThemedBuffer<'_>) -> Vec<(&'static str, Stri
     {
         // This text is wrapped later, so it gets no row for a command.
         let next = first_step(state, f, u16::MAX, 0).concat();
-        messages.push((glyphs.severity(f.severity), format!("{}. Next: {next}", f.line), theme.text));
+        messages.push((glyphs.severity(f.severity), format!("{}. Next: {next}", f.line()), theme.text));
     }
     if data.sizes.as_ref().is_some_and(|sizes| !sizes.is_exact) {
         let text = "there are too many prefixes: the sizes of small ones may be too low";

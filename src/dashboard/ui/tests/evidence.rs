@@ -80,7 +80,7 @@ fn finding_about_load_names_a_busy_client_and_the_key_range_outside_its_line() {
     let busy = finding(&s);
     assert_eq!(busy.top_load, ["top client: 10.0.4.17", "slow: list /registry/pods/"]);
     for name in ["10.0.4.17", "/registry/pods/"] {
-        assert!(!busy.line.contains(name) && busy.observations.concat().contains(name), "{busy:?}");
+        assert!(!busy.line().contains(name) && busy.observations.concat().contains(name), "{busy:?}");
         assert!(s.shown.timeline.iter().all(|event| !event.line.contains(name)));
     }
     send_next_view(&mut s, |view| {
@@ -236,7 +236,7 @@ fn finding_about_load_blames_no_small_client_and_no_other_requests() {
             (m.clients, m.log) = (Some(Arc::new(Ok(vec![small]))), Some(Arc::new(Ok(log))));
         });
         let finding = s.shown.findings.iter().find(|f| f.pane == Pane::Clients(ClientOrder::Reads)).unwrap();
-        assert_eq!(finding.full_line(), finding.line);
+        assert_eq!(finding.full_line(), finding.line());
     }
 }
 

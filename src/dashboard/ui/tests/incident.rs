@@ -98,7 +98,7 @@ fn only_the_last_of_two_hung_leaders_was_the_leader() {
     let s = state(&[view]);
     let of_members = s.shown.findings.iter().filter(|f| f.key.rule == RuleId::MemberNotServing);
     let found: Vec<_> =
-        of_members.map(|f| (f.line.ends_with("was the leader"), f.next.to_string())).collect();
+        of_members.map(|f| (f.line().ends_with("was the leader"), f.next.to_string())).collect();
     assert_eq!(
         found,
         [

@@ -87,13 +87,8 @@ fn poll_after(s: &mut State, seconds: u64) {
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
 }
 
-fn findings(s: &State) -> Vec<(&str, &str)> {
-    s.shown
-        .findings
-        .iter()
-        .filter(|f| f.is_about_keys())
-        .map(|f| (f.key.rule.as_str(), f.line.as_str()))
-        .collect()
+fn findings(s: &State) -> Vec<(&str, String)> {
+    s.shown.findings.iter().filter(|f| f.is_about_keys()).map(|f| (f.key.rule.as_str(), f.line())).collect()
 }
 
 #[test]
@@ -169,12 +164,13 @@ fn findings_name_the_writer_and_end_when_their_numbers_are_old() {
             "dominant_writer",
             "cert-manager makes 86% of the writes (180/s), to certificaterequests.cert-manager.io, mostly \
              shop/tls"
+                .to_owned()
         )
     );
     poll_after(&mut s, 180);
     assert_eq!(
         findings(&s),
-        [("key_usage", "listing all pods costs the API server at least 190 MiB (3 min ago)")]
+        [("key_usage", "listing all pods costs the API server at least 190 MiB (3 min ago)".to_owned())]
     );
     poll_after(&mut s, 900);
     assert!(findings(&s).is_empty());
@@ -262,7 +258,7 @@ fn kept_writes_name_the_writer_only_under_nospace() {
     view.alarms.push(Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace });
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
     let line = "hot wrote 100% of the kept bytes (2.9 MiB), to pods, mostly a/1";
-    assert_eq!(findings(&s), [("dominant_writer", line)]);
+    assert_eq!(findings(&s), [("dominant_writer", line.to_owned())]);
     let recorded = KeyReport::Sizes(s.shown.keys.sizes.unwrap()).by_resource();
     let json = serde_json::to_string(&recorded).unwrap();
     assert!(json.contains("hot") && !json.contains("pods/a"), "{json}");
@@ -279,7 +275,7 @@ fn many_events_are_a_finding_and_node_leases_are_not() {
     );
     assert_eq!(
         findings(&s),
-        [("key_usage", "events are 45% of the writes (45/s) and 75% of the data: 30 MiB")]
+        [("key_usage", "events are 45% of the writes (45/s) and 75% of the data: 30 MiB".to_owned())]
     );
 }
 
@@ -289,7 +285,7 @@ fn thousand_leases_without_keys_are_a_finding() {
     assert_eq!(findings(&s), []);
     Arc::make_mut(s.shown.keys.sizes.as_mut().unwrap()).leases_without_keys += 1;
     poll_after(&mut s, 1);
-    assert_eq!(findings(&s), [("key_usage", "1,000 etcd leases have no key")]);
+    assert_eq!(findings(&s), [("key_usage", "1,000 etcd leases have no key".to_owned())]);
 }
 
 #[test]
@@ -303,8 +299,8 @@ fn high_write_rate_leads_to_the_screen_without_a_watch() {
             update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
         }
         let about_load = s.shown.findings.iter().filter(|f| f.needs_clients());
-        let found: Vec<_> = about_load.map(|f| (f.key.rule.as_str(), f.line.as_str())).collect();
-        assert_eq!(found == [("unusual_signal", "the cluster commits writes at 400/s")], is_found);
+        let found: Vec<_> = about_load.map(|f| (f.key.rule.as_str(), f.line())).collect();
+        assert_eq!(found == [("unusual_signal", "the cluster commits writes at 400/s".to_owned())], is_found);
         let screen = text(&mut s, 120, 40);
         assert_eq!(screen.contains("press 3: see who writes"), is_found, "{screen}");
     }

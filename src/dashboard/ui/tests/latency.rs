@@ -87,7 +87,7 @@ fn slow_disk_is_shown_with_its_latency_and_next_step() {
         assert!(names.contains(&rule), "{names:?}");
     }
     let fsync = s.shown.findings.iter().find(|f| name_of(f) == "fsync").unwrap();
-    assert!(fsync.line.starts_with("m2: fsync takes 1.0 s"), "{fsync:?}");
+    assert!(fsync.line().starts_with("m2: fsync takes 1.0 s"), "{fsync:?}");
 }
 
 #[test]

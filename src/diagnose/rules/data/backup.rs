@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use crate::advice::next_step::{Action, Means, NextStep};
 use crate::diagnose::evidence::{Evidence, LatestSnapshot};
+use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
-use crate::diagnose::rules::rule::{FindingCollector, Rule};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::Severity;
 use crate::model::text::{printable, quoted_path};
 use crate::model::units::age;
@@ -17,6 +18,7 @@ pub const RULES: &[Rule] = &[Rule {
         etcd starts from it. etcdtop looks in the snapshot directory and in that of the distribution. It \
         also finds the last snapshot that it saved from this host into another directory. Snapshots of \
         other tools count without a verification.",
+    past: Past::Sentence("no recent, tested snapshot was known"),
     flap_policy: FlapPolicy::Immediate,
     pane: Pane::Snapshots,
     find: no_backup,
@@ -47,7 +49,16 @@ fn no_backup(input: &Evidence<'_>, found: &mut FindingCollector) {
         }
         LatestSnapshot::Unknown | LatestSnapshot::Taken { .. } | LatestSnapshot::OfOtherTool { .. } => return,
     };
-    found.add(Severity::Note, None, line, next);
+    let f = found.add(Severity::Note, None, line, next);
+    if let LatestSnapshot::Taken { age, .. } | LatestSnapshot::OfOtherTool { age } = input.sources.backup
+        && age > MAX_SNAPSHOT_AGE
+    {
+        f.measurement = Some(measure_age(age, MAX_SNAPSHOT_AGE));
+    }
+}
+
+fn measure_age(age: Duration, limit: Duration) -> Measurement {
+    Measurement::from_count(age.as_secs(), limit.as_secs(), Unit::AgeSeconds)
 }
 
 fn never_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -64,5 +75,6 @@ fn never_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
     let file = input.sources.backup_file.map(|file| format!(" {}", quoted_path(file)));
     let drill = Means::Offline(format!("snapshot drill{}", file.unwrap_or_default()));
     let f = found.add(Severity::Note, None, line, NextStep::new("test one", drill));
+    f.measurement = drill_age.map(|age| measure_age(age, MAX_DRILL_AGE));
     (f.key.subject, f.can_wait) = (Some("drill".into()), true);
 }

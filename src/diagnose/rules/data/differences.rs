@@ -1,9 +1,10 @@
 //! Rules about members that contradict each other.
 
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
 use crate::diagnose::repair::{advise_on_different_data, advise_on_two_clusters, list_members};
-use crate::diagnose::rules::rule::{FindingCollector, Rule};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_with_id};
 use crate::model::cluster::hashes::HashCheckResult;
 use crate::model::cluster::verdict::conflict_line;
 use crate::model::{Conflict, Severity};
@@ -14,6 +15,7 @@ pub const RULES: &[Rule] = &[
         meaning: "Members that applied the same entries must have the same revision and hash. If they do \
             not, a read depends on the member that answers it. etcd does not repair this. The majority \
             can be the side that lacks writes. Without --member, etcdtop saves snapshots from the majority.",
+        past: Past::Sentence("members had different data"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: data_differs,
@@ -22,6 +24,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::MembersDisagree,
         meaning: "A cluster has one member list, and a term has one leader. A member that reports another \
             one was removed, was restored alone, or is cut off.",
+        past: Past::Sentence("members reported different leaders"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: members_disagree,
@@ -39,7 +42,9 @@ fn members_disagree(input: &Evidence<'_>, found: &mut FindingCollector) {
                     .then("continue only if it runs as a cluster of its own")
                     .then(advise_on_two_clusters())
                     .with_copies(list_members(input.view));
-                found.add(Severity::Critical, Some(*member), line, next);
+                let f = found.add(Severity::Critical, Some(*member), line, next);
+                f.past_statement =
+                    statement![member_with_id(input.view, *member), " had another member list"];
             }
             Conflict::LeadersDiffer { .. } => {
                 _ = found.add(Severity::Warning, None, line, "wait until the election ends");
@@ -60,6 +65,9 @@ fn data_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     let next = advise_on_different_data(input.view, Some(check));
     let member = if let [only] = members[..] { Some(only) } else { None };
     let f = found.add(Severity::Critical, member, check.describe(), next);
+    if let Some(id) = member {
+        f.past_statement = statement![member_with_id(input.view, id), " had different data"];
+    }
     f.key.subject = Some("hash".into());
 
     for answer in &check.answers {
@@ -78,6 +86,9 @@ fn revisions_differ(input: &Evidence<'_>, found: &mut FindingCollector) {
         let Conflict::RevisionsDiffer { member } = conflict else { continue };
         let next = advise_on_different_data(input.view, input.sources.hashes);
         let f = found.add(Severity::Critical, *member, conflict_line(input.view, conflict), next);
+        if let Some(id) = *member {
+            f.past_statement = statement![member_with_id(input.view, id), " had different data"];
+        }
         for m in input.view.responding() {
             let Some(status) = &m.status else { continue };
             let applied = status.raft_applied_index.0;

@@ -6,13 +6,14 @@ use super::split::{is_empty_cluster, is_left_behind, may_have_only_copy, waits_f
 use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Action, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::{NamedMember, Part, Statement, statement};
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
 use crate::diagnose::repair::{
     Repair, advise, advise_on_emptied_member, advise_on_lone_member, advise_on_old_members,
     advise_on_two_clusters, advise_remote_restore, choose_repair, diagnose_on, host_of, list_members,
     old_members, repair_evidence,
 };
-use crate::diagnose::rules::rule::{FindingCollector, Rule};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, local_member};
 use crate::model::cluster::change::ClusterChange;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::repair::{CopyKind, PeerState, RepairEvidence};
@@ -29,6 +30,7 @@ pub const RULES: &[Rule] = &[
             then lose their objects, and new snapshots are empty. First check that the disk with the data \
             directory is mounted. If the change is intended, run `etcdtop diagnose --accept-change`. A \
             restore by etcdtop does that on its host.",
+        past: Past::Sentence("the cluster differed from the one that etcdtop remembered"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: changed,
@@ -37,6 +39,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::DataDeleted,
         meaning: "etcd keeps its files open, so it works for some time. The data is lost when the process \
             ends.",
+        past: Past::OfMembers("ran with a deleted db"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: data_deleted,
@@ -47,6 +50,7 @@ pub const RULES: &[Rule] = &[
             names only itself. After `recover quorum`, old members that return can have a quorum too. The \
             clients of each cluster then read and write other data, and the writes of one cluster are lost \
             when the two become one.",
+        past: Past::Sentence("there were two separate clusters"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: separate,
@@ -54,6 +58,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         id: RuleId::NotRestored,
         meaning: "A restore makes a new cluster. A member with the old data cannot join it.",
+        past: Past::OfMembers("did not have the restored data"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: not_restored,
@@ -62,6 +67,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::Restored,
         meaning: "A restore gives the cluster a new id. So this note proves that etcd uses the restored \
             data. It ends when you delete the directory with the old data.",
+        past: Past::OfMembers("kept the old data of a restore"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: restored,
@@ -144,7 +150,7 @@ fn data_deleted(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(m) = etcd.and_then(|etcd| input.view.row_of(etcd)).filter(|m| m.state.is_responding()) else {
         return;
     };
-    let line = format!("the db of {} was deleted: its data is lost when etcd stops", m.label());
+    let line = statement!["the db of ", m, " was deleted: its data is lost when etcd stops"];
     let next = NextStep::with_action("save a snapshot now", Action::SaveSnapshot)
         .then("only then stop etcd")
         .then(NextStep::shell("diagnose again", input.view.connection.etcdtop("diagnose")));
@@ -154,7 +160,7 @@ fn data_deleted(input: &Evidence<'_>, found: &mut FindingCollector) {
 fn separate(input: &Evidence<'_>, found: &mut FindingCollector) {
     let view = input.view;
     let our_revision = format_revision(view.revision.unwrap_or_default());
-    let ours = format!("{} at revision {our_revision}", join_labels(view.responding()));
+    let ours = statement![Part::members(view.responding()), format!(" at revision {our_revision}")];
     for m in &view.members {
         let Some(other) = m.separate else { continue };
         let blocked = view.local_etcd.as_deref().filter(|etcd| etcd.blocker.is_some());
@@ -166,34 +172,59 @@ fn separate(input: &Evidence<'_>, found: &mut FindingCollector) {
         let host = host_of(m).map_or_else(|| m.label(), |host| host.to_string());
         let (line, next) = match (is_empty_cluster(view, m), view.outage()) {
             (true, _) => (
-                format!("{name} is a separate cluster: its clients use other data"),
+                statement![m, " is a separate cluster: its clients use other data"],
                 advise_on_emptied_member(view, m, &host),
             ),
             (false, None) => (
-                format!("two clusters accept writes: {name} at revision {revision}, and {ours}"),
+                statement![
+                    "two clusters accept writes: ",
+                    m,
+                    format!(" at revision {revision}, and "),
+                    ours.clone()
+                ],
                 advise_on_two_clusters().with_copies(list_members(view)),
             ),
             (false, Some(_)) => (
-                format!("{name} is a separate cluster at revision {revision}, without {ours}"),
+                statement![
+                    m,
+                    format!(" is a separate cluster at revision {revision}, without "),
+                    ours.clone()
+                ],
                 view.installation().diagnose_advice("the other hosts").after(format!("keep {name} running")),
             ),
         };
         found.add(Severity::Critical, m.id, line, next);
     }
     if let Some(evidence) = repair_evidence(view).filter(|e| e.own.has_quorum && found.list.is_empty()) {
-        old_cluster(&evidence, &ours, found);
+        old_cluster(view, &evidence, &ours, found);
     }
+}
+
+fn peer_member(view: &ClusterView, name: &UntrustedText) -> NamedMember {
+    let label = name.to_string();
+    NamedMember::with_label(view.members.iter().find(|m| m.label() == label), label)
 }
 
 /// The member list of a restored cluster does not have the old members, so only the old data of this host
 /// leads to them.
-fn old_cluster(evidence: &RepairEvidence, ours: &str, found: &mut FindingCollector) {
+fn old_cluster(
+    view: &ClusterView,
+    evidence: &RepairEvidence,
+    ours: &Statement,
+    found: &mut FindingCollector,
+) {
     let old = old_members(evidence).iter().map(|peer| peer.label()).join(", ");
     let choice = choose_repair(evidence);
     if let Repair::KeepOneCluster { others, revision } = &choice.repair {
         let revision = revision.map_or_else(|| "unknown".into(), format_revision);
-        let others = others.iter().join(", ");
-        let line = format!("two clusters accept writes: {ours}, and {others} at revision {revision}");
+        let others = others.iter().map(|name| peer_member(view, name)).collect();
+        let line = statement![
+            "two clusters accept writes: ",
+            ours.clone(),
+            ", and ",
+            Part::Members(others),
+            format!(" at revision {revision}")
+        ];
         let common =
             evidence.copies.iter().find(|copy| copy.kind == CopyKind::OldData && evidence.own.is_restored());
         let common = common.map(|copy| {
@@ -201,8 +232,11 @@ fn old_cluster(evidence: &RepairEvidence, ours: &str, found: &mut FindingCollect
         });
         found.add(Severity::Critical, None, line, advise(evidence, &choice)).evidence.extend(common);
     } else if evidence.own.is_restored() && !old.is_empty() {
-        let line = format!("etcd on {old} runs with the data from before the restore");
-        found.add(Severity::Warning, None, line, advise_on_old_members(&old));
+        let peers =
+            Part::Members(old_members(evidence).iter().map(|peer| peer_member(view, peer.label())).collect());
+        let line = statement!["etcd on ", peers.clone(), " runs with the data from before the restore"];
+        let f = found.add(Severity::Warning, None, line, advise_on_old_members(&old));
+        f.past_statement = statement!["etcd on ", peers, " ran with the data from before the restore"];
     }
 }
 
@@ -226,7 +260,10 @@ fn restored(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     };
     let ago = age(time_between(restore.at, view.at));
-    let line = format!("{} runs with the restored data (restored {ago} ago)", etcd.name);
+    let line = statement![
+        local_member(input.view, etcd),
+        format!(" runs with the restored data (restored {ago} ago)")
+    ];
     let path = quoted_path(path);
     // etcdtop finds the old members in the old data.
     let next =
@@ -239,7 +276,10 @@ fn not_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
     if let Some(etcd) = view.local_etcd.as_deref()
         && runs_with_restored_data(view) == Some(false)
     {
-        let line = format!("{} runs without its restored data: it has the id of another cluster", etcd.name);
+        let line = statement![
+            local_member(input.view, etcd),
+            " runs without its restored data: it has the id of another cluster"
+        ];
         let next = "stop etcd, and restore it again with the --wal-dir of its settings";
         found.add(Severity::Critical, None, line, next);
     }
@@ -255,7 +295,7 @@ fn not_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
             Some(etcd) if !is_left_behind(view) => advise_restore_of(etcd, &m.name),
             _ => diagnose_on(&restored_host, "get the command for the restore"),
         };
-        let f = found.add(Severity::Critical, m.id, format!("{} is not restored yet", m.label()), next);
+        let f = found.add(Severity::Critical, m.id, statement![m, " is not restored yet"], next);
         f.evidence
             .extend((!restored.is_empty()).then(|| format!("{restored} run as a new cluster that lists it")));
     }

@@ -11,6 +11,7 @@ use crate::advice::causes::more_memory_advice;
 use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{FlapPolicy, MemberKey, Pane, RuleId};
 use crate::diagnose::repair::{
     ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise,
@@ -20,7 +21,7 @@ use crate::diagnose::repair::{
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::network::peer_ports::{has_certificate_cause, has_unknown_name};
 use crate::diagnose::rules::quorum::missing_voters;
-use crate::diagnose::rules::rule::{FindingCollector, Rule};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, local_member};
 use crate::diagnose::rules::settings::configured::is_served;
 use crate::diagnose::rules::settings::{identity, tls};
 use crate::model::host::WAL_SEGMENT;
@@ -40,6 +41,7 @@ pub const RULES: &[Rule] = &[Rule {
         its host, and changes nothing. Errors of the host or of the settings leave the data intact. A \
         member with damaged or lost data needs new data: from the other members if they have a quorum, \
         else from the newest copy that this host knows.",
+    past: Past::OfMembers("did not run, or could not join"),
     flap_policy: FlapPolicy::Immediate,
     pane: Pane::Log,
     find: member_down,
@@ -71,7 +73,8 @@ fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
         Some((evidence, choice)) => copy_first(&evidence, &choice.repair, next),
         None => next,
     };
-    let f = found.add(Severity::Critical, row.and_then(|m| m.id), format!("{} {text}", etcd.name), next);
+    let line = statement![local_member(input.view, etcd), " ", text];
+    let f = found.add(Severity::Critical, row.and_then(|m| m.id), line, next);
     f.members = input.view.members.iter().filter(|m| is_row_of(input, etcd, m)).map(MemberKey::of).collect();
     f.members.extend(row.is_none().then(|| MemberKey::Label(etcd.name.to_string())));
     f.observations = etcd.error_context.iter().map(ToString::to_string).collect();

@@ -8,9 +8,11 @@ use jiff::Timestamp;
 use super::member_down;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::measurement::{Measurement, Unit};
+use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
 use crate::diagnose::log::{JudgedLog, is_lost_peer};
-use crate::diagnose::rules::rule::{FindingCollector, Rule};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::pods::PodReport;
 use crate::model::log::{Cause, LogEvent, LogReport};
 use crate::model::units::{age, time_between};
@@ -20,6 +22,7 @@ pub const RULES: &[Rule] = &[Rule {
     id: RuleId::RestartLoop,
     meaning: "The member looks healthy between the stops, but its clients lose their connections each \
         time. The finding ends when etcd has run three times as long as before.",
+    past: Past::OfMembers("restarted again and again"),
     flap_policy: FlapPolicy::Immediate,
     pane: Pane::Log,
     find: restart_loops,
@@ -229,9 +232,14 @@ fn restart_loops(input: &Evidence<'_>, found: &mut FindingCollector) {
             next = next.then(installation.start_advice().only_if("if it stays down"));
         }
         let count = log.report.restarts.unwrap_or_default().max(runs.len() as u64);
-        let line = format!("{} {text} ({count} times, last after {})", log.name, age(runs[0].duration()));
+        let line = statement![
+            log.named_member(),
+            format!(" {text} ({count} times, last after {})", age(runs[0].duration()))
+        ];
         let severity = if log.may_be_manual(&runs) { Severity::Note } else { Severity::Warning };
         let f = found.add_from_log(&log, severity, line, next);
+        f.measurement =
+            Some(Measurement::from_count(count, (count >= MIN_RUNS).then_some(MIN_RUNS), Unit::Events));
         for run in runs.iter().take(3) {
             f.evidence.push(format!("started at {:.0}, ran for {}", run.started_at, age(run.duration())));
         }

@@ -2,12 +2,12 @@
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{FlapPolicy, MemberKey, Pane, RuleId};
 use crate::diagnose::rules::quorum::pod;
-use crate::diagnose::rules::rule::{FindingCollector, Rule, details};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details};
 use crate::diagnose::rules::settings::urls::local_client_urls;
 use crate::model::cluster::verdict::{conflict_line, proxy_line};
-use crate::model::member::join_labels;
 use crate::model::{ClusterView, Conflict, Endpoint, MemberState, MemberView, Severity};
 
 pub const RULES: &[Rule] = &[
@@ -15,6 +15,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::SharedEndpoint,
         meaning: "A gRPC proxy or a load balancer leads to any member, so etcdtop cannot show or change \
             each of them through it.",
+        past: Past::Sentence("an endpoint was a proxy or a load balancer"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: shared_endpoints,
@@ -23,6 +24,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::MemberOutOfReach,
         meaning: "A member that this host cannot reach may still work: there may be a tunnel, a load \
             balancer or a firewall. Its size, lag and latencies are unknown here.",
+        past: Past::OfMembers("could not be reached from this host"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: out_of_reach,
@@ -30,6 +32,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         id: RuleId::StrayEndpoint,
         meaning: "The endpoint belongs to no member. etcdtop ignores it, because it never mixes clusters.",
+        past: Past::Sentence("an endpoint belonged to no member"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: stray_endpoints,
@@ -45,7 +48,7 @@ fn shared_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
             found.add(severity, None, proxy_line(endpoint), next).key.subject = Some(endpoint.to_string());
         }
     }
-    let hidden = view.out_of_reach_names();
+    let hidden: Vec<_> = view.members.iter().filter(|m| m.state == MemberState::OutOfReach).collect();
     if hidden.is_empty() {
         return;
     }
@@ -62,8 +65,10 @@ fn shared_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
         } else {
             continue;
         };
-        let line =
-            format!("several members answer at {endpoint}, so it is a load balancer: it hides {hidden}");
+        let line = statement![
+            format!("several members answer at {endpoint}, so it is a load balancer: it hides "),
+            Part::members(hidden.iter().copied())
+        ];
         found.add(severity, None, line, next).key.subject = Some(endpoint.to_string());
     }
 }
@@ -89,9 +94,12 @@ fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
         let members = hidden.filter(|m| {
             m.has_peers == has_peers && (remedy.is_some() || !has_only_local_urls(input.view, m))
         });
-        let names = join_labels(members.clone());
-        if !names.is_empty() {
-            let f = found.add(severity, None, format!("{names}: {problem}"), next);
+        if members.clone().next().is_some() {
+            let names = Part::members(members.clone());
+            let f = found.add(severity, None, statement![names.clone(), ": ", problem], next);
+            if input.view.is_from_prometheus {
+                f.past_statement = statement![names, " had no metrics in Prometheus"];
+            }
             f.key.subject = Some(problem.to_owned());
             f.evidence = details(members);
         }
@@ -119,6 +127,7 @@ fn other_cluster(input: &Evidence<'_>, found: &mut FindingCollector) {
         if let Conflict::OtherCluster { endpoint, .. } = conflict {
             let line = conflict_line(input.view, conflict);
             let f = found.add(Severity::Critical, None, line, input.view.other_cluster_advice());
+            f.past_statement = format!("{endpoint} belonged to another cluster").into();
             f.key.subject = Some(endpoint.to_string());
         }
     }
@@ -129,8 +138,9 @@ fn stray_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
     let unmatched = input.view.members.iter().filter(|m| input.view.is_unmatched_endpoint(m));
     for m in unmatched.filter(|m| m.state != MemberState::Connecting) {
         if m.state == MemberState::Removed {
-            let line = format!("{} was removed from the cluster, and its process still runs", m.label());
-            found.add(Severity::Warning, m.id, line, "stop it, and remove it from --endpoints");
+            let line = statement![m, " was removed from the cluster, and its process still runs"];
+            let f = found.add(Severity::Warning, m.id, line, "stop it, and remove it from --endpoints");
+            f.past_statement = statement![m, " still ran after its removal"];
             continue;
         }
         // The member of that container has a finding of its own.
@@ -153,8 +163,9 @@ fn stray_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
             Some((cause, next)) if has_exited => (format!("and {cause}"), next),
             _ => (m.state_with_detail(), next),
         };
-        let line = format!("{} belongs to no member, {state}", m.label());
+        let line = statement![m, format!(" belongs to no member, {state}")];
         let f = found.add(Severity::Warning, None, line, next);
+        f.past_statement = statement![m, " belonged to no member"];
         (f.key.subject, f.members) = (Some(m.label()), vec![MemberKey::of(m)]);
     }
 }

@@ -2,14 +2,16 @@
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
-use crate::diagnose::rules::rule::{FindingCollector, Rule, others};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::{Quota, Severity};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::MetricsMissing,
     meaning: "Only /metrics contain fsync, commit, proposals, round trips, requests, the compact revision, \
         and before 3.6 the quota. The rules that need them find nothing.",
+    past: Past::OfMembers("had no /metrics"),
     flap_policy: FlapPolicy::DelayShow,
     pane: Pane::MemberDetails,
     find: missing,
@@ -25,7 +27,8 @@ fn missing(input: &Evidence<'_>, found: &mut FindingCollector) {
     let reason = m.metrics_error.as_ref().map(ToString::to_string).unwrap_or_default();
     let quota =
         if without.iter().any(|m| m.quota() == Quota::Unknown) { "; its quota is unknown" } else { "" };
-    let line = format!("{}: no /metrics: {reason}{}{quota}", m.label(), others(&without, |m| m.label()));
+    let others = Part::others(without[1..].iter().copied());
+    let line = statement![*m, format!(": no /metrics: {reason}"), others, quota];
     let next = if m.serves_only_grpc() {
         NextStep::from("set --metrics-url to etcd's --listen-client-http-urls, with * for the host")
     } else {

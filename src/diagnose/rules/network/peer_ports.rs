@@ -4,8 +4,9 @@ use itertools::Itertools;
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::{NamedMember, Part, Statement, statement};
 use crate::diagnose::finding::{Finding, FlapPolicy, MemberKey, Pane, RuleId};
-use crate::diagnose::rules::rule::{FindingCollector, Rule, others};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::endpoint::Address;
 use crate::model::host::local_etcd::CertificateRole;
 use crate::model::host::peer_probe::{CertificateState, PeerProbe, PortState};
@@ -19,6 +20,7 @@ pub const RULES: &[Rule] = &[
         meaning: "Members check the certificate of a peer against its address. A certificate that was \
             copied from another host does not have it. etcd reads the file for each connection, so a new \
             certificate needs no restart.",
+        past: Past::OfMembers("had a wrong peer certificate"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: wrong_certificates,
@@ -28,21 +30,23 @@ pub const RULES: &[Rule] = &[
         meaning: "Members need connections in both directions. With only one, they still work, but a \
             member that needs a snapshot may not get it. A firewall may shut out all other hosts on \
             purpose, so only the host of a member can be sure.",
+        past: Past::OfMembers("could not be reached at the peer port"),
         flap_policy: FlapPolicy::DelayShow,
         pane: Pane::Explanation,
         find: closed_ports,
     },
 ];
 
-fn name((m, probe): &Probed<'_>) -> String {
-    if m.name.is_empty() { printable(probe.url.host()).into_owned() } else { m.label() }
+fn name((m, probe): &Probed<'_>) -> NamedMember {
+    let label = if m.name.is_empty() { printable(probe.url.host()).into_owned() } else { m.label() };
+    NamedMember::with_label(Some(m), label)
 }
 
 fn add<'f>(
     found: &'f mut FindingCollector,
     view: &ClusterView,
     faulty: &[Probed<'_>],
-    line: String,
+    line: Statement,
     next: NextStep,
 ) -> &'f mut Finding {
     let waiting = cut_off(view, faulty);
@@ -81,15 +85,18 @@ fn wrong_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
             "issue a certificate with the address of its own peer URL as a subject alternative name".into(),
         ),
     };
-    let (subject, next) = match file {
-        Some(file) => (file.path.to_string(), next),
+    let (subject, next): (Statement, _) = match file {
+        Some(file) => (file.path.to_string().into(), next),
         None => (
-            format!("of {}", name(first)),
+            statement!["of ", name(first)],
             next.then(installation.diagnose_advice("its host").only_if("if that is not enough")),
         ),
     };
-    let line = format!("the peer certificate {subject} {problem}{}", others(&faulty, name));
-    add(found, view, &faulty, line, next);
+    let others = Part::Others(faulty[1..].iter().map(name).collect());
+    let line = statement!["the peer certificate ", subject, " ", problem, others.clone()];
+    let f = add(found, view, &faulty, line, next);
+    let verb = if probe.is_guessed { " probably had" } else { " had" };
+    f.past_statement = statement![name(first), verb, " a wrong peer certificate", others];
 }
 
 fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -124,9 +131,9 @@ fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 /// Returns the line and the next step for probes that have failed in the same way.
-fn describe_failure(view: &ClusterView, state: PortState, group: &[Probed<'_>]) -> (String, NextStep) {
+fn describe_failure(view: &ClusterView, state: PortState, group: &[Probed<'_>]) -> (Statement, NextStep) {
     let ports = group.iter().filter_map(port_of).unique().join(", ");
-    let names = group.iter().map(name).sorted().join(", ");
+    let names = Part::Members(group.iter().map(name).sorted_by(|a, b| a.label.cmp(&b.label)).collect());
     let hosts = group.iter().map(|(_, probe)| printable(probe.url.host())).sorted().dedup().join(", ");
     // If the client port answers at the same address, the address and its route are good.
     let is_host_reached = group.iter().all(|(_, probe)| probe.url.host() == probe.endpoint.host());
@@ -134,14 +141,17 @@ fn describe_failure(view: &ClusterView, state: PortState, group: &[Probed<'_>]) 
     let repair_name = "repair DNS or /etc/hosts on this host: etcd needs no restart";
     let check = match state {
         PortState::UnknownName => {
-            return (format!("this host cannot resolve {hosts} (peer {names})"), repair_name.into());
+            let line = statement![format!("this host cannot resolve {hosts} (peer "), names, ")"];
+            return (line, repair_name.into());
         }
         PortState::Loopback => {
-            return (format!("this host resolves {hosts} (peer {names}) to loopback"), repair_name.into());
+            let line = statement![format!("this host resolves {hosts} (peer "), names, ") to loopback"];
+            return (line, repair_name.into());
         }
         PortState::Unreachable if !is_host_reached => {
             let next = format!("check that address, ip route, and the firewalls for the peer port {ports}");
-            return (format!("this host has no route to {hosts} (peer {names})"), next.into());
+            let line = statement![format!("this host has no route to {hosts} (peer "), names, ")"];
+            return (line, next.into());
         }
         PortState::Timeout if !is_host_reached => format!("check the address and route of {hosts}").into(),
         PortState::Refused => installation.by_owner("check --listen-peer-urls".into(), NextStep::default()),
@@ -150,9 +160,10 @@ fn describe_failure(view: &ClusterView, state: PortState, group: &[Probed<'_>]) 
     let open = check.after(format!("open the peer port {ports} in the firewalls between all members"));
     if probed(view).iter().any(|(_, probe)| probe.is_own) && group.iter().all(|(_, probe)| !probe.is_guessed)
     {
-        (format!("etcd runs on {names}, but the peer port is closed to this host ({state})"), open)
+        let problem = format!(", but the peer port is closed to this host ({state})");
+        (statement!["etcd runs on ", names, problem], open)
     } else {
-        let line = format!("etcd runs on {names}, but the peer port seems closed ({state})");
+        let line = statement!["etcd runs on ", names, format!(", but the peer port seems closed ({state})")];
         (line, open.then(installation.diagnose_advice("a member").only_if("to be sure")))
     }
 }

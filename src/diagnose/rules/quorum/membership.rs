@@ -2,8 +2,9 @@
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
-use crate::diagnose::rules::rule::{FindingCollector, Rule, member_command};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_command};
 use crate::model::{Role, Severity};
 
 pub const RULES: &[Rule] = &[
@@ -11,6 +12,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::VoterCount,
         meaning: "A cluster needs a majority of its voters. So one voter tolerates no failure, and four \
             tolerate one, as three do.",
+        past: Past::Sentence("the cluster had one voter, or an even number"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::MemberDetails,
         find: voter_count,
@@ -20,6 +22,7 @@ pub const RULES: &[Rule] = &[
         meaning: "A learner receives the log, but it does not vote and does not serve linearizable reads. \
             It is promoted when it has caught up. etcd accepts the promotion from 90% of the leader's \
             index on, which can be a million entries too early. So check its lag.",
+        past: Past::OfMembers("had no vote"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::MemberDetails,
         find: learners,
@@ -47,8 +50,8 @@ fn voter_count(input: &Evidence<'_>, found: &mut FindingCollector) {
 fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in input.view.members.iter().filter(|m| m.role == Role::Learner) {
         let line = match m.lag {
-            Some(lag) if lag > 0 => format!("{} is a learner with a lag of {lag} entries", m.label()),
-            _ => format!("{} is a learner and has no vote", m.label()),
+            Some(lag) if lag > 0 => statement![m, format!(" is a learner with a lag of {lag} entries")],
+            _ => statement![m, " is a learner and has no vote"],
         };
         let promote = NextStep::new("promote it when it is in sync", member_command("promote", m));
         let next = match input.view.outage() {

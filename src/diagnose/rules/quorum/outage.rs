@@ -6,10 +6,11 @@ use super::advice::{
 use super::{missing_voters, pod};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{Finding, FlapPolicy, MemberKey, Pane, RuleId};
 use crate::diagnose::repair::host_of;
 use crate::diagnose::rules::data::split::{self, unhealthy};
-use crate::diagnose::rules::rule::{FindingCollector, Rule, details};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details, local_member};
 use crate::model::cluster::verdict::unknown_state_line;
 use crate::model::log::Cause;
 use crate::model::member::join_labels;
@@ -20,6 +21,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         id: RuleId::Unreachable,
         meaning: "This host cannot reach the cluster. The cluster may still work for other clients.",
+        past: Past::Sentence("the cluster was unreachable"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Log,
         find: unreachable,
@@ -30,6 +32,7 @@ pub const RULES: &[Rule] = &[
             reads. Serializable reads and snapshots of a responding member still work. If a majority is \
             lost permanently, `etcdtop recover quorum` leads to a new cluster with the data of a member \
             that is left.",
+        past: Past::Sentence("the quorum was lost"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Log,
         find: quorum_lost,
@@ -38,6 +41,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::NoLeader,
         meaning: "An election takes about a second. If it does not end, the voters cannot reach each other \
             on their peer URLs, or their disks are too slow for the election timeout.",
+        past: Past::Sentence("the cluster had no leader"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Log,
         find: no_leader,
@@ -46,6 +50,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::MemberNotServing,
         meaning: "An unhealthy voter still counts for the quorum. The cluster works only while a majority \
             of the voters is healthy.",
+        past: Past::OfMembers("did not serve"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Log,
         find: unhealthy_members,
@@ -54,6 +59,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::MemberDefragmented,
         meaning: "A member responds to no client while it is being defragmented, but it still votes. Its \
             clients wait or use another member, and the cluster tolerates one failure less until it ends.",
+        past: Past::OfMembers("did not respond during a defragmentation by another client"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::MemberDetails,
         find: defragmented_elsewhere,
@@ -71,7 +77,7 @@ fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
 
     if input.view.is_from_prometheus {
         let next = "connect to the cluster: etcd may be down, or only Prometheus cannot reach it";
-        found.add(Severity::Critical, None, "unreachable: Prometheus cannot scrape any voter".into(), next);
+        found.add(Severity::Critical, None, "unreachable: Prometheus cannot scrape any voter", next);
         return;
     }
     if let Some(line) = unknown_state_line(input.view)
@@ -97,15 +103,18 @@ fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     if let Some((m, (cause, next))) = failing.iter().find_map(|m| Some((m, pod::find_cause(input.view, m)?)))
     {
-        found.add(Severity::Critical, None, format!("unreachable: {outage}; {}: {cause}", m.label()), next);
+        let line = statement![format!("unreachable: {outage}; "), *m, format!(": {cause}")];
+        found.add(Severity::Critical, None, line, next);
         return;
     }
     if let Some(etcd) = input.view.local_etcd.as_deref()
         && input.view.row_of(etcd).is_some_and(MemberView::may_wait_for_peers)
         && let Some(missing) = missing_voters::find(input.view)
     {
-        let line = format!("{} waits for a quorum: {}", etcd.name, missing.states);
+        let line =
+            statement![local_member(input.view, etcd), format!(" waits for a quorum: {}", missing.states)];
         let f = found.add(Severity::Critical, None, line, missing.next);
+        f.past_statement = statement![local_member(input.view, etcd), " waited for a quorum"];
         (f.members, f.cause) = (unhealthy(input.view), Some(Cause::PeerUnreachable));
         return;
     }
@@ -173,6 +182,7 @@ fn quorum_lost(input: &Evidence<'_>, found: &mut FindingCollector) {
     };
     let (line, next) = check_cut_off_first(input.view, line, next);
     let f = found.add(Severity::Critical, None, line, next);
+    doubt_past_outage(input.view, f);
     f.members = unhealthy(input.view);
     f.evidence =
         input.view.voters().map(|m| format!("{}{}", m.describe_state(), leadership(input.view, m))).collect();
@@ -188,11 +198,19 @@ fn check_cut_off_first(view: &ClusterView, line: String, next: NextStep) -> (Str
     (cut_off, check.then(next))
 }
 
+/// The members on the other side of a partition may have had a quorum and a leader.
+fn doubt_past_outage(view: &ClusterView, finding: &mut Finding) {
+    if view.describe_cut_off().is_some() {
+        finding.past_statement = statement![Part::members(view.responding()), " reached no quorum"];
+    }
+}
+
 fn no_leader(input: &Evidence<'_>, found: &mut FindingCollector) {
     if let Some(outage @ Outage::NoLeader { .. }) = input.view.outage() {
         let next = NextStep::from("wait some seconds").then("then check network and disks of the members");
         let (line, next) = check_cut_off_first(input.view, format!("no leader: {outage}"), next);
         let f = found.add(Severity::Critical, None, line, next);
+        doubt_past_outage(input.view, f);
         f.members = unhealthy(input.view);
         name_stall(input, f);
     }
@@ -220,8 +238,9 @@ fn unhealthy_members(input: &Evidence<'_>, found: &mut FindingCollector) {
                 let host = host_of(m).map(|host| host.to_string());
                 let next = advise_on_member(input, m, host).map_or_else(|| next.clone(), |(_, own)| own);
                 let (state, next) = describe_with_pod(input.view, m, next);
-                let line = format!("{} {state}{}", m.label(), leadership(input.view, m));
+                let line = statement![m, format!(" {state}{}", leadership(input.view, m))];
                 let f = found.add(severity, m.id, line, next);
+                f.past_statement = statement![m, " ", past_state(m.state)];
                 f.key.subject = m.id.is_none().then(|| m.label());
                 f.evidence = member_evidence(input.view, m);
                 f.cause = input.view.pod_report_of(m).and_then(|pod| pod.log.as_ref()?.cause());
@@ -230,11 +249,23 @@ fn unhealthy_members(input: &Evidence<'_>, found: &mut FindingCollector) {
             }
             continue;
         }
-        let line = format!("{} {}", join_labels(group.iter().copied()), m.state.label());
+        let line = statement![Part::members(group.iter().copied()), " ", m.state.label()];
         let f = found.add(severity, None, line, next);
         f.key.subject = Some(m.state.label().to_owned());
         set_members(f, input.view, &group);
         f.evidence = details(group);
+    }
+}
+
+/// Returns the words after the name of a member that has left this state.
+fn past_state(state: MemberState) -> String {
+    match state {
+        MemberState::Refused => "refused connections".into(),
+        MemberState::NoLeader => "had no leader".into(),
+        MemberState::Tls => "failed the TLS handshake".into(),
+        MemberState::Auth => "rejected the credentials".into(),
+        MemberState::Unstarted => "had not started".into(),
+        _ => format!("was {}", state.label()),
     }
 }
 
@@ -243,16 +274,18 @@ fn name_stall(input: &Evidence<'_>, finding: &mut Finding) {
     let members = finding.members.iter().filter_map(|key| key.find(input.view));
     let mut running = members.filter(|m| matches!(m.state, MemberState::Hung | MemberState::NoLeader));
     let Some((m, stall)) = running.find_map(|m| Some((m, input.stall_of(m)?))) else { return };
-    let (name, peak) = (m.label(), stall.describe_peak());
+    let peak = stall.describe_peak();
     let line = match finding.key.rule {
         RuleId::MemberNotServing => {
-            format!("{name} {}: {peak}{}", m.state.label(), leadership(input.view, m))
+            statement![m, " ", m.state.label(), format!(": {peak}{}", leadership(input.view, m))]
         }
-        _ => format!("{}; {name}: {peak}", finding.line),
+        _ => statement![finding.statement.clone(), "; ", m, format!(": {peak}")],
     };
     finding.evidence.retain(|line| line != HUNG_AFTER_START);
     finding.evidence.extend(m.detail.as_ref().map(ToString::to_string));
-    (finding.line, finding.next, finding.cause) = (line, stall.next_step(input.view), stall.signal.cause);
+    finding.statement = line;
+    finding.next = stall.next_step(input.view);
+    finding.cause = stall.signal.cause;
 }
 
 fn set_members(finding: &mut Finding, view: &ClusterView, members: &[&MemberView]) {
@@ -315,7 +348,7 @@ fn member_evidence(view: &ClusterView, m: &MemberView) -> Vec<String> {
 fn defragmented_elsewhere(input: &Evidence<'_>, found: &mut FindingCollector) {
     let failing = input.view.members.iter().filter(|m| m.state == MemberState::Defragmenting);
     for m in failing.filter(|m| m.id.is_none() || m.id != input.sources.defragmented_by_us) {
-        let line = format!("{} does not respond: another client defragments it", m.label());
+        let line = statement![m, " does not respond: another client defragments it"];
         let f = found.add(Severity::Warning, m.id, line, "wait: it responds again after that");
         f.evidence.extend(m.detail.as_ref().map(ToString::to_string));
     }

@@ -4,11 +4,11 @@ use super::missing_voters;
 use crate::advice::installation::Procedure;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::{Part, Statement, statement};
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
 use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair, repair_evidence};
 use crate::diagnose::rules::data::split;
-use crate::diagnose::rules::rule::{FindingCollector, Rule};
-use crate::model::member::join_labels;
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::{ClusterView, MemberState, Outage, Severity};
 
 pub const RULES: &[Rule] = &[Rule {
@@ -16,6 +16,7 @@ pub const RULES: &[Rule] = &[Rule {
     meaning: "A voter counts for the quorum from the moment when it is added. Without a quorum it cannot \
         be removed, and its URL cannot be changed. `etcdtop recover quorum` makes a new cluster from the \
         data of one member, which can be a learner.",
+    past: Past::Sentence("voters were missing for a quorum"),
     flap_policy: FlapPolicy::Immediate,
     pane: Pane::Explanation,
     find: quorum_recovery,
@@ -58,7 +59,7 @@ fn add_choices(input: &Evidence<'_>, found: &mut FindingCollector) {
     if is_needed {
         let (line, next) = match (blocked, missing_voters::find(view).and_then(|missing| missing.unstarted)) {
             (Some(line), Some(_)) => (line, next.after("continue only if it cannot start")),
-            (None, Some(urls)) => (format!("if {urls} cannot start, the quorum cannot return"), next),
+            (None, Some(urls)) => (format!("if {urls} cannot start, the quorum cannot return").into(), next),
             (line, None) => (line.unwrap_or_else(|| GONE.into()), next),
         };
         found.add(severity, None, line, next);
@@ -74,11 +75,11 @@ fn has_only_learners(view: &ClusterView) -> bool {
 }
 
 /// Returns `None` if the voters that were started are enough for a quorum.
-fn describe_unstarted_voters(view: &ClusterView) -> Option<String> {
+fn describe_unstarted_voters(view: &ClusterView) -> Option<Statement> {
     let Some(Outage::QuorumLost { quorum, voters, .. }) = view.outage() else { return None };
     let unstarted: Vec<_> = view.voters().filter(|m| m.state == MemberState::Unstarted).collect();
     (voters - unstarted.len() < quorum).then(|| {
-        format!("the quorum cannot return until {} starts at exactly this URL", join_labels(unstarted))
+        statement!["the quorum cannot return until ", Part::members(unstarted), " starts at exactly this URL"]
     })
 }
 

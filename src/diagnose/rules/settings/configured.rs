@@ -3,6 +3,7 @@
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::MemberKey;
+use crate::diagnose::finding::statement::Statement;
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::host::settings::{DEFAULT_PEER_URL, MemberSettings, SettingsReport, covers};
 use crate::model::{Bytes, ClusterView, Endpoint, MemberView, Severity, UntrustedText};
@@ -51,7 +52,7 @@ impl ConfiguredMember<'_> {
         found: &mut FindingCollector,
         severity: Severity,
         names: &[&str],
-        line: String,
+        line: impl Into<Statement>,
         next: impl Into<NextStep>,
     ) {
         let f = found.add(severity, self.row.id, line, next);

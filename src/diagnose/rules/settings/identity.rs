@@ -7,6 +7,7 @@ use super::urls::{REPLACE_ADDRESS, find_lost_listener};
 use crate::advice::next_step::{FixedStep, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::MemberKey;
+use crate::diagnose::finding::statement::statement;
 use crate::diagnose::repair::{
     Repair, advise, advise_on_moved_member, advise_on_two_clusters, choose_repair, list_copies,
     repair_evidence,
@@ -91,7 +92,7 @@ pub fn started_alone(input: &Evidence<'_>, found: &mut FindingCollector) {
         (true, true) => Severity::Warning,
         (true, false) => Severity::Note,
     };
-    let line = format!("{name} is a cluster of its own: its data was made without {others}");
+    let line = statement![m.row, format!(" is a cluster of its own: its data was made without {others}")];
     let f = found.add(severity, m.row.id, line, next);
     f.evidence.push(format!("--initial-cluster names {others}, but etcd ignores it once it has data"));
     f.evidence.extend(
@@ -111,20 +112,19 @@ pub fn peer_url_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in configured_members(input) {
         let (urls, listed) = (m.unlisted_peer_urls(), parse_urls(&m.row.peer_urls));
         let Some((new, old)) = urls.first().zip(listed.first()) else { continue };
-        let name = m.row.label();
         let update = update_command(m.row, &urls);
         let (severity, line, next) = if old.is_loopback() && !new.is_loopback() {
-            let line = format!("no other member can join {name}: its peer URL is {old}");
+            let line = statement!["no other member can join ", m.row, format!(": its peer URL is {old}")];
             // An only member needs no peer URL, and `member add` refuses the default one.
             let is_harmless = input.view.member_count() == 1 && m.has_default_peer_url();
             let severity = if is_harmless { Severity::Note } else { Severity::Warning };
             (severity, line, NextStep::new("give it the URL of its settings", update))
         } else if listed.iter().any(|url| may_serve(&m, url)) || m.settings.lacks_address_of(new) {
-            let line = format!("the settings of {name} have another peer URL than the member list");
+            let line = statement!["the settings of ", m.row, " have another peer URL than the member list"];
             let next = NextStep::new("if not, update the member list", update);
             (Severity::Note, line, next.after(format!("if {old} is right, correct the settings")))
         } else {
-            let line = format!("{name} is not at its peer URL in the member list, {old}");
+            let line = statement![m.row, format!(" is not at its peer URL in the member list, {old}")];
             let text = "unless NAT leads there, restart it with that URL, or update the list";
             (Severity::Warning, line, NextStep::new(text, update))
         };
@@ -192,7 +192,7 @@ fn address_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     };
     let is_needed = launcher.checks_peer_url || view.member_count() > 1;
     let severity = if is_needed { Severity::Warning } else { Severity::Note };
-    let f = found.add(severity, m.id, format!("{} {text}", m.label()), next);
+    let f = found.add(severity, m.id, statement![m, " ", text], next);
     f.members = vec![MemberKey::of(m)];
     f.evidence.push(format!("{} chooses the address", launcher.address_setting));
 }

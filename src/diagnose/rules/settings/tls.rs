@@ -3,6 +3,7 @@
 use super::configured::{ConfiguredMember, configured_members};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::statement;
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::endpoint::Transport;
 use crate::model::host::local_etcd::LocalEtcd;
@@ -28,10 +29,17 @@ pub fn problems(input: &Evidence<'_>, found: &mut FindingCollector) {
             };
             let severity = if may_be_harmless { Severity::Note } else { Severity::Warning };
             let (text, next) = describe(problem);
-            m.add(found, severity, &[setting], format!("--{setting} of {} {text}", m.row.label()), next);
+            m.add(
+                found,
+                severity,
+                &[setting],
+                statement![format!("--{setting} of "), m.row, format!(" {text}")],
+                next,
+            );
         }
         open_listeners(&m, found);
     }
+    found.join_common(input.view);
 }
 
 /// Returns the cause and the next step for a member that runs and finds no leader.
@@ -83,7 +91,7 @@ fn open_listeners(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
         if let Some(url) = open
             && m.settings.get(auth).is_some_and(is_true)
         {
-            let line = format!("--{auth} of {} does not protect {url}", m.row.label());
+            let line = statement![format!("--{auth} of "), m.row, format!(" does not protect {url}")];
             let next = "change that URL to https://, also for those that connect to it";
             m.add(found, Severity::Note, &names, line, next);
         }

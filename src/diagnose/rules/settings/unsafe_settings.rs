@@ -3,9 +3,10 @@
 use itertools::Itertools;
 
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
 use crate::diagnose::repair::REMOVE_FORCE_FLAG;
-use crate::diagnose::rules::rule::{FindingCollector, Rule};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, local_member};
 use crate::model::Severity;
 use crate::model::installation::Installation;
 
@@ -13,6 +14,7 @@ pub const RULES: &[Rule] = &[Rule {
     id: RuleId::UnsafeSetting,
     meaning: "With --force-new-cluster, each start removes all other members, and \
             loses the writes that this member has missed.",
+    past: Past::OfMembers("had an unsafe setting"),
     flap_policy: FlapPolicy::Immediate,
     pane: Pane::Explanation,
     find: unsafe_settings,
@@ -23,9 +25,13 @@ fn unsafe_settings(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(row) = input.view.row_of(etcd) else { return };
     let is_alone = input.view.member_count() == 1;
     if etcd.has_force_new_cluster {
-        let line = format!("{} has --force-new-cluster: each start removes all other members", etcd.name);
+        let line = statement![
+            local_member(input.view, etcd),
+            " has --force-new-cluster: each start removes all other members"
+        ];
         let severity = if is_alone { Severity::Warning } else { Severity::Critical };
-        found.add(severity, row.id, line, REMOVE_FORCE_FLAG);
+        let f = found.add(severity, row.id, line, REMOVE_FORCE_FLAG);
+        f.past_statement = statement![local_member(input.view, etcd), " had --force-new-cluster"];
     }
     let unmounted =
         etcd.containers.iter().map(|c| &c.installation).filter(|c| c.unmounted_data_dir.is_some());

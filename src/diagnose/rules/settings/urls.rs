@@ -7,9 +7,9 @@ use itertools::Itertools;
 use super::configured::{ConfiguredMember, configured_members, is_served, parse_urls};
 use crate::advice::next_step::{FixedStep, NextStep};
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::host::settings::MemberSettings;
-use crate::model::member::join_labels;
 use crate::model::text::printable;
 use crate::model::{ClusterView, Endpoint, MemberView, Severity};
 
@@ -68,7 +68,7 @@ pub fn find_lost_listener(settings: &MemberSettings) -> Option<LostListener> {
 pub fn unusable(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in configured_members(input) {
         if let Some(LostListener { setting, text, may_float }) = find_lost_listener(m.settings) {
-            let line = format!("{} {text}", m.row.label());
+            let line = statement![m.row, " ", text];
             if !may_float {
                 m.add(found, Severity::Warning, &[setting], line, REPLACE_ADDRESS);
                 continue;
@@ -83,10 +83,11 @@ pub fn unusable(input: &Evidence<'_>, found: &mut FindingCollector) {
         check_client_url(&m, found);
     }
     check_local_urls(input.view, found);
+    found.join_common(input.view);
 }
 
 fn check_peer_url(input: &Evidence<'_>, m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
-    let (name, urls) = (m.row.label(), parse_urls(&m.row.peer_urls));
+    let urls = parse_urls(&m.row.peer_urls);
     let has_peers = input.view.member_count() > 1;
     if let Some(url) = urls.first()
         && m.is_peer_url_elsewhere()
@@ -107,7 +108,7 @@ fn check_peer_url(input: &Evidence<'_>, m: &ConfiguredMember<'_>, found: &mut Fi
         } else {
             Severity::Note
         };
-        let line = format!("the peer URL of {name}, {url}, {problem}");
+        let line = statement!["the peer URL of ", m.row, format!(", {url}, {problem}")];
         m.add(found, severity, &["initial-advertise-peer-urls"], line, next);
     } else if let Some(url) = m.unserved(&urls, &LISTENERS[..1])
         && m.row.state.is_healthy()
@@ -115,7 +116,7 @@ fn check_peer_url(input: &Evidence<'_>, m: &ConfiguredMember<'_>, found: &mut Fi
         // A name can lead to a proxy or to a published port.
         let is_certain = has_peers && url.host().parse().is_ok_and(|ip| m.settings.addresses.contains(&ip));
         let severity = if is_certain { Severity::Warning } else { Severity::Note };
-        let line = format!("{name} does not listen at its peer URL {url}");
+        let line = statement![m.row, format!(" does not listen at its peer URL {url}")];
         let next = "unless a proxy serves it, add it to --listen-peer-urls, and restart etcd";
         m.add(found, severity, &LISTENERS[..1], line, next);
     }
@@ -154,20 +155,20 @@ fn check_local_urls(view: &ClusterView, found: &mut FindingCollector) {
     if members.is_empty() {
         return;
     }
-    let names = join_labels(members.iter().map(|(m, _)| *m));
+    let names = Part::members(members.iter().map(|(m, _)| *m));
     let verb = if members.len() == 1 { "advertises" } else { "advertise" };
     let urls = members.iter().map(|(_, url)| url.to_string()).unique().join(", ");
     let next = NextStep::from("put only addresses of its host into --advertise-client-urls of each member")
         .then("check that --listen-client-urls covers them")
         .then("restart one member at a time");
-    let line = format!("{names} {verb} {urls}, which other hosts cannot use");
+    let line = statement![names, format!(" {verb} {urls}, which other hosts cannot use")];
     found.add(Severity::Note, None, line, next).key.subject = Some("advertise-client-urls".into());
 }
 
 fn check_client_url(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
-    let (name, urls) = (m.row.label(), parse_urls(&m.row.client_urls));
+    let urls = parse_urls(&m.row.client_urls);
     if let Some(url) = m.unserved(&urls, &LISTENERS[1..3]) {
-        let line = format!("{name} does not listen at its client URL {url}");
+        let line = statement![m.row, format!(" does not listen at its client URL {url}")];
         let next = "unless a proxy serves it, add it to --listen-client-urls, and restart etcd";
         m.add(found, Severity::Note, &LISTENERS[1..2], line, next);
     }

@@ -2,8 +2,10 @@
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::measurement::{Measurement, Unit};
+use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
-use crate::diagnose::rules::rule::{FindingCollector, Rule};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::WAL_SEGMENT;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::log::Cause;
@@ -13,6 +15,7 @@ pub const RULES: &[Rule] = &[Rule {
     id: RuleId::DiskNearlyFull,
     meaning: "The quota does not protect the disk. etcd needs 64 MB for each new segment of its log, and \
         exits when it cannot write. A defragmentation first copies what is in use into a second file.",
+    past: Past::OfMembers("had little free disk space"),
     flap_policy: FlapPolicy::Immediate,
     pane: Pane::Explanation,
     find: disk_space,
@@ -30,20 +33,32 @@ fn disk_space(input: &Evidence<'_>, found: &mut FindingCollector) {
                 .then("delete nothing in etcd's data directory")
         });
         if let Some(free) = disk.wal_free.filter(|free| *free < LOW_SPACE) {
-            let line = format!("the WAL disk of {} has only {free} free", m.label());
-            found.add(severity(free), m.id, line, next.clone()).key.subject = Some("WAL".into());
+            let line = statement!["the WAL disk of ", m, " has only ", Part::Value, " free"];
+            let f = found.add(severity(free), m.id, line, next.clone());
+            f.past_statement = statement!["the WAL disk of ", m, " had only ", Part::Value, " free"];
+            f.measurement = Some(measure(free, LOW_SPACE));
+            f.key.subject = Some("WAL".into());
         }
         // During a defragmentation the member does not respond, and the copy already takes its space.
         let is_settled = m.state.is_responding() && !input.history.is_in_maintenance();
-        let line = match m.disk_shortage() {
-            Some(shortage) if is_settled => shortage,
-            _ if disk.free < LOW_SPACE => format!("the disk of {} has only {} free", m.label(), disk.free),
-            _ => continue,
+        let needed = m.space_to_defragment().filter(|needed| is_settled && disk.free < *needed);
+        let space = match needed {
+            Some(needed) => statement![Part::Value, format!(" free, and a defragmentation needs {needed}")],
+            None if disk.free < LOW_SPACE => statement!["only ", Part::Value, " free"],
+            None => continue,
         };
-        let f = found.add(severity(disk.free), m.id, line, next);
+        let f = found.add(severity(disk.free), m.id, statement!["the disk of ", m, " has ", space], next);
+        f.past_statement = statement!["the disk of ", m, " had only ", Part::Value, " free"];
+        f.measurement = Some(measure(disk.free, needed.unwrap_or(LOW_SPACE)));
         f.cause = Some(Cause::DiskFull);
         f.evidence.push(format!("{} of {} are free", disk.free, disk.size));
     }
+    found.join_common(input.view);
+}
+
+fn measure(free: Bytes, warning_limit: Bytes) -> Measurement {
+    let limit = if severity(free) == Severity::Critical { WAL_SEGMENT } else { warning_limit };
+    Measurement::from_count(free.0, limit.0, Unit::Bytes).lower_is_worse()
 }
 
 fn severity(free: Bytes) -> Severity {

@@ -9,9 +9,11 @@ use super::retention::{self, FULL_IN_USE, LongRetention, MOSTLY_IN_USE};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::SizeThreshold::{PercentOfDbSize, PercentOfQuota};
+use crate::diagnose::finding::measurement::{Measurement, Unit};
+use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
-use crate::diagnose::forecast::forecast;
-use crate::diagnose::rules::rule::{FindingCollector, Rule, others};
+use crate::diagnose::forecast::{AHEAD, forecast};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_with_id};
 use crate::diagnose::thresholds::{
     self, IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING, to_share,
 };
@@ -19,7 +21,7 @@ use crate::model::cluster::FULL_SHARE;
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::log::Cause;
 use crate::model::member::join_labels;
-use crate::model::units::{age, percent, time_between};
+use crate::model::units::time_between;
 use crate::model::{Alarm, AlarmKind, Bytes, MemberView, Quota, Severity};
 
 const MAX_HASH_AGE: Duration = Duration::from_secs(60);
@@ -30,6 +32,7 @@ pub const RULES: &[Rule] = &[
         meaning: "Members have different data at the same revision. etcd refuses writes until the alarm is \
             disarmed, which does not repair the data. A hash check shows which members differ, but not \
             which are right.",
+        past: Past::Sentence("CORRUPT was raised"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::MemberDetails,
         find: corrupt,
@@ -40,6 +43,7 @@ pub const RULES: &[Rule] = &[
             disarmed. If the db is still above the quota, the alarm returns. On Kubernetes the API server \
             can neither delete pods nor compact meanwhile, because both write a key first. So compact by \
             hand.",
+        past: Past::Sentence("NOSPACE was raised"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Sizes(PercentOfQuota(100)),
         find: no_space,
@@ -50,6 +54,7 @@ pub const RULES: &[Rule] = &[
             and frees pages inside the file. A defragmentation then makes the file smaller. Neither \
             removes live keys: then delete keys, or raise the quota (etcd suggests at most 8 GiB). Raise \
             it where your installation keeps its settings, or the next upgrade can revert it.",
+        past: Past::OfMembers("had a db near the quota"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Sizes(PercentOfQuota(QUOTA_WARNING)),
         find: quota,
@@ -59,6 +64,7 @@ pub const RULES: &[Rule] = &[
         meaning: "Each member compares its db size with its own --quota-backend-bytes, and the alarm of \
             one member stops all writes. So the smallest quota counts for the cluster. etcd reads the flag \
             at its start. Above 8 GiB, a start, a snapshot and a defragmentation take long.",
+        past: Past::Sentence("the quotas differed"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Explanation,
         find: quota_settings,
@@ -68,6 +74,7 @@ pub const RULES: &[Rule] = &[
         meaning: "A linear forecast with one size per minute. After a defragmentation the file takes some \
             pages back, which does not count as growth. The confidence is low if the growth comes in \
             bursts or was observed for minutes only.",
+        past: Past::OfMembers("had a db that grew quickly towards the quota"),
         flap_policy: FlapPolicy::DelayShowAndHide,
         pane: Pane::Sizes(PercentOfQuota(100)),
         find: quota_soon,
@@ -77,16 +84,27 @@ pub const RULES: &[Rule] = &[
         meaning: "A compaction frees pages inside the file. Only a defragmentation makes the file smaller. \
             etcd uses free pages first, so a half empty file does not grow. It costs disk space, memory \
             and time for copies. etcd does not defragment learners.",
+        past: Past::OfMembers("had a fragmented db"),
         flap_policy: FlapPolicy::Immediate,
         pane: Pane::Sizes(PercentOfDbSize(IN_USE_WARNING)),
         find: fragmentation,
     },
 ];
 
+/// Returns `None` if the alarm is not raised.
+fn name_raisers(input: &Evidence<'_>, kind: AlarmKind) -> Option<Part> {
+    let view = input.view;
+    if view.alarm_member_ids(kind).any(|id| id == Alarm::WHOLE_CLUSTER) {
+        return Some(Part::Text(view.alarm_members(kind)));
+    }
+    let mut members = view.alarm_member_ids(kind).map(|id| member_with_id(view, id)).collect_vec();
+    members.sort_by(|a, b| a.label.cmp(&b.label));
+    (!members.is_empty()).then_some(Part::Members(members))
+}
+
 fn corrupt(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let raisers = input.view.alarm_members(AlarmKind::Corrupt);
-    if !raisers.is_empty() {
-        let line = format!("{} raised by {raisers}: writes fail", AlarmKind::Corrupt);
+    if let Some(raisers) = name_raisers(input, AlarmKind::Corrupt) {
+        let line = statement![format!("{} raised by ", AlarmKind::Corrupt), raisers.clone(), ": writes fail"];
         let next = if input.sources.hashes.is_some_and(|check| proves_same_data(input, check)) {
             NextStep::with_action(
                 "disarm the alarm: the hash check found the same data on all members",
@@ -100,6 +118,7 @@ fn corrupt(input: &Evidence<'_>, found: &mut FindingCollector) {
         };
         let f = found.add(Severity::Critical, None, line, next);
         f.cause = Some(Cause::Corruption);
+        f.past_statement = statement!["CORRUPT was raised by ", raisers];
         if input.view.alarm_member_ids(AlarmKind::Corrupt).any(|id| id == Alarm::WHOLE_CLUSTER) {
             let reason =
                 "etcd names no member: the data differs, and no majority shows which member is wrong";
@@ -117,10 +136,7 @@ fn proves_same_data(input: &Evidence<'_>, check: &HashCheck) -> bool {
 }
 
 fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let raisers = input.view.alarm_members(AlarmKind::NoSpace);
-    if raisers.is_empty() {
-        return;
-    }
+    let Some(raisers) = name_raisers(input, AlarmKind::NoSpace) else { return };
     // If the db is below its quota again, only the alarm is left.
     let fill = quota_use(input).into_iter().next().filter(|fill| fill.share >= FULL_SHARE);
     let raising = input.view.alarm_raisers(AlarmKind::NoSpace);
@@ -146,10 +162,12 @@ fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
         (None, Some(cause)) => (format!("puts fail; {cause}"), next),
         (None, None) => ("puts fail on every member".into(), next),
     };
-    let line = format!("{} raised by {raisers}: {effect}", AlarmKind::NoSpace);
+    let line =
+        statement![format!("{} raised by ", AlarmKind::NoSpace), raisers.clone(), format!(": {effect}")];
     let f = found.add(Severity::Critical, None, line, next);
 
     f.cause = Some(Cause::QuotaFull);
+    f.past_statement = statement!["NOSPACE was raised by ", raisers];
     f.evidence.extend(sizes(input).map(|(m, size)| describe_sizes(m, size)));
 }
 
@@ -210,10 +228,15 @@ fn quota(input: &Evidence<'_>, found: &mut FindingCollector) {
     let mut over = quota_use(input);
     over.retain(|u| u.share > to_share(QUOTA_WARNING));
     let Some(worst) = over.first() else { return };
-    let others = others(&over, |u| u.member.label());
+    let others = Part::others(over[1..].iter().map(|u| u.member));
     let QuotaUse { size, quota, .. } = worst;
-    let share = percent(worst.share);
-    let line = format!("{}: db {size} is {share} of its quota {quota}{others}", worst.member.label());
+    let line = statement![
+        worst.member,
+        format!(": db {size} is "),
+        Part::Value,
+        format!(" of its quota {quota}"),
+        others.clone()
+    ];
     let severity =
         if worst.share > to_share(QUOTA_CRITICAL) { Severity::Critical } else { Severity::Warning };
     let next = match input.view.outage() {
@@ -221,9 +244,10 @@ fn quota(input: &Evidence<'_>, found: &mut FindingCollector) {
         None => advise_on_space(input, worst),
     };
     let f = found.add(severity, None, line, next);
-    if severity == Severity::Critical {
-        f.pane = Pane::Sizes(PercentOfQuota(QUOTA_CRITICAL));
-    }
+    let limit = if severity == Severity::Critical { QUOTA_CRITICAL } else { QUOTA_WARNING };
+    f.pane = Pane::Sizes(PercentOfQuota(limit));
+    f.measurement = Some(Measurement::new(worst.share, to_share(limit), Unit::Share));
+    f.past_statement = statement![worst.member, ": db was up to ", Part::Value, " of its quota", others];
     for u in &over {
         f.evidence.push(describe_sizes(u.member, u.size));
     }
@@ -248,8 +272,13 @@ fn quota_settings(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     }
     let (small, large) = (describe_quota(smallest.1), describe_quota(largest.1));
-    let line =
-        format!("quotas differ: {} has {small}, {} has {large}", smallest.0.label(), largest.0.label());
+    let line = statement![
+        "quotas differ: ",
+        smallest.0,
+        format!(" has {small}, "),
+        largest.0,
+        format!(" has {large}")
+    ];
     let next = "set the same --quota-backend-bytes on every member, and restart one at a time";
     let f = found.add(Severity::Warning, None, line, input.view.quota_advice(next));
     f.evidence
@@ -261,19 +290,24 @@ fn quota_large(input: &Evidence<'_>, found: &mut FindingCollector) {
     let mut large = quotas(input);
     large.retain(|(_, quota)| quota.is_none_or(|q| q > SUGGESTED));
     let Some((m, quota)) = large.first() else { return };
-    let name = m.label();
-    let others = others(&large, |(m, _)| m.label());
+    let others = Part::others(large[1..].iter().map(|(m, _)| *m));
     let (line, next) = match quota {
         Some(quota) => (
-            format!("{name}: quota {quota} is above {SUGGESTED}, the maximum that etcd suggests{others}"),
+            statement![
+                *m,
+                format!(": quota {quota} is above {SUGGESTED}, the maximum that etcd suggests"),
+                others.clone()
+            ],
             "lower it if possible, or test how long a restart and a restore take",
         ),
         None => (
-            format!("{name}: no quota, so the db may grow until the disk is full{others}"),
+            statement![*m, ": no quota, so the db may grow until the disk is full", others.clone()],
             "set --quota-backend-bytes, and watch the free disk space until then",
         ),
     };
     let f = found.add(Severity::Note, None, line, input.view.quota_advice(next));
+    f.measurement = quota.map(|quota| Measurement::from_count(quota.0, SUGGESTED.0, Unit::Bytes));
+    f.past_statement = statement![*m, format!(": db could grow beyond {SUGGESTED}"), others];
     (f.key.subject, f.can_wait) = (Some("large".into()), true);
 }
 
@@ -281,12 +315,14 @@ fn quota_soon(input: &Evidence<'_>, found: &mut FindingCollector) {
     let growing = input.view.responding().filter_map(|m| Some((m, forecast(m, input.history).growth()?)));
     let soon = growing.filter(|(_, f)| f.is_full_soon).sorted_by_key(|(_, f)| f.full_in).collect_vec();
     let Some((m, f)) = soon.first() else { return };
-    let others = others(&soon, |(m, _)| m.label());
-    let when = format!("in about {} at {} ({} confidence)", age(f.full_in), f.describe_rate(), f.confidence);
-    let line = format!("{}: db reaches its quota {when}{others}", m.label());
+    let others = Part::others(soon[1..].iter().map(|(m, _)| *m));
+    let rate = format!(" at {} ({} confidence)", f.describe_rate(), f.confidence);
+    let line = statement![*m, ": db reaches its quota in about ", Part::Value, rate, others];
     let next = NextStep::with_action("see who writes so much", Action::ShowWriters)
         .then("compact if no other client does");
     let finding = found.add(Severity::Warning, None, line, next);
+    finding.measurement =
+        Some(Measurement::new(f.full_in.as_secs_f64(), AHEAD, Unit::AgeSeconds).lower_is_worse());
 
     finding.evidence.extend(soon.iter().map(|(m, f)| format!("{}: {}", m.label(), f.describe())));
     finding.evidence.push("warning if the db reaches the quota within 4 h".into());
@@ -344,12 +380,17 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     over.sort_by(|a, b| a.0.total_cmp(&b.0));
     let Some((in_use, m, free)) = over.first() else { return };
-    let others = others(&over, |(_, m, _)| m.label());
+    let others = Part::others(over[1..].iter().map(|(_, m, _)| *m));
     // Between two compactions, the bars show less free space than this peak.
     let free_now = m.status.as_ref().and_then(|s| Some(m.db_size()?.saturating_sub(s.db_size_in_use?)));
     let limit = if free_now.is_some_and(|now| now.share_of(*free) < 0.98) { "up to " } else { "" };
-    let share = percent(1.0 - in_use);
-    let line = format!("{}: {limit}{share} of the db size is reclaimable ({free}){others}", m.label());
+    let line = statement![
+        *m,
+        format!(": {limit}"),
+        Part::Value,
+        format!(" of the db size is reclaimable ({free})"),
+        others.clone()
+    ];
     let all_healthy = view.healthy_voter_count() == view.voter_count();
     let next = match over.len() {
         _ if m.learner => {
@@ -366,9 +407,12 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
     };
     let severity = if is_warning { Severity::Warning } else { Severity::Note };
     let f = found.add(severity, None, line, next);
-    if !is_warning {
-        f.pane = Pane::Sizes(PercentOfDbSize(IN_USE_NOTE));
-    }
+    let min_in_use = if is_warning { IN_USE_WARNING } else { IN_USE_NOTE };
+    f.pane = Pane::Sizes(PercentOfDbSize(min_in_use));
+    // Near the quota, a smaller share is enough for a finding.
+    let max_share = (*in_use < to_share(min_in_use)).then(|| to_share(100 - min_in_use));
+    f.measurement = Some(Measurement::new(1.0 - in_use, max_share, Unit::Share));
+    f.past_statement = statement![*m, ": up to ", Part::Value, " of the db size was reclaimable", others];
     f.evidence.extend(over.iter().filter_map(|(_, m, _)| Some(describe_sizes(m, m.db_size()?))));
     // etcd maps the whole file into its memory.
     if view.installation().row().embedded_in.is_none()

@@ -5,10 +5,12 @@ use std::time::Duration;
 use super::{live_keys, retention};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::measurement::{Measurement, Unit};
+use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{FlapPolicy, Pane, RuleId, SizeThreshold};
-use crate::diagnose::rules::rule::{FindingCollector, Rule};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::{Retention, is_zero};
-use crate::model::units::{age, thousands, time_between};
+use crate::model::units::{age, time_between};
 use crate::model::{Revision, Severity};
 
 pub const RULES: &[Rule] = &[Rule {
@@ -17,6 +19,7 @@ pub const RULES: &[Rule] = &[Rule {
         write, and a start takes longer. On Kubernetes the API server compacts: if it stopped, read its \
         log (it cannot compact under a NOSPACE alarm). Otherwise etcd compacts with \
         --auto-compaction-retention. After a start, the first compaction comes after the retention time.",
+    past: Past::Sentence("old revisions were not compacted"),
     flap_policy: FlapPolicy::Immediate,
     pane: Pane::Sizes(SizeThreshold::None),
     find: pile_up,
@@ -58,10 +61,12 @@ fn pile_up(input: &Evidence<'_>, found: &mut FindingCollector) {
     } else {
         (Severity::Note, ", and the time of the last compaction is unknown".to_owned())
     };
-    let line = format!("{} revisions are kept{words}", thousands(kept));
+    let line = statement![Part::Value, format!(" revisions are kept{words}")];
     let next =
         NextStep::with_action("compact", retention::compaction(input)).after(advise_on_compactions(input));
     let f = found.add(severity, None, line, next);
+    f.measurement = Some(Measurement::from_count(kept, (kept > MAX_KEPT).then_some(MAX_KEPT), Unit::Number));
+    f.past_statement = statement!["up to ", Part::Value, " revisions were kept"];
 
     f.evidence.push(format!("compacted up to {}", compact_revision.0));
     if let Some((age_of, exact)) = input.history.age_of(Revision(compact_revision.0.saturating_add(1))) {
@@ -129,11 +134,12 @@ fn compaction_off(input: &Evidence<'_>, found: &mut FindingCollector) {
             && host.api_server_interval.as_ref().is_ok_and(is_zero)
             && host.flags.as_ref().is_ok_and(|flags| !flags.has_auto_compaction())
         {
-            let line = format!("neither {} nor the API server on its host compacts", m.label());
+            let line = statement!["neither ", m, " nor the API server on its host compacts"];
             let set = retention::advise(input, "1h");
             let next = NextStep::from("remove --etcd-compaction-interval=0 from the API server")
                 .then(format!("or {set}"));
             found.add(Severity::Note, m.id, line, next).key.subject = Some("settings".into());
         }
     }
+    found.join_common(input.view);
 }

@@ -71,7 +71,7 @@ fn alarm_that_returns_after_a_recovery_is_reported_with_its_cause() {
     poll(&mut s, 2, healthy(3));
     poll(&mut s, 4, full());
     let finding = &s.shown.findings[0];
-    assert_eq!(finding.line, "NOSPACE returned after 3 s: 15 MiB are in use, the quota is 16 MiB");
+    assert_eq!(finding.line(), "NOSPACE returned after 3 s: 15 MiB are in use, the quota is 16 MiB");
     assert_eq!(finding.next.to_string(), "delete keys, or raise --quota-backend-bytes; then recover again");
     assert!(
         s.shown.operations.on_screen(Screen::Overview).is_none(),

@@ -98,7 +98,7 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
         }))),
     );
     let finding = s.shown.findings.iter().find(|f| f.key.rule.as_str() == "interrupted").unwrap();
-    assert!(finding.line.contains("was interrupted in step 2 of 2, defragment m2"), "{}", finding.line);
+    assert!(finding.line().contains("was interrupted in step 2 of 2, defragment m2"), "{}", finding.line());
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(3)))));
     assert!(
         s.shown.findings.iter().any(|f| f.key.rule.as_str() == "interrupted"),

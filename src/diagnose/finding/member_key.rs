@@ -1,0 +1,21 @@
+//! The identity of a member in findings and signals.
+
+use crate::model::{ClusterView, MemberId, MemberView};
+
+/// Identifies a member. The id of a member that has never responded can be unknown.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum MemberKey {
+    Id(MemberId),
+    Label(String),
+}
+
+impl MemberKey {
+    pub fn of(m: &MemberView) -> Self {
+        m.id.map_or_else(|| Self::Label(m.label()), Self::Id)
+    }
+
+    /// Returns the row of the member.
+    pub fn find<'a>(&self, view: &'a ClusterView) -> Option<&'a MemberView> {
+        view.members.iter().find(|m| Self::of(m) == *self)
+    }
+}
