@@ -18,6 +18,7 @@ pub mod version;
 
 pub use cluster::connection::{ConnectionFlag, ConnectionFlags};
 pub use cluster::event::{Event, EventKind};
+pub use cluster::evidence::{ClusterEvidence, MemberEvidence};
 pub use cluster::verdict::{Verdict, VerdictKind};
 pub use cluster::{ClusterView, Conflict, Outage};
 pub use endpoint::Endpoint;

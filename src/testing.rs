@@ -14,8 +14,8 @@ use crate::model::cluster::hashes::{HashCheck, MemberHash};
 use crate::model::host::{CpuWait, DataDisk, HostMemory, MemberHost, StorageFlags};
 use crate::model::metrics::Histogram;
 use crate::model::{
-    Alarm, AlarmKind, Bytes, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberStatus,
-    MemberView, MetricsSample, RaftIndex, Revision, Role, Term,
+    Alarm, AlarmKind, Bytes, ClusterEvidence, ClusterId, ClusterView, Endpoint, MemberId, MemberState,
+    MemberStatus, MemberView, MetricsSample, RaftIndex, Revision, Role, Term,
 };
 use crate::ops::journal::operation::Operation;
 use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
@@ -40,10 +40,10 @@ pub(crate) fn test_time() -> Timestamp {
 }
 
 /// A healthy cluster of `n` members, `m1` leading.
-pub(crate) fn healthy(n: usize) -> ClusterView {
+pub(crate) fn healthy(n: usize) -> ClusterEvidence {
     let at = test_time();
     let members: Vec<_> = (1..=n as u64).map(|i| member(i, at)).collect();
-    ClusterView {
+    ClusterEvidence::from(ClusterView {
         cluster_id: members.first().map(|_| ClusterId(CLUSTER_ID)),
         leader: members.first().and_then(|m| m.id),
         term: Some(Term(7)),
@@ -51,7 +51,7 @@ pub(crate) fn healthy(n: usize) -> ClusterView {
         compact_revision: Some(Revision(1_280_000)),
         members,
         ..ClusterView::empty(at)
-    }
+    })
 }
 
 fn member(i: u64, at: Timestamp) -> MemberView {
@@ -93,11 +93,11 @@ fn member(i: u64, at: Timestamp) -> MemberView {
 
 /// The same, but one member is in another state.
 pub(crate) fn with_state(
-    mut view: ClusterView,
+    mut view: ClusterEvidence,
     index: usize,
     state: MemberState,
     detail: &str,
-) -> ClusterView {
+) -> ClusterEvidence {
     let m = &mut view.members[index];
     m.state = state;
     m.detail = Some(detail.into());
@@ -111,8 +111,14 @@ pub(crate) fn with_state(
     view
 }
 
+/// The same, at another time.
+pub(crate) fn with_time(mut view: ClusterEvidence, at: Timestamp) -> ClusterEvidence {
+    view.at = at;
+    view
+}
+
 /// The fleet row of a context with this view.
-pub(crate) fn context(name: &str, view: &ClusterView) -> ContextRow {
+pub(crate) fn context(name: &str, view: &ClusterEvidence) -> ContextRow {
     let found = Diagnoser::once(view, &Sources::default()).findings;
     ContextRow {
         context: name.into(),
@@ -121,7 +127,7 @@ pub(crate) fn context(name: &str, view: &ClusterView) -> ContextRow {
 }
 
 /// A healthy cluster in which no rule finds anything.
-pub(crate) fn cluster_without_findings(n: usize) -> ClusterView {
+pub(crate) fn cluster_without_findings(n: usize) -> ClusterEvidence {
     let mut view = healthy(n);
     for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
         (status.db_size, status.db_size_in_use) = (Some(Bytes(438 << 20)), Some(Bytes(400 << 20)));
@@ -164,7 +170,7 @@ pub(crate) fn contexts() -> Vec<ContextRow> {
         ContextRow { context: "payments-eu2".into(), summary: Err(password.into()) },
         ContextRow {
             context: "just-begun".into(),
-            summary: Ok(crate::diagnose::summary(&ClusterView::empty(test_time()), &[])),
+            summary: Ok(crate::diagnose::summary(&ClusterEvidence::empty(test_time()), &[])),
         },
     ]
 }
@@ -342,7 +348,7 @@ pub(crate) fn sample_recording() -> Vec<(Timestamp, RecordingEntry)> {
 }
 
 /// Entries that the user requested: two hash checks, two inspected snapshots, and a coach.
-fn sample_answers(s: u64, view: &ClusterView) -> Vec<RecordingEntry> {
+fn sample_answers(s: u64, view: &ClusterEvidence) -> Vec<RecordingEntry> {
     let path = listing().snapshots[0].path.clone();
     let compared = |hashes: [Option<u32>; 3]| {
         let answer = |(m, hash): (&MemberView, Option<u32>)| MemberHash {
@@ -372,13 +378,14 @@ fn sample_answers(s: u64, view: &ClusterView) -> Vec<RecordingEntry> {
 }
 
 /// The view after this many seconds: `m2` is hung from 60 to 80, and `m3` is the leader from 100 on.
-fn sample_view_at(s: u64) -> ClusterView {
+fn sample_view_at(s: u64) -> ClusterEvidence {
     let mut view = healthy(3);
     view.at = test_time().checked_add(Duration::from_millis(s * 1_000 + 7 * (s % 13))).unwrap();
     view.revision = Some(Revision(1_285_023 + i64::try_from(s * 9).unwrap()));
+    let now = view.at;
     for (i, m) in (0..).zip(&mut view.members) {
-        m.status_at = Some(view.at);
-        m.status_requested_at = Some(view.at.checked_sub(Duration::from_micros(900 + 31 * s)).unwrap());
+        m.status_at = Some(now);
+        m.status_requested_at = Some(now.checked_sub(Duration::from_micros(900 + 31 * s)).unwrap());
         m.latency = Some(Duration::from_nanos(812_345 + 97_003 * ((s + i) % 11)));
         if let Some(status) = &mut m.status {
             status.raft_index = RaftIndex(17_793 + s * 11);
@@ -415,7 +422,7 @@ pub(crate) fn running_defrag() -> Operation {
     Operation::new(defrag_plan(&healthy(3), &request), test_time())
 }
 
-pub(crate) fn defrag_plan(view: &ClusterView, request: &PlanRequest) -> Plan {
+pub(crate) fn defrag_plan(view: &ClusterEvidence, request: &PlanRequest) -> Plan {
     let space = Ok(DirectorySpace { free: Bytes(9 << 30), can_be_filled: false });
     let input = PlanInput::new(view, "prod-eu1", "etcdtop/proof");
     planner::plan(request, &PlanInput { snapshot_space: Some(space), ..input }).unwrap()
@@ -447,10 +454,10 @@ pub(crate) fn replace_request(m: &MemberView) -> PlanRequest {
 
 /// Puts a member on this host, which has no problem before `change`.
 pub(crate) fn with_host(
-    mut view: ClusterView,
+    mut view: ClusterEvidence,
     index: usize,
     change: impl FnOnce(&mut MemberHost),
-) -> ClusterView {
+) -> ClusterEvidence {
     let mut host = MemberHost {
         state: crate::model::host::ProcessState::Running,
         pid: 812,
@@ -478,7 +485,7 @@ pub(crate) fn with_host(
         api_server_interval: Ok("5m".into()),
     };
     change(&mut host);
-    view.members[index].host = Some(Arc::new(Ok(host)));
+    view.of_mut(index).host = Some(Arc::new(Ok(host)));
     view
 }
 
@@ -494,7 +501,11 @@ pub fn stored_cases(cases: u32) -> ProptestConfig {
 }
 
 /// Returns the findings after the views of `history`. An empty history gets `view`.
-pub fn findings_after(view: &ClusterView, history: &ClusterHistory, sources: Sources<'_>) -> Vec<Finding> {
+pub fn findings_after(
+    view: &ClusterEvidence,
+    history: &ClusterHistory,
+    sources: Sources<'_>,
+) -> Vec<Finding> {
     let mut diagnoser = Diagnoser::default();
     diagnoser.history = history.clone();
     if history.started_at().is_none() {

@@ -7,7 +7,7 @@ use crate::model::endpoint::is_loopback_url;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::keys::revisions::format_revision;
 use crate::model::member::join_labels;
-use crate::model::{Bytes, ClusterView, Conflict, Endpoint, MemberView};
+use crate::model::{Bytes, ClusterEvidence, Conflict, Endpoint, MemberView};
 
 impl MemberView {
     /// Returns what to do about an error of TLS or kubectl, or about an untrusted server.
@@ -20,7 +20,7 @@ impl MemberView {
     }
 }
 
-impl ClusterView {
+impl ClusterEvidence {
     /// Returns the installation of the cluster, without the names of one member.
     pub fn installation(&self) -> Installation {
         let pods = self.connection.pods.iter().flat_map(|cluster| &cluster.pods);
@@ -195,7 +195,7 @@ fn peer_host(m: &MemberView) -> Option<String> {
 
 /// Returns the command for the hosts of hidden voters.
 /// Unlike `recover nospace`, it also works after the alarm has ended.
-pub fn advise_on_hidden(view: &ClusterView) -> String {
+pub fn advise_on_hidden(view: &ClusterEvidence) -> String {
     let hidden = view.voters().filter(|m| m.is_hidden()).collect_vec();
     let arguments = if view.has_no_space() { "defrag --auto-disarm" } else { "defrag" };
     let urls = hidden.iter().filter_map(|m| m.client_urls.first());

@@ -12,7 +12,7 @@ use super::connect::{poll_cluster, read_journal};
 use crate::config::Settings;
 use crate::diagnose::{Diagnoser, Diagnosis, Finding, NotRead, RecentEvent, Sources, list_not_read};
 use crate::model::text::printable;
-use crate::model::{ClusterView, MemberId};
+use crate::model::{ClusterEvidence, MemberId};
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation, read_lock};
 use crate::poll::{ClusterPoller, PollHandle, PollOptions};
 
@@ -30,7 +30,7 @@ pub enum Reach {
 /// The evidence of one command.
 pub struct Collector {
     pub poll: ClusterPoller,
-    pub view: Arc<ClusterView>,
+    pub view: Arc<ClusterEvidence>,
     pub diagnoser: Diagnoser,
     /// The past operations from the journal, and the running operation.
     pub operations: Vec<RecentEvent>,
@@ -77,7 +77,7 @@ impl Collector {
     /// Reads the clients of the members on this host while a finding needs them.
     pub fn follow_clients(&mut self) {
         // These findings have no delay, so the clients are known when a finding is printed.
-        let has_local_member = self.view.members.iter().any(|m| m.known_host().is_some());
+        let has_local_member = self.view.members.iter().any(|m| self.view.known_host(m).is_some());
         if !has_local_member || !self.diagnose(Sources::default()).findings.iter().any(Finding::needs_clients)
         {
             self.client_task = None;
@@ -158,7 +158,7 @@ impl Collector {
     }
 }
 
-async fn read_host(poll: PollHandle, view: Arc<ClusterView>) -> Arc<ClusterView> {
+async fn read_host(poll: PollHandle, view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
     let view = poll.read_host_and_logs(view).await;
     Box::pin(poll.inspect_host(view)).await
 }

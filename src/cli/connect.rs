@@ -17,7 +17,7 @@ use crate::config::{
 use crate::diagnose::{Diagnoser, Sources};
 use crate::etcd::{ConnectionOptions, Dialer};
 use crate::model::text::printable;
-use crate::model::{ClusterView, Conflict, Endpoint, MemberState, Verdict};
+use crate::model::{ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, Verdict};
 use crate::ops::journal::history::{self, OperationHistory, call_with_timeout};
 use crate::ops::plan::conditions::{self, Refusal, command_step};
 use crate::os::activity::Activity;
@@ -116,7 +116,7 @@ pub fn first_poll_timeout(options: &PollOptions) -> Duration {
 pub async fn poll_cluster(
     settings: &Settings,
     options: PollOptions,
-) -> Result<(ClusterPoller, Arc<ClusterView>)> {
+) -> Result<(ClusterPoller, Arc<ClusterEvidence>)> {
     let limit = first_poll_timeout(&options);
     let poll = ClusterPoller::start(options);
     let view = Activity::new("waiting for the members").run(poll.wait_complete(limit)).await;
@@ -143,7 +143,7 @@ pub async fn poll_cluster(
 /// A cluster after its first poll. The polls go on until `poller` is dropped.
 pub struct PolledCluster {
     pub poller: ClusterPoller,
-    pub view: Arc<ClusterView>,
+    pub view: Arc<ClusterEvidence>,
     pub dialer: Dialer,
 }
 
@@ -178,7 +178,7 @@ fn only_endpoint(view: &ClusterView) -> Option<&Endpoint> {
 }
 
 /// Returns an error if the endpoints belong to two clusters. The status of only one of them could mislead.
-pub fn require_one_cluster(view: &ClusterView) -> Result<()> {
+pub fn require_one_cluster(view: &ClusterEvidence) -> Result<()> {
     let mut others = Vec::new();
     for conflict in &view.conflicts {
         if let Conflict::OtherCluster { endpoint, cluster_id } = conflict {
@@ -196,14 +196,14 @@ pub fn require_one_cluster(view: &ClusterView) -> Result<()> {
 }
 
 /// Returns what has changed and the next step, if a job finds another cluster than last time.
-pub fn describe_change(view: &ClusterView) -> Option<Refusal> {
+pub fn describe_change(view: &ClusterEvidence) -> Option<Refusal> {
     let reason = format!("since the last run, {}", view.alarming_change()?.describe());
     let accept = command_step(view, "if the change is intended, accept it", "diagnose --accept-change");
     Some(Refusal::new(reason, conditions::diagnose(view).then(accept)))
 }
 
 /// Returns the verdict of one poll, for the message of a command that cannot go on.
-pub fn first_verdict(view: &ClusterView) -> Verdict {
+pub fn first_verdict(view: &ClusterEvidence) -> Verdict {
     Diagnoser::once(view, &Sources::default()).verdict
 }
 

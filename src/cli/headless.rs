@@ -27,7 +27,7 @@ use super::exit::Exit;
 use super::output;
 use super::runtime::{Deadline, deadline_after, run_async, unless_interrupted, wait_for_end};
 use crate::config::Settings;
-use crate::model::ClusterView;
+use crate::model::ClusterEvidence;
 use crate::ops::EngineTimeouts;
 use crate::ops::engine::launch::{PreparedOperation, launch};
 use crate::ops::journal::operation::Operation;
@@ -47,7 +47,7 @@ const MAX_LOCK_RACES: usize = 6;
 pub fn run(
     settings: &Settings,
     command: &PlanCommand<'_>,
-    request: impl FnOnce(&ClusterView) -> Result<PlanRequest>,
+    request: impl FnOnce(&ClusterEvidence) -> Result<PlanRequest>,
 ) -> Result<Exit> {
     let args = &command.args.run;
     args.start_output();
@@ -66,7 +66,7 @@ pub fn run(
 pub async fn run_plan(
     settings: &Settings,
     command: &PlanCommand<'_>,
-    request: impl FnOnce(&ClusterView) -> Result<PlanRequest>,
+    request: impl FnOnce(&ClusterEvidence) -> Result<PlanRequest>,
     mut signals: Signals,
 ) -> Result<CommandRun> {
     let mut run = CommandRun::new(command.name, settings);
@@ -93,7 +93,7 @@ pub async fn run_plan(
 async fn prepare_run(
     settings: &Settings,
     command: &PlanCommand<'_>,
-    request: impl FnOnce(&ClusterView) -> Result<PlanRequest>,
+    request: impl FnOnce(&ClusterEvidence) -> Result<PlanRequest>,
     run: &mut CommandRun,
     signals: &mut Signals,
     deadline: Option<Deadline>,

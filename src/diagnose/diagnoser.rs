@@ -10,7 +10,7 @@ use super::observations::add_observations;
 use super::rules::all_rules;
 use super::signals::{Reading, ReadingCache, measure};
 use super::verdict::{final_verdict, verdict};
-use crate::model::{ClusterView, Verdict};
+use crate::model::{ClusterEvidence, Verdict};
 use crate::poll::history::ClusterHistory;
 
 /// The verdict, the findings and the signals of a cluster at one time.
@@ -39,7 +39,7 @@ impl Diagnoser {
     }
 
     /// Diagnoses one view without earlier ones.
-    pub fn once(view: &ClusterView, sources: &Sources<'_>) -> Diagnosis {
+    pub fn once(view: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
         let mut diagnoser = Self::default();
         diagnoser.history.push(view);
         diagnoser.conclude(view, sources)
@@ -47,7 +47,7 @@ impl Diagnoser {
 
     /// Adds the next view of a series.
     /// A finding appears and disappears as its [`FlapPolicy`](super::FlapPolicy) says.
-    pub fn follow(&mut self, view: &ClusterView, sources: &Sources<'_>) -> Diagnosis {
+    pub fn follow(&mut self, view: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
         self.history.push(view);
         let signals = self.readings.measure(view, &self.history);
         let input = Evidence { view, history: &self.history, sources, signals: &signals };
@@ -59,7 +59,7 @@ impl Diagnoser {
 
     /// Diagnoses the last view, which must be in the history.
     /// A member that has not responded yet counts as missing.
-    pub fn conclude(&self, view: &ClusterView, sources: &Sources<'_>) -> Diagnosis {
+    pub fn conclude(&self, view: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
         let signals = measure(view, &self.history);
         let input = Evidence { view, history: &self.history, sources, signals: &signals };
         let mut findings = merge(view, run_rules(&input));

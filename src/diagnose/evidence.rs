@@ -12,7 +12,9 @@ use super::signals::Reading;
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::keys::{KeySizes, SizeEstimate, WriteReport};
 use crate::model::units::time_between;
-use crate::model::{ClusterView, MemberId, MemberState, MemberView, MetricsSample, Revision};
+use crate::model::{
+    ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, MetricsSample, Revision,
+};
 use crate::poll::history::ClusterHistory;
 
 /// The newest snapshot of the cluster, as far as it is known.
@@ -32,7 +34,7 @@ pub enum LatestSnapshot {
     OfOtherTool { age: Duration },
 }
 
-/// The evidence that is not in the cluster view. By default, no source was read.
+/// The evidence that does not come from the poller. By default, no source was read.
 /// A rule never treats an unread source as healthy.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sources<'a> {
@@ -57,7 +59,7 @@ pub struct Sources<'a> {
 /// The input of a rule.
 #[derive(Clone, Copy, Debug)]
 pub struct Evidence<'a> {
-    pub view: &'a ClusterView,
+    pub view: &'a ClusterEvidence,
     /// It contains the view too.
     pub history: &'a ClusterHistory,
     pub sources: &'a Sources<'a>,
@@ -130,7 +132,7 @@ pub struct NotRead {
 }
 
 /// Returns the unread sources of the members that have a state. Members with the same reason share an entry.
-pub fn list_not_read(view: &ClusterView) -> Vec<NotRead> {
+pub fn list_not_read(view: &ClusterEvidence) -> Vec<NotRead> {
     let mut list = Vec::<NotRead>::new();
     for (source, m) in ["metrics", "host", "log"].into_iter().cartesian_product(&view.members) {
         if view.is_unmatched_endpoint(m) {
@@ -145,9 +147,9 @@ pub fn list_not_read(view: &ClusterView) -> Vec<NotRead> {
     list
 }
 
-fn reason(view: &ClusterView, m: &MemberView, source: &str) -> Option<String> {
+fn reason(view: &ClusterEvidence, m: &MemberView, source: &str) -> Option<String> {
     let is_inspected = view.local_etcd.as_deref().is_some_and(|etcd| view.row_of(etcd) == Some(m));
-    let reason = match (source, m.host.as_deref(), m.log.as_deref()) {
+    let reason = match (source, view.of(m).host.as_deref(), view.of(m).log.as_deref()) {
         ("metrics", ..) if !m.state.is_responding() => m.state.label(),
         ("metrics", ..) if m.metrics_error.is_some() => {
             return m.metrics_error.as_ref().map(ToString::to_string);
@@ -164,10 +166,10 @@ fn reason(view: &ClusterView, m: &MemberView, source: &str) -> Option<String> {
 }
 
 /// Returns one line that names the members whose clients cannot be read, and what helps.
-pub fn describe_unread_clients(view: &ClusterView) -> Option<String> {
+pub fn describe_unread_clients(view: &ClusterEvidence) -> Option<String> {
     let mut elsewhere = Vec::new();
     for m in &view.members {
-        match (m.host.as_deref(), m.clients.as_deref()) {
+        match (view.of(m).host.as_deref(), view.of(m).clients.as_deref()) {
             (Some(Err(reason)), _) | (_, Some(Err(reason))) => {
                 return Some(format!("{}: {reason}", m.label()));
             }
@@ -176,7 +178,9 @@ pub fn describe_unread_clients(view: &ClusterView) -> Option<String> {
         }
     }
     match elsewhere.len() {
-        0 if view.members.iter().all(|m| m.host.is_none()) => Some("unknown: no member responds".into()),
+        0 if view.members.iter().all(|m| view.of(m).host.is_none()) => {
+            Some("unknown: no member responds".into())
+        }
         0 => None,
         count if count == view.members.len() => {
             Some("no member was found on this host. For clients, run etcdtop on a member's host".into())

@@ -54,7 +54,7 @@ impl<'a> JudgedLog<'a> {
             return None;
         }
         let inspected = input.view.inspected_log(m).map(|report| (report, input.view.at));
-        let followed = m.known_log().map(|log| (&log.report, log.read_at));
+        let followed = input.view.known_log(m).map(|log| (&log.report, log.read_at));
         let (report, read_at) = inspected.or(followed)?;
         let name = match &input.view.local_etcd {
             Some(etcd) if inspected.is_some() && m.name.is_empty() => etcd.name.to_string(),

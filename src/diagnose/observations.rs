@@ -32,7 +32,7 @@ fn add_top_load(input: &Evidence<'_>, finding: &mut Finding) {
     let members = members_of(input, finding);
     // Slow requests can also come from a slow disk, so their line blames no client.
     let is_cause = finding.layer < Some(Layer::Raft);
-    let clients = members.iter().flat_map(|m| m.known_clients());
+    let clients = members.iter().flat_map(|m| input.view.known_clients(m));
     if let Some(top) = clients.filter(|c| !c.is_monitoring()).max_by_key(|c| c.value(order))
         && is_main_client(input, finding, top, order)
     {

@@ -10,7 +10,7 @@ use super::finding::MemberKey;
 use super::signals::{RECENT, Reading, Subject, Unit};
 use crate::model::log::{Cause, LogEvent, LogReport, Tally};
 use crate::model::units::{latency, time_between};
-use crate::model::{ClusterView, MemberId, MemberView};
+use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView};
 use crate::poll::history::ClusterHistory;
 
 /// Members that start within less time were down together.
@@ -40,7 +40,7 @@ impl RecentEvent {
 
 /// Returns the events in the order of their time, with repeats folded. `operations` are those of etcdtop.
 pub fn list_recent_events(
-    view: &ClusterView,
+    view: &ClusterEvidence,
     history: &ClusterHistory,
     signals: &[Reading],
     operations: &[RecentEvent],
@@ -106,7 +106,7 @@ fn is_rolling_restart(view: &ClusterView) -> bool {
 }
 
 /// Returns whether the restart of a member explains an event. With `None`, any member counts.
-fn is_near_start(view: &ClusterView, id: Option<MemberId>, at: Timestamp) -> bool {
+fn is_near_start(view: &ClusterEvidence, id: Option<MemberId>, at: Timestamp) -> bool {
     view.members.iter().filter(|m| id.is_none() || m.id == id).any(|m| {
         let logged = view.log_of(m).into_iter().flat_map(|log| log.times_of(LogEvent::Started));
         let mut starts = logged.chain(m.metrics.as_ref().and_then(|sample| sample.started_at));
@@ -114,7 +114,12 @@ fn is_near_start(view: &ClusterView, id: Option<MemberId>, at: Timestamp) -> boo
     })
 }
 
-fn from_log(view: &ClusterView, m: &MemberView, log: &LogReport, signals: &[Reading]) -> Vec<RecentEvent> {
+fn from_log(
+    view: &ClusterEvidence,
+    m: &MemberView,
+    log: &LogReport,
+    signals: &[Reading],
+) -> Vec<RecentEvent> {
     let mut events = Vec::new();
     let logs = view.members.iter().filter_map(|m| view.log_of(m));
     let moves = logs.flat_map(|log| log.times_of(LogEvent::LeaderMoved)).collect_vec();
@@ -175,7 +180,7 @@ fn losses_counted_since(signals: &[Reading], m: &MemberView, peer: Option<Member
 }
 
 /// Warnings about a peer are expected while either end restarts.
-fn is_worth_listing(view: &ClusterView, m: &MemberView, peer: Option<MemberId>, period: &Tally) -> bool {
+fn is_worth_listing(view: &ClusterEvidence, m: &MemberView, peer: Option<MemberId>, period: &Tally) -> bool {
     let Some(at) = period.last_at else { return false };
     let is_restart = peer.is_some() && (is_near_start(view, peer, at) || is_near_start(view, m.id, at));
     time_between(at, view.at) <= RECENT && !is_restart

@@ -33,11 +33,11 @@ pub(super) use split::{
 
 use crate::model::endpoint::Address;
 use crate::model::host::repair::RepairEvidence;
-use crate::model::{ClusterView, Endpoint, MemberView, UntrustedText};
+use crate::model::{ClusterEvidence, Endpoint, MemberView, UntrustedText};
 
 /// Returns the evidence of this host, with the newest poll.
 /// It is `None` while the member needs no repair, and on other hosts.
-pub fn repair_evidence(view: &ClusterView) -> Option<RepairEvidence> {
+pub fn repair_evidence(view: &ClusterEvidence) -> Option<RepairEvidence> {
     let etcd = view.local_etcd.as_deref()?;
     let mut evidence = etcd.repair.clone()?;
     evidence.merge_view(view, etcd);

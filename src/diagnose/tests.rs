@@ -24,18 +24,18 @@ use crate::advice::next_step::Action;
 use crate::model::host::MemberHost;
 use crate::model::member::{ClockOffset, PeerCertificate};
 use crate::model::{
-    Alarm, AlarmKind, Bytes, ClusterId, ClusterView, Conflict, Endpoint, MemberState, MemberView, Revision,
-    Role, Severity, Term, VerdictKind,
+    Alarm, AlarmKind, Bytes, ClusterEvidence, ClusterId, Conflict, Endpoint, MemberState, MemberView,
+    Revision, Role, Severity, Term, VerdictKind,
 };
 use crate::poll::history::ClusterHistory;
 use crate::testing::{free_disk, healthy, test_time, with_host, with_state};
 
-fn diagnosed(view: &ClusterView) -> Vec<crate::diagnose::Finding> {
+fn diagnosed(view: &ClusterEvidence) -> Vec<crate::diagnose::Finding> {
     findings_after(view, &ClusterHistory::default(), Sources::default())
 }
 
 /// Three members without a finding. (The first member of the usual test view is fragmented.)
-fn clean() -> ClusterView {
+fn clean() -> ClusterEvidence {
     let mut view = healthy(3);
     for m in &mut view.members {
         if let Some(s) = &mut m.status {
@@ -45,7 +45,7 @@ fn clean() -> ClusterView {
     view
 }
 
-fn changed(change: impl FnOnce(&mut ClusterView)) -> ClusterView {
+fn changed(change: impl FnOnce(&mut ClusterEvidence)) -> ClusterEvidence {
     let mut view = clean();
     change(&mut view);
     // Their metrics are current.
@@ -53,29 +53,29 @@ fn changed(change: impl FnOnce(&mut ClusterView)) -> ClusterView {
     view
 }
 
-fn size(view: &mut ClusterView, index: usize, size: u64, in_use: u64) {
+fn size(view: &mut ClusterEvidence, index: usize, size: u64, in_use: u64) {
     if let Some(s) = &mut view.members[index].status {
         (s.db_size, s.db_size_in_use) = (Some(Bytes(size)), Some(Bytes(in_use)));
     }
 }
 
-fn quota(view: &mut ClusterView, index: usize, quota: u64) {
+fn quota(view: &mut ClusterEvidence, index: usize, quota: u64) {
     if let Some(s) = &mut view.members[index].status {
         s.db_quota = Some(Bytes(quota));
     }
 }
 
-fn version(view: &mut ClusterView, index: usize, version: &str) {
+fn version(view: &mut ClusterEvidence, index: usize, version: &str) {
     if let Some(s) = &mut view.members[index].status {
         s.version = version.into();
     }
 }
 
-fn all_versions(text: &str) -> ClusterView {
+fn all_versions(text: &str) -> ClusterEvidence {
     changed(|v| (0..3).for_each(|i| version(v, i, text)))
 }
 
-fn expires_in(days: i64) -> ClusterView {
+fn expires_in(days: i64) -> ClusterEvidence {
     changed(|v| {
         let not_after = test_time().checked_add(jiff::SignedDuration::from_hours(24 * days)).unwrap();
         v.members[0].certificate =
@@ -84,7 +84,7 @@ fn expires_in(days: i64) -> ClusterView {
 }
 
 /// Three members without a leader. The first `responding` of them respond.
-fn leaderless(responding: usize) -> ClusterView {
+fn leaderless(responding: usize) -> ClusterEvidence {
     let state = |i| if i < responding { MemberState::NoLeader } else { MemberState::Refused };
     (0..3).fold(clean(), |view, i| with_state(view, i, state(i), "why"))
 }
@@ -179,7 +179,10 @@ fn each_rule_finds_its_problem() {
         (
             "alarm_corrupt",
             Severity::Critical,
-            changed(|v| v.alarms.push(Alarm { member: v.members[0].id.unwrap(), kind: AlarmKind::Corrupt })),
+            changed(|v| {
+                let member = v.members[0].id.unwrap();
+                v.alarms.push(Alarm { member, kind: AlarmKind::Corrupt });
+            }),
         ),
         ("quota_nearly_full", Severity::Warning, changed(|v| size(v, 0, 1_750 * MIB, 1_700 * MIB))),
         ("quota_nearly_full", Severity::Critical, changed(|v| size(v, 0, 2_000 * MIB, 1_900 * MIB))),
@@ -191,7 +194,8 @@ fn each_rule_finds_its_problem() {
             "alarm_nospace",
             Severity::Critical,
             changed(|v| {
-                v.alarms.push(Alarm { member: v.members[0].id.unwrap(), kind: AlarmKind::NoSpace });
+                let member = v.members[0].id.unwrap();
+                v.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
             }),
         ),
         (
@@ -216,7 +220,8 @@ fn each_rule_finds_its_problem() {
             "members_disagree",
             Severity::Critical,
             changed(|v| {
-                v.conflicts.push(Conflict::MemberListsDiffer { member: v.members[1].id.unwrap() });
+                let member = v.members[1].id.unwrap();
+                v.conflicts.push(Conflict::MemberListsDiffer { member });
             }),
         ),
         (
@@ -300,7 +305,7 @@ fn value_below_its_threshold_gives_no_finding() {
 #[test]
 fn first_next_step_depends_on_the_member_states() {
     use MemberState::{Hung, NoLeader, Ok, Refused};
-    let learner = |mut view: ClusterView| {
+    let learner = |mut view: ClusterEvidence| {
         (view.members[2].learner, view.members[2].role) = (true, Role::Learner);
         view
     };
@@ -380,7 +385,10 @@ fn findings_offer_each_maintenance_action() {
     let views = [
         leaderless(1),
         changed(|v| (0..3).for_each(|i| size(v, i, 1_990 << 20, 1_900 << 20))),
-        changed(|v| v.alarms.push(Alarm { member: v.members[0].id.unwrap(), kind: AlarmKind::NoSpace })),
+        changed(|v| {
+            let member = v.members[0].id.unwrap();
+            v.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
+        }),
         changed(|v| size(v, 0, 900 << 20, 600 << 20)),
     ];
     let found: Vec<_> = views.iter().flat_map(diagnosed).collect();

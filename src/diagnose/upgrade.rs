@@ -17,7 +17,7 @@ use crate::model::member::join_labels;
 use crate::model::version::flags::{FlagInUse, unsupported_flags};
 use crate::model::version::known_defects::{UPGRADE_TO_3_6, defects_of, is_supported, last_fix_for};
 use crate::model::version::{MinorVersion, Release, V3_5, V3_7};
-use crate::model::{ClusterView, Severity};
+use crate::model::{ClusterEvidence, ClusterView, Severity};
 
 pub use self::check::{UpgradeCheck, UpgradeFinding};
 pub use self::evidence::UpgradeEvidence;
@@ -26,7 +26,7 @@ pub use self::from_3_5::{MemberLists, MemberStores, V2Store, members_to_read};
 /// The release that etcd's upgrade guide asks for.
 const MIN_3_6: Release = Release(3, 6, 11);
 
-fn add_finding(check: &mut UpgradeCheck, view: &ClusterView, f: Finding) {
+fn add_finding(check: &mut UpgradeCheck, view: &ClusterEvidence, f: Finding) {
     let name = if f.key.rule == RuleId::VersionsDiffer && f.key.subject.is_some() {
         "downgrade"
     } else {
@@ -42,7 +42,7 @@ pub fn default_target(view: &ClusterView) -> Option<MinorVersion> {
 
 /// Runs the checks of `upgrade-check`. Without a `target`, only those of health, versions and backup.
 pub fn check_upgrade(
-    view: &ClusterView,
+    view: &ClusterEvidence,
     sources: &Sources<'_>,
     target: Option<MinorVersion>,
     evidence: &UpgradeEvidence,
@@ -112,7 +112,7 @@ fn check_voters(view: &ClusterView) -> UpgradeCheck {
 }
 
 fn check_versions(
-    view: &ClusterView,
+    view: &ClusterEvidence,
     target: Option<MinorVersion>,
     evidence: &UpgradeEvidence,
 ) -> UpgradeCheck {
@@ -183,7 +183,7 @@ fn add_release_notes(check: &mut UpgradeCheck, view: &ClusterView) {
 }
 
 /// The last upgrade is complete only when the leader has raised the cluster version.
-fn check_cluster_version(check: &mut UpgradeCheck, view: &ClusterView, target: MinorVersion) {
+fn check_cluster_version(check: &mut UpgradeCheck, view: &ClusterEvidence, target: MinorVersion) {
     let Some(oldest) = view.members.iter().filter_map(minor_of).min() else { return };
     match cluster_version(view) {
         None => check

@@ -3,10 +3,10 @@
 use super::finding::{Finding, Layer, RuleId};
 use crate::model::cluster::fleet::ClusterSummary;
 use crate::model::cluster::verdict::assess_cluster;
-use crate::model::{ClusterView, MemberState, MemberView, Severity, Verdict, VerdictKind};
+use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Severity, Verdict, VerdictKind};
 
 /// `findings` has the worst one first.
-pub(super) fn verdict(view: &ClusterView, findings: &[Finding]) -> Verdict {
+pub(super) fn verdict(view: &ClusterEvidence, findings: &[Finding]) -> Verdict {
     let state = assess_cluster(view);
     match state.kind {
         VerdictKind::Healthy | VerdictKind::Warning | VerdictKind::Degraded => {}
@@ -31,7 +31,7 @@ pub(super) fn verdict(view: &ClusterView, findings: &[Finding]) -> Verdict {
 }
 
 /// The verdict of a command that waits no longer.
-pub(super) fn final_verdict(view: &ClusterView, findings: &[Finding]) -> Verdict {
+pub(super) fn final_verdict(view: &ClusterEvidence, findings: &[Finding]) -> Verdict {
     let verdict = verdict(view, findings);
     match verdict.kind {
         VerdictKind::Connecting if view.has_responses() => {
@@ -61,7 +61,7 @@ fn describe_missing_majority(view: &ClusterView) -> Option<String> {
 }
 
 /// Returns the row of a cluster in the fleet. Keys do not work there, so the next step has none.
-pub fn summary(view: &ClusterView, findings: &[Finding]) -> ClusterSummary {
+pub fn summary(view: &ClusterEvidence, findings: &[Finding]) -> ClusterSummary {
     let advice = findings.first().filter(|f| f.severity > Severity::Note).and_then(|f| {
         let (first, rest) = f.next.steps().split_first()?;
         let count = if rest.is_empty() { String::new() } else { format!(" (step 1 of {})", rest.len() + 1) };

@@ -17,7 +17,7 @@ use crate::model::cluster::event::diff_views;
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::cluster::verdict::assess_cluster;
 use crate::model::text::printable;
-use crate::model::{ClusterView, Outage};
+use crate::model::{ClusterEvidence, ClusterView, Outage};
 
 /// After this time without a symptom the scenario has failed. A busy host needs minutes.
 const SYMPTOM_TIMEOUT: Duration = Duration::from_secs(180);
@@ -53,11 +53,11 @@ pub struct Coach {
     observed: Vec<String>,
     history: ScenarioHistory,
     /// Views at the start of the user's work and at the start of the current step.
-    start: Option<Arc<ClusterView>>,
-    step_start: Option<Arc<ClusterView>>,
+    start: Option<Arc<ClusterEvidence>>,
+    step_start: Option<Arc<ClusterEvidence>>,
     step_defrags: usize,
     reported_defrags: usize,
-    now: Option<Arc<ClusterView>>,
+    now: Option<Arc<ClusterEvidence>>,
 }
 
 impl Coach {
@@ -166,7 +166,7 @@ impl Coach {
     }
 
     /// Reads the next observation. One view finishes at most one step.
-    pub fn observe(&mut self, view: &Arc<ClusterView>, observation: LabObservation) {
+    pub fn observe(&mut self, view: &Arc<ClusterEvidence>, observation: LabObservation) {
         self.report_changes(view, &observation);
         self.observation = observation;
         self.now = Some(Arc::clone(view));
@@ -179,7 +179,7 @@ impl Coach {
     }
 
     /// The user can start as soon as the symptom is visible.
-    fn check_symptom(&mut self, view: &Arc<ClusterView>) {
+    fn check_symptom(&mut self, view: &Arc<ClusterEvidence>) {
         let Some(injected_at) = self.injected_at else { return };
         self.history.add_view(view);
         let symptom = (self.scenario.check_symptom)(&self.goal_context(view));
@@ -203,7 +203,7 @@ impl Coach {
         }
     }
 
-    fn check_goal(&mut self, view: &Arc<ClusterView>) {
+    fn check_goal(&mut self, view: &Arc<ClusterEvidence>) {
         self.history.add_view(view);
         self.report_defrags(view);
         let context = self.goal_context(view);
@@ -272,10 +272,10 @@ impl Coach {
         }
     }
 
-    fn goal_context<'a>(&'a self, now: &'a ClusterView) -> GoalContext<'a> {
+    fn goal_context<'a>(&'a self, now: &'a ClusterEvidence) -> GoalContext<'a> {
         GoalContext {
-            start: self.start.as_deref().unwrap_or(now),
-            step: self.step_start.as_deref().unwrap_or(now),
+            start: &self.start.as_deref().unwrap_or(now).view,
+            step: &self.step_start.as_deref().unwrap_or(now).view,
             step_number: self.step + 1,
             step_defrags: self.step_defrags,
             now,
@@ -289,7 +289,7 @@ impl Coach {
     }
 
     /// Adds what changed since the last view, and the effect on clients.
-    fn report_changes(&mut self, view: &ClusterView, observation: &LabObservation) {
+    fn report_changes(&mut self, view: &ClusterEvidence, observation: &LabObservation) {
         let Some(before) = self.now.clone() else { return };
         let verdicts = (assess_cluster(&before), assess_cluster(view));
         for event in diff_views(&before, view, (&verdicts.0, &verdicts.1)) {

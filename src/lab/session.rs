@@ -21,7 +21,7 @@ use super::view::diagram::Diagram;
 use super::view::{CoachView, WatcherView};
 use crate::etcd::ConnectionOptions;
 use crate::model::cluster::hashes::HashCheck;
-use crate::model::{ClusterView, Endpoint};
+use crate::model::{ClusterEvidence, Endpoint};
 use crate::sandbox::SandboxError;
 use crate::snapshot;
 
@@ -42,7 +42,7 @@ pub struct SessionOptions {
 
 #[derive(Debug)]
 enum SessionMessage {
-    Follow(watch::Receiver<Arc<ClusterView>>),
+    Follow(watch::Receiver<Arc<ClusterEvidence>>),
     AddHashCheck(HashCheck),
     ShowHint,
     RunAction(usize),
@@ -126,7 +126,7 @@ impl LabSession {
     }
 
     /// The coach observes these views from now on.
-    pub fn follow(&self, views: watch::Receiver<Arc<ClusterView>>) {
+    pub fn follow(&self, views: watch::Receiver<Arc<ClusterEvidence>>) {
         self.send(SessionMessage::Follow(views));
     }
 
@@ -211,7 +211,7 @@ async fn run_coach(
     coach_view: watch::Sender<CoachView>,
     progress: watch::Sender<SessionProgress>,
 ) {
-    let mut views: Option<watch::Receiver<Arc<ClusterView>>> = None;
+    let mut views: Option<watch::Receiver<Arc<ClusterEvidence>>> = None;
     let mut diagram = sources.diagram.clone();
     loop {
         tokio::select! {
@@ -245,7 +245,7 @@ async fn run_coach(
 }
 
 /// Never returns if there is no poller, or if it has ended.
-async fn next_view(views: &mut Option<watch::Receiver<Arc<ClusterView>>>) -> Arc<ClusterView> {
+async fn next_view(views: &mut Option<watch::Receiver<Arc<ClusterEvidence>>>) -> Arc<ClusterEvidence> {
     if let Some(views) = views
         && views.changed().await.is_ok()
     {

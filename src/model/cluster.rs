@@ -3,6 +3,7 @@
 pub mod change;
 pub mod connection;
 pub mod event;
+pub(super) mod evidence;
 pub mod fleet;
 pub mod hashes;
 mod logs;
@@ -11,25 +12,19 @@ pub mod upgrade;
 pub mod verdict;
 
 use std::fmt;
-use std::sync::Arc;
 
 use itertools::Itertools;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::endpoint::Endpoint;
-use super::host::local_etcd::{BlockingProcess, LocalEtcd};
-use super::host::peer_probe::PeerProbe;
-use super::host::pods::PodReport;
+use super::host::local_etcd::LocalEtcd;
 use super::ids::{Bytes, ClusterId, MemberId, RaftIndex, Revision, Term};
-use super::installation::LocalContainer;
 use super::keys::revisions::revisions_to_keep;
 use super::member::{MemberState, MemberView, Quota, Role, join_labels};
 use super::metrics::totals::ClusterTotals;
 use super::status::{Alarm, AlarmKind};
 use super::text::UntrustedText;
-use change::ClusterChange;
-use connection::ConnectionFlags;
 
 /// Under NOSPACE, a db counts as full from this share of its quota on.
 /// The rest is room for writes until the user acts.
@@ -62,7 +57,7 @@ pub enum Conflict {
     },
 }
 
-/// State of a cluster, as far as this host can see it.
+/// State of a cluster, as far as this host can see it. Polls return it, and recordings store all of it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClusterView {
     pub at: Timestamp,
@@ -87,35 +82,6 @@ pub struct ClusterView {
     /// It has no cluster id, term and ping, and its alarms are estimated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_from_prometheus: bool,
-    /// Flags with which a printed command reaches this cluster. Recordings do not store them.
-    #[serde(skip)]
-    pub connection: ConnectionFlags,
-    /// `None` if no member runs on this host, and until the host was inspected. Recordings do not store it.
-    #[serde(skip)]
-    pub local_etcd: Option<Arc<LocalEtcd>>,
-    /// The pods of members that are not healthy. Recordings do not store them.
-    #[serde(skip)]
-    pub pod_reports: Vec<PodReport>,
-    /// The cluster differs from what this host remembers. Recordings do not store it.
-    #[serde(skip)]
-    pub change: Option<Arc<ClusterChange>>,
-    /// What earlier runs have read. Recordings do not store it.
-    #[serde(skip)]
-    pub stored_totals: Option<Arc<ClusterTotals>>,
-    /// Members that respond, and do not listen at their peer URLs.
-    /// Only plans ask for this, and recordings do not store it.
-    #[serde(skip)]
-    pub closed_peer_urls: Vec<MemberId>,
-    /// Empty unless members seem to be cut off from each other. Recordings do not store it.
-    #[serde(skip)]
-    pub peer_probes: Vec<PeerProbe>,
-    /// Members that have never joined, with an etcd of another cluster at their peer URLs.
-    /// Only plans ask for this.
-    #[serde(skip)]
-    pub separate_new_members: Vec<MemberId>,
-    /// Members whose peer URL has an IP address of this host. Recordings do not store it.
-    #[serde(skip)]
-    pub members_at_own_address: Vec<MemberId>,
 }
 
 /// Reason why the cluster can commit nothing, as far as this host can see it.
@@ -206,12 +172,6 @@ impl ClusterView {
         ))
     }
 
-    /// Returns the process that keeps the etcd of this host from starting.
-    /// It can be another etcd, which responds in its place.
-    pub(crate) fn blocker(&self) -> Option<&BlockingProcess> {
-        self.local_etcd.as_ref()?.blocker.as_ref()
-    }
-
     /// Returns whether a member is being defragmented, and a quorum is possible when it responds again.
     fn has_quorum_after_defragmentation(&self) -> bool {
         let possible = self.voters().filter(|m| m.state == MemberState::Defragmenting || m.may_be_healthy());
@@ -231,16 +191,6 @@ impl ClusterView {
         let mut at_endpoint = self.members.iter().filter(|m| m.has_endpoint_of(etcd));
         let is_alone = at_endpoint.clone().count() == 1;
         at_endpoint.find(|m| is_alone || !m.listed || m.name == etcd.name)
-    }
-
-    /// Returns a change that the user has not accepted yet.
-    pub(crate) fn alarming_change(&self) -> Option<&ClusterChange> {
-        self.change.as_deref().filter(|change| change.is_alarm)
-    }
-
-    /// Returns the id of a cluster that has lost its data.
-    pub(crate) fn lost_cluster(&self) -> Option<ClusterId> {
-        self.alarming_change().map(|change| change.before.cluster_id)
     }
 
     /// Returns whether a CORRUPT alarm names the member, or its revision contradicts a majority.
@@ -500,16 +450,6 @@ impl ClusterView {
     pub fn versions(&self) -> Vec<UntrustedText> {
         let versions = self.members.iter().filter_map(|m| Some(m.status.as_ref()?.version.clone()));
         versions.sorted().dedup().collect()
-    }
-
-    /// Returns the container on this host that has the peer URL of a member, or the endpoint of a row without
-    /// a member.
-    pub(crate) fn container_of(&self, m: &MemberView) -> Option<&LocalContainer> {
-        self.local_etcd.as_ref()?.containers.iter().find(|c| {
-            c.peer_urls.iter().any(|url| m.peer_urls.contains(url))
-                || !m.listed
-                    && c.client_url.as_ref().zip(m.endpoint.as_ref()).is_some_and(|(a, b)| a.same_address(b))
-        })
     }
 
     /// Adds the new scrapes of this view to `totals`, and removes the former members.

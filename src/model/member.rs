@@ -9,10 +9,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use strum::IntoStaticStr;
 
 use super::endpoint::Endpoint;
-use super::host::clients::ClientLoad;
+use super::host::WAL_SEGMENT;
 use super::host::local_etcd::{LocalEtcd, OomKills};
 use super::host::pods::PodReport;
-use super::host::{DataDisk, HostValue, MemberHost, WAL_SEGMENT};
 use super::ids::{Bytes, MemberId, Revision};
 use super::log::LogReport;
 use super::membership::{ListedMember, MemberRecord};
@@ -252,7 +251,6 @@ pub struct SeparateCluster {
 
 /// State of one member, or of an endpoint that has never responded.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[allow(clippy::struct_excessive_bools)] // independent facts
 pub struct MemberView {
     pub id: Option<MemberId>,
     /// The name is empty if it is unknown or the member was never started.
@@ -284,14 +282,6 @@ pub struct MemberView {
     /// Known only if it has never responded to this host, or if kubectl fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_peers: Option<bool>,
-    /// Another member has received a message from it after this time.
-    /// Known only if it has never responded to this host.
-    #[serde(skip)]
-    pub heard_at: Option<Timestamp>,
-    /// Whether the member is hidden, and has just given a sign of life.
-    /// Only a defragmentation of named members sets it.
-    #[serde(skip)]
-    pub is_confirmed: bool,
     /// The etcd at the URLs of this member belongs to another cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub separate: Option<SeparateCluster>,
@@ -325,17 +315,6 @@ pub struct MemberView {
     /// Number of entries from the member's applied index to the leader's commit index, if both are known and
     /// recent.
     pub lag: Option<u64>,
-    /// `None` for a member on another host, and until the host was read.
-    /// Its paths and key names are not recorded.
-    #[serde(skip)]
-    pub host: Option<Arc<HostValue<MemberHost>>>,
-    /// `None` unless the member runs on this host or in a pod, and until the log was read.
-    #[serde(skip)]
-    pub log: Option<Arc<HostValue<MemberLog>>>,
-    /// The busiest is first. `None` unless the member runs on this host, and a screen or a finding needs
-    /// them.
-    #[serde(skip)]
-    pub clients: Option<Arc<HostValue<Vec<ClientLoad>>>>,
 }
 
 /// The `metrics_error` of an etcd with `--listen-client-http-urls`.
@@ -353,14 +332,6 @@ pub fn join_labels<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> Str
 }
 
 impl MemberView {
-    /// Returns no clients if they were not read.
-    pub fn known_clients(&self) -> &[ClientLoad] {
-        match self.clients.as_deref() {
-            Some(Ok(clients)) => clients,
-            _ => &[],
-        }
-    }
-
     /// Without steps, the member has no remedy.
     pub(crate) fn set_remedy(&mut self, steps: &[&str]) {
         self.remedy = (!steps.is_empty()).then(|| steps.join("; ").into());
@@ -480,38 +451,12 @@ impl MemberView {
         }
     }
 
-    /// Returns `None` unless the member runs on this host, and the host could be read.
-    pub fn known_host(&self) -> Option<&MemberHost> {
-        self.host.as_deref()?.as_ref().ok()
-    }
-
-    /// Returns `None` unless the member runs on this host, and its disk could be read.
-    pub(crate) fn data_disk(&self) -> Option<&DataDisk> {
-        self.known_host()?.disk.as_ref().ok()
-    }
-
     /// Returns the disk space for a defragmentation: a copy of what is in use, and a reserve for the next
     /// segment of the log. A small copy needs a smaller reserve, because it takes only a moment and may be
     /// the way to free a full disk.
     pub(crate) fn space_to_defragment(&self) -> Option<Bytes> {
         let in_use = self.status.as_ref()?.db_size_in_use?;
         Some(Bytes(in_use.0.saturating_add(in_use.min(WAL_SEGMENT).0)))
-    }
-
-    /// Returns the problem in words, if the disk is known to be too full for a defragmentation.
-    pub(crate) fn disk_shortage(&self) -> Option<String> {
-        let free = self.data_disk()?.free;
-        let needed = self.space_to_defragment()?;
-        (free < needed).then(|| {
-            format!("the disk of {} has {free} free, and a defragmentation needs {needed}", self.label())
-        })
-    }
-
-    /// Returns whether a snapshot on the disk of this member would leave too little space for a
-    /// defragmentation.
-    pub(crate) fn can_snapshot_fill_disk(&self) -> bool {
-        let left = self.data_disk().zip(self.db_size()).map(|(disk, size)| disk.free.saturating_sub(size));
-        left.zip(self.space_to_defragment()).is_some_and(|(left, needed)| left < needed)
     }
 
     #[cfg(test)]
@@ -584,10 +529,6 @@ impl MemberView {
         use MemberState::{Auth, Slow, Starting, Tls};
         let is_failing = self.state.has_problem() && !matches!(self.state, Auth | Slow | Starting | Tls);
         self.endpoint.as_ref().filter(|endpoint| is_failing && endpoint.is_pod()).map(Endpoint::host)
-    }
-
-    pub fn known_log(&self) -> Option<&MemberLog> {
-        self.log.as_deref()?.as_ref().ok()
     }
 }
 

@@ -14,7 +14,7 @@ use super::outcome::StepOutcome;
 use super::plan::StepAction;
 use super::table::properties::LostResponse;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
-use crate::model::{ClusterId, ClusterView, MemberId, MemberView, MetricsSample};
+use crate::model::{ClusterEvidence, ClusterId, ClusterView, MemberId, MemberView, MetricsSample};
 use crate::poll::PollHandle;
 
 /// etcd gives up a move of the leader after an election timeout, and a proposal after 7 s (with the default
@@ -109,9 +109,9 @@ impl PendingCall {
 /// A pending call, and what the members show now.
 pub struct LostCall<'a> {
     pub call: &'a PendingCall,
-    pub before: &'a ClusterView,
+    pub before: &'a ClusterEvidence,
     /// View from a poll with `/metrics`, see [`new_metrics`].
-    pub now: &'a ClusterView,
+    pub now: &'a ClusterEvidence,
     pub at: Duration,
 }
 
@@ -145,14 +145,14 @@ mod tests {
     fn resolve(
         call: &PendingCall,
         action: &StepAction,
-        before: &ClusterView,
-        now: &ClusterView,
+        before: &ClusterEvidence,
+        now: &ClusterEvidence,
         at: Duration,
     ) -> Option<StepOutcome> {
         crate::ops::dispatch::resolve(action, &LostCall { call, before, now, at })
     }
 
-    fn with_counters(inflight: bool, finished: u64) -> ClusterView {
+    fn with_counters(inflight: bool, finished: u64) -> ClusterEvidence {
         let mut view = healthy(3);
         for m in &mut view.members {
             let sample = m.metrics_mut();
@@ -181,7 +181,8 @@ mod tests {
         let mut pending = PendingCall::new(&action, view.leader, DEADLINE, s(0));
         pending.observe(&view, s(0));
         assert_eq!(resolve(&pending, &action, &view, &view, s(10)), None);
-        view.alarms.push(Alarm { member: view.leader.unwrap(), kind: AlarmKind::Corrupt });
+        let member = view.leader.unwrap();
+        view.alarms.push(Alarm { member, kind: AlarmKind::Corrupt });
         assert_eq!(resolve(&pending, &action, &view, &view, s(9)), None);
         let outcome = resolve(&pending, &action, &view, &view, s(10));
         assert!(

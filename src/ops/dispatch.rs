@@ -13,7 +13,7 @@ use super::plan::conditions::{Condition, has_leader, is_back, is_raised};
 use super::plan::{Plan, PlanRequest, StepAction};
 use crate::etcd::{Dialer, EtcdError};
 use crate::model::units::span;
-use crate::model::{ClusterId, ClusterView};
+use crate::model::{ClusterEvidence, ClusterId, ClusterView};
 use crate::poll::PollHandle;
 
 /// Adds to a request what only the cluster knows, such as the number of keys to delete.
@@ -125,7 +125,7 @@ pub(super) fn remaining_request(
 }
 
 /// Returns what must be true right before the call of a step.
-pub(super) fn check_before(cluster: ClusterId, action: &StepAction, view: &ClusterView) -> Condition {
+pub(super) fn check_before(cluster: ClusterId, action: &StepAction, view: &ClusterEvidence) -> Condition {
     match action {
         StepAction::Compact { revision } => compact::check_before(cluster, view, *revision),
         StepAction::Defragment { member } => defrag::checks::check_before(cluster, view, *member),
@@ -225,7 +225,7 @@ pub(super) fn leftovers(action: &StepAction) -> Option<String> {
 }
 
 /// Returns what must be true after a step, before the next one starts.
-pub(super) fn check_after(cluster: ClusterId, action: &StepAction, view: &ClusterView) -> Condition {
+pub(super) fn check_after(cluster: ClusterId, action: &StepAction, view: &ClusterEvidence) -> Condition {
     match action {
         StepAction::Defragment { member } => is_back(cluster, view, *member),
         StepAction::MoveLeader { to, .. } => move_leader::check_after(cluster, view, *to),

@@ -28,7 +28,7 @@ use super::outcome::{JOURNAL_WARNING, OperationOutcome, StepOutcome, StepStats, 
 use super::plan::{DefragOptions, PlanRequest, StepAction};
 use super::table::properties::SafePoint;
 use crate::etcd::EtcdError;
-use crate::model::ClusterView;
+use crate::model::{ClusterEvidence, ClusterView};
 
 pub use self::state::Engine;
 
@@ -143,7 +143,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     async fn send(
         &mut self,
         mut prepared: PreparedStep<C::Target>,
-    ) -> Result<(Arc<ClusterView>, CallResult), WaitError> {
+    ) -> Result<(Arc<ClusterEvidence>, CallResult), WaitError> {
         let deadline = self.cluster.clock() + self.prepare_timeout();
         loop {
             let PreparedStep { target, view, until } = prepared;
@@ -171,7 +171,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 
     /// Finds out how a call ended, and waits for the condition after it.
-    async fn conclude(&mut self, before: &ClusterView, called: CallResult) -> StepResult {
+    async fn conclude(&mut self, before: &ClusterEvidence, called: CallResult) -> StepResult {
         let is_cancelled = matches!(&called.outcome, Err(EtcdError::Cancelled { .. }));
         let sent_at = self.cluster.clock().saturating_sub(called.duration);
         let mut took_ms = Some(u64::try_from(called.duration.as_millis()).unwrap_or(u64::MAX));
@@ -244,7 +244,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 
     /// Returns what a compaction has freed, or why the leader was moved or not.
-    fn describe_result(&self, before: &ClusterView, after: &ClusterView) -> Option<String> {
+    fn describe_result(&self, before: &ClusterEvidence, after: &ClusterView) -> Option<String> {
         if let Some(LeaderChoice::Stay(note)) = self.choose_for_leader(before) {
             return Some(note);
         }

@@ -18,7 +18,7 @@ use crate::advice::next_step::NextStep;
 use crate::etcd::lease::LOCK_TIMEOUT;
 use crate::etcd::{Connection, Dialer, EtcdError, LeaseId, LockResult, Permit};
 use crate::model::text::printable;
-use crate::model::{ClusterId, ClusterView, ConnectionFlags, MemberView, Revision};
+use crate::model::{ClusterEvidence, ClusterId, ClusterView, ConnectionFlags, MemberView, Revision};
 use crate::os::time_since_boot;
 use crate::poll::PollHandle;
 use announcement::Announcement;
@@ -99,7 +99,7 @@ pub(in crate::ops) fn reachable_voters(view: &ClusterView) -> Vec<&MemberView> {
 
 /// Returns a healthy follower, or else the leader.
 /// A voter with a lag is the last choice: its reads wait until it has caught up.
-pub(crate) fn voter_for_reads(view: &ClusterView) -> Option<&MemberView> {
+pub(crate) fn voter_for_reads(view: &ClusterEvidence) -> Option<&MemberView> {
     reachable_voters(view).into_iter().max_by_key(|m| lag(view, m).is_none_or(|lag| lag <= MAX_LAG))
 }
 

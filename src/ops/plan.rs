@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use self::conditions::Refusal;
 use self::run_options::RunOptions;
 use super::table::StepKind;
-use crate::model::{Bytes, ClusterId, ClusterView, MemberId};
+use crate::model::{Bytes, ClusterEvidence, ClusterId, MemberId};
 
 pub use super::operations::defrag::DefragOptions;
 pub use super::operations::snapshot::VerifyLevel;
@@ -105,7 +105,7 @@ impl PreflightCheck {
 }
 
 /// A command line of etcdctl that asks only this member.
-pub(super) fn etcdctl_for_member(view: &ClusterView, id: MemberId, arguments: &str) -> String {
+pub(super) fn etcdctl_for_member(view: &ClusterEvidence, id: MemberId, arguments: &str) -> String {
     let endpoint = view.member(id).and_then(|m| m.endpoint.as_ref());
     view.connection.etcdctl_at(endpoint.map_or("ENDPOINT", |e| e.raw()), arguments)
 }

@@ -16,7 +16,7 @@ use super::host::{ClientReaders, HostPoller};
 use super::local::LocalPoller;
 use super::options::HUNG_TIMEOUT;
 use crate::etcd::Connection;
-use crate::model::{ClusterView, Endpoint, MemberId, MemberState};
+use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberId, MemberState};
 
 /// Some heartbeats of a cluster with a long election timeout.
 const MAX_MESSAGE_AGE: SignedDuration = SignedDuration::from_secs(2);
@@ -39,7 +39,7 @@ pub(super) enum PollCommand {
 /// When the poller has ended, the view does not change any more.
 #[derive(Clone, Debug)]
 pub struct PollHandle {
-    pub(super) views: watch::Receiver<Arc<ClusterView>>,
+    pub(super) views: watch::Receiver<Arc<ClusterEvidence>>,
     pub(super) commands: mpsc::UnboundedSender<PollCommand>,
     pub(super) open: OpenConnections,
     pub(super) host: HostPoller,
@@ -49,7 +49,7 @@ pub struct PollHandle {
 impl PollHandle {
     /// Creates a handle without a poller, for tests.
     #[cfg(test)]
-    pub(crate) fn still(view: ClusterView) -> Self {
+    pub(crate) fn still(view: ClusterEvidence) -> Self {
         let (commands, _) = mpsc::unbounded_channel();
         Self {
             views: watch::channel(Arc::new(view)).1,
@@ -61,7 +61,7 @@ impl PollHandle {
     }
 
     /// Returns the newest view, without waiting for a poll.
-    pub fn view(&self) -> Arc<ClusterView> {
+    pub fn view(&self) -> Arc<ClusterEvidence> {
         Arc::clone(&self.views.borrow())
     }
 
@@ -70,8 +70,8 @@ impl PollHandle {
         &mut self,
         scope: PollScope,
         limit: Duration,
-        fresh: impl FnMut(&Arc<ClusterView>) -> bool,
-    ) -> Option<Arc<ClusterView>> {
+        fresh: impl FnMut(&Arc<ClusterEvidence>) -> bool,
+    ) -> Option<Arc<ClusterEvidence>> {
         // Without a poller nothing new arrives.
         let _ = self.commands.send(PollCommand::Poll(scope));
         let seen = tokio::time::timeout(limit, self.views.wait_for(fresh)).await;
@@ -80,14 +80,14 @@ impl PollHandle {
 
     /// Reads the values of the members that run on this host, and adds them to `view`.
     /// All later views have them too.
-    pub async fn read_host(&self, mut view: Arc<ClusterView>) -> Arc<ClusterView> {
+    pub async fn read_host(&self, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
         self.host.read(&view).await;
         self.host.attach(Arc::make_mut(&mut view));
         view
     }
 
     /// Like [`Self::read_host`], with the logs of these members, or of the pods.
-    pub async fn read_host_and_logs(&self, mut view: Arc<ClusterView>) -> Arc<ClusterView> {
+    pub async fn read_host_and_logs(&self, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
         self.host.read(&view).await;
         self.host.read_logs(&view, HostDemand::Findings).await;
         self.host.attach(Arc::make_mut(&mut view));
@@ -96,7 +96,7 @@ impl PollHandle {
 
     /// Collects the evidence about the etcd of this host, and adds it to `view`.
     /// This can take as long as reading its db.
-    pub(crate) async fn inspect_host(&self, mut view: Arc<ClusterView>) -> Arc<ClusterView> {
+    pub(crate) async fn inspect_host(&self, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
         self.local.inspect(Arc::clone(&view)).await;
         self.local.attach(Arc::make_mut(&mut view));
         view
@@ -108,14 +108,14 @@ impl PollHandle {
     }
 
     /// Adds to `view` the members that do not listen at their peer URLs.
-    pub(crate) async fn probe_peer_urls(&self, mut view: Arc<ClusterView>) -> Arc<ClusterView> {
+    pub(crate) async fn probe_peer_urls(&self, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
         self.local.probe_peer_urls(&view).await;
         self.local.attach(Arc::make_mut(&mut view));
         view
     }
 
     /// Compares the cluster with earlier runs, and adds a change to `view`. All later views have it too.
-    pub(crate) async fn check_memory(&self, mut view: Arc<ClusterView>) -> Arc<ClusterView> {
+    pub(crate) async fn check_memory(&self, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
         self.local.check_memory(self.views.clone()).await;
         self.local.store_totals(Arc::clone(&view)).await;
         self.local.attach(Arc::make_mut(&mut view));
@@ -128,7 +128,7 @@ impl PollHandle {
 
     /// Remembers the cluster of `view` instead of the earlier one.
     /// Fails without a leader, or if the memory cannot be written.
-    pub(crate) async fn accept_change(&self, view: &mut ClusterView) -> std::io::Result<()> {
+    pub(crate) async fn accept_change(&self, view: &mut ClusterEvidence) -> std::io::Result<()> {
         self.local.accept_change(view).await?;
         view.change = None;
         Ok(())
@@ -226,7 +226,7 @@ impl PollHandle {
     /// Then it returns all voters, because their open connections are the only evidence.
     pub(crate) async fn ask_peer_ports(&self) -> Vec<MemberId> {
         // The published view gets the peer certificate only with the next poll.
-        let mut view = ClusterView::clone(&self.view());
+        let mut view = ClusterEvidence::clone(&self.view());
         self.local.attach(&mut view);
         if view.responding().any(|m| m.id == view.leader && m.metrics_error.is_none()) {
             return Vec::new();
@@ -247,9 +247,14 @@ fn has_polled_member(view: &ClusterView) -> bool {
 }
 
 /// Sets `is_confirmed` of each hidden member. `answered` is the result of [`PollHandle::ask_peer_ports`].
-pub(crate) fn confirm_hidden(view: &mut ClusterView, answered: &[MemberId], now: Timestamp) {
-    for m in view.members.iter_mut().filter(|m| m.is_hidden()) {
-        let was_heard = m.heard_at.is_some_and(|at| at <= now && now.duration_since(at) <= MAX_MESSAGE_AGE);
-        m.is_confirmed = was_heard || m.id.is_some_and(|id| answered.contains(&id));
+pub(crate) fn confirm_hidden(view: &mut ClusterEvidence, answered: &[MemberId], now: Timestamp) {
+    for index in 0..view.members.len() {
+        let m = &view.members[index];
+        if !m.is_hidden() {
+            continue;
+        }
+        let was_heard =
+            view.of(m).heard_at.is_some_and(|at| at <= now && now.duration_since(at) <= MAX_MESSAGE_AGE);
+        view.of_mut(index).is_confirmed = was_heard || m.id.is_some_and(|id| answered.contains(&id));
     }
 }

@@ -17,7 +17,7 @@ use crate::model::metrics::LatencySummary;
 use crate::model::metrics::linear_fit::LinearFit;
 use crate::model::metrics::totals::{ClusterTotals, Scrape};
 use crate::model::units::time_between;
-use crate::model::{ClusterView, MemberId, MemberState, MemberView, Revision};
+use crate::model::{ClusterEvidence, MemberId, MemberState, MemberView, Revision};
 use maintenance::MaintenancePeriods;
 use past::PastHistory;
 use phases::{MemberPhase, PhaseHistory};
@@ -206,19 +206,20 @@ impl ClusterHistory {
     }
 
     /// Corrects the start of each member's state if it was taken before the clock was set.
-    pub(crate) fn correct_since(&self, view: Arc<ClusterView>) -> Arc<ClusterView> {
+    pub(crate) fn correct_since(&self, view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
         if self.clock_set.is_none() {
             return view;
         }
         let mut view = Arc::unwrap_or_clone(view);
+        let now = view.at;
         for m in &mut view.members {
-            m.since = self.on_this_clock(m.since, view.at);
+            m.since = self.on_this_clock(m.since, now);
         }
         Arc::new(view)
     }
 
     /// Adds a sample for each member that responds. Old values of a silent member are not a new sample.
-    pub fn push(&mut self, view: &ClusterView) {
+    pub fn push(&mut self, view: &ClusterEvidence) {
         self.latest = Some(view.at);
         self.started_at.get_or_insert(view.at);
         if !view.alarms.is_empty()

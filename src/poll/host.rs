@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use jiff::Timestamp;
 
 use crate::host::{ConnectionReader, HostProcess, SoughtMember, ValueReader, find_processes};
-use crate::model::ClusterView;
 use crate::model::host::clients::ClientLoad;
 use crate::model::host::{HostValue, MemberHost, TIMED_OUT};
+use crate::model::{ClusterEvidence, ClusterView};
 use clients::ClientMeter;
 use logs::LogPoller;
 use reading::{BlockingState, HostDemand, READ_TIMEOUT, RowKey, key_of};
@@ -39,15 +39,16 @@ impl HostPoller {
     }
 
     /// Adds the last readings to a view.
-    pub(super) fn attach(&self, view: &mut ClusterView) {
+    pub(super) fn attach(&self, view: &mut ClusterEvidence) {
         self.logs.attach(view);
         let readings = self.readings();
         let clients =
             self.clients.lock().unwrap_or_else(PoisonError::into_inner).upgrade().unwrap_or_default();
-        for m in &mut view.members {
-            let Some(key) = key_of(m) else { continue };
-            m.host = readings.get(&key).cloned();
-            m.clients = clients.get(&key).cloned();
+        for index in 0..view.members.len() {
+            let Some(key) = key_of(&view.members[index]) else { continue };
+            let evidence = view.of_mut(index);
+            evidence.host = readings.get(&key).cloned();
+            evidence.clients = clients.get(&key).cloned();
         }
     }
 
@@ -55,7 +56,7 @@ impl HostPoller {
     pub(super) async fn read_clients(
         &self,
         readers: &ClientReaders,
-        view: Arc<ClusterView>,
+        view: Arc<ClusterEvidence>,
     ) -> Arc<ClientReadings> {
         let processes = self.processes.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let readings = readers.run(READ_TIMEOUT, move |readers| {
@@ -98,7 +99,7 @@ impl HostPoller {
     }
 
     /// Uses the processes that [`Self::read`] has found.
-    pub(super) async fn read_logs(&self, view: &ClusterView, demand: HostDemand) {
+    pub(super) async fn read_logs(&self, view: &ClusterEvidence, demand: HostDemand) {
         let processes = self.processes.lock().unwrap_or_else(PoisonError::into_inner).clone();
         self.logs.read(view, processes, demand).await;
     }

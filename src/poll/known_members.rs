@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::{Origin, Settings, state_directory};
 use crate::host::HostFiles;
-use crate::model::{ClusterView, Endpoint, ListedMember, MemberView};
+use crate::model::{ClusterEvidence, Endpoint, ListedMember, MemberView};
 use crate::os::{PathRule, files};
 
 /// The path is relative to the state directory of etcdtop.
@@ -38,7 +38,7 @@ pub(super) fn configured(settings: &Settings) -> Vec<Endpoint> {
 }
 
 /// Writes down the members of a view for the next run.
-pub fn remember(settings: &Settings, view: &ClusterView) {
+pub fn remember(settings: &Settings, view: &ClusterEvidence) {
     let members: Vec<_> = view.members.iter().filter_map(MemberView::list_entry).collect();
     // Without a response, the view only has the stored members.
     // After a change, the stored members are the way back to the real cluster.

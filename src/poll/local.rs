@@ -31,7 +31,9 @@ use crate::model::host::peer_probe::{PeerProbe, PortState};
 use crate::model::host::pods::{KubeContext, PodReport};
 use crate::model::installation::InstallationKind;
 use crate::model::metrics::totals::ClusterTotals;
-use crate::model::{ClusterView, Endpoint, MemberId, MemberState, MemberView, UntrustedText};
+use crate::model::{
+    ClusterEvidence, ClusterView, Endpoint, MemberId, MemberState, MemberView, UntrustedText,
+};
 use crate::os::activity::unless_stalled;
 use peer_ports::{needs_probes, probe_peers};
 
@@ -50,7 +52,7 @@ const HEALTHY_INTERVAL: Duration = Duration::from_secs(300);
 /// The last etcd that ran as a plain process. The path is relative to the state directory of etcdtop.
 const PROCESS_FILE: &str = "process.json";
 
-type Views = watch::Receiver<Arc<ClusterView>>;
+type Views = watch::Receiver<Arc<ClusterEvidence>>;
 
 /// The default is for a cluster that has nothing to do with the settings, such as that of a lab.
 #[derive(Clone, Debug, Default)]
@@ -85,7 +87,7 @@ impl LocalOptions {
         }
     }
 
-    fn inspect(&self, view: &ClusterView, reader: &mut DataReader) -> Option<LocalEtcd> {
+    fn inspect(&self, view: &ClusterEvidence, reader: &mut DataReader) -> Option<LocalEtcd> {
         let host = HostFiles::this();
         let file = state_directory().map(|directory| directory.join(PROCESS_FILE));
         let before = file.as_deref().and_then(read_json);
@@ -99,7 +101,7 @@ impl LocalOptions {
     }
 
     /// `--installation` holds for one run, because the user may only try it.
-    fn kind_to_remember(&self, view: &ClusterView) -> InstallationKind {
+    fn kind_to_remember(&self, view: &ClusterEvidence) -> InstallationKind {
         match (self.chosen_kind, self.remembered_kind) {
             (None, _) => view.installation().kind,
             (Some(_), Some(known)) if known.applies_to(view) => known.kind,
@@ -161,7 +163,7 @@ impl LocalPoller {
         self.evidence().has_stalled
     }
 
-    pub(super) fn attach(&self, view: &mut ClusterView) {
+    pub(super) fn attach(&self, view: &mut ClusterEvidence) {
         let evidence = self.evidence();
         view.connection.installation = self.options.kind_of(view, view.connection.installation);
         view.local_etcd.clone_from(&evidence.etcd);
@@ -179,7 +181,7 @@ impl LocalPoller {
 
     /// After `member update`, a member is healthy until its old connections break.
     /// If no peer URL is open, this host is probably not in the network of the peers.
-    pub(super) async fn probe_peer_urls(&self, view: &ClusterView) {
+    pub(super) async fn probe_peer_urls(&self, view: &ClusterEvidence) {
         let members = members_to_probe(view).filter(|m| m.listed && m.state.is_healthy());
         let probes = join_all(members.map(async |m| (m.id, probe_peer_port(&m.peer_urls).await))).await;
         let (open, closed): (Vec<_>, Vec<_>) =
@@ -189,7 +191,7 @@ impl LocalPoller {
     }
 
     /// Returns whether an etcd of this cluster answers at the peer URL of a member.
-    pub(super) async fn answers_peers(&self, view: &ClusterView, m: &MemberView) -> bool {
+    pub(super) async fn answers_peers(&self, view: &ClusterEvidence, m: &MemberView) -> bool {
         let credentials = view.local_etcd.as_ref().and_then(|etcd| etcd.peer_credentials.as_ref());
         let reply = self.options.survey.ask_peer_urls(&m.peer_urls, credentials).await;
         reply.is_some_and(|(cluster, members)| {
@@ -198,7 +200,7 @@ impl LocalPoller {
     }
 
     /// A new member with its old data or its old flags never joins, and has no client URL in the member list.
-    async fn find_separate_new_members(&self, view: &ClusterView) {
+    async fn find_separate_new_members(&self, view: &ClusterEvidence) {
         let credentials = view.local_etcd.as_ref().and_then(|etcd| etcd.peer_credentials.as_ref());
         let new = members_to_probe(view).filter(|m| m.state == MemberState::Unstarted);
         let separate = join_all(new.map(async |m| {
@@ -234,7 +236,7 @@ impl LocalPoller {
         }
     }
 
-    pub(super) async fn inspect(&self, view: Arc<ClusterView>) {
+    pub(super) async fn inspect(&self, view: Arc<ClusterEvidence>) {
         let is_found_here = self.options.is_found_here;
         // The etcd of this host is not the cluster of the kubeconfig, even if it has one of its URLs.
         if let Some(pods) = &view.connection.pods {
@@ -308,7 +310,7 @@ impl LocalPoller {
 
     /// While the member of this host is down, its former peers can lead to a cluster without it.
     /// That is not the cluster of this host.
-    fn record_of(&self, view: &ClusterView) -> Option<PolledRecord> {
+    fn record_of(&self, view: &ClusterEvidence) -> Option<PolledRecord> {
         let own_urls = &self.options.peer_urls;
         let own = view.members.iter().find(|m| m.peer_urls.iter().any(|url| own_urls.contains(url)));
         let is_down = view.members.iter().any(|m| !m.listed && !m.state.is_healthy());
@@ -347,7 +349,7 @@ impl LocalPoller {
         Some(())
     }
 
-    pub(super) async fn store_totals(&self, view: Arc<ClusterView>) {
+    pub(super) async fn store_totals(&self, view: Arc<ClusterEvidence>) {
         if !has_scrape(&view) {
             return;
         }
@@ -366,7 +368,7 @@ impl LocalPoller {
         }
     }
 
-    pub(super) async fn accept_change(&self, view: &ClusterView) -> io::Result<()> {
+    pub(super) async fn accept_change(&self, view: &ClusterEvidence) -> io::Result<()> {
         let Some(file) = self.options.memory.clone() else { return Ok(()) };
         let polled = PolledRecord::from_view(view, self.options.kind_to_remember(view))
             .ok_or_else(|| io::Error::other("no member with a leader responds; try again when one does"))?;
@@ -420,7 +422,7 @@ fn has_scrape(view: &ClusterView) -> bool {
 }
 
 /// Returns the checks whose change is a reason to inspect this host again. `false` is a problem.
-fn health_checks(view: &ClusterView) -> Vec<bool> {
+fn health_checks(view: &ClusterEvidence) -> Vec<bool> {
     let mut checks = vec![view.alarming_change().is_none(), !needs_probes(view)];
     checks.extend(view.members.iter().flat_map(|m| [m.state.is_healthy(), m.failing_pod().is_none()]));
     checks
@@ -447,7 +449,7 @@ fn is_here(url: &Endpoint) -> bool {
 }
 
 /// From outside of Kubernetes, the peer URLs of pods lead nowhere, or to other hosts.
-fn members_to_probe(view: &ClusterView) -> impl Iterator<Item = &MemberView> {
+fn members_to_probe(view: &ClusterEvidence) -> impl Iterator<Item = &MemberView> {
     if view.connection.pods.is_some() { [].iter() } else { view.members.iter() }
 }
 

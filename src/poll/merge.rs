@@ -20,8 +20,8 @@ use crate::model::endpoint::Transport;
 use crate::model::keys::revisions::is_emptied;
 use crate::model::member::{SLOW_AFTER, SeparateCluster};
 use crate::model::{
-    ClusterId, ClusterView, Conflict, ConnectionFlags, Endpoint, ListedMember, MemberId, MemberState,
-    MemberView, RaftIndex, UntrustedText,
+    ClusterEvidence, ClusterId, ClusterView, Conflict, ConnectionFlags, Endpoint, ListedMember, MemberId,
+    MemberState, MemberView, RaftIndex, UntrustedText,
 };
 use aggregate::build_cluster_view;
 use endpoint_state::{EndpointState, ReportedMembers, client_endpoints};
@@ -278,11 +278,20 @@ impl Merger {
     }
 
     /// Returns one row for each member, and for each endpoint that leads to no known member.
-    pub fn view(&self, now: Timestamp) -> ClusterView {
+    pub fn view(&self, now: Timestamp) -> ClusterEvidence {
         let mut view = self.raw_view(now);
         let lasts = self.leaders_differ_since.is_some_and(|since| outlasts_election(since, now));
         view.conflicts.retain(|c| lasts || !matches!(c, Conflict::LeadersDiffer { .. }));
-        view
+        let mut evidence = ClusterEvidence { connection: self.connection.clone(), ..view.into() };
+        for index in 0..evidence.members.len() {
+            let m = &evidence.members[index];
+            if m.is_hidden()
+                && let Some(PeerActivity::Heard(at)) = m.id.and_then(|id| self.activity(id))
+            {
+                evidence.of_mut(index).heard_at = Some(at);
+            }
+        }
+        evidence
     }
 
     fn raw_view(&self, now: Timestamp) -> ClusterView {
@@ -321,7 +330,7 @@ impl Merger {
         let list_refused = if list.is_none() { refusal } else { None };
         let list_refused = list_refused.map(|error| UntrustedText::new(error.to_string()));
         let view = build_cluster_view(members, self.cluster_id(), self.conflicts(now), now);
-        ClusterView { list_refused, connection: self.connection.clone(), ..view }
+        ClusterView { list_refused, ..view }
     }
 
     /// Returns the row of a listed member. `sources` lead to it.
@@ -623,9 +632,6 @@ impl Merger {
             return;
         }
         row.has_peers = has_peers;
-        if let Some(PeerActivity::Heard(at)) = row.id.and_then(|id| self.activity(id)) {
-            row.heard_at = Some(at);
-        }
         let more = match row.has_peers {
             Some(true) => "",
             Some(false) => NO_PEERS,

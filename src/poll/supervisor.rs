@@ -20,7 +20,7 @@ use super::merge::divergence::DivergenceDetector;
 use super::merge::former_leader::FormerLeaderDetector;
 use super::merge::same_cluster::{ComparedEndpoint, find_others};
 use super::options::PollOptions;
-use crate::model::ClusterView;
+use crate::model::ClusterEvidence;
 
 /// A tick waits at least this long for members that have not responded.
 const MIN_TICK_TIMEOUT: Duration = Duration::from_millis(60);
@@ -82,7 +82,7 @@ impl ClusterPoller {
     }
 
     /// Only the newest view is kept.
-    pub fn views(&self) -> watch::Receiver<Arc<ClusterView>> {
+    pub fn views(&self) -> watch::Receiver<Arc<ClusterEvidence>> {
         self.handle.views.clone()
     }
 
@@ -103,7 +103,7 @@ impl ClusterPoller {
 
     /// Returns the first view in which every member has responded or failed, metrics included.
     /// After `limit`, the newest view.
-    pub async fn wait_complete(&self, limit: Duration) -> Arc<ClusterView> {
+    pub async fn wait_complete(&self, limit: Duration) -> Arc<ClusterEvidence> {
         let mut complete = self.complete.clone();
         let _ = tokio::time::timeout(limit, complete.wait_for(|s| *s)).await;
         self.handle.view()
@@ -127,7 +127,7 @@ struct Supervisor {
     local: LocalPoller,
     reports_tx: mpsc::Sender<EndpointReport>,
     reports: mpsc::Receiver<EndpointReport>,
-    views: watch::Sender<Arc<ClusterView>>,
+    views: watch::Sender<Arc<ClusterEvidence>>,
     complete: watch::Sender<bool>,
     publish_at: Option<Instant>,
     former_leaders: FormerLeaderDetector,

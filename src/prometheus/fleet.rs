@@ -19,7 +19,7 @@ use super::search::{QueryTime, instances_of, no_metrics};
 use crate::config::PrometheusSettings;
 use crate::diagnose::{self, Diagnoser, Finding, RuleId, Sources};
 use crate::model::cluster::fleet::ClusterSummary;
-use crate::model::{ClusterView, Severity};
+use crate::model::{ClusterEvidence, ClusterView, Severity};
 
 pub use self::queries::fleet_queries;
 
@@ -44,7 +44,7 @@ pub struct ScrapedFleet {
 #[derive(Debug)]
 pub struct FleetDiagnosis<'a> {
     pub cluster: &'a ScrapedCluster,
-    pub view: ClusterView,
+    pub view: ClusterEvidence,
     pub findings: Vec<Finding>,
     pub summary: ClusterSummary,
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use crate::model::{
-    Alarm, AlarmKind, ClusterId, ClusterView, ConnectionFlags, MemberId, MemberState, MemberStatus,
-    MemberView, MetricsSample, RaftIndex, Revision, Role, Term, UntrustedText,
+    Alarm, AlarmKind, ClusterEvidence, ClusterId, ClusterView, ConnectionFlags, MemberId, MemberState,
+    MemberStatus, MemberView, MetricsSample, RaftIndex, Revision, Role, Term, UntrustedText,
 };
 
 /// Why a member has no current metrics.
@@ -191,7 +191,11 @@ pub(super) fn leader_count(members: &[MemberView]) -> usize {
 }
 
 /// Responding members must have an id.
-pub(super) fn cluster_view(at: Timestamp, mut members: Vec<MemberView>, alarms: Vec<Alarm>) -> ClusterView {
+pub(super) fn cluster_view(
+    at: Timestamp,
+    mut members: Vec<MemberView>,
+    alarms: Vec<Alarm>,
+) -> ClusterEvidence {
     // Members are scraped at different times, so the old and the new leader can both appear.
     let leaders = members.iter().filter(|m| m.role == Role::Leader);
     let leader = leaders.max_by_key(|m| m.status_at).and_then(|m| m.id);
@@ -200,15 +204,15 @@ pub(super) fn cluster_view(at: Timestamp, mut members: Vec<MemberView>, alarms: 
     }
     members.sort_by(|a, b| (a.name.is_empty(), &a.name, a.id).cmp(&(b.name.is_empty(), &b.name, b.id)));
     let responding = members.iter().filter(|m| m.state.is_responding());
-    ClusterView {
+    let view = ClusterView {
         at,
         leader,
         revision: responding.clone().filter_map(|m| m.status.as_ref()?.known_revision()).max(),
         compact_revision: responding.filter_map(|m| m.metrics.as_ref()?.compact_revision).max(),
         alarms,
-        connection: ConnectionFlags::unknown(),
         is_from_prometheus: true,
         members,
         ..ClusterView::default()
-    }
+    };
+    ClusterEvidence { connection: ConnectionFlags::unknown(), ..view.into() }
 }

@@ -13,8 +13,8 @@ use super::range::read_range;
 use super::search::{is_other_process, other_cluster};
 use super::targets::{Duplicates, Targets};
 use super::views::for_each_view;
-use crate::model::ClusterView;
 use crate::model::units::{age, time_between};
+use crate::model::{ClusterEvidence, ClusterView};
 use crate::poll::history::past::{PAST_SPAN, PastHistory};
 use crate::poll::history::{COARSE_SPAN, FINE_SPAN};
 use crate::recording::encoder::Encoder;
@@ -90,7 +90,7 @@ impl<'a> PastReader<'a> {
     /// data. Fails if the members belong to several clusters.
     pub fn views(
         &self,
-        mut each: impl FnMut(&ClusterView),
+        mut each: impl FnMut(&ClusterEvidence),
     ) -> Result<(PastHistory, Vec<String>), PrometheusError> {
         let members = self.targets.members(self.cluster)?;
         let duplicates = members.iter().map(|member| member.duplicates).max();

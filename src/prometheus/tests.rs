@@ -14,10 +14,10 @@ use super::views::for_each_view;
 use crate::diagnose::forecast::{Confidence, ForecastResult, forecast};
 use crate::model::cluster::event::diff_views;
 use crate::model::cluster::verdict::assess_cluster;
-use crate::model::{Alarm, AlarmKind, Bytes, ClusterView};
+use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence};
 use crate::poll::history::ClusterHistory;
 use crate::poll::history::past::PastHistory;
-use crate::testing::{healthy, test_time};
+use crate::testing::{healthy, test_time, with_time};
 
 fn at(second: u64) -> Timestamp {
     test_time() + Duration::from_secs(second)
@@ -52,7 +52,7 @@ impl Samples {
             (TargetSeries::default(), Targets::default(), ScrapedCluster::default());
         self.0.into_iter().for_each(|(labels, points)| response.add(Series { labels, points }).unwrap());
         targets.add(response, &cluster, None, [at(0), at(100)]).unwrap();
-        let (mut before, mut events) = (ClusterView::default(), Vec::new());
+        let (mut before, mut events) = (ClusterEvidence::default(), Vec::new());
         for_each_view(&targets.members(&cluster).unwrap(), [at(0), at(100)], |view, _| {
             let verdicts = (&assess_cluster(&before), &assess_cluster(view));
             let second = view.at.duration_since(at(0)).as_secs();
@@ -209,7 +209,7 @@ fn alarms_are_inferred_from_size_and_calls() {
 fn forecast_uses_days_from_prometheus_and_rules_do_not() {
     // The db grows by 2 MiB an hour.
     let view = |hours: u64| {
-        let mut view = ClusterView { at: at(hours * 3_600), ..healthy(1) };
+        let mut view = with_time(healthy(1), at(hours * 3_600));
         view.members[0].status_at = Some(view.at);
         view.members[0].status.as_mut().unwrap().db_size = Some(Bytes((100 + 2 * hours) << 20));
         view

@@ -12,7 +12,7 @@ use super::member_rows::{
 };
 use super::targets::{MemberScrapes, TargetScrape};
 use crate::model::units::time_between;
-use crate::model::{ClusterView, MemberId, MemberState, MemberView, Role};
+use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, Role};
 
 /// Position in the scrapes of one member.
 struct MemberCursor<'a> {
@@ -142,12 +142,12 @@ impl PeerReports<'_> {
 pub(super) fn for_each_view(
     members: &[MemberScrapes],
     [from, to]: [Timestamp; 2],
-    mut each: impl FnMut(&ClusterView, Duration),
+    mut each: impl FnMut(&ClusterEvidence, Duration),
 ) -> bool {
     let mut cursors: Vec<MemberCursor<'_>> =
         (1..).zip(members).map(|(number, member)| MemberCursor::new(number, member)).collect();
     let first_max_age = cursors.iter().filter_map(|c| Some(c.upcoming()?.max_age)).min().unwrap_or_default();
-    let mut last = gap_view(from, &ClusterView::default());
+    let mut last = gap_view(from, &ClusterEvidence::default());
     if next_time(&cursors).is_none_or(|first| time_between(from, first) > first_max_age) {
         each(&last, Duration::ZERO);
     }
@@ -205,14 +205,14 @@ fn count_of(counters: &[(MemberId, u64)], peer: MemberId) -> Option<u64> {
 }
 
 /// The members keep their rows, so that the screens keep their history and selection.
-fn gap_view(at: Timestamp, last: &ClusterView) -> ClusterView {
+fn gap_view(at: Timestamp, last: &ClusterView) -> ClusterEvidence {
     let rows =
         last.members.iter().map(|m| MemberView { id: m.id, name: m.name.clone(), ..MemberView::unknown(at) });
     cluster_view(at, rows.collect(), Vec::new())
 }
 
 /// Also returns whether several members say that they lead.
-fn view_at(cursors: &[MemberCursor<'_>], at: Timestamp, last: &ClusterView) -> (ClusterView, bool) {
+fn view_at(cursors: &[MemberCursor<'_>], at: Timestamp, last: &ClusterView) -> (ClusterEvidence, bool) {
     let reports =
         PeerReports { at, reporters: cursors.iter().filter_map(|c| Some((c, c.sample(at)?))).collect() };
     let (row_ids, mut rows): (Vec<_>, Vec<_>) =

@@ -70,7 +70,7 @@ impl Encoder {
         let (kind, value) = if let RecordingEntry::View(view) = entry {
             let mut view = ClusterView::clone(view);
             unchanged = self.take_unchanged_metrics(&mut view);
-            RecordingEntry::View(Arc::new(view)).to_json()?
+            RecordingEntry::View(Arc::new(view.into())).to_json()?
         } else {
             entry.to_json()?
         };

@@ -10,9 +10,9 @@ use serde_json::Value;
 
 use super::frame::kind;
 use crate::lab::view::CoachView;
-use crate::model::ClusterView;
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::keys::KeyReport;
+use crate::model::{ClusterEvidence, ClusterView};
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::journal::operation::Operation;
 use crate::ops::{OperationEvent, Progress};
@@ -75,7 +75,8 @@ pub enum UserAction {
 #[derive(Clone, Debug, PartialEq)]
 pub enum RecordingEntry {
     Meta(Box<RecordingMeta>),
-    View(Arc<ClusterView>),
+    /// Only the view is stored. The rest of the evidence is for a live dashboard.
+    View(Arc<ClusterEvidence>),
     /// An operation has started, or was running when the recording started.
     Started(Box<Operation>),
     Operation(OperationEvent),
@@ -101,7 +102,7 @@ impl RecordingEntry {
         use serde_json::to_value;
         Ok(match self {
             Self::Meta(meta) => (kind::META, to_value(meta)?),
-            Self::View(view) => (kind::FULL_VIEW, to_value(view.as_ref())?),
+            Self::View(view) => (kind::FULL_VIEW, to_value(&view.view)?),
             Self::Started(operation) => (kind::STARTED, to_value(operation)?),
             Self::Operation(event) => (kind::OPERATION, to_value(event)?),
             Self::Progress(progress) => (kind::PROGRESS, to_value(progress)?),
@@ -128,7 +129,7 @@ impl RecordingEntry {
         use serde_json::from_value;
         Ok(Some(match kind {
             kind::META => Self::Meta(from_value(value)?),
-            kind::FULL_VIEW | kind::DELTA => Self::View(from_value(value)?),
+            kind::FULL_VIEW | kind::DELTA => Self::View(Arc::new(from_value::<ClusterView>(value)?.into())),
             kind::STARTED => Self::Started(from_value(value)?),
             kind::OPERATION => Self::Operation(from_value(value)?),
             kind::PROGRESS => Self::Progress(from_value(value)?),

@@ -169,7 +169,7 @@ async fn member_with_different_data_is_found_by_majority() {
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
     cluster.etcdctl(&["put", "victim", "the-truth-of-the-majority"]);
-    let has_same_revisions = |view: &etcdtop::model::ClusterView| {
+    let has_same_revisions = |view: &etcdtop::model::ClusterEvidence| {
         let revisions: Vec<_> =
             view.members.iter().filter_map(|m| Some(m.status.as_ref()?.revision)).collect();
         revisions.len() == 3 && revisions.iter().all(|r| *r == revisions[0])
@@ -196,7 +196,7 @@ async fn member_with_different_data_is_found_by_majority() {
         bytes[at] = b'T';
     }
     std::fs::write(&file, bytes).unwrap();
-    let started = |view: &etcdtop::model::ClusterView| {
+    let started = |view: &etcdtop::model::ClusterEvidence| {
         let m2 = view.members.iter().find(|m| m.label() == "m2").unwrap();
         m2.metrics.as_ref().and_then(|x| x.started_at)
     };
@@ -261,7 +261,7 @@ async fn frequent_leader_changes_are_found() {
     let cluster = TestCluster::new().await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     let mut view = diagnosis_watch.wait_healthy().await;
-    let counted = |view: &etcdtop::model::ClusterView| {
+    let counted = |view: &etcdtop::model::ClusterEvidence| {
         view.members.iter().filter_map(|m| m.metrics.as_ref()?.leader_changes).min().unwrap()
     };
     let before = counted(&view);

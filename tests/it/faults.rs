@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use etcdtop::etcd::Dialer;
 use etcdtop::etcd::http::HttpConnection;
-use etcdtop::model::{Bytes, ClusterView, Endpoint, MemberId, MemberState, Revision};
+use etcdtop::model::{Bytes, ClusterEvidence, Endpoint, MemberId, MemberState, Revision};
 use etcdtop::ops::EngineTimeouts;
 use etcdtop::ops::journal::{Journal, OperationOutcome, StepOutcome};
 use etcdtop::ops::plan::{DefragOptions, KeepRevisions, Plan, PlanRequest, StepAction, VerifyLevel};
@@ -81,9 +81,9 @@ impl ProxiedCluster {
     }
 
     /// Waits until every member is healthy and has caught up, according to new responses.
-    async fn wait_healthy(&self) -> ClusterView {
+    async fn wait_healthy(&self) -> ClusterEvidence {
         let now = jiff::Timestamp::now();
-        let is_healthy = |v: &ClusterView| {
+        let is_healthy = |v: &ClusterEvidence| {
             v.member_count() == 3
                 && v.leader.is_some()
                 && v.members.iter().all(|m| {
@@ -94,10 +94,10 @@ impl ProxiedCluster {
                 })
         };
         self.poll_watch.poll().poll_now();
-        ClusterView::clone(&*self.poll_watch.wait_until("a healthy cluster", is_healthy).await)
+        ClusterEvidence::clone(&*self.poll_watch.wait_until("a healthy cluster", is_healthy).await)
     }
 
-    fn index(&self, view: &ClusterView, id: MemberId) -> usize {
+    fn index(&self, view: &ClusterEvidence, id: MemberId) -> usize {
         self.cluster.members().iter().position(|m| m.name == view.name_of(id)).unwrap()
     }
 
@@ -212,7 +212,11 @@ fn check_journal(ran: &OperationResult, id: etcdtop::model::ClusterId, journals:
 }
 
 /// The members that get a fault during an operation on `target`: the target, the leader, and another follower.
-fn fault_members(test: &ProxiedCluster, view: &ClusterView, target: MemberId) -> Vec<(&'static str, usize)> {
+fn fault_members(
+    test: &ProxiedCluster,
+    view: &ClusterEvidence,
+    target: MemberId,
+) -> Vec<(&'static str, usize)> {
     let leader = view.leader.unwrap();
     let mut found = vec![("target", test.index(view, target))];
     if leader != target {
@@ -223,7 +227,7 @@ fn fault_members(test: &ProxiedCluster, view: &ClusterView, target: MemberId) ->
     found
 }
 
-fn follower(view: &ClusterView) -> MemberId {
+fn follower(view: &ClusterEvidence) -> MemberId {
     view.members.iter().filter_map(|m| m.id).find(|id| Some(*id) != view.leader).unwrap()
 }
 
@@ -297,7 +301,7 @@ async fn faults_during_a_compaction_give_a_known_outcome() {
             println!("{what}: {:?} {:?}", ran.outcome, ran.step_outcomes());
             // The compaction was already committed, so the step must be reported as done.
             assert!(matches!(ran.step_outcomes()[..], [StepOutcome::Done]), "{what}: {:?}", ran.events);
-            let is_compacted = |v: &ClusterView| v.compact_revision.is_some_and(|r| r >= revision);
+            let is_compacted = |v: &ClusterEvidence| v.compact_revision.is_some_and(|r| r >= revision);
             test.poll_watch.wait_until("the compact revision", is_compacted).await;
         }
     }

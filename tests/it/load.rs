@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use etcd_client::{Client, GetOptions};
-use etcdtop::model::ClusterView;
+use etcdtop::model::ClusterEvidence;
 use etcdtop::model::host::clients::ClientName;
 use etcdtop::model::log::entry::SlowRequests;
 use etcdtop::poll::HostDemand;
@@ -140,14 +140,16 @@ async fn short_connections_are_shown_as_closed_connections() {
 async fn clients_are_read_only_while_they_are_followed() {
     let cluster = TestCluster::shared_single().await;
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
-    let has_no_clients = |view: &ClusterView| view.members.iter().all(|m| m.clients.is_none());
+    let has_no_clients = |view: &ClusterEvidence| view.members.iter().all(|m| view.of(m).clients.is_none());
     let _host = watch.poll().handle().follow_host(HostDemand::Screen);
-    watch.wait_until("the log", |view| view.members.iter().any(|m| m.known_log().is_some())).await;
+    watch.wait_until("the log", |view| view.members.iter().any(|m| view.known_log(m).is_some())).await;
     assert!(watch.next_views(2).await.iter().all(|view| has_no_clients(view)));
 
     let task = watch.poll().handle().follow_clients(Duration::from_secs(1));
-    let has_own_rate = |view: &ClusterView| {
-        view.members[0].known_clients().iter().any(|c| c.name == ClientName::Etcdtop && c.reads.is_some())
+    let has_own_rate = |view: &ClusterEvidence| {
+        view.known_clients(&view.members[0])
+            .iter()
+            .any(|c| c.name == ClientName::Etcdtop && c.reads.is_some())
     };
     watch.wait_until("our own connection", has_own_rate).await;
 
@@ -156,8 +158,8 @@ async fn clients_are_read_only_while_they_are_followed() {
     assert!(watch.next_views(2).await.iter().all(|view| has_no_clients(view)));
 }
 
-fn slow_requests(view: &ClusterView, label: &str) -> Option<SlowRequests> {
-    let log = view.members.iter().find(|m| m.label() == "m1")?.known_log()?;
+fn slow_requests(view: &ClusterEvidence, label: &str) -> Option<SlowRequests> {
+    let log = view.known_log(view.members.iter().find(|m| m.label() == "m1")?)?;
     let sums = SlowRequests::sum_recent(log.report.slow_requests.iter(), view.at);
     sums.into_iter().find(|sum| sum.label() == label)
 }
@@ -190,7 +192,7 @@ async fn check_slow_requests(version: &str) {
             let _ = tokio::time::timeout(Duration::from_secs(1), read).await;
         }
     }]);
-    let has_client = |view: &ClusterView| {
+    let has_client = |view: &ClusterEvidence| {
         slow_requests(view, "list /registry/secrets/").is_some_and(|sum| sum.clients == [Ipv4Addr::LOCALHOST])
     };
     watch.wait_until("the client of a slow request", has_client).await;

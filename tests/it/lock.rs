@@ -46,7 +46,7 @@ impl LockTest {
     }
 
     async fn confirmed(&self, options: DefragOptions) -> ConfirmedPlan {
-        let is_healthy = |v: &etcdtop::model::ClusterView| {
+        let is_healthy = |v: &etcdtop::model::ClusterEvidence| {
             v.members.iter().all(|m| m.state.is_healthy() && m.lag == Some(0))
         };
         let view = self.poll_watch.wait_until("healthy members", is_healthy).await;

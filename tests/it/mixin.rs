@@ -9,8 +9,8 @@ use etcdtop::diagnose::{Diagnoser, Finding, Sources};
 use etcdtop::etcd::metrics::parse;
 use etcdtop::model::metrics::{GrpcMethod, LatencySummary};
 use etcdtop::model::{
-    ClusterId, ClusterView, MemberId, MemberState, MemberStatus, MemberView, RaftIndex, Revision, Role,
-    Severity, Term,
+    ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, MemberStatus, MemberView, RaftIndex,
+    Revision, Role, Severity, Term,
 };
 use etcdtop::poll::history::ClusterHistory;
 use etcdtop::poll::history::scrapes::{MIXIN_WINDOW, ScrapeWindow};
@@ -44,7 +44,7 @@ fn recording(name: &str) -> Vec<(usize, Timestamp, Vec<u8>)> {
 }
 
 /// The history that a poller would have. The recording has no `Status`, so sizes and quota come from the scrapes.
-fn history(name: &str) -> (ClusterView, ClusterHistory) {
+fn history(name: &str) -> (ClusterEvidence, ClusterHistory) {
     let mut history = ClusterHistory::default();
     let mut members: Vec<MemberView> = Vec::new();
     for (i, name) in NAMES.iter().enumerate() {
@@ -53,7 +53,7 @@ fn history(name: &str) -> (ClusterView, ClusterHistory) {
         (m.name, m.listed, m.role, m.state) = ((*name).into(), true, Role::Follower, MemberState::Ok);
         members.push(m);
     }
-    let mut view = ClusterView::empty(Timestamp::UNIX_EPOCH);
+    let mut view = ClusterEvidence::empty(Timestamp::UNIX_EPOCH);
     for (i, at, body) in recording(name) {
         let m = &mut members[i];
         match parse(&body) {
@@ -81,7 +81,7 @@ fn history(name: &str) -> (ClusterView, ClusterHistory) {
             }
             Err(_) => m.state = MemberState::Refused,
         }
-        view = ClusterView { at, members: members.clone(), ..ClusterView::empty(at) };
+        view = ClusterView { at, members: members.clone(), ..ClusterView::empty(at) }.into();
         history.push(&view);
     }
     (view, history)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use etcdtop::config::Secret;
 use etcdtop::etcd::{ConnectionOptions, Credentials, Dialer};
 use etcdtop::model::Endpoint;
-use etcdtop::model::{Bytes, ClusterView, MemberStatus, VerdictKind};
+use etcdtop::model::{Bytes, ClusterEvidence, MemberStatus, VerdictKind};
 use etcdtop::ops::journal::history;
 use etcdtop::ops::journal::{Journal, JournalError, JournalWriter, OperationOutcome, StepOutcome};
 use etcdtop::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, StepAction, VerifyLevel};
@@ -21,7 +21,7 @@ use crate::support::proxy::behind_proxies;
 use crate::support::proxy::{FaultProxy, ProxyFault};
 use crate::support::watch::PollWatch;
 
-fn size_of(view: &ClusterView, name: &str) -> Bytes {
+fn size_of(view: &ClusterEvidence, name: &str) -> Bytes {
     let m = view.members.iter().find(|m| m.label() == name).unwrap();
     m.status.as_ref().unwrap().db_size.unwrap()
 }
@@ -34,7 +34,7 @@ async fn compaction_and_rolling_defragmentation_shrink_every_file() {
     fill(&cluster, 4, 12, 512);
     let journals = tempfile::tempdir().unwrap();
     // The revision of the view is the highest one. A delayed member can still have its size from before the writes.
-    let is_filled = |view: &ClusterView| {
+    let is_filled = |view: &ClusterEvidence| {
         let mut sizes = view.members.iter().map(|m| m.status.as_ref()?.db_size);
         view.revision.is_some_and(|r| r.0 > 48) && sizes.all(|size| size > Some(Bytes(16 << 20)))
     };
@@ -50,7 +50,7 @@ async fn compaction_and_rolling_defragmentation_shrink_every_file() {
     .await;
     assert_eq!(ran.outcome, OperationOutcome::Done, "{:?}", ran.events);
     // etcd updates the size in use with the first write after the compaction. A slow member needs several.
-    let is_updated = |v: &ClusterView| {
+    let is_updated = |v: &ClusterEvidence| {
         let has_free_pages = |s: &MemberStatus| s.reclaimable().is_some_and(|b| b.0 > 8 << 20);
         v.members.iter().all(|m| m.status.as_ref().is_some_and(has_free_pages))
     };

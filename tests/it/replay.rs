@@ -14,7 +14,7 @@ use etcdtop::dashboard::state::update::replay::new_state;
 use etcdtop::dashboard::state::{Key, Keymap, Message, State, update};
 use etcdtop::dashboard::ui;
 use etcdtop::lab::{Load, LoadKind};
-use etcdtop::model::{ClusterView, VerdictKind};
+use etcdtop::model::{ClusterEvidence, VerdictKind};
 use etcdtop::ops::journal::OperationOutcome;
 use etcdtop::ops::journal::operation::Operation;
 use etcdtop::ops::plan::{DefragOptions, PlanRequest};
@@ -44,7 +44,7 @@ pub fn etcdtop(args: &[&str]) -> Command {
     command
 }
 
-pub fn views(recording: &Recording) -> Vec<Arc<ClusterView>> {
+pub fn views(recording: &Recording) -> Vec<Arc<ClusterEvidence>> {
     let mut cursor = Cursor::default();
     let entries = std::iter::from_fn(|| cursor.next(recording));
     entries.filter_map(|(_, e)| if let RecordingEntry::View(view) = e { Some(view) } else { None }).collect()
@@ -59,7 +59,7 @@ pub fn events(recording: &Recording) -> Vec<(Timestamp, String)> {
 }
 
 /// Waits until a recording has at least `count` views with three healthy members.
-fn wait_for_views(pid: i32, file: &Path, count: usize) -> Vec<Arc<ClusterView>> {
+fn wait_for_views(pid: i32, file: &Path, count: usize) -> Vec<Arc<ClusterEvidence>> {
     wait_for_process(pid, "enough views in the recording", || {
         let recorded = views(&Recording::open(file).ok()?);
         (recorded.iter().filter(|v| v.healthy_count() == 3).count() >= count).then_some(recorded)
@@ -266,7 +266,7 @@ fn full_disk_ends_only_the_recording() {
 fn empty_state(at: Timestamp) -> State {
     let access = SessionInfo { name: "test".into(), origin: "--endpoints".into(), ..SessionInfo::default() };
     let look = DisplayStyle::default();
-    let view = Arc::new(ClusterView::empty(at));
+    let view = Arc::new(ClusterEvidence::empty(at));
     let mut state = State::new(view, access, look, Keymap::default(), Duration::from_secs(1));
     state.display.zone = jiff::tz::TimeZone::UTC;
     state
@@ -300,7 +300,7 @@ impl RecordedDashboard {
     fn handle(&mut self, mut entry: RecordingEntry) {
         // The values of this host have paths and log lines, so a recording omits them.
         if let RecordingEntry::View(view) = &mut entry {
-            Arc::make_mut(view).members.iter_mut().for_each(|m| (m.host, m.log) = (None, None));
+            Arc::make_mut(view).member_evidence.clear();
         }
         let at = entry.at().unwrap_or(self.state.shown.data_time);
         self.recorder.record(at, entry.clone());
@@ -311,7 +311,7 @@ impl RecordedDashboard {
         }
     }
 
-    async fn handle_next_view(&mut self, live: &mut tokio::sync::watch::Receiver<Arc<ClusterView>>) {
+    async fn handle_next_view(&mut self, live: &mut tokio::sync::watch::Receiver<Arc<ClusterEvidence>>) {
         live.changed().await.unwrap();
         let view = live.borrow_and_update().clone();
         self.handle(RecordingEntry::View(view));
@@ -373,7 +373,7 @@ async fn replay_draws_the_same_screens_as_the_live_dashboard() {
         dashboard.state.shown.data_time,
         RecordingEntry::Meta(Box::new(RecordingMeta { interval_ms: 1_000, ..RecordingMeta::default() })),
     );
-    let is_complete = |v: &ClusterView| {
+    let is_complete = |v: &ClusterEvidence| {
         v.members.len() == 3 && v.members.iter().all(|m| m.metrics.is_some() && m.lag.is_some())
     };
     while !(is_complete(&dashboard.state.shown.view)

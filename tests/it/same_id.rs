@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use etcd_client::Client;
-use etcdtop::model::{ClusterView, Conflict};
+use etcdtop::model::{ClusterEvidence, Conflict};
 use etcdtop::ops::lock::ClusterLock;
 use etcdtop::ops::plan::{DefragOptions, PlanRequest};
 use etcdtop::ops::{AccessMode, confirm};
@@ -275,7 +275,7 @@ async fn members_of_two_clusters_with_one_id_are_not_mixed() {
     }
     // The dashboard shows the cluster of the first endpoint and reaches its other member with the advertised URL.
     let watch = PollWatch::start(sites.east.access(), &sites.mixed_endpoints());
-    let has_conflict = |v: &ClusterView| {
+    let has_conflict = |v: &ClusterEvidence| {
         v.conflicts.iter().any(|c| matches!(c, Conflict::OtherCluster { endpoint, .. } if *endpoint == west))
     };
     let view = watch

@@ -110,7 +110,7 @@ async fn scrape(access: ConnectionOptions, address: &str) -> Result<etcdtop::mod
         connection: ConnectionFlags::default(),
     });
     let mut views = poll.views();
-    let is_scraped = |v: &std::sync::Arc<etcdtop::model::ClusterView>| {
+    let is_scraped = |v: &std::sync::Arc<etcdtop::model::ClusterEvidence>| {
         // The first scrape can finish before the first call of Status.
         let mut polled = v.members.iter().filter(|m| m.state != etcdtop::model::MemberState::Connecting);
         polled.any(|m| m.metrics.is_some() || m.metrics_error.is_some())

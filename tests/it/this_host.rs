@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use etcdtop::host::binaries::Binaries;
-use etcdtop::model::{Bytes, ClusterView, Endpoint};
+use etcdtop::model::{Bytes, ClusterEvidence, Endpoint};
 use etcdtop::ops::EngineTimeouts;
 use etcdtop::ops::plan::{DefragOptions, PlanRequest};
 use etcdtop::sandbox::SandboxOptions;
@@ -77,7 +77,7 @@ impl ContainedMember {
     }
 }
 
-fn is_polled(view: &ClusterView) -> bool {
+fn is_polled(view: &ClusterEvidence) -> bool {
     view.leader.is_some()
         && view.members.iter().all(|m| m.listed && m.state.is_healthy() && m.metrics.is_some())
 }
@@ -93,16 +93,16 @@ async fn check_full_disk(version: &str) {
     let view = watch.wait_until("NOSPACE", |view| is_polled(view) && !view.alarms.is_empty()).await;
     let view = watch.poll().handle().read_host_and_logs(view).await;
 
-    let host = view.members[0].known_host().unwrap();
+    let host = view.known_host(&view.members[0]).unwrap();
     let rows = [host.disk_rows(), host.setting_rows()].concat();
     for (label, value) in
         [("disk kind", "tmpfs, memory"), ("quota flag", "16 MiB"), ("auto-compaction", "keeps 72h")]
     {
         assert!(rows.contains(&(label, value.into())), "{rows:?}");
     }
-    assert!(view.members[0].known_log().is_some_and(|log| !log.report.warnings.is_empty()), "{view:?}");
+    assert!(view.known_log(&view.members[0]).is_some_and(|log| !log.report.warnings.is_empty()), "{view:?}");
     // Recordings store this form of a view.
-    assert!(!serde_json::to_string(&view).unwrap().contains("disk/data"));
+    assert!(!serde_json::to_string(&view.view).unwrap().contains("disk/data"));
 
     // The disk fills after the plan was made.
     let plan = operate::plan(&PlanRequest::Defragment(DefragOptions::default()), &view).unwrap();
@@ -192,11 +192,10 @@ async fn process_that_only_claims_the_endpoint_is_not_the_member() {
         .spawn()
         .unwrap();
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
-    let mut view = ClusterView::clone(&*watch.wait_until("the member", is_polled).await);
-    let pid = async |view: &ClusterView| {
-        watch.poll().handle().read_host(view.clone().into()).await.members[0]
-            .known_host()
-            .map(|host| host.pid)
+    let mut view = ClusterEvidence::clone(&*watch.wait_until("the member", is_polled).await);
+    let pid = async |view: &ClusterEvidence| {
+        let view = watch.poll().handle().read_host(view.clone().into()).await;
+        view.known_host(&view.members[0]).map(|host| host.pid)
     };
     // Without its start time, nothing shows that the tunnel ends on this host.
     view.members[0].metrics = None;
@@ -214,14 +213,15 @@ async fn member_behind_a_proxy_is_found_by_its_start_time() {
     let cluster = TestCluster::start(SandboxOptions { members: 1, extra_args, ..Default::default() }).await;
     let proxy = FaultProxy::to(cluster.endpoints_text().replace("http://", "")).await;
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
-    let mut view = ClusterView::clone(&*watch.wait_until("the member", is_polled).await);
+    let mut view = ClusterEvidence::clone(&*watch.wait_until("the member", is_polled).await);
     view.members[0].endpoint = Endpoint::parse(&proxy.address).ok();
     let view = watch.poll().handle().read_host(view.into()).await;
-    assert_eq!(view.members[0].known_host().map(|host| host.pid), cluster.members()[0].pid());
+    assert_eq!(view.known_host(&view.members[0]).map(|host| host.pid), cluster.members()[0].pid());
 
     // A tunnel to a member of another cluster that has the same name.
-    let mut other = ClusterView::clone(&view);
+    let mut other = ClusterEvidence::clone(&view);
     let metrics = std::sync::Arc::make_mut(other.members[0].metrics.as_mut().unwrap());
     metrics.started_at = metrics.started_at.map(|at| at + std::time::Duration::from_secs(5));
-    assert!(watch.poll().handle().read_host(other.into()).await.members[0].known_host().is_none());
+    let other = watch.poll().handle().read_host(other.into()).await;
+    assert!(other.known_host(&other.members[0]).is_none());
 }

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use etcdtop::model::ClusterView;
+use etcdtop::model::ClusterEvidence;
 use etcdtop::model::cluster::upgrade::{cluster_version, minor_of};
 use etcdtop::model::version::flags::unsupported_flags;
 use etcdtop::model::version::{MinorVersion, V3_5, V3_6, V3_7};
@@ -47,7 +47,7 @@ pub fn wait_for_version(cluster: &TestCluster, version: &str) {
 
 /// A new cluster has a leader before it has a version. If a member starts after the election, the version is 3.0 for some seconds.
 async fn wait_for_cluster_version(cluster: &TestCluster) {
-    let has_version = |view: &ClusterView| {
+    let has_version = |view: &ClusterEvidence| {
         cluster_version(view).is_some_and(|version| view.members.iter().all(|m| minor_of(m) == Some(version)))
     };
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());

@@ -11,7 +11,7 @@ use color_eyre::eyre::{OptionExt, bail};
 use color_eyre::{Report, Result};
 use etcd_client::{Client, CompactionOptions};
 use etcdtop::etcd::Dialer;
-use etcdtop::model::{Bytes, ClusterView, ConnectionFlags};
+use etcdtop::model::{Bytes, ClusterEvidence, ClusterView, ConnectionFlags};
 use etcdtop::ops::engine::live_cluster::LiveCluster;
 use etcdtop::ops::journal::{Journal, OperationOutcome};
 use etcdtop::ops::plan::planner::{self, PlanInput};
@@ -131,9 +131,9 @@ struct Measurement {
     leader: usize,
 }
 
-async fn wait_healthy(poll: &ClusterPoller) -> Result<Arc<ClusterView>> {
+async fn wait_healthy(poll: &ClusterPoller) -> Result<Arc<ClusterEvidence>> {
     let mut views = poll.views();
-    let is_healthy = |v: &Arc<ClusterView>| {
+    let is_healthy = |v: &Arc<ClusterEvidence>| {
         v.member_count() == 3
             && v.leader.is_some()
             && v.members.iter().all(|m| m.lag == Some(0) && m.state.is_healthy())

@@ -115,7 +115,8 @@ pub async fn watch(
         }
         previous = current;
     }
-    let logs = views.borrow().members.iter().filter(|m| m.known_log().is_some()).count();
+    let view = views.borrow().clone();
+    let logs = view.members.iter().filter(|m| view.known_log(m).is_some()).count();
     report.lines.push(format!("logs read: {logs}"));
     Ok(report)
 }

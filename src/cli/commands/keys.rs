@@ -24,7 +24,7 @@ use crate::diagnose::{Diagnoser, Finding, Sources};
 use crate::keys::{KeyLister, KeyReader, KeysError, MemberReader, TempDirectories, count_keys, read_sizes};
 use crate::model::keys::{GroupSizes, KeyLevel, share};
 use crate::model::units::{percent, quantity, thousands};
-use crate::model::{Bytes, ClusterView, MemberId, Revision, Severity};
+use crate::model::{Bytes, ClusterEvidence, MemberId, Revision, Severity};
 use crate::os::activity::Activity;
 use crate::poll::PollOptions;
 
@@ -153,7 +153,7 @@ async fn print_sizes(
     member: &MemberReader,
     args: &KeysArgs,
     settings: &Settings,
-    view: &ClusterView,
+    view: &ClusterEvidence,
 ) -> Result<()> {
     let prefix = args.prefix.as_bytes();
     let format = output_format(settings);
@@ -225,7 +225,7 @@ async fn print_names(member: &MemberReader, args: &KeysArgs, format: OutputForma
     Ok(())
 }
 
-fn findings(view: &ClusterView, sources: &Sources<'_>) -> Vec<KeyFindingJson> {
+fn findings(view: &ClusterEvidence, sources: &Sources<'_>) -> Vec<KeyFindingJson> {
     let found = Diagnoser::once(view, sources).findings.into_iter().filter(Finding::is_about_keys);
     found
         .map(|f| KeyFindingJson {

@@ -6,7 +6,7 @@ use super::args::ChangeArgs;
 use super::text::format_plan;
 use crate::cli::output::{self, prompt};
 use crate::model::text::{printable, printable_lines, shell_quoted};
-use crate::model::{AlarmKind, ClusterView};
+use crate::model::{AlarmKind, ClusterEvidence};
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::restore::RestoreChecks;
 use crate::ops::plan::conditions::{Refusal, compare_hashes};
@@ -68,7 +68,7 @@ fn use_confirm(name: &str) -> String {
 /// The error says why the plan is not confirmed.
 pub(super) async fn ask(
     plan: &Plan,
-    view: &ClusterView,
+    view: &ClusterEvidence,
     args: &ChangeArgs,
     is_plan_shown: &mut bool,
 ) -> Result<String, Refusal> {
@@ -89,7 +89,7 @@ pub(super) async fn ask(
 }
 
 /// Fails if the plan is too dangerous for `--yes`.
-fn check_yes(plan: &Plan, view: &ClusterView) -> Result<(), Refusal> {
+fn check_yes(plan: &Plan, view: &ClusterEvidence) -> Result<(), Refusal> {
     let remedy = use_confirm(&plan.confirm_name);
     if plan.steps.iter().any(|s| matches!(s.action, StepAction::Disarm { alarm: AlarmKind::Corrupt, .. })) {
         let next = compare_hashes(view).then(format!("{remedy} when no member has different data"));

@@ -10,7 +10,7 @@ use crate::cli::output::{indented, report_removal};
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
 use crate::config::Settings;
 use crate::model::text::printable;
-use crate::model::{Bytes, ClusterView};
+use crate::model::{Bytes, ClusterEvidence};
 use crate::ops::{is_generated_name, name_in_metadata};
 use crate::snapshot::{
     DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, list, mark_shared_ids,
@@ -36,7 +36,7 @@ impl OldSnapshots {
     /// Decides which snapshots of the polled cluster to remove from a directory. Removes nothing.
     pub(super) async fn find(
         settings: &Settings,
-        view: &ClusterView,
+        view: &ClusterEvidence,
         directory: &Path,
         policy: RetentionPolicy,
     ) -> Self {

@@ -24,8 +24,8 @@ use crate::dashboard::keymap;
 use crate::dashboard::state::ActionId;
 use crate::diagnose::{Diagnoser, Sources};
 use crate::etcd::Dialer;
-use crate::model::ClusterView;
 use crate::model::units::short_duration;
+use crate::model::{ClusterEvidence, ClusterView};
 use crate::ops::engine::launch::{self, PreparedOperation, access_mode};
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::journal::other_operation::{LockStatus, read_lock};
@@ -62,7 +62,7 @@ pub(super) struct ConfirmedRun {
 pub(super) async fn confirm_plan(
     settings: &Settings,
     command: &PlanCommand<'_>,
-    request: impl FnOnce(&ClusterView) -> Result<PlanRequest>,
+    request: impl FnOnce(&ClusterEvidence) -> Result<PlanRequest>,
     run: &mut CommandRun,
 ) -> Result<ConfirmedRun, NotStarted> {
     let PolledCluster { poller, view, dialer } = PolledCluster::connect(settings, access(settings)?).await?;
@@ -220,9 +220,9 @@ async fn plan_when_steady(
 /// Reads this host as the dashboard does, so that both check a plan against the same hazards.
 pub async fn add_host_evidence(
     poll: &PollHandle,
-    view: Arc<ClusterView>,
+    view: Arc<ClusterEvidence>,
     request: &PlanRequest,
-) -> Arc<ClusterView> {
+) -> Arc<ClusterEvidence> {
     let view = poll.read_host(view).await;
     let inspecting = Box::pin(poll.inspect_host(Arc::clone(&view)));
     if request.is_member_operation() {
@@ -243,7 +243,7 @@ pub async fn add_host_evidence(
 }
 
 /// One late response leaves the lag of a healthy voter unknown until the next poll.
-fn awaits_lag(view: &ClusterView) -> bool {
+fn awaits_lag(view: &ClusterEvidence) -> bool {
     view.responding().any(|m| m.id == view.leader)
         && view.voters().any(|m| m.state.is_healthy() && conditions::lag(view, m).is_none())
 }
@@ -251,7 +251,7 @@ fn awaits_lag(view: &ClusterView) -> bool {
 async fn plan(
     settings: &Settings,
     command: &PlanCommand<'_>,
-    view: &Arc<ClusterView>,
+    view: &Arc<ClusterEvidence>,
     poll: &PollHandle,
     lister: &SnapshotLister,
     request: &PlanRequest,

@@ -22,7 +22,7 @@ use crate::dashboard::tasks::prometheus_fleet::PrometheusFleet;
 use crate::etcd::ConnectionOptions;
 use crate::model::cluster::fleet::ContextRow;
 use crate::model::text::printable;
-use crate::model::{ClusterView, ListedMember};
+use crate::model::{ClusterEvidence, ListedMember};
 
 /// While the dashboard of one context is open, the others are polled at most this often.
 const BACKGROUND_INTERVAL: Duration = Duration::from_secs(5);
@@ -72,7 +72,7 @@ fn first_state(contexts: &FleetContexts, display: &DisplayOptions) -> State {
     let now = Timestamp::now();
     let session = SessionInfo { name: "fleet".into(), ..SessionInfo::default() };
     let interval = contexts.common.interval.value;
-    let view = Arc::new(ClusterView::empty(now));
+    let view = Arc::new(ClusterEvidence::empty(now));
     let mut state = State::new(view, session, display.style, display.keymap.clone(), interval);
     let file = printable(&contexts.file.display().to_string()).into_owned();
     let rows = contexts.each.iter().map(|c| first_row(c, now)).collect();
@@ -89,7 +89,7 @@ fn first_state(contexts: &FleetContexts, display: &DisplayOptions) -> State {
 /// Returns the row of a context that has not been polled yet.
 fn first_row(context: &FleetContext, now: Timestamp) -> ContextRow {
     let summary = match &context.settings {
-        Ok(_) => Ok(crate::diagnose::summary(&ClusterView::empty(now), &[])),
+        Ok(_) => Ok(crate::diagnose::summary(&ClusterEvidence::empty(now), &[])),
         Err(error) => Err(printable(&error.to_string()).into_owned()),
     };
     ContextRow { context: printable(&context.name).into_owned(), summary }

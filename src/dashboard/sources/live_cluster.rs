@@ -39,7 +39,7 @@ use crate::keys::{KeyReader, TempDirectories};
 use crate::lab::session::LabSession;
 use crate::lab::snapshot_directory;
 use crate::lab::view::CoachView;
-use crate::model::{ClusterId, ClusterView};
+use crate::model::{ClusterEvidence, ClusterId};
 use crate::ops::journal::other_operation::LockStatus;
 use crate::ops::{SnapshotLister, StopMode, StopReason};
 use crate::poll::{ClusterPoller, HostDemand, PollOptions, known_members, merge};
@@ -162,11 +162,11 @@ struct ClusterSource<'a> {
     /// Task that looks up the endpoints. `None` once they are known.
     discovery: Option<JoinHandle<Result<PollOptions>>>,
     /// Keeps `views` open until the poller replaces it.
-    lookup_failures: Option<watch::Sender<Arc<ClusterView>>>,
+    lookup_failures: Option<watch::Sender<Arc<ClusterEvidence>>>,
     /// A notification ends the pause between two lookups of the endpoints.
     lookup_now: Arc<Notify>,
     poller: Option<ClusterPoller>,
-    views: Option<watch::Receiver<Arc<ClusterView>>>,
+    views: Option<watch::Receiver<Arc<ClusterEvidence>>>,
     host_task: Option<(HostDemand, JoinSet<()>)>,
     client_task: Option<(Duration, JoinSet<()>)>,
     lock: Option<watch::Receiver<LockStatus>>,
@@ -232,7 +232,7 @@ impl<'a> ClusterSource<'a> {
             PollTarget::Ready(poll) => this.start_polling(poll),
             PollTarget::Discover(access) => {
                 // Until the endpoints are known, these views show why they are not.
-                let (failures, views) = watch::channel(Arc::new(ClusterView::empty(Timestamp::now())));
+                let (failures, views) = watch::channel(Arc::new(ClusterEvidence::empty(Timestamp::now())));
                 this.views = Some(views);
                 this.lookup_failures = Some(failures.clone());
                 let lookup = look_up(access, settings.clone(), failures, Arc::clone(&this.lookup_now));
@@ -344,7 +344,7 @@ impl<'a> ClusterSource<'a> {
 
     /// Reads the journal and lists the snapshot directory from time to time: another etcdtop may have changed
     /// them.
-    fn check_files(&mut self, state: &State, view: &ClusterView) {
+    fn check_files(&mut self, state: &State, view: &ClusterEvidence) {
         let Some(id) = known_cluster(view) else { return };
         if known_cluster(&state.newest().view) != Some(id) {
             self.operations.read(id);
@@ -480,6 +480,6 @@ async fn next_value<T: Clone>(values: &mut Option<watch::Receiver<T>>) -> Option
     Some(receiver.borrow_and_update().clone())
 }
 
-fn known_cluster(view: &ClusterView) -> Option<ClusterId> {
+fn known_cluster(view: &ClusterEvidence) -> Option<ClusterId> {
     view.cluster_id.or_else(|| view.lost_cluster())
 }

@@ -31,7 +31,7 @@ use crate::diagnose::{Finding, RuleId};
 use crate::model::cluster::event::EventKind;
 use crate::model::ids::cluster_name;
 use crate::model::keys::KeyGroup;
-use crate::model::{ClusterId, ClusterView, MemberId, Revision, Severity};
+use crate::model::{ClusterEvidence, ClusterId, MemberId, Revision, Severity};
 use crate::ops::journal::operation::Operation;
 use crate::ops::operations::delete::DeleteTarget;
 use crate::poll::history::past::PAST_SPAN;
@@ -245,7 +245,7 @@ pub struct State {
 
 impl State {
     pub fn new(
-        view: Arc<ClusterView>,
+        view: Arc<ClusterEvidence>,
         session: SessionInfo,
         style: DisplayStyle,
         keymap: Keymap,
@@ -367,7 +367,7 @@ impl State {
     }
 
     /// Returns the view with the logs of etcd. Earlier times are recorded without them.
-    pub(crate) fn view_with_logs(&self) -> &ClusterView {
+    pub(crate) fn view_with_logs(&self) -> &ClusterEvidence {
         if self.replay.is_some() { &self.newest().view } else { &self.shown.view }
     }
 

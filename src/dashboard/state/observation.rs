@@ -19,7 +19,7 @@ use crate::model::cluster::verdict::assess_cluster;
 use crate::model::keys::leases::LeaseList;
 use crate::model::keys::revisions::RevisionRange;
 use crate::model::units::{age, time_between};
-use crate::model::{Bytes, ClusterView, Event, MemberId, MemberView, Severity, Verdict};
+use crate::model::{Bytes, ClusterEvidence, ClusterView, Event, MemberId, MemberView, Severity, Verdict};
 use crate::poll::history::ClusterHistory;
 use keys::KeyData;
 use operations::OperationsState;
@@ -32,7 +32,7 @@ const INTERVALS: [u64; 8] = [250, 500, 1_000, 2_000, 5_000, 10_000, 30_000, 60_0
 /// To show another time, the dashboard replaces the whole struct.
 #[derive(Clone, Debug)]
 pub struct Observation {
-    pub view: Arc<ClusterView>,
+    pub view: Arc<ClusterEvidence>,
     pub verdict: Verdict,
     /// The worst finding comes first.
     pub findings: Vec<Finding>,
@@ -53,7 +53,7 @@ pub struct Observation {
     /// Findings that held when the past from Prometheus ended, each since its time.
     pub(super) past_findings: Option<(Timestamp, BTreeMap<FindingKey, Timestamp>)>,
     /// While Prometheus has no samples, this is the last view with some.
-    pub(super) before_gap: Option<Arc<ClusterView>>,
+    pub(super) before_gap: Option<Arc<ClusterEvidence>>,
     /// Round trips that ignore small changes, so that their cells are not redrawn every second.
     pub pings: BTreeMap<MemberId, Duration>,
     pub interval: Duration,
@@ -72,7 +72,7 @@ pub struct Observation {
 }
 
 impl Observation {
-    pub(super) fn new(view: Arc<ClusterView>, interval: Duration) -> Self {
+    pub(super) fn new(view: Arc<ClusterEvidence>, interval: Duration) -> Self {
         Self {
             verdict: assess_cluster(&view),
             findings: Vec::new(),

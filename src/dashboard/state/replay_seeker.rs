@@ -131,7 +131,7 @@ mod tests {
     use crate::config::ThemeName;
     use crate::dashboard::state::Keymap;
     use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo, SymbolSet};
-    use crate::model::ClusterView;
+    use crate::model::ClusterEvidence;
     use crate::recording::UserAction;
     use crate::recording::encoder::Encoder;
     use crate::snapshot::DirectoryError;
@@ -157,7 +157,7 @@ mod tests {
                 Recording::from_bytes("test", Encoder::default().file(&entries).unwrap()).unwrap();
             let style =
                 DisplayStyle { theme: ThemeName::Mono, symbols: SymbolSet::Ascii, ..DisplayStyle::default() };
-            let (view, info) = (Arc::new(ClusterView::empty(at)), SessionInfo::default());
+            let (view, info) = (Arc::new(ClusterEvidence::empty(at)), SessionInfo::default());
             let interval = Duration::from_secs(1);
             let state = State::new(view, info, style, Keymap::default(), interval);
             let mut seeker = ReplaySeeker::new(&recording, state);

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::config::Settings;
 use crate::etcd::ConnectionOptions;
 use crate::etcd::discovery::DiscoveryError;
-use crate::model::{ClusterView, MemberState, MemberView, UntrustedText};
+use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, UntrustedText};
 use crate::poll::PollOptions;
 
 /// The pause between two lookups starts at a second, and doubles up to this.
@@ -24,7 +24,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 pub(crate) async fn look_up(
     access: ConnectionOptions,
     settings: Settings,
-    views: watch::Sender<Arc<ClusterView>>,
+    views: watch::Sender<Arc<ClusterEvidence>>,
     now: Arc<Notify>,
 ) -> Result<PollOptions> {
     let domain = settings.selector();
@@ -50,7 +50,7 @@ async fn repeat<T, F: Future<Output = Result<T>>>(
 }
 
 /// The members are unknown, so the domain has a row instead.
-fn failure_view(domain: &str, error: &Report) -> ClusterView {
+fn failure_view(domain: &str, error: &Report) -> ClusterEvidence {
     let at = Timestamp::now();
     let row = MemberView {
         name: UntrustedText::from(domain),
@@ -58,7 +58,7 @@ fn failure_view(domain: &str, error: &Report) -> ClusterView {
         detail: Some(UntrustedText::new(error.to_string())),
         ..MemberView::unknown(at)
     };
-    ClusterView { members: vec![row], ..ClusterView::empty(at) }
+    ClusterView { members: vec![row], ..ClusterView::empty(at) }.into()
 }
 
 #[cfg(test)]

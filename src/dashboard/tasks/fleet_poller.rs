@@ -16,7 +16,7 @@ use crate::etcd::ConnectionOptions;
 use crate::model::cluster::fleet::{ClusterSummary, ContextRow};
 use crate::model::text::printable;
 use crate::model::units::time_between;
-use crate::model::{ClusterView, ListedMember, MemberView, Revision};
+use crate::model::{ClusterEvidence, ClusterView, ListedMember, MemberView, Revision};
 use crate::poll::{ClusterPoller, PollOptions};
 
 /// The first polls start one after the other, because hundreds of TLS handshakes at once would make each
@@ -49,7 +49,7 @@ impl PollRate {
 #[derive(Default)]
 struct RowUpdates {
     rows: Mutex<BTreeMap<String, ContextRow>>,
-    views: Mutex<BTreeMap<String, Arc<ClusterView>>>,
+    views: Mutex<BTreeMap<String, Arc<ClusterEvidence>>>,
     changed: Notify,
 }
 
@@ -101,7 +101,7 @@ impl FleetPoller {
     }
 
     /// Returns the newest view of each context that was polled.
-    pub(crate) fn views(&self) -> Vec<Arc<ClusterView>> {
+    pub(crate) fn views(&self) -> Vec<Arc<ClusterEvidence>> {
         self.updates.views.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
@@ -192,7 +192,7 @@ impl ContextTracker {
         Self { diagnoser: Diagnoser::brief(), revisions: VecDeque::new() }
     }
 
-    fn summarize(&mut self, view: &ClusterView) -> ClusterSummary {
+    fn summarize(&mut self, view: &ClusterEvidence) -> ClusterSummary {
         let found = self.diagnoser.follow(view, &Sources::default()).findings;
         ClusterSummary { rate: self.rate(view), ..diagnose::summary(view, &found) }
     }
@@ -247,8 +247,9 @@ mod tests {
         let mut verdict = |seconds: u64, size: u64, in_use: u64| {
             let mut view = cluster_without_findings(3);
             view.at = test_time() + Duration::from_secs(seconds);
+            let now = view.at;
             for m in &mut view.members {
-                m.status_at = Some(view.at);
+                m.status_at = Some(now);
                 let status = m.status.as_mut().unwrap();
                 (status.db_size, status.db_size_in_use) =
                     (Some(Bytes(size << 20)), Some(Bytes(in_use << 20)));
@@ -269,8 +270,9 @@ mod tests {
         let mut view = cluster_without_findings(3);
         for seconds in 0..20 {
             view.at = test_time() + Duration::from_secs(seconds);
+            let now = view.at;
             for m in &mut view.members {
-                m.status_at = Some(view.at);
+                m.status_at = Some(now);
             }
             let (millis, expected) =
                 if seconds == 0 { (1_500, VerdictKind::Warning) } else { (1, VerdictKind::Healthy) };

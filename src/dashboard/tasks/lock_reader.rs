@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::etcd::EtcdError;
-use crate::model::ClusterView;
+use crate::model::ClusterEvidence;
 use crate::ops::journal::other_operation::{LockStatus, read_lock};
 use crate::poll::{ClusterPoller, PollHandle};
 
@@ -28,7 +28,7 @@ pub(crate) fn follow_lock(poller: &ClusterPoller) -> (watch::Receiver<LockStatus
 
 async fn read_after_each_poll(
     poll: PollHandle,
-    mut views: watch::Receiver<Arc<ClusterView>>,
+    mut views: watch::Receiver<Arc<ClusterEvidence>>,
     status: watch::Sender<LockStatus>,
 ) {
     let mut read_at = Instant::now();

@@ -16,7 +16,7 @@ use crate::dashboard::state::message::{PastObservation, PrometheusEvent, ReplayE
 use crate::dashboard::state::update::replay::new_state;
 use crate::dashboard::state::{Keymap, Message, update};
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterView, MemberState};
+use crate::model::{ClusterEvidence, ClusterView, MemberState};
 use crate::poll::history::past::PAST_SPAN;
 use crate::prometheus::{
     PAST_SPANS, PastReader, PastRecording, PrometheusClient, PrometheusError, ScrapedCluster, find_cluster,
@@ -76,7 +76,7 @@ impl PastSource {
 /// Finds the cluster of `views` in Prometheus and reads its past. After a failure it tries again.
 pub(crate) fn read_past(
     settings: PrometheusSettings,
-    mut views: watch::Receiver<Arc<ClusterView>>,
+    mut views: watch::Receiver<Arc<ClusterEvidence>>,
 ) -> UnboundedReceiver<PastProgress> {
     let end = Timestamp::now();
     start_prometheus_thread(async move |progress| {
@@ -123,7 +123,7 @@ fn has_polled_all(view: &ClusterView) -> bool {
 /// `shown` counts the spans that are on screen, so that a second attempt does not shorten the charts.
 async fn read(
     settings: &PrometheusSettings,
-    views: &watch::Receiver<Arc<ClusterView>>,
+    views: &watch::Receiver<Arc<ClusterEvidence>>,
     end: Timestamp,
     shown: &mut usize,
     progress: &UnboundedSender<PastProgress>,

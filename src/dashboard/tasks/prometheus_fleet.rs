@@ -13,7 +13,7 @@ use super::past_reader::{EmptyStart, PastSource, RecordingReceiver};
 use super::runtime::{receive, start_prometheus_thread};
 use crate::config::PrometheusSettings;
 use crate::dashboard::state::message::PrometheusEvent;
-use crate::model::ClusterView;
+use crate::model::ClusterEvidence;
 use crate::model::cluster::fleet::ContextRow;
 use crate::prometheus::{PAST_SPANS, PastRecording, PrometheusError, ScrapedCluster, ScrapedFleet};
 
@@ -112,12 +112,12 @@ impl PrometheusFleet {
     }
 
     /// Returns the rows again if the set of clusters that have the row of a context has changed.
-    pub(crate) fn follow_contexts(&mut self, contexts: &[Arc<ClusterView>]) -> Vec<PrometheusEvent> {
+    pub(crate) fn follow_contexts(&mut self, contexts: &[Arc<ClusterEvidence>]) -> Vec<PrometheusEvent> {
         let hidden = self.find_contexts(contexts);
         if std::mem::replace(&mut self.hidden, hidden) == self.hidden { Vec::new() } else { self.rows() }
     }
 
-    fn find_contexts(&self, contexts: &[Arc<ClusterView>]) -> BTreeSet<usize> {
+    fn find_contexts(&self, contexts: &[Arc<ClusterEvidence>]) -> BTreeSet<usize> {
         contexts.iter().filter_map(|view| self.answer.as_ref()?.fleet.position_of(view)).collect()
     }
 

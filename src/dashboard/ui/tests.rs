@@ -13,7 +13,8 @@ use crate::config::ThemeName;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo, SymbolSet};
 use crate::dashboard::state::{Key, Keymap, Message, State, update};
 use crate::model::{
-    Alarm, AlarmKind, Bytes, ClusterId, ClusterView, Conflict, Endpoint, MemberId, MemberState, Role,
+    Alarm, AlarmKind, Bytes, ClusterEvidence, ClusterId, ClusterView, Conflict, Endpoint, MemberId,
+    MemberState, Role,
 };
 use crate::recording::RecordingEntry;
 use crate::testing::{healthy, with_state};
@@ -34,11 +35,11 @@ mod replay;
 mod sizes;
 mod snapshot_directory;
 
-fn state(views: &[ClusterView]) -> State {
+fn state(views: &[ClusterEvidence]) -> State {
     let access =
         SessionInfo { name: "prod-eu1".into(), origin: "context prod-eu1".into(), ..SessionInfo::default() };
     let look = DisplayStyle::default();
-    let first = ClusterView::empty(crate::testing::test_time());
+    let first = ClusterEvidence::empty(crate::testing::test_time());
     let mut s = State::new(Arc::new(first), access, look, Keymap::default(), Duration::from_secs(1));
     s.display.zone = jiff::tz::TimeZone::UTC;
     for (i, view) in (0..).zip(views) {
@@ -91,11 +92,11 @@ fn text(s: &mut State, width: u16, height: u16) -> String {
     rows.map(line).collect()
 }
 
-fn hung() -> ClusterView {
+fn hung() -> ClusterEvidence {
     with_state(healthy(3), 1, MemberState::Hung, "accepts TCP, no response for 4 s")
 }
 
-fn quorum_lost() -> ClusterView {
+fn quorum_lost() -> ClusterEvidence {
     let mut view = with_state(healthy(3), 1, MemberState::Refused, "nothing listens on 10.0.0.2:2379");
     view = with_state(view, 2, MemberState::Hung, "accepts TCP, no response for 6 s");
     let m1 = &mut view.members[0];
@@ -108,7 +109,7 @@ fn quorum_lost() -> ClusterView {
     view
 }
 
-fn no_space() -> ClusterView {
+fn no_space() -> ClusterEvidence {
     let mut view = healthy(3);
     for m in &mut view.members {
         if let Some(s) = &mut m.status {
@@ -122,16 +123,16 @@ fn no_space() -> ClusterView {
     view
 }
 
-fn connecting() -> ClusterView {
+fn connecting() -> ClusterEvidence {
     let mut view = healthy(2);
     for m in &mut view.members {
         (m.id, m.status, m.status_at, m.latency, m.lag) = (None, None, None, None, None);
         (m.name, m.role, m.state, m.listed) = ("".into(), Role::Unknown, MemberState::Connecting, false);
     }
-    ClusterView { members: view.members, ..ClusterView::empty(view.at) }
+    ClusterView { members: view.members.clone(), ..ClusterView::empty(view.at) }.into()
 }
 
-fn unreachable() -> ClusterView {
+fn unreachable() -> ClusterEvidence {
     let view = with_state(
         connecting(),
         0,
@@ -142,7 +143,7 @@ fn unreachable() -> ClusterView {
 }
 
 /// Tunnels lead only to the first and the last member.
-fn out_of_reach() -> ClusterView {
+fn out_of_reach() -> ClusterEvidence {
     let mut view = with_state(
         healthy(3),
         1,
@@ -155,7 +156,7 @@ fn out_of_reach() -> ClusterView {
 }
 
 /// A learner, a member that was never started, and an endpoint of another cluster.
-fn odd() -> ClusterView {
+fn odd() -> ClusterEvidence {
     let mut view = healthy(5);
     view.members[3].learner = true;
     view.members[3].role = Role::Learner;
@@ -170,7 +171,7 @@ fn odd() -> ClusterView {
     view
 }
 
-fn hostile() -> ClusterView {
+fn hostile() -> ClusterEvidence {
     let mut view = healthy(3);
     view.members[0].name = "m1\u{1b}[2J\u{202e}evil".into();
     view.members[1].name = "日本のメンバー二号".into();
@@ -191,7 +192,7 @@ fn hostile() -> ClusterView {
     view
 }
 
-type Fixture = (&'static str, fn() -> Vec<ClusterView>);
+type Fixture = (&'static str, fn() -> Vec<ClusterEvidence>);
 
 const FIXTURES: &[Fixture] = &[
     ("healthy", || vec![healthy(3)]),
@@ -274,8 +275,9 @@ fn paused_display_shows_one_view() {
             let mut view = with_state(healthy(3), 1, MemberState::Hung, "accepts TCP");
             view.at = view.at.checked_add(Duration::from_secs(second)).unwrap();
             view.revision = Some(crate::model::Revision(2_000_000));
+            let now = view.at;
             for m in &mut view.members {
-                (m.status_at, m.latency) = (Some(view.at), Some(Duration::from_millis(second)));
+                (m.status_at, m.latency) = (Some(now), Some(Duration::from_millis(second)));
             }
             update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
             update(

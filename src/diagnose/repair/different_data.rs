@@ -10,10 +10,10 @@ use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Means, NextStep};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::member::join_labels;
-use crate::model::{ClusterView, Conflict, MemberView};
+use crate::model::{ClusterEvidence, ClusterView, Conflict, MemberView};
 
 /// Returns the steps that save and compare all sides, and then the repair for each choice.
-pub fn advise_on_different_data(view: &ClusterView, hashes: Option<&HashCheck>) -> NextStep {
+pub fn advise_on_different_data(view: &ClusterEvidence, hashes: Option<&HashCheck>) -> NextStep {
     let majority = find_majority(view, hashes);
     let others = view.responding().filter(|m| m.listed && !majority.contains(m));
     let others = others.filter(|m| majority.is_empty() || is_named(view, hashes, m)).collect_vec();
@@ -32,7 +32,7 @@ pub fn advise_on_different_data(view: &ClusterView, hashes: Option<&HashCheck>) 
 }
 
 /// Choice A probably loses least. Choice B has only shell commands, so `NextStep::command` is that of A.
-fn list_choices(view: &ClusterView, majority: &[&MemberView], others: &[&MemberView]) -> NextStep {
+fn list_choices(view: &ClusterEvidence, majority: &[&MemberView], others: &[&MemberView]) -> NextStep {
     let mut keep_majority = NextStep::default();
     for m in others {
         keep_majority = keep_majority.then(give_up(view, m));
@@ -125,7 +125,7 @@ fn save_and_compare(sides: &[&MemberView]) -> NextStep {
     next
 }
 
-fn give_up(view: &ClusterView, m: &MemberView) -> NextStep {
+fn give_up(view: &ClusterEvidence, m: &MemberView) -> NextStep {
     let condition = format!("if you need nothing that only {} has", m.label());
     if m.learner {
         return advise_on_learner(m).only_if(&condition);
@@ -134,7 +134,7 @@ fn give_up(view: &ClusterView, m: &MemberView) -> NextStep {
 }
 
 /// Returns the steps that make a new cluster with the data of one member. `file` is its snapshot.
-fn keep_only(view: &ClusterView, name: &str, file: &str) -> NextStep {
+fn keep_only(view: &ClusterEvidence, name: &str, file: &str) -> NextStep {
     let installation = view.installation();
     if installation.row().repairs != Repairs::Etcdtop {
         let restore = Means::Etcdtop(format!("snapshot restore {file}"));

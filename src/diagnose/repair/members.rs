@@ -9,14 +9,14 @@ use crate::advice::installation::Procedure;
 use crate::advice::next_step::{Means, NextStep};
 use crate::model::text::quoted_path;
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterView, MemberView};
+use crate::model::{ClusterEvidence, MemberView};
 
 /// Returns a row for each member. etcd stores no time of a write, so only this host knows the age of its data.
-pub fn list_members(view: &ClusterView) -> Vec<CopyRow> {
+pub fn list_members(view: &ClusterEvidence) -> Vec<CopyRow> {
     view.members.iter().filter(|m| m.listed).map(|m| member_row(view, m)).collect()
 }
 
-fn member_row(view: &ClusterView, m: &MemberView) -> CopyRow {
+fn member_row(view: &ClusterEvidence, m: &MemberView) -> CopyRow {
     if let Some(other) = m.separate {
         return CopyRow::new(m.label(), Some(other.revision), "runs another cluster");
     }
@@ -36,7 +36,7 @@ pub(super) fn key_count(m: &MemberView) -> Option<u64> {
 }
 
 /// Returns the step that gives a member the data of the others. `text` is such as `replace it`.
-pub(super) fn replace_step(view: &ClusterView, text: impl Display, m: &MemberView) -> NextStep {
+pub(super) fn replace_step(view: &ClusterEvidence, text: impl Display, m: &MemberView) -> NextStep {
     let means = match m.id {
         Some(_) => Means::Etcdtop(format!("member replace {}", m.argument())),
         None => Means::Advice,
@@ -46,19 +46,19 @@ pub(super) fn replace_step(view: &ClusterView, text: impl Display, m: &MemberVie
 
 /// Returns the steps for a member that is down, and whose data was not compared.
 /// The quorum of the others proves nothing: they may have started empty.
-pub fn advise_on_uncompared_member(view: &ClusterView, m: &MemberView) -> NextStep {
+pub fn advise_on_uncompared_member(view: &ClusterEvidence, m: &MemberView) -> NextStep {
     replace_step(view, "if the others have your keys, replace it", m)
         .then("if they lack keys, keep its data: it may be the only copy")
         .with_copies(list_members(view))
 }
 
 /// Returns the step for a member that may have no data to lose.
-pub fn advise_on_empty_member(view: &ClusterView, m: &MemberView) -> NextStep {
+pub fn advise_on_empty_member(view: &ClusterEvidence, m: &MemberView) -> NextStep {
     replace_step(view, "if it has lost its data, replace it", m)
 }
 
 /// Returns the alternative to giving a host its old address back.
-pub fn advise_on_moved_member(view: &ClusterView, m: &MemberView) -> NextStep {
+pub fn advise_on_moved_member(view: &ClusterEvidence, m: &MemberView) -> NextStep {
     if view.voter_count() > 1 {
         return replace_step(view, "or let it join again", m);
     }
@@ -70,7 +70,7 @@ pub fn advise_on_moved_member(view: &ClusterView, m: &MemberView) -> NextStep {
 }
 
 /// Returns the step for a host that has no member, so its data directory is unknown.
-pub fn advise_remote_restore(view: &ClusterView, backup_file: Option<&Path>) -> NextStep {
+pub fn advise_remote_restore(view: &ClusterEvidence, backup_file: Option<&Path>) -> NextStep {
     let installation = view.installation();
     // Without a known file, the hosts may have a better copy.
     if let Some(manual) = installation.manual(Procedure::Restore)

@@ -9,13 +9,13 @@ use crate::model::cluster::change::ClusterChange;
 use crate::model::endpoint::Address;
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::shell_quoted;
-use crate::model::{ClusterView, Endpoint, MemberView, Revision, UntrustedText};
+use crate::model::{ClusterEvidence, Endpoint, MemberView, Revision, UntrustedText};
 
 const DEFAULT_PEER_PORT: u16 = 2380;
 
 /// Returns the steps if the log of `member` shows an etcd that its cluster does not know.
 /// The lines are the same if `member` has started empty, and the senders are the real cluster.
-pub fn advise_on_unknown_side(view: &ClusterView, member: Option<&MemberView>) -> NextStep {
+pub fn advise_on_unknown_side(view: &ClusterEvidence, member: Option<&MemberView>) -> NextStep {
     let mut next = NextStep::from("stop nothing yet: the other side may be the cluster with your data");
     if view.installation().row().can_inspect_host {
         let port = member.and_then(peer_port).unwrap_or(DEFAULT_PEER_PORT);
@@ -41,7 +41,7 @@ fn peer_port(m: &MemberView) -> Option<u16> {
 }
 
 /// Returns the steps for a member that runs alone on `host`, with far less data than the polled cluster.
-pub fn advise_on_emptied_member(view: &ClusterView, m: &MemberView, host: &str) -> NextStep {
+pub fn advise_on_emptied_member(view: &ClusterEvidence, m: &MemberView, host: &str) -> NextStep {
     let mut next = NextStep::default();
     let mut loss = String::new();
     if let Some(other) = m.separate.filter(|other| other.revision > Revision(1)) {
@@ -60,7 +60,11 @@ pub fn advise_on_emptied_member(view: &ClusterView, m: &MemberView, host: &str) 
 
 /// Returns the steps if the polled member is alone, and an earlier run has seen it with others and far more
 /// data. While it runs, a command on this host reaches it, and not the others.
-pub fn advise_on_lone_member(view: &ClusterView, name: &UntrustedText, change: &ClusterChange) -> NextStep {
+pub fn advise_on_lone_member(
+    view: &ClusterEvidence,
+    name: &UntrustedText,
+    change: &ClusterChange,
+) -> NextStep {
     let installation = view.installation();
     let replace = Means::Etcdtop(format!("member replace {}", shell_quoted(name.raw())));
     let mut rows = list_members(view);

@@ -162,7 +162,7 @@ fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
 fn unfit(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in configured_members(input) {
         if let Some((quota, disk)) =
-            m.quota().zip(m.row.data_disk()).filter(|(quota, disk)| *quota > disk.size)
+            m.quota().zip(input.view.data_disk(m.row)).filter(|(quota, disk)| *quota > disk.size)
         {
             let line = statement![
                 "the quota of ",

@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::measure::{measure, measure_between_scrapes};
 use super::reading::Reading;
-use crate::model::{ClusterView, MemberId, MemberState};
+use crate::model::{ClusterEvidence, MemberId, MemberState};
 use crate::poll::history::ClusterHistory;
 
 /// The windows of the signals move with time, also without a new scrape.
@@ -33,7 +33,7 @@ pub struct ReadingCache {
 
 impl ReadingCache {
     /// Like [`measure`], but the readings of scrapes can be up to [`MAX_AGE`] old.
-    pub fn measure(&mut self, view: &ClusterView, history: &ClusterHistory) -> Vec<Reading> {
+    pub fn measure(&mut self, view: &ClusterEvidence, history: &ClusterHistory) -> Vec<Reading> {
         let key = CacheKey {
             members: view.members.iter().map(|m| (m.id, m.state, m.metrics_at)).collect(),
             trouble_at: history.trouble_at(),

@@ -11,7 +11,7 @@ use crate::model::host::clients::ClientOrder;
 use crate::model::log::Cause;
 use crate::model::member::SLOW_AFTER;
 use crate::model::metrics::{Histogram, MethodStats};
-use crate::model::{ClusterView, MemberView, MetricsSample};
+use crate::model::{ClusterEvidence, MemberView, MetricsSample};
 
 const SLOW_READER: &[FixedStep] =
     &[FixedStep::shell("find the client that does not read its events, by its large Send-Q", "ss -tn")
@@ -425,12 +425,12 @@ fn call_time<'a>(sample: &'a MetricsSample, method: &Subject) -> Option<&'a Hist
 }
 
 /// A sum far above the limit comes from many connections.
-fn stream_use(_: &ClusterView, m: &MemberView) -> Option<f64> {
-    let limit: f64 = m.known_host()?.settings.as_ref()?.get("max-concurrent-streams")?.parse().ok()?;
+fn stream_use(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
+    let limit: f64 = view.known_host(m)?.settings.as_ref()?.get("max-concurrent-streams")?.parse().ok()?;
     Some(float(m.metrics.as_ref()?.open_streams()) / limit).filter(|share| *share <= 1.05)
 }
 
-fn election_timeout(_: &ClusterView, m: &MemberView) -> Option<f64> {
-    let milliseconds = m.known_host()?.settings.as_ref()?.get("election-timeout").unwrap_or("1000");
+fn election_timeout(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
+    let milliseconds = view.known_host(m)?.settings.as_ref()?.get("election-timeout").unwrap_or("1000");
     Some(milliseconds.parse::<f64>().ok()? / 1_000.0)
 }

@@ -13,7 +13,7 @@ use super::{load, resources};
 use crate::diagnose::finding::{Layer, MemberKey};
 use crate::model::metrics::{GrpcMethod, Histogram};
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterView, MemberView, MetricsSample, Severity};
+use crate::model::{ClusterEvidence, ClusterView, MemberView, MetricsSample, Severity};
 use crate::poll::history::{ClusterHistory, Sample};
 
 /// The value "now" covers this time.
@@ -39,7 +39,7 @@ pub fn all_signals() -> impl Iterator<Item = &'static Signal> {
 
 /// Returns the readings of all members, in the order of the signals.
 /// A value that cannot be read has no reading.
-pub fn measure(view: &ClusterView, history: &ClusterHistory) -> Vec<Reading> {
+pub fn measure(view: &ClusterEvidence, history: &ClusterHistory) -> Vec<Reading> {
     let mut intervals = view.members.iter().map(|m| current_intervals(view, history, m)).collect_vec();
     mark_defragmentations(&mut intervals);
     let meter = Meter::new(view, history, &intervals);
@@ -48,7 +48,7 @@ pub fn measure(view: &ClusterView, history: &ClusterHistory) -> Vec<Reading> {
 
 /// Like [`measure`], but the signals of scrapes keep the `known` readings.
 pub(super) fn measure_between_scrapes(
-    view: &ClusterView,
+    view: &ClusterEvidence,
     history: &ClusterHistory,
     known: &[Reading],
 ) -> Vec<Reading> {
@@ -79,7 +79,7 @@ fn current_intervals<'a>(
 }
 
 struct Meter<'a> {
-    view: &'a ClusterView,
+    view: &'a ClusterEvidence,
     history: &'a ClusterHistory,
     /// In the order of the members.
     intervals: &'a [Vec<Interval<'a>>],
@@ -93,7 +93,11 @@ struct Meter<'a> {
 }
 
 impl<'a> Meter<'a> {
-    fn new(view: &'a ClusterView, history: &'a ClusterHistory, intervals: &'a [Vec<Interval<'a>>]) -> Self {
+    fn new(
+        view: &'a ClusterEvidence,
+        history: &'a ClusterHistory,
+        intervals: &'a [Vec<Interval<'a>>],
+    ) -> Self {
         let starts = intervals.iter().filter_map(|own| own.last()?.after.started_at).collect_vec();
         let moves = Subject::Method(GrpcMethod("Maintenance/MoveLeader".into()));
         let undated = intervals.iter().flatten().filter(|i| !i.is_dated);

@@ -10,7 +10,7 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::{Layer, MemberKey};
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterView, MemberView, Severity};
+use crate::model::{ClusterEvidence, ClusterView, MemberView, Severity};
 
 /// The recent past.
 pub const RECENT: Duration = Duration::from_secs(3_600);
@@ -146,13 +146,13 @@ impl Reading {
     }
 
     /// Returns what the user can do about a high value.
-    pub fn next_step(&self, view: &ClusterView) -> NextStep {
+    pub fn next_step(&self, view: &ClusterEvidence) -> NextStep {
         if let Some(action) = &self.signal.action
             && let [step] = self.signal.next
         {
             return NextStep::with_action(step.text, action.clone());
         }
-        let host = self.member.find(view).and_then(MemberView::known_host);
+        let host = self.member.find(view).and_then(|m| view.known_host(m));
         let pid = host.map_or_else(|| "PID".into(), |host| host.pid.to_string());
         let file_limit = view.installation().row().file_limit;
         NextStep::from(self.signal.next)
@@ -161,7 +161,7 @@ impl Reading {
 }
 
 /// Returns sentences about a signal: its most unusual value, why members have no value, and its meaning.
-pub fn explain_values(signal: &Signal, readings: &[Reading], view: &ClusterView) -> String {
+pub fn explain_values(signal: &Signal, readings: &[Reading], view: &ClusterEvidence) -> String {
     let own = readings.iter().filter(|r| r.signal.name == signal.name).collect_vec();
     let mut text = String::new();
     let unusual = own.iter().filter(|r| r.is_unusual());
@@ -175,7 +175,7 @@ pub fn explain_values(signal: &Signal, readings: &[Reading], view: &ClusterView)
         text += "Not marked: few samples, or planned work. ";
     }
     let missing = view.members.iter().filter(|m| own.iter().all(|r| r.member != MemberKey::of(m)));
-    for (reason, members) in &missing.chunk_by(|m| missing_reason(signal, m)) {
+    for (reason, members) in &missing.chunk_by(|m| missing_reason(signal, view, m)) {
         text += &format!("No value for {} ({reason}). ", members.map(MemberView::label).join(", "));
     }
     text += signal.meaning;
@@ -185,12 +185,12 @@ pub fn explain_values(signal: &Signal, readings: &[Reading], view: &ClusterView)
     text
 }
 
-fn missing_reason(signal: &Signal, m: &MemberView) -> &'static str {
+fn missing_reason(signal: &Signal, view: &ClusterEvidence, m: &MemberView) -> &'static str {
     if !m.state.is_responding() {
         m.state.label()
     } else if signal.is_scraped() && (m.metrics.is_none() || m.metrics_error.is_some()) {
         "/metrics was not read"
-    } else if signal.needs_host && m.known_host().is_none() {
+    } else if signal.needs_host && view.known_host(m).is_none() {
         "needs etcdtop on that host, as root"
     } else {
         "not measured"

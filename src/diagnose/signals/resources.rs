@@ -15,7 +15,7 @@ use crate::model::host::ProcessState;
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::{Cause, LogEvent};
 use crate::model::units::time_between;
-use crate::model::{ClusterView, MemberId, MemberView, MetricsSample};
+use crate::model::{ClusterEvidence, MemberId, MemberView, MetricsSample};
 
 pub(super) const MIB: f64 = 1024.0 * 1024.0;
 const SLOW_DISK: &[FixedStep] = &[
@@ -31,7 +31,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::Boolean,
         source: "/proc on its host",
         needs_host: true,
-        measure: Level(|_, m| Some((m.known_host()?.state == ProcessState::Suspended).into())),
+        measure: Level(|view, m| Some((view.known_host(m)?.state == ProcessState::Suspended).into())),
         stall: Some(1.0),
         text: "its process is suspended",
         meaning: "A process that got SIGSTOP accepts connections, and answers nothing.",
@@ -83,7 +83,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::Share,
         source: "its cgroup",
         needs_host: true,
-        measure: Level(|_, m| m.known_host()?.cpu_wait.ok()?.throttled),
+        measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.throttled),
         limits: Limits::note(0.25),
         stall: Some(0.75),
         text: "it is at its CPU limit {} of the time",
@@ -166,7 +166,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::Share,
         source: "/sys on its host",
         needs_host: true,
-        measure: Level(|_, m| m.data_disk()?.busy.ok()),
+        measure: Level(|view, m| view.data_disk(m)?.busy.ok()),
         meaning: "The time in which any program has used the disk of the db.",
         ..ROW
     },
@@ -176,7 +176,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::Bytes,
         source: "statvfs on its host",
         needs_host: true,
-        measure: Level(|_, m| Some(m.data_disk()?.free.as_f64())),
+        measure: Level(|view, m| Some(view.data_disk(m)?.free.as_f64())),
         meaning: "etcd exits if its disk is full. A defragmentation needs space for a copy of the data in \
             use.",
         ..ROW
@@ -197,7 +197,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::Share,
         source: "statvfs on its host",
         needs_host: true,
-        measure: Level(|_, m| m.data_disk()?.inode_use),
+        measure: Level(|view, m| view.data_disk(m)?.inode_use),
         limits: Limits::warning(0.95, 0.99),
         text: "{} of the inodes of its disk are in use",
         meaning: "Without a free inode, etcd cannot create its next WAL file, and exits.",
@@ -238,7 +238,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::Share,
         source: "/proc on its host",
         needs_host: true,
-        measure: Level(|_, m| m.known_host()?.cpu_wait.ok()?.steal),
+        measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.steal),
         limits: Limits::note(0.2),
         text: "other virtual machines take {} of its CPU",
         meaning: "The hypervisor gives this time to other machines.",
@@ -251,7 +251,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::Share,
         source: "/proc on its host",
         needs_host: true,
-        measure: Level(|_, m| m.known_host()?.cpu_wait.ok()?.waiting),
+        measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.waiting),
         limits: Limits::note(0.5),
         text: "it waits for a CPU {} of the time",
         meaning: "etcd is ready to run, and all cores are busy.",
@@ -280,7 +280,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::Bytes,
         source: "/proc on its host",
         needs_host: true,
-        measure: Level(|_, m| Some(m.known_host()?.memory.ok()?.swapped.as_f64())),
+        measure: Level(|view, m| Some(view.known_host(m)?.memory.ok()?.swapped.as_f64())),
         limits: Limits::note(64.0 * MIB),
         text: "{} of its memory are in swap",
         meaning: "etcd waits for the disk when it needs this memory.",
@@ -390,7 +390,7 @@ fn of_peer(counters: &[(MemberId, u64)], peer: &Subject) -> u64 {
     counters.iter().find(|(id, _)| *peer == Subject::Peer(*id)).map_or(0, |(_, count)| *count)
 }
 
-fn starts(view: &ClusterView, m: &MemberView) -> Option<f64> {
+fn starts(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
     let recent = view.log_of(m)?.events.iter().filter(|(at, event)| {
         matches!(event, LogEvent::Started | LogEvent::Ready) && time_between(*at, view.at) <= RECENT
     });
@@ -405,7 +405,7 @@ fn file_use(sample: &MetricsSample) -> Option<f64> {
     Some((float(sample.open_fds?) / float(for_clients.max(1))).min(1.0))
 }
 
-fn logged_fsync(view: &ClusterView, m: &MemberView) -> Option<f64> {
+fn logged_fsync(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
     let groups = view.log_of(m)?.warnings.iter().filter(|group| group.cause == Some(Cause::SlowDisk));
     let periods = groups.flat_map(|group| &group.periods).filter(|period| {
         period.last_at.is_some_and(|at| time_between(at, view.at) <= Duration::from_secs(30))
@@ -413,15 +413,15 @@ fn logged_fsync(view: &ClusterView, m: &MemberView) -> Option<f64> {
     Some(periods.filter_map(|period| period.worst).max()?.as_secs_f64())
 }
 
-fn memory_use(_: &ClusterView, m: &MemberView) -> Option<f64> {
-    let host = m.known_host()?;
+fn memory_use(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
+    let host = view.known_host(m)?;
     let memory = host.memory.ok()?;
     let limit = host.memory_limit.ok().flatten().map_or(memory.total, |limit| limit.min(memory.total));
     Some(memory.anonymous.share_of(limit))
 }
 
 /// Returns the median, so that one wrong clock does not count for the other members.
-fn clock_difference(view: &ClusterView, m: &MemberView) -> Option<f64> {
+fn clock_difference(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
     if !m.state.is_responding() {
         return None;
     }

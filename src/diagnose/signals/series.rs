@@ -10,7 +10,7 @@ use super::reading::Reading;
 use super::signal::{Measure, Scope, Signal, Subject};
 use crate::diagnose::finding::MemberKey;
 use crate::model::units::time_between;
-use crate::model::{ClusterView, MemberView};
+use crate::model::{ClusterEvidence, MemberView};
 use crate::poll::history::{ClusterHistory, FINE_SPAN};
 
 /// The last 15 minutes of the signals that the history of polls and scrapes does not have.
@@ -50,7 +50,7 @@ impl LevelHistory {
 pub fn counted_series(
     signal: &Signal,
     m: &MemberView,
-    (view, history): (&ClusterView, &ClusterHistory),
+    (view, history): (&ClusterEvidence, &ClusterHistory),
     from: Timestamp,
     step: Duration,
 ) -> Vec<(Timestamp, f64)> {

@@ -6,7 +6,7 @@ use crate::diagnose::finding::{Layer, Pane};
 use crate::diagnose::thresholds::LatencyThresholds;
 use crate::model::log::Cause;
 use crate::model::metrics::{GrpcMethod, Histogram};
-use crate::model::{ClusterView, MemberId, MemberView, MetricsSample, Severity};
+use crate::model::{ClusterEvidence, MemberId, MemberView, MetricsSample, Severity};
 use crate::poll::history::Sample;
 
 /// One measured quantity of a member.
@@ -93,7 +93,7 @@ pub(super) type ReadHistogram = for<'a> fn(&'a MetricsSample, &Subject) -> Optio
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Measure {
     /// A value without a history.
-    Level(fn(&ClusterView, &MemberView) -> Option<f64>),
+    Level(fn(&ClusterEvidence, &MemberView) -> Option<f64>),
     /// A value of each poll.
     Poll(ReadSample),
     /// A value of each scrape.

@@ -8,31 +8,34 @@ use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::member::{CertificateAuthority, PeerCertificate};
 use crate::model::metrics::Histogram;
-use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, Endpoint, MemberState, Revision, Role, Severity};
+use crate::model::{
+    Alarm, AlarmKind, Bytes, ClusterEvidence, Endpoint, MemberState, Revision, Role, Severity,
+};
 use crate::poll::history::ClusterHistory;
 use crate::testing::{cluster_without_findings, test_time};
 
 const MIB: u64 = 1 << 20;
 
 /// Three healthy members that a test changes, with current metrics.
-fn changed(change: impl FnOnce(&mut ClusterView)) -> ClusterView {
+fn changed(change: impl FnOnce(&mut ClusterEvidence)) -> ClusterEvidence {
     let mut view = cluster_without_findings(3);
     change(&mut view);
     view.members.iter_mut().for_each(|m| m.metrics_at = Some(test_time()));
     view
 }
 
-fn sizes(view: &mut ClusterView, index: usize, size: u64, in_use: u64, quota: u64) {
+fn sizes(view: &mut ClusterEvidence, index: usize, size: u64, in_use: u64, quota: u64) {
     let status = view.members[index].status.as_mut().unwrap();
     let bytes = |mib: u64| Some(Bytes(mib * MIB));
     (status.db_size, status.db_size_in_use, status.db_quota) = (bytes(size), bytes(in_use), bytes(quota));
 }
 
-fn raise_nospace(view: &mut ClusterView, index: usize) {
-    view.alarms.push(Alarm { member: view.members[index].id.unwrap(), kind: AlarmKind::NoSpace });
+fn raise_nospace(view: &mut ClusterEvidence, index: usize) {
+    let member = view.members[index].id.unwrap();
+    view.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
 }
 
-fn found(view: &ClusterView, rule: &str) -> Finding {
+fn found(view: &ClusterEvidence, rule: &str) -> Finding {
     let all = findings_after(view, &ClusterHistory::default(), Sources::default());
     let of_rule = all.iter().find(|f| f.key.rule.as_str() == rule);
     of_rule.unwrap_or_else(|| panic!("no {rule}: {all:#?}")).clone()
@@ -209,8 +212,9 @@ fn moving_a_slow_leader_is_recommended_only_with_a_faster_disk() {
         let mut view = cluster_without_findings(3);
         for second in 0..60_u32 {
             view.at = test_time().checked_add(jiff::SignedDuration::from_secs(second.into())).unwrap();
+            let now = view.at;
             for (i, m) in view.members.iter_mut().enumerate() {
-                m.metrics_at = Some(view.at);
+                m.metrics_at = Some(now);
                 m.metrics_mut().wal_fsync = fsyncs(u64::from(second) * 10, i == 0 || followers_are_slow);
             }
             history.push(&view);
@@ -236,7 +240,7 @@ fn learner_that_catches_up_has_no_lag_finding() {
     assert_eq!(worst, Some(Severity::Note));
 }
 
-fn versions(versions: [&str; 3]) -> ClusterView {
+fn versions(versions: [&str; 3]) -> ClusterEvidence {
     changed(|v| {
         for (m, version) in v.members.iter_mut().zip(versions) {
             m.status.as_mut().unwrap().version = version.into();

@@ -13,7 +13,7 @@ use crate::model::host::peer_probe::{CertificateState, PeerProbe, PortState};
 use crate::model::keys::{KeyGroup, SizeEstimate};
 use crate::model::log::Cause;
 use crate::model::{
-    Alarm, AlarmKind, Bytes, ClusterView, Endpoint, MemberId, MemberState, Revision, Severity,
+    Alarm, AlarmKind, Bytes, ClusterEvidence, Endpoint, MemberId, MemberState, Revision, Severity,
 };
 use crate::poll::history::ClusterHistory;
 use crate::testing::{test_time, with_host, with_state};
@@ -29,9 +29,9 @@ fn rules(findings: &[Finding]) -> Vec<RuleId> {
 }
 
 /// A hung member has never responded.
-pub(super) fn probed(states: [MemberState; 3], ports: [PortState; 3], own: Option<usize>) -> ClusterView {
+pub(super) fn probed(states: [MemberState; 3], ports: [PortState; 3], own: Option<usize>) -> ClusterEvidence {
     let mut view = (0..3).fold(clean(), |view, i| with_state(view, i, states[i], "why"));
-    for (i, m) in view.members.iter_mut().enumerate() {
+    for (i, m) in view.view.members.iter_mut().enumerate() {
         if states[i] == Hung {
             m.status = None;
         }
@@ -128,7 +128,7 @@ fn guessed_peer_url_needs_a_certificate_that_fits() {
 }
 
 /// In three hours, 200,000 revisions have filled this share of the quota.
-fn filled(percent: u64, keys: u64) -> ClusterView {
+fn filled(percent: u64, keys: u64) -> ClusterEvidence {
     changed(|view| {
         view.revision = Some(Revision(200_000));
         for i in 0..3 {

@@ -8,9 +8,9 @@ use super::findings_after;
 use crate::diagnose::{Finding, LatestSnapshot, Sources};
 use crate::model::cluster::hashes::{HashCheck, MemberHash};
 use crate::model::metrics::Histogram;
-use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, MemberState, RaftIndex, Revision, Severity};
+use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence, MemberState, RaftIndex, Revision, Severity};
 use crate::poll::history::ClusterHistory;
-use crate::testing::{healthy, test_time, with_state};
+use crate::testing::{healthy, test_time, with_state, with_time};
 
 pub(super) fn at(seconds: i64) -> Timestamp {
     test_time().checked_add(SignedDuration::from_secs(seconds)).unwrap()
@@ -20,8 +20,8 @@ pub(super) fn at(seconds: i64) -> Timestamp {
 pub(super) fn history_of(
     seconds: i64,
     step: i64,
-    mut change: impl FnMut(i64, &mut ClusterView),
-) -> (ClusterView, ClusterHistory) {
+    mut change: impl FnMut(i64, &mut ClusterEvidence),
+) -> (ClusterEvidence, ClusterHistory) {
     let mut history = ClusterHistory::default();
     let mut view = healthy(3);
     for s in (0..=seconds).step_by(usize::try_from(step).unwrap()) {
@@ -40,7 +40,7 @@ pub(super) fn history_of(
     (view, history)
 }
 
-pub(super) fn found((view, history): &(ClusterView, ClusterHistory)) -> Vec<Finding> {
+pub(super) fn found((view, history): &(ClusterEvidence, ClusterHistory)) -> Vec<Finding> {
     findings_after(view, history, Sources::default())
 }
 
@@ -123,7 +123,7 @@ fn quota_forecast_needs_ten_minutes_of_data() {
     assert_eq!(severities(&found(&(view, history)), rule), [Severity::Warning], "the clock was set");
 }
 
-pub(super) fn growing(minutes: i64, per_minute: u64) -> (ClusterView, ClusterHistory) {
+pub(super) fn growing(minutes: i64, per_minute: u64) -> (ClusterEvidence, ClusterHistory) {
     history_of(minutes * 60, 15, move |s, view| {
         for m in &mut view.members {
             let status = m.status.as_mut().unwrap();
@@ -254,7 +254,7 @@ fn different_data_is_critical_and_names_the_member() {
         compact_revision: Some(Revision(3)),
         problem: None,
     };
-    let check = |view: &ClusterView, hashes: [u32; 3]| {
+    let check = |view: &ClusterEvidence, hashes: [u32; 3]| {
         let answers = hashes.into_iter().enumerate().map(|(i, hash)| answer(i, hash)).collect();
         let hashes = HashCheck { revision: Revision(9), at: test_time(), answers };
         findings_after(view, &history, Sources { hashes: Some(&hashes), ..Sources::default() })
@@ -267,7 +267,8 @@ fn different_data_is_critical_and_names_the_member() {
     let mut corrupt = view.clone();
     corrupt.alarms.push(Alarm { member: view.members[1].id.unwrap(), kind: AlarmKind::Corrupt });
     let advises_disarm = |revision, seconds, hashes| {
-        let view = ClusterView { revision: Some(Revision(revision)), at: at(seconds), ..corrupt.clone() };
+        let mut view = with_time(corrupt.clone(), at(seconds));
+        view.revision = Some(Revision(revision));
         check(&view, hashes).iter().any(|f| f.next.to_string().contains("disarm the alarm"))
     };
     assert!(advises_disarm(9, 1, [7, 7, 7]) && !advises_disarm(9, 1, [7, 8, 7]));

@@ -16,18 +16,18 @@ use crate::model::host::repair::{OwnData, OwnMember, PeerState, RepairEvidence};
 use crate::model::log::{Cause, LogError, LogReport};
 use crate::model::member::SeparateCluster;
 use crate::model::{
-    Bytes, ClusterId, ClusterView, Conflict, MemberState, MemberView, Revision, Severity, VerdictKind,
+    Bytes, ClusterEvidence, ClusterId, Conflict, MemberState, MemberView, Revision, Severity, VerdictKind,
 };
 use crate::testing::{classify_exit, test_time, with_state};
 
-fn first(view: &ClusterView, rule: RuleId) -> Finding {
+fn first(view: &ClusterEvidence, rule: RuleId) -> Finding {
     let found = diagnosed(view);
     assert_eq!(found.first().map(|f| f.key.rule), Some(rule), "{found:#?}");
     found[0].clone()
 }
 
 /// The third member runs on this host.
-pub(super) fn with_local(mut view: ClusterView, etcd: LocalEtcd) -> ClusterView {
+pub(super) fn with_local(mut view: ClusterEvidence, etcd: LocalEtcd) -> ClusterEvidence {
     let peer_urls = view.members[2].peer_urls.clone();
     view.local_etcd = Some(Arc::new(LocalEtcd { name: "m3".into(), peer_urls, ..etcd }));
     view
@@ -87,7 +87,7 @@ fn restore_is_proven_by_the_cluster_id() {
     );
 }
 
-pub(super) fn restored(cluster_id: Option<ClusterId>) -> ClusterView {
+pub(super) fn restored(cluster_id: Option<ClusterId>) -> ClusterEvidence {
     let restore =
         Some(LocalRestore { id: "1".into(), at: test_time(), cluster_id, other_members: Vec::new() });
     let restore_directories = vec![("/var/lib/etcd/restore-1".into(), Bytes(1 << 30))];
@@ -115,7 +115,8 @@ fn force_new_cluster_is_critical_on_a_healthy_cluster() {
 fn member_with_different_data_is_saved_and_can_be_kept() {
     for (difference, keys) in itertools::iproduct!([5, -5], [None, Some(9), Some(10), Some(11)]) {
         let view = changed(|v| {
-            v.conflicts.push(Conflict::RevisionsDiffer { member: v.members[2].id });
+            let member = v.members[2].id;
+            v.conflicts.push(Conflict::RevisionsDiffer { member });
             v.members.iter_mut().for_each(|m| m.metrics_mut().keys = Some(10));
             v.members[2].metrics_mut().keys = keys;
             v.members[2].status.as_mut().unwrap().revision.0 += difference;
@@ -236,7 +237,7 @@ fn changed_cluster_is_only_a_note_for_typed_endpoints() {
         [(true, Severity::Critical, VerdictKind::Critical), (false, Severity::Note, VerdictKind::Healthy)]
     {
         let change = ClusterChange { before: record(Revision(334)), after: record(Revision(28)), is_alarm };
-        let view = ClusterView { change: Some(Arc::new(change)), ..clean() };
+        let view = ClusterEvidence { change: Some(Arc::new(change)), ..clean() };
         assert_eq!(first(&view, RuleId::ClusterChanged).severity, severity);
         assert_eq!(verdict(&view, &diagnosed(&view)).kind, kind);
     }
@@ -253,7 +254,8 @@ fn restore_is_advised_only_while_the_cluster_is_still_empty() {
         };
         let change =
             ClusterChange { before: record(Revision(334)), after: record(Revision(after)), is_alarm: true };
-        let view = ClusterView { change: Some(Arc::new(change)), revision: Some(Revision(now)), ..clean() };
+        let mut view = ClusterEvidence { change: Some(Arc::new(change)), ..clean() };
+        view.revision = Some(Revision(now));
         first(&view, RuleId::ClusterChanged).next.print(Reader::Shell, &view.connection)
     };
     assert!(command(28, 30).ends_with("compare the copies of the data: etcdtop diagnose"));
@@ -280,7 +282,7 @@ fn side_without_a_quorum_is_the_one_to_restore() {
 
 #[test]
 fn quorum_that_needs_an_unstarted_voter_cannot_return_by_itself() {
-    let has_finding = |view: &ClusterView| {
+    let has_finding = |view: &ClusterEvidence| {
         diagnosed(view)
             .iter()
             .any(|f| f.key.rule == RuleId::QuorumRecovery && f.severity == Severity::Critical)
@@ -321,7 +323,10 @@ fn waiting_member_names_the_missing_voters() {
 
 #[test]
 fn responding_members_can_have_a_problem() {
-    let other_revision = changed(|v| v.conflicts.push(Conflict::RevisionsDiffer { member: v.members[2].id }));
+    let other_revision = changed(|v| {
+        let member = v.members[2].id;
+        v.conflicts.push(Conflict::RevisionsDiffer { member });
+    });
     assert!(first(&other_revision, RuleId::DataDiffers).line().starts_with("m3 has different data"));
     first(&changed(|v| v.members[0].handshake_error = Some("why".into())), RuleId::HandshakeFails);
     let watchers = |slow| {
@@ -350,7 +355,8 @@ fn fast_growth_is_found_within_half_a_minute() {
         let (mut view, mut history) = (clean(), crate::poll::history::ClusterHistory::default());
         for second in 0..30 {
             view.at = test_time() + std::time::Duration::from_secs(second);
-            view.members.iter_mut().for_each(|m| m.status_at = Some(view.at));
+            let now = view.at;
+            view.members.iter_mut().for_each(|m| m.status_at = Some(now));
             super::size(&mut view, 0, size_at(second), size_at(second));
             super::quota(&mut view, 0, 128 << 20);
             history.push(&view);

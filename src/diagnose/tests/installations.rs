@@ -11,17 +11,17 @@ use crate::diagnose::{Diagnoser, Finding, RULE_GROUPS, RuleId, Sources};
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::installation::InstallationKind;
 use crate::model::log::{Cause, LogError, LogReport};
-use crate::model::{ClusterView, MemberState, Role};
+use crate::model::{ClusterEvidence, MemberState, Role};
 use crate::testing::with_state;
 
-fn diagnosed(view: &ClusterView) -> Vec<Finding> {
+fn diagnosed(view: &ClusterEvidence) -> Vec<Finding> {
     let findings = Diagnoser::once(view, &Sources::default()).findings;
     assert_clear_steps(&findings);
     findings
 }
 
 /// Puts m3 on this host.
-fn with_local_etcd(mut view: ClusterView, etcd: LocalEtcd) -> ClusterView {
+fn with_local_etcd(mut view: ClusterEvidence, etcd: LocalEtcd) -> ClusterEvidence {
     let peer_urls = view.members[2].peer_urls.clone();
     view.local_etcd = Some(LocalEtcd { name: "m3".into(), peer_urls, ..etcd }.into());
     view
@@ -40,7 +40,7 @@ fn each_member_state_has_the_words_of_its_kind_and_host() {
         }
         let id = remote.members[2].id;
         let local = [
-            ClusterView { members_at_own_address: Vec::from_iter(id), ..remote.clone() },
+            ClusterEvidence { members_at_own_address: Vec::from_iter(id), ..remote.clone() },
             with_local_etcd(remote.clone(), LocalEtcd::default()),
             with_local_etcd(remote.clone(), LocalEtcd { has_process: true, ..LocalEtcd::default() }),
         ];

@@ -12,7 +12,7 @@ use crate::model::host::local_etcd::{LocalEtcd, LocalRestore, OomKills};
 use crate::model::log::LogEvent::{Failed, Ready, Started, Stopped};
 use crate::model::log::{Cause, LogError, LogEvent, LogReport, Tally, WarningGroup};
 use crate::model::member::MemberLog;
-use crate::model::{ClusterView, ConnectionFlag, MemberId, MemberState, Severity};
+use crate::model::{ClusterEvidence, ConnectionFlag, MemberId, MemberState, Severity};
 use crate::poll::history::ClusterHistory;
 use crate::testing::{healthy, test_time, with_state};
 
@@ -42,8 +42,8 @@ pub(super) fn log(warnings: &[WarningGroup], events: &[(u64, LogEvent)]) -> Memb
 }
 
 /// Gives the log to m3.
-fn judge_in(mut view: ClusterView, log: MemberLog) -> Vec<Finding> {
-    view.members[2].log = Some(Arc::new(Ok(log)));
+fn judge_in(mut view: ClusterEvidence, log: MemberLog) -> Vec<Finding> {
+    view.of_mut(2).log = Some(Arc::new(Ok(log)));
     let mut found = findings_after(&view, &ClusterHistory::default(), Sources::default());
     found.retain(|f| f.key.member == view.members[2].id);
     found
@@ -97,7 +97,7 @@ fn new_stalls_in_a_log_explain_members_without_metrics() {
         for m in &mut view.members {
             m.metrics = None;
         }
-        view.members[2].log = Some(Arc::new(Ok(log(&[group(Cause::SlowDisk, times, 3_000)], &[]))));
+        view.of_mut(2).log = Some(Arc::new(Ok(log(&[group(Cause::SlowDisk, times, 3_000)], &[]))));
         let mut found = findings_after(&view, &ClusterHistory::default(), Sources::default());
         found.retain(|f| f.severity == Critical);
         assert!(matches!(&found[..], [f] if f.next.to_string().contains(expected)), "{states:?}: {found:#?}");

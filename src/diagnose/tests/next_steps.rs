@@ -8,12 +8,12 @@ use crate::diagnose::evidence::Evidence;
 use crate::diagnose::rules::all_rules;
 use crate::diagnose::{Diagnoser, Finding, Sources};
 use crate::model::installation::InstallationKind;
-use crate::model::{ClusterView, ConnectionFlags};
+use crate::model::{ClusterEvidence, ConnectionFlags};
 use crate::poll::history::ClusterHistory;
 
 /// Returns the findings. Each rule that has one runs again for each kind of installation.
 pub(super) fn findings_after(
-    view: &ClusterView,
+    view: &ClusterEvidence,
     history: &ClusterHistory,
     sources: Sources<'_>,
 ) -> Vec<Finding> {
@@ -70,7 +70,7 @@ fn repeat_for_each_kind(input: &Evidence<'_>, findings: &[Finding]) {
     }
 }
 
-pub(super) fn with_kind(mut view: ClusterView, kind: InstallationKind) -> ClusterView {
+pub(super) fn with_kind(mut view: ClusterEvidence, kind: InstallationKind) -> ClusterEvidence {
     view.connection.installation = kind;
     if !kind.row().can_inspect_host {
         view.local_etcd = None;

@@ -20,7 +20,8 @@ use crate::model::keys::{GroupSums, WriteCounts, WriteReport};
 use crate::model::log::Cause;
 use crate::model::member::SeparateCluster;
 use crate::model::{
-    Alarm, AlarmKind, ClusterId, ClusterView, Conflict, Endpoint, MemberId, MemberState, Revision, Role, Term,
+    Alarm, AlarmKind, ClusterEvidence, ClusterId, Conflict, Endpoint, MemberId, MemberState, Revision, Role,
+    Term,
 };
 use crate::poll::history::ClusterHistory;
 use crate::testing::{free_disk, test_time, with_host, with_state};
@@ -154,22 +155,25 @@ fn diagnose_case(rule: RuleId) -> Vec<Finding> {
     diagnosed(&view)
 }
 
-fn with_alarm(kind: AlarmKind) -> ClusterView {
-    changed(|v| v.alarms.push(Alarm { member: v.members[0].id.unwrap(), kind }))
+fn with_alarm(kind: AlarmKind) -> ClusterEvidence {
+    changed(|v| {
+        let member = v.members[0].id.unwrap();
+        v.alarms.push(Alarm { member, kind });
+    })
 }
 
-fn with_conflict(conflict: Conflict) -> ClusterView {
+fn with_conflict(conflict: Conflict) -> ClusterEvidence {
     changed(|v| v.conflicts.push(conflict))
 }
 
-fn emptied() -> ClusterView {
+fn emptied() -> ClusterEvidence {
     let [before, after] = [Revision(334), Revision(28)].map(|revision| ClusterRecord {
         at: test_time(),
         cluster_id: ClusterId(1),
         members: Vec::new(),
         revision,
     });
-    ClusterView { change: Some(ClusterChange { before, after, is_alarm: true }.into()), ..clean() }
+    ClusterEvidence { change: Some(ClusterChange { before, after, is_alarm: true }.into()), ..clean() }
 }
 
 fn diagnose_sources(sources: Sources<'_>) -> Vec<Finding> {

@@ -9,15 +9,15 @@ use crate::model::host::settings::{
     ApiServerProblem, ApiServerReport, DEFAULT_PEER_URL, IgnoreReason, SettingsReport, TlsProblem,
 };
 use crate::model::installation::InstallationKind::{K0s, K3s, Rke2};
-use crate::model::{ClusterId, ClusterView, Endpoint, Severity};
+use crate::model::{ClusterEvidence, ClusterId, Endpoint, Severity};
 
 const PEER_URL: &str = "https://10.0.0.1:2380";
 
 /// Puts m1 on this host, with settings that agree with the member list before `changes`.
 pub(super) fn configured(
     changes: &[(&'static str, &str)],
-    change: impl FnOnce(&mut ClusterView, &mut SettingsReport),
-) -> ClusterView {
+    change: impl FnOnce(&mut ClusterEvidence, &mut SettingsReport),
+) -> ClusterEvidence {
     let mut view = clean();
     view.cluster_id = Some(ClusterId(7));
     view.members[0].peer_urls = vec![PEER_URL.into()];
@@ -49,7 +49,7 @@ pub(super) fn configured(
 
 fn found(
     changes: &[(&'static str, &str)],
-    change: impl FnOnce(&mut ClusterView, &mut SettingsReport),
+    change: impl FnOnce(&mut ClusterEvidence, &mut SettingsReport),
 ) -> Vec<(RuleId, Severity)> {
     let all = diagnosed(&configured(changes, change)).into_iter().map(|f| (f.key.rule, f.severity));
     all.filter(|(id, _)| settings::RULES.iter().any(|rule| rule.id == *id)).collect()
@@ -125,7 +125,7 @@ fn address_that_a_distribution_chooses_must_be_the_listed_one() {
         ["initial-advertise-peer-urls", "listen-peer-urls"].map(|name| (name, "https://10.0.0.7:2380"));
     for (kind, count, severity) in [(K3s, 3, Warning), (Rke2, 1, Warning), (K0s, 3, Warning), (K0s, 1, Note)]
     {
-        let install = |view: &mut ClusterView, _: &mut SettingsReport| {
+        let install = |view: &mut ClusterEvidence, _: &mut SettingsReport| {
             view.connection.installation = kind;
             view.members.truncate(count);
         };

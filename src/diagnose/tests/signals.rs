@@ -16,16 +16,16 @@ use crate::model::installation::InstallationKind;
 use crate::model::log::{Cause, WarningGroup};
 use crate::model::metrics::totals::ClusterTotals;
 use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
-use crate::model::{Bytes, ClusterView, MemberState, MemberView, MetricsSample};
+use crate::model::{Bytes, ClusterEvidence, MemberState, MetricsSample};
 use crate::poll::history::ClusterHistory;
-use crate::testing::{healthy, with_host};
+use crate::testing::{healthy, with_host, with_time};
 
 const DAY: i64 = 86_400;
-type Cluster = (ClusterView, ClusterHistory);
+type Cluster = (ClusterEvidence, ClusterHistory);
 
 /// Like `history_of`, for processes that have run for `uptime` seconds.
 /// `change` gets the seconds since the first scrape.
-fn observed(uptime: i64, seconds: i64, mut change: impl FnMut(u64, &mut ClusterView)) -> Cluster {
+fn observed(uptime: i64, seconds: i64, mut change: impl FnMut(u64, &mut ClusterEvidence)) -> Cluster {
     history_of(seconds, 5, |s, view| {
         for m in &mut view.members {
             m.metrics_mut().started_at = Some(at(-uptime));
@@ -34,7 +34,7 @@ fn observed(uptime: i64, seconds: i64, mut change: impl FnMut(u64, &mut ClusterV
     })
 }
 
-fn m2(view: &mut ClusterView) -> &mut MetricsSample {
+fn m2(view: &mut ClusterEvidence) -> &mut MetricsSample {
     view.members[1].metrics_mut()
 }
 
@@ -68,8 +68,8 @@ fn method(name: &str, handled: u64, failed: u64) -> (GrpcMethod, MethodStats) {
     )
 }
 
-fn change_host(m: &mut MemberView, change: fn(&mut MemberHost)) {
-    m.host = with_host(healthy(1), 0, change).members.remove(0).host;
+fn change_host(view: &mut ClusterEvidence, index: usize, change: fn(&mut MemberHost)) {
+    view.of_mut(index).host = with_host(healthy(1), 0, change).of_mut(0).host.take();
 }
 
 #[test]
@@ -183,8 +183,9 @@ fn slow_round_trips_are_ignored_after_a_restart_between_two_runs() {
         view.add_scrapes_to(&mut stored);
         view.stored_totals = Some(Arc::new(stored));
         view.at = at(90);
+        let now = view.at;
         for member in &mut view.members {
-            member.metrics_at = Some(view.at);
+            member.metrics_at = Some(now);
         }
         view.members[0].metrics_mut().started_at = Some(at(peer_started_at));
         m2(&mut view).peer_rtt = vec![(peer, always(ms(390), 6))];
@@ -247,7 +248,7 @@ fn rolling_restart_is_named_and_is_no_finding() {
 
 #[test]
 fn symptom_counts_only_outside_of_an_operation_or_a_defragmentation() {
-    type Symptom = fn(&mut ClusterView, u64);
+    type Symptom = fn(&mut ClusterEvidence, u64);
     let symptoms: [Symptom; 5] = [
         |view, n| m2(view).methods = vec![method("KV/Range", n * 4, n)],
         |view, n| m2(view).wal_fsync = Some(fsyncs(1_000, n)),
@@ -303,7 +304,7 @@ fn one_burst_of_slow_requests_is_a_note() {
 
 #[test]
 fn busy_cpu_shows_the_busiest_calls() {
-    let busy = |view: &mut ClusterView, s| {
+    let busy = |view: &mut ClusterEvidence, s| {
         (m2(view).cpu_millis, m2(view).max_cores) = (Some(s * 1_800), Some(2));
         m2(view).methods = vec![method("Auth/Authenticate", s * 21, 0), method("KV/Put", s * 20, 0)];
     };
@@ -317,20 +318,24 @@ fn busy_cpu_shows_the_busiest_calls() {
 
 #[test]
 fn note_is_evidence_for_a_problem_and_not_its_cause() {
-    type SetCause = fn(&mut MemberView, u64);
+    type SetCause = fn(&mut ClusterEvidence, u64);
     let causes: [(&str, SetCause); 5] = [
-        ("CPU limit", |m, _| {
-            change_host(m, |host| host.cpu_wait = Ok(CpuWait { throttled: Some(0.9), ..CpuWait::default() }));
+        ("CPU limit", |view, _| {
+            change_host(view, 1, |host| {
+                host.cpu_wait = Ok(CpuWait { throttled: Some(0.9), ..CpuWait::default() })
+            });
         }),
-        ("in swap", |m, _| change_host(m, |host| host.memory.as_mut().unwrap().swapped = Bytes(1 << 30))),
-        ("clients read", |m, s| m.metrics_mut().client_sent = Some(s << 26)),
-        ("clients write", |m, s| m.metrics_mut().client_received = Some(s << 26)),
-        ("fsync takes", |m, s| m.metrics_mut().wal_fsync = Some(always(ms(18), s))),
+        ("in swap", |view, _| {
+            change_host(view, 1, |host| host.memory.as_mut().unwrap().swapped = Bytes(1 << 30))
+        }),
+        ("clients read", |view, s| m2(view).client_sent = Some(s << 26)),
+        ("clients write", |view, s| m2(view).client_received = Some(s << 26)),
+        ("fsync takes", |view, s| m2(view).wal_fsync = Some(always(ms(18), s))),
     ];
     for (text, set_cause) in causes {
         let with_slow_requests = |rate| {
             observed(DAY, 60, |s, view| {
-                set_cause(&mut view.members[1], s);
+                set_cause(view, s);
                 (m2(view).slow_applies, m2(view).proposals_applied) = (Some(s * rate), Some(s * 10));
             })
         };
@@ -358,22 +363,22 @@ fn slow_disk_explains_the_requests_of_others_only_on_the_leader() {
 
 #[test]
 fn hung_member_gets_its_stall_as_the_cause_but_no_old_one() {
-    let hung = |change: fn(&mut MemberView, u64)| {
+    let hung = |change: fn(&mut ClusterEvidence, u64)| {
         let cluster = observed(DAY, 200, |s, view| {
-            change(&mut view.members[1], s);
+            change(view, s);
             view.members[1].state = if s > 190 { MemberState::Hung } else { MemberState::Ok };
         });
         found(&cluster).remove(0)
     };
-    let suspended = hung(|m, _| change_host(m, |host| host.state = ProcessState::Suspended));
+    let suspended = hung(|view, _| change_host(view, 1, |host| host.state = ProcessState::Suspended));
     assert!(
         suspended.line() == "m2 hung: its process is suspended"
             && suspended.next.to_string().contains("kill -CONT "),
         "{suspended:?}"
     );
-    let stalled = hung(|m, s| m.metrics_mut().wal_fsync = Some(fsyncs(s, u64::from(s > 195))));
+    let stalled = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 195))));
     assert_eq!((&*stalled.line(), stalled.observations.len()), ("m2 hung: fsync takes 8.2 s", 0));
-    let earlier = hung(|m, s| m.metrics_mut().wal_fsync = Some(fsyncs(s, u64::from(s > 20))));
+    let earlier = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 20))));
     assert!(
         matches!(&earlier.observations[..], [first, stall] if first == "cause unknown" && stall.contains("stalled")),
         "{earlier:?}"
@@ -406,7 +411,7 @@ fn value_far_above_its_peers_or_its_past_is_a_note() {
 fn open_streams_are_compared_with_the_limit_of_one_connection() {
     for (open, expected) in [(100, vec![]), (250, vec![Note]), (900, vec![])] {
         let cluster = observed(DAY, 0, |_, view| {
-            change_host(&mut view.members[1], |host| {
+            change_host(view, 1, |host| {
                 let values = [("max-concurrent-streams", "250".into())].into();
                 host.settings = Some(Arc::new(MemberSettings { values, ..MemberSettings::default() }));
             });
@@ -467,7 +472,7 @@ fn series_repeats_the_rate_between_two_scrapes() {
 
 #[test]
 fn level_history_keeps_the_peak_of_each_step_for_15_minutes() {
-    let cluster = observed(DAY, 0, |_, view| change_host(&mut view.members[0], |_| {}));
+    let cluster = observed(DAY, 0, |_, view| change_host(view, 0, |_| {}));
     let (mut busy, mut levels) = (reading(&cluster, "disk_busy"), LevelHistory::default());
     let mut push = |second, now| {
         busy.now = now;
@@ -501,7 +506,7 @@ fn lost_connection_in_log_and_counter_is_one_event() {
     let mut texts_with_lines_at = |second| {
         let mut lines = WarningGroup { peer, ..group(Cause::PeerLost, &[0], 0) };
         (lines.periods[0].first_at, lines.periods[0].last_at) = (Some(at(second)), Some(at(second)));
-        view.members[1].log = Some(Arc::new(Ok(log(&[lines], &[]))));
+        view.of_mut(1).log = Some(Arc::new(Ok(log(&[lines], &[]))));
         let events = list_recent_events(&view, &history, &measure(&view, &history), &[]);
         events.into_iter().map(|e| e.text).sorted().collect_vec()
     };
@@ -513,10 +518,10 @@ fn lost_connection_in_log_and_counter_is_one_event() {
 #[test]
 fn signals_of_scrapes_are_measured_again_only_after_a_change() {
     let (first, history) = observed(DAY, 20, |_, view| m2(view).watchers = Some(7));
-    let is_measured_again = |change: fn(&mut ClusterView)| {
+    let is_measured_again = |change: fn(&mut ClusterEvidence)| {
         let mut cache = ReadingCache::default();
         cache.measure(&first, &history);
-        let mut view = ClusterView { at: at(21), ..first.clone() };
+        let mut view = with_time(first.clone(), at(21));
         change(&mut view);
         // Without a history, only the cache can know the watchers.
         let readings = cache.measure(&view, &ClusterHistory::default());

@@ -6,12 +6,12 @@ use super::{changed, diagnosed, quota, size};
 use crate::advice::next_step::Action;
 use crate::diagnose::RuleId;
 use crate::diagnose::RuleId::{Fragmented, QuotaNearlyFull};
-use crate::model::{ClusterView, Severity};
+use crate::model::{ClusterEvidence, Severity};
 use crate::testing::{defrag_plan, running_defrag};
 
 const MIB: u64 = 1 << 20;
 
-fn cluster(limit: u64, sizes: [u64; 3], in_use: u64) -> ClusterView {
+fn cluster(limit: u64, sizes: [u64; 3], in_use: u64) -> ClusterEvidence {
     changed(|view| {
         for (i, db_size) in sizes.into_iter().enumerate() {
             quota(view, i, limit);
@@ -20,7 +20,7 @@ fn cluster(limit: u64, sizes: [u64; 3], in_use: u64) -> ClusterView {
     })
 }
 
-fn rules(view: &ClusterView) -> Vec<(RuleId, Severity)> {
+fn rules(view: &ClusterEvidence) -> Vec<(RuleId, Severity)> {
     diagnosed(view).iter().map(|f| (f.key.rule, f.severity)).collect()
 }
 

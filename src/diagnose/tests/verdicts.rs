@@ -6,12 +6,12 @@ use super::{clean, expires_in};
 use crate::diagnose::{Diagnoser, Sources};
 use crate::model::VerdictKind::{Critical, Degraded, Healthy, Warning};
 use crate::model::member::SeparateCluster;
-use crate::model::{ClusterView, Endpoint, MemberState, Revision, VerdictKind};
+use crate::model::{ClusterEvidence, Endpoint, MemberState, Revision, VerdictKind};
 use crate::testing::{cluster_without_findings, test_time, with_state};
 
 /// Asks as a command, as the dashboard and as the fleet do.
 #[track_caller]
-fn verdict_of(view: &ClusterView) -> VerdictKind {
+fn verdict_of(view: &ClusterEvidence) -> VerdictKind {
     let once = Diagnoser::once(view, &Sources::default()).verdict;
     for mut diagnoser in [Diagnoser::default(), Diagnoser::brief()] {
         assert_eq!(diagnoser.follow(view, &Sources::default()).verdict, once);
@@ -19,7 +19,7 @@ fn verdict_of(view: &ClusterView) -> VerdictKind {
     once.kind
 }
 
-fn refused(members: usize, count: usize) -> ClusterView {
+fn refused(members: usize, count: usize) -> ClusterEvidence {
     (1..=count)
         .fold(cluster_without_findings(members), |view, i| with_state(view, i, MemberState::Refused, "why"))
 }

@@ -6,7 +6,7 @@ use crate::poll::history::ClusterHistory;
 use crate::testing::{cluster_without_findings, findings_after, with_state};
 
 /// The first member is the leader.
-fn cluster(versions: [&str; 3]) -> ClusterView {
+fn cluster(versions: [&str; 3]) -> ClusterEvidence {
     let mut view = cluster_without_findings(3);
     view.leader = view.members[0].id;
     for (m, version) in view.members.iter_mut().zip(versions) {
@@ -15,7 +15,7 @@ fn cluster(versions: [&str; 3]) -> ClusterView {
     view
 }
 
-fn check(view: &ClusterView, target: &str, stores: Vec<MemberStores>) -> Vec<UpgradeCheck> {
+fn check(view: &ClusterEvidence, target: &str, stores: Vec<MemberStores>) -> Vec<UpgradeCheck> {
     let evidence = UpgradeEvidence { stores, ..UpgradeEvidence::default() };
     check_upgrade(view, &Sources::default(), target.parse().ok(), &evidence)
 }
@@ -97,7 +97,7 @@ fn wrong_list_on_one_member_stops_a_running_upgrade() {
 
 #[test]
 fn next_member_is_a_follower_and_needs_a_healthy_cluster() {
-    let next = |view: &ClusterView| {
+    let next = |view: &ClusterEvidence| {
         let all = findings_after(view, &ClusterHistory::default(), Sources::default());
         all.into_iter().find(|f| f.key.rule.as_str() == "versions_differ").unwrap().next.to_string()
     };

@@ -22,7 +22,7 @@ use crate::host::settings::setup::EtcdSetup;
 use crate::model::host::local_etcd::{LocalEtcd, LocalRestore};
 use crate::model::installation::InstallationKind;
 use crate::model::units::time_between;
-use crate::model::{ClusterView, Endpoint, UntrustedText};
+use crate::model::{ClusterEvidence, ClusterView, Endpoint, UntrustedText};
 use crate::os::IS_LINUX;
 
 /// Nearly all errors of a start come within this time.
@@ -60,7 +60,7 @@ impl HostFiles {
     /// not been stopped on purpose. `memory` gets whether this is the first etcd of the host.
     pub fn inspect(
         &self,
-        view: &ClusterView,
+        view: &ClusterEvidence,
         is_found_here: bool,
         last_process: Option<&SeenProcess>,
         reader: &mut DataReader,

@@ -13,14 +13,14 @@ fn at(seconds: i64) -> Timestamp {
 }
 
 /// `m1` of three was killed, and `m2` leads. The time is in seconds.
-fn crashed(seconds: i64) -> Arc<ClusterView> {
+fn crashed(seconds: i64) -> Arc<ClusterEvidence> {
     let mut view = with_state(healthy(3), 0, MemberState::Refused, "nothing listens");
     view.leader = view.members[1].id;
     view.at = at(seconds);
     Arc::new(view)
 }
 
-fn healthy_view(seconds: i64) -> Arc<ClusterView> {
+fn healthy_view(seconds: i64) -> Arc<ClusterEvidence> {
     let mut view = healthy(3);
     view.leader = view.members[1].id;
     view.at = at(seconds);
@@ -95,7 +95,7 @@ fn hints_come_one_at_a_time_and_a_mistake_is_named_once() {
 #[test]
 fn unreachable_goal_ends_the_scenario() {
     let mut coach = running_coach(false);
-    let mut view = ClusterView::clone(&crashed(2));
+    let mut view = ClusterEvidence::clone(&crashed(2));
     view.members.remove(0);
     coach.observe(&Arc::new(view), LabObservation::default());
     let view = coach.current_view();
@@ -131,12 +131,12 @@ fn changes_are_listed_after_the_fault_is_injected() {
 
 #[test]
 fn smaller_file_is_a_defragmentation_and_growth_is_not() {
-    let size = |view: &mut ClusterView, bytes: u64| {
+    let size = |view: &mut ClusterEvidence, bytes: u64| {
         view.members[1].status.as_mut().unwrap().db_size = Some(crate::model::Bytes(bytes));
     };
     let mut history = ScenarioHistory::default();
     for (second, mib) in [(0, 80), (1, 96), (2, 95), (3, 24), (4, 24)] {
-        let mut view = ClusterView::clone(&healthy_view(second));
+        let mut view = ClusterEvidence::clone(&healthy_view(second));
         size(&mut view, mib << 20);
         history.add_view(&view);
     }
@@ -155,7 +155,7 @@ fn tour_completes_its_steps_in_order() {
         coach.observe(&healthy_view(second), LabObservation::default());
     }
     assert!(coach.is_running());
-    let mut view = ClusterView::clone(&healthy_view(3));
+    let mut view = ClusterEvidence::clone(&healthy_view(3));
     view.revision = view.revision.map(|r| Revision(r.0 + 1));
     coach.observe(&Arc::new(view), LabObservation::default());
     assert_eq!(
@@ -185,7 +185,7 @@ fn missing_symptom_fails_the_scenario_after_a_timeout() {
 fn election_does_not_count_as_downtime() {
     let mut history = ScenarioHistory::default();
     for second in 0..6 {
-        let mut view = ClusterView::clone(&healthy_view(second));
+        let mut view = ClusterEvidence::clone(&healthy_view(second));
         for m in &mut view.members {
             if second == 2 {
                 m.state = MemberState::NoLeader;
@@ -205,7 +205,7 @@ fn member_misses_only_the_writes_during_its_downtime() {
     for (written_at, is_missed) in [(1, true), (2, true), (4, false)] {
         let mut history = ScenarioHistory::default();
         for second in 0..6 {
-            let mut view = ClusterView::clone(&healthy_view(second));
+            let mut view = ClusterEvidence::clone(&healthy_view(second));
             view.revision = view.revision.map(|r| Revision(r.0 + i64::from(second >= written_at)));
             if (1..3).contains(&second) {
                 view.members[2].state = MemberState::Refused;

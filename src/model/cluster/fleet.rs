@@ -206,12 +206,12 @@ pub fn worst_first(rows: &mut [ContextRow]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::MemberState;
     use crate::model::cluster::verdict::assess_cluster;
+    use crate::model::{ClusterEvidence, MemberState};
 
     use crate::testing::{healthy, with_state};
 
-    fn row(context: &str, view: &ClusterView) -> ContextRow {
+    fn row(context: &str, view: &ClusterEvidence) -> ContextRow {
         ContextRow {
             context: context.into(),
             summary: Ok(ClusterSummary::new(view, assess_cluster(view), None)),

@@ -1,4 +1,4 @@
-//! Finds the log of a member in a cluster view, and puts the names of members into its lines.
+//! Finds the log of a member in the evidence, and puts the names of members into its lines.
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use crate::model::host::pods::PodReport;
 use crate::model::log::entry::LogEntry;
 use crate::model::log::{LogReport, WarningGroup};
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterView, MemberId, MemberView};
+use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView};
 
 const MAX_SHOWN_GROUPS: usize = 8;
 
-impl ClusterView {
+impl ClusterEvidence {
     /// Returns `None` for a healthy member.
     pub(crate) fn pod_report_of(&self, m: &MemberView) -> Option<&PodReport> {
         self.pod_reports.iter().find(|report| m.failing_pod() == Some(&report.name))
@@ -24,14 +24,14 @@ impl ClusterView {
     }
 
     /// Returns the newest report about the log of a member, whether it runs or not.
-    pub(crate) fn log_of<'a>(&'a self, m: &'a MemberView) -> Option<&'a LogReport> {
-        self.inspected_log(m).or_else(|| Some(&m.known_log()?.report))
+    pub(crate) fn log_of(&self, m: &MemberView) -> Option<&LogReport> {
+        self.inspected_log(m).or_else(|| Some(&self.known_log(m)?.report))
     }
 
     /// Like [`Self::log_of`], but the report with the newest line wins. An inspection is repeated only
     /// rarely.
-    pub(crate) fn newest_log_of<'a>(&'a self, m: &'a MemberView) -> Option<&'a LogReport> {
-        let reports = self.inspected_log(m).into_iter().chain(m.known_log().map(|log| &log.report));
+    pub(crate) fn newest_log_of(&self, m: &MemberView) -> Option<&LogReport> {
+        let reports = self.inspected_log(m).into_iter().chain(self.known_log(m).map(|log| &log.report));
         reports.max_by_key(|report| report.entries.iter().map(|entry| entry.last_at).max())
     }
 
@@ -53,7 +53,7 @@ impl ClusterView {
     /// Returns the same, or one line that says why there are none.
     /// Empty for a member whose log is on another host.
     pub(crate) fn log_lines(&self, m: &MemberView) -> Vec<String> {
-        match (self.logged_warnings(m), m.log.as_deref()) {
+        match (self.logged_warnings(m), self.of(m).log.as_deref()) {
             (Some(lines), _) if lines.is_empty() => vec!["no warning at the end of the log".into()],
             (Some(lines), _) => lines,
             (None, Some(Err(reason))) => vec![format!("unknown: {reason}")],

@@ -6,7 +6,9 @@ use serde::Serialize;
 use super::FULL_SHARE;
 use super::change::ClusterChange;
 use crate::model::member::join_labels;
-use crate::model::{AlarmKind, ClusterView, Conflict, Endpoint, MemberState, MemberView, Outage, Severity};
+use crate::model::{
+    AlarmKind, ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, MemberView, Outage, Severity,
+};
 
 /// State of the whole cluster. The worst one is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, strum::IntoStaticStr)]
@@ -82,7 +84,7 @@ impl Verdict {
 
 /// Returns the state that the polls alone show.
 /// The findings can make the verdict worse: see `diagnose::Diagnoser`.
-pub fn assess_cluster(view: &ClusterView) -> Verdict {
+pub fn assess_cluster(view: &ClusterEvidence) -> Verdict {
     if view.is_gap() {
         let reason = "Prometheus has no current samples of this cluster".into();
         return Verdict { kind: VerdictKind::Connecting, headline: NO_DATA.into(), reason };

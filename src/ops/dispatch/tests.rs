@@ -13,7 +13,7 @@ fn cluster() -> ClusterId {
     healthy(1).cluster_id.unwrap()
 }
 
-fn id(view: &ClusterView, i: usize) -> MemberId {
+fn id(view: &ClusterEvidence, i: usize) -> MemberId {
     view.members[i].id.unwrap()
 }
 
@@ -55,8 +55,8 @@ fn lag_is_unknown_without_status_of_the_same_time() {
 
 #[test]
 fn one_voter_of_five_may_be_down_but_not_two() {
-    let action = |view: &ClusterView| StepAction::Defragment { member: id(view, 1) };
-    let check = |view: &ClusterView| check_before(cluster(), &action(view), view);
+    let action = |view: &ClusterEvidence| StepAction::Defragment { member: id(view, 1) };
+    let check = |view: &ClusterEvidence| check_before(cluster(), &action(view), view);
     for state in [MemberState::Refused, MemberState::Hung, MemberState::Unstarted] {
         let one = with_state(healthy(5), 4, state, "down");
         assert_eq!(check(&one), Met, "{state:?}");
@@ -121,7 +121,7 @@ fn nospace_is_only_disarmed_below_the_quota() {
         view.alarms = vec![Alarm { member: id(&view, 0), kind: AlarmKind::NoSpace }];
         view
     };
-    let check = |view: &ClusterView| {
+    let check = |view: &ClusterEvidence| {
         let below = Permille::default();
         check_before(cluster(), &StepAction::Disarm { member: None, alarm: AlarmKind::NoSpace, below }, view)
     };
@@ -141,7 +141,8 @@ fn nospace_is_only_disarmed_below_the_quota() {
         matches!(check(&one_full), Failed(s) if s.to_string().contains("m3") && s.to_string().contains("promote"))
     );
     let mut both = with_sizes(100, 100);
-    both.alarms.push(Alarm { member: id(&both, 1), kind: AlarmKind::Corrupt });
+    let member = id(&both, 1);
+    both.alarms.push(Alarm { member, kind: AlarmKind::Corrupt });
     assert!(matches!(check(&both), Failed(s) if s.to_string().contains("CORRUPT")));
 }
 
@@ -166,7 +167,7 @@ fn size_in_use_is_updated_three_commits_after_compaction() {
         view
     };
     let compacted = with_commits([10, 20, 30]);
-    let is_updated = |now: &ClusterView| is_in_use_updated(&compacted, &now.members[1]);
+    let is_updated = |now: &ClusterEvidence| is_in_use_updated(&compacted, &now.members[1]);
     assert!(is_updated(&with_commits([13, 23, 33])));
     let mut now = with_commits([13, 22, 33]);
     assert!(!is_updated(&now));
@@ -215,7 +216,7 @@ fn hidden_leader_is_named_only_if_no_follower_is_missing() {
             let NotYet(refusal) = can_defragment(&view, id(&view, 0)) else { panic!("it does not wait") };
             let expected = format!("no sign of life from {} yet", view.members[missing].label());
             assert!(refusal.to_string().starts_with(&expected), "{refusal}");
-            view.members[missing].is_confirmed = true;
+            view.of_mut(missing).is_confirmed = true;
         }
     }
 }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 
 use crate::etcd::{EtcdError, Permit};
-use crate::model::{ClusterView, MemberId, RecordMark};
+use crate::model::{ClusterEvidence, MemberId, RecordMark};
 use crate::ops::event::{Progress, StopRequest};
 use crate::ops::lock::LockError;
 use crate::ops::lock::announcement::Announcement;
@@ -39,7 +39,7 @@ pub trait ClusterApi: Send {
     fn record_mark(&mut self) -> impl Future<Output = Option<RecordMark>> + Send;
     /// Polls the members, and returns only what they reported after this call began.
     /// With metrics, `metrics_requested_at` is `None` for a member that has not returned them in this poll.
-    fn refresh_view(&mut self, scope: PollScope) -> impl Future<Output = Arc<ClusterView>> + Send;
+    fn refresh_view(&mut self, scope: PollScope) -> impl Future<Output = Arc<ClusterEvidence>> + Send;
     /// Makes sure, right before an action, that no other process changes the cluster.
     /// The error says which one does.
     fn check_lock(&mut self, action: &StepAction) -> impl Future<Output = Result<(), LockError>> + Send;

@@ -9,7 +9,9 @@ use tokio::task::JoinSet;
 
 use super::api::{CallResult, ClusterApi, PollScope};
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
-use crate::model::{ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView, RecordMark};
+use crate::model::{
+    ClusterEvidence, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView, RecordMark,
+};
 use crate::ops::call::CallContext;
 use crate::ops::dispatch;
 use crate::ops::event::{Progress, StopRequest};
@@ -143,14 +145,15 @@ fn unreachable(reason: &str) -> EtcdError {
 
 /// Returns the view with only what members reported to requests after `since`.
 /// Members that did not respond count as hung: neither a condition nor an outcome may depend on old data.
-fn without_old_data(view: &ClusterView, since: Timestamp) -> ClusterView {
+fn without_old_data(view: &ClusterEvidence, since: Timestamp) -> ClusterEvidence {
     let mut view = view.clone();
+    let now = view.at;
     for m in &mut view.members {
-        if m.state.is_responding() && !is_between(m.status_requested_at, since, view.at) {
+        if m.state.is_responding() && !is_between(m.status_requested_at, since, now) {
             m.state = MemberState::Hung;
             m.detail = Some("it does not respond any more".into());
         }
-        m.metrics_requested_at.take_if(|at| !is_between(Some(*at), since, view.at));
+        m.metrics_requested_at.take_if(|at| !is_between(Some(*at), since, now));
     }
     let is_leader_reported =
         view.responding().filter_map(|m| m.status.as_ref()).any(|s| s.leader == view.leader);
@@ -190,7 +193,7 @@ impl ClusterApi for LiveCluster {
         SnapshotLister::new(self.poll.clone()).record().await.as_ref().map(RecordMark::new)
     }
 
-    async fn refresh_view(&mut self, scope: PollScope) -> Arc<ClusterView> {
+    async fn refresh_view(&mut self, scope: PollScope) -> Arc<ClusterEvidence> {
         let counts_hidden = self.counts_hidden_voters();
         // A closed peer port takes seconds, so a poll of `Status` reuses the last results.
         if counts_hidden && scope == PollScope::StatusAndMetrics {
@@ -208,7 +211,7 @@ impl ClusterApi for LiveCluster {
             confirm_hidden(Arc::make_mut(&mut view), &self.responding_peers, Timestamp::now());
         }
         if self.new_members.is_some() && self.dialer.options().user.is_some() {
-            Box::pin(self.scrape_learners(Arc::make_mut(&mut view))).await;
+            Box::pin(self.scrape_learners(&mut Arc::make_mut(&mut view).view)).await;
         }
         view
     }
@@ -340,9 +343,10 @@ mod tests {
         let mut view = healthy(3);
         let since = view.at.checked_add(Duration::from_secs(5)).unwrap();
         view.at = since.checked_add(Duration::from_secs(1)).unwrap();
+        let now = view.at;
         for m in &mut view.members {
             // The response is newer than the poll, but the request is older.
-            m.status_at = Some(view.at);
+            m.status_at = Some(now);
         }
         assert!(!is_poll_complete(&view, since, PollScope::Status));
         for m in &mut view.members {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::api::{ClusterApi, PollScope};
 use super::state::{Engine, MAX_REORDERS, WaitError};
 use crate::etcd::EtcdError;
-use crate::model::ClusterView;
 use crate::model::units::{age, thousands};
+use crate::model::{ClusterEvidence, ClusterView};
 use crate::ops::dispatch;
 use crate::ops::lock::announcement::AnnouncedState;
 use crate::ops::operations::defrag::checks::{find_full_disk, snapshot_of};
@@ -28,7 +28,7 @@ pub(super) struct PreparedStep<Target> {
     /// The error means that nothing can be sent.
     pub(super) target: Result<Target, EtcdError>,
     /// View from before the step.
-    pub(super) view: Arc<ClusterView>,
+    pub(super) view: Arc<ClusterEvidence>,
     /// When the last poll is too old, by [`ClusterApi::clock`].
     pub(super) until: Duration,
 }
@@ -72,7 +72,7 @@ fn max_view_age(view: &ClusterView) -> Duration {
 }
 
 /// A snapshot can take much longer than the other conditions, so it has its own wait.
-fn condition_without_snapshot(plan: &Plan, step: &Step, view: &ClusterView) -> Condition {
+fn condition_without_snapshot(plan: &Plan, step: &Step, view: &ClusterEvidence) -> Condition {
     let own = match dispatch::check_before(plan.cluster, &step.action, view) {
         Condition::NotYet(_) if snapshot_of(step, view).is_some() => Condition::Met,
         condition => condition,
@@ -132,7 +132,7 @@ impl<C: ClusterApi> Engine<'_, C> {
         step: &Step,
         scope: PollScope,
         preparation: &Preparation,
-    ) -> Result<(Arc<ClusterView>, Option<StepOutcome>), Obstacle> {
+    ) -> Result<(Arc<ClusterEvidence>, Option<StepOutcome>), Obstacle> {
         let timeout = self.timeouts.condition_timeout;
         let view = self
             .wait_for(scope, timeout, 1, |plan, view| condition_without_snapshot(plan, step, view))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::api::{ClusterApi, PollScope};
 use super::state::{Engine, WaitError};
 use crate::model::units::{age, latency, short_duration};
-use crate::model::{Bytes, ClusterView, MemberId, MemberView};
+use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberView};
 use crate::ops::journal::history::defragmentation_work;
 use crate::ops::lock::announcement::AnnouncedState;
 use crate::ops::operations::defrag::checks::{check_before, snapshot_of};
@@ -187,7 +187,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 
     /// Returns the remaining steps, with the first follower in front that can be defragmented now.
-    fn defragment_another_first(&self, view: &ClusterView) -> Option<Vec<Step>> {
+    fn defragment_another_first(&self, view: &ClusterEvidence) -> Option<Vec<Step>> {
         let mut steps = self.steps[self.current..].to_vec();
         let next = steps.iter().position(|step| {
             step.action.defragmented_member().is_some_and(|id| {
@@ -203,7 +203,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 
     /// Returns `None` unless the current step defragments the leader of several voters.
-    pub(super) fn choose_for_leader(&self, view: &ClusterView) -> Option<LeaderChoice> {
+    pub(super) fn choose_for_leader(&self, view: &ClusterEvidence) -> Option<LeaderChoice> {
         let leader = self.step().action.defragmented_member()?;
         if view.leader != Some(leader) || view.voter_count() < 2 {
             return None;
@@ -250,7 +250,7 @@ impl<C: ClusterApi> Engine<'_, C> {
 
     /// Returns a new order of the remaining steps, if the current one defragments the leader too early:
     /// before a follower, or before the leader was moved.
-    pub(super) fn postpone_leader(&self, view: &ClusterView) -> Option<Vec<Step>> {
+    pub(super) fn postpone_leader(&self, view: &ClusterEvidence) -> Option<Vec<Step>> {
         let choice = self.choose_for_leader(view)?;
         let mut steps = self.steps[self.current..].to_vec();
         let last = steps.iter().rposition(|s| s.action.defragmented_member().is_some())?;

@@ -6,7 +6,7 @@ use super::api::{ClusterApi, PollScope};
 use super::state::{Engine, WaitError};
 use crate::etcd::EtcdError;
 use crate::model::units::age;
-use crate::model::{ClusterView, MemberView};
+use crate::model::{ClusterEvidence, ClusterView, MemberView};
 use crate::ops::call::{LostCall, PendingCall};
 use crate::ops::dispatch;
 use crate::ops::operations::compact::{COMMITS_UNTIL_UPDATED, check_compacted, is_in_use_updated};
@@ -20,7 +20,7 @@ const MAX_WRITES: u64 = 15;
 
 impl<C: ClusterApi> Engine<'_, C> {
     /// Waits for the condition after a step that was done.
-    pub(super) async fn settle(&mut self, before: &ClusterView) -> Result<Arc<ClusterView>, WaitError> {
+    pub(super) async fn settle(&mut self, before: &ClusterView) -> Result<Arc<ClusterEvidence>, WaitError> {
         let action = self.step().action.clone();
         if matches!(action, StepAction::Compact { .. }) {
             return self.wait_for_compaction(before).await;
@@ -31,7 +31,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             .await
     }
 
-    async fn can_resend(&mut self, action: &StepAction, view: &ClusterView) -> bool {
+    async fn can_resend(&mut self, action: &StepAction, view: &ClusterEvidence) -> bool {
         match action.properties().lost_response {
             LostResponse::Fail | LostResponse::Poll => false,
             LostResponse::Resend => true,
@@ -46,7 +46,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     /// `output` gets the response if the call is sent again.
     pub(super) async fn resolve_outcome(
         &mut self,
-        before: &ClusterView,
+        before: &ClusterEvidence,
         mut pending: PendingCall,
         output: &mut StepStats,
     ) -> StepOutcome {
@@ -126,7 +126,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     pub(super) async fn wait_for_compaction(
         &mut self,
         before: &ClusterView,
-    ) -> Result<Arc<ClusterView>, WaitError> {
+    ) -> Result<Arc<ClusterEvidence>, WaitError> {
         let timeout = self.timeouts.call_timeout + before.max_work_time();
         let scope = PollScope::StatusAndMetrics;
         match self.wait_for(scope, timeout, 1, |_, view| check_compacted(before, view)).await {
@@ -145,8 +145,8 @@ impl<C: ClusterApi> Engine<'_, C> {
     /// clients write. `compacted` is the view at the end of the compaction.
     pub(super) async fn wait_for_in_use(
         &mut self,
-        compacted: Arc<ClusterView>,
-    ) -> Result<Arc<ClusterView>, WaitError> {
+        compacted: Arc<ClusterEvidence>,
+    ) -> Result<Arc<ClusterEvidence>, WaitError> {
         self.after_compaction = Some(Arc::clone(&compacted));
         self.is_in_use_stale = true;
         for writes in 1..=MAX_WRITES {
@@ -175,7 +175,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 }
 
-fn check_after(plan: &Plan, action: &StepAction, view: &ClusterView) -> Condition {
+fn check_after(plan: &Plan, action: &StepAction, view: &ClusterEvidence) -> Condition {
     // An election may have chosen another member since. That is as good for a rolling defragmentation.
     if matches!(plan.request, PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. })
         && let StepAction::MoveLeader { from, .. } = *action

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use super::api::{CallResult, ClusterApi, PollScope};
 use crate::etcd::{EtcdError, Permit};
 use crate::model::units::age;
-use crate::model::{ClusterView, MemberId};
+use crate::model::{ClusterEvidence, MemberId};
 use crate::ops::event::{EngineTimeouts, OperationEvent, Progress, StopMode, StopRequest};
 use crate::ops::journal::{JournalError, JournalLine, JournalWriter};
 use crate::ops::lock::LockError;
@@ -39,7 +39,7 @@ pub struct Engine<'a, C> {
     /// The operation started at this time, by [`ClusterApi::clock`].
     pub(super) started_at: Duration,
     /// The members when the plan's compaction had ended.
-    pub(super) after_compaction: Option<Arc<ClusterView>>,
+    pub(super) after_compaction: Option<Arc<ClusterEvidence>>,
     /// The members may still count pages as in use that the plan's compaction has freed.
     pub(super) is_in_use_stale: bool,
     /// The longest defragmentation of this operation, and its member.
@@ -206,7 +206,7 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
     }
 
     /// Polls the members, unless [`StopMode::Abandon`] is requested meanwhile.
-    pub(super) async fn poll_view(&mut self, scope: PollScope) -> Result<Arc<ClusterView>, StopReason> {
+    pub(super) async fn poll_view(&mut self, scope: PollScope) -> Result<Arc<ClusterEvidence>, StopReason> {
         tokio::select! {
             biased;
             reason = stop_requested(&mut self.stop, StopMode::Abandon) => Err(reason),
@@ -220,8 +220,8 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
         scope: PollScope,
         timeout: Duration,
         min_polls: u32,
-        condition: impl Fn(&Plan, &ClusterView) -> Condition + Send,
-    ) -> Result<Arc<ClusterView>, WaitError> {
+        condition: impl Fn(&Plan, &ClusterEvidence) -> Condition + Send,
+    ) -> Result<Arc<ClusterEvidence>, WaitError> {
         let mut deadline = self.cluster.clock() + timeout;
         let mut lowest_lag = u64::MAX;
         let mut good_polls = 0;

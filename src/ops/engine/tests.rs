@@ -123,7 +123,7 @@ fn unhealthy_cluster(
     down: &[usize],
     state: MemberState,
     alarms: &[AlarmKind],
-) -> ClusterView {
+) -> ClusterEvidence {
     let mut view = healthy(voters + learners);
     for (i, m) in view.members.iter_mut().enumerate() {
         m.learner = i >= voters;
@@ -133,10 +133,11 @@ fn unhealthy_cluster(
     }
     let mut responding = view.members.iter().filter(|m| m.is_voter() && m.state.is_responding());
     let leader = responding.next().and_then(|m| m.id);
-    view.leader = if view.responding_voter_count() >= view.quorum().unwrap() { leader } else { None };
+    let leader = if view.responding_voter_count() >= view.quorum().unwrap() { leader } else { None };
+    view.leader = leader;
     for m in view.members.iter_mut().filter(|m| m.state.is_responding()) {
-        m.state = if view.leader.is_some() { MemberState::Ok } else { MemberState::NoLeader };
-        m.status.as_mut().unwrap().leader = view.leader;
+        m.state = if leader.is_some() { MemberState::Ok } else { MemberState::NoLeader };
+        m.status.as_mut().unwrap().leader = leader;
     }
     view.alarms =
         alarms.iter().map(|kind| Alarm { member: view.members[0].id.unwrap(), kind: *kind }).collect();
@@ -378,7 +379,7 @@ fn rule_is_evaluated_right_before_each_step() {
 
 #[test]
 fn rule_skips_no_member_because_of_a_size_from_before_the_compaction() {
-    let calls = |rule: &str, view: &ClusterView| {
+    let calls = |rule: &str, view: &ClusterEvidence| {
         let rule = Some(DefragRule::parse(rule).unwrap());
         let options = DefragOptions { rule, compact: Some(10), ..DefragOptions::default() };
         let (end, log, _) = run_plan(&PlanRequest::Defragment(options), view.clone(), Vec::new());

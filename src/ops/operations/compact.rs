@@ -3,7 +3,7 @@
 use crate::model::keys::revisions::format_revision;
 use crate::model::member::join_labels;
 use crate::model::units::thousands;
-use crate::model::{ClusterId, ClusterView, MemberState, MemberView, Revision};
+use crate::model::{ClusterEvidence, ClusterId, ClusterView, MemberState, MemberView, Revision};
 use crate::ops::call::{LostCall, new_metrics};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::outcome::StepOutcome;
@@ -100,7 +100,7 @@ pub fn remaining(past: &PastOperation, view: &ClusterView) -> Result<PlanRequest
     Ok(PlanRequest::Compact(KeepRevisions::From(revision)))
 }
 
-pub fn check_before(cluster: ClusterId, view: &ClusterView, revision: Revision) -> Condition {
+pub fn check_before(cluster: ClusterId, view: &ClusterEvidence, revision: Revision) -> Condition {
     match view.revision {
         Some(current) if revision > current => failed(
             format!("revision {} is in the future: the current revision is {}", revision.0, current.0),
@@ -125,7 +125,7 @@ pub fn resolve(lost: &LostCall<'_>, revision: Revision) -> Option<StepOutcome> {
 /// only for the member that responds to it, and a defragmentation that starts earlier reclaims less. The
 /// count of `etcd_debugging_mvcc_db_compaction_total_duration_milliseconds` shows it; members without
 /// `/metrics` are ignored.
-pub fn check_compacted(before: &ClusterView, now: &ClusterView) -> Condition {
+pub fn check_compacted(before: &ClusterView, now: &ClusterEvidence) -> Condition {
     for m in now.voters().filter(|m| m.state != MemberState::Unstarted) {
         let Some(old) = m.id.and_then(|id| before.member(id)) else { continue };
         if !m.state.is_responding() {

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::etcd::lease::KEY as LOCK_KEY;
 use crate::model::keys::{KUBERNETES_ROOTS, KeyGroup, key_after_prefix, successor};
-use crate::model::{Bytes, ClusterView, ConnectionFlags, Revision};
+use crate::model::{Bytes, ClusterEvidence, ConnectionFlags, Revision};
 
 /// etcd applies nothing else during a batch, and a watcher gets it as one message.
 const MAX_BATCH_KEYS: u64 = 1_000;
@@ -168,7 +168,7 @@ impl fmt::Display for DeleteTarget {
 
 /// Returns the commands that free the space of deleted keys.
 /// `deleted_at` is the revision of the last batch, if it is known.
-pub(in crate::ops) fn reclaim_commands(view: &ClusterView, deleted_at: Option<Revision>) -> String {
+pub(in crate::ops) fn reclaim_commands(view: &ClusterEvidence, deleted_at: Option<Revision>) -> String {
     if view.has_no_space() {
         return view.connection.etcdtop("recover nospace");
     }

@@ -7,7 +7,8 @@ use crate::etcd::mutate::CALL_TIMEOUT;
 use crate::model::member::join_labels;
 use crate::model::units::percent;
 use crate::model::{
-    AlarmKind, Bytes, ClusterId, ClusterView, MemberId, MemberState, MemberView, Quota, Revision,
+    AlarmKind, Bytes, ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, MemberView, Quota,
+    Revision,
 };
 use crate::ops::call::{CallContext, LostCall};
 use crate::ops::outcome::{StepOutcome, StepStats};
@@ -146,7 +147,7 @@ pub async fn send(
 
 pub fn check_before(
     cluster: ClusterId,
-    view: &ClusterView,
+    view: &ClusterEvidence,
     member: Option<MemberId>,
     alarm: AlarmKind,
     below: Permille,
@@ -154,7 +155,7 @@ pub fn check_before(
     all([has_leader(view, cluster), can_disarm(view, member, alarm, below)])
 }
 
-pub fn check_after(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind) -> Condition {
+pub fn check_after(view: &ClusterEvidence, member: Option<MemberId>, alarm: AlarmKind) -> Condition {
     if is_raised(view, member, alarm) {
         not_yet(format!("{alarm} is still raised"), diagnose(view))
     } else {
@@ -171,7 +172,7 @@ pub fn resolve(lost: &LostCall<'_>, member: Option<MemberId>, alarm: AlarmKind) 
 }
 
 /// Returns the command that removes all old revisions. `None` if there are none.
-pub fn recovery_command(view: &ClusterView) -> Option<String> {
+pub fn recovery_command(view: &ClusterEvidence) -> Option<String> {
     let has_old_revisions = view.revision? > view.compact_revision.unwrap_or(Revision(0));
     has_old_revisions.then(|| view.connection.etcdtop("recover nospace"))
 }
@@ -204,7 +205,12 @@ pub fn first_above(view: &ClusterView, size: SizeOf, share: f64) -> Option<Quota
 
 /// NOSPACE is disarmed only while every db is below the quota, because the next write would raise it again.
 /// Members that do not respond, and members without a known quota, are ignored: the plan warns of them.
-fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, below: Permille) -> Condition {
+fn can_disarm(
+    view: &ClusterEvidence,
+    member: Option<MemberId>,
+    alarm: AlarmKind,
+    below: Permille,
+) -> Condition {
     // Another client may have disarmed it.
     if !is_raised(view, member, alarm) || alarm == AlarmKind::Corrupt {
         return Met;
@@ -243,7 +249,7 @@ fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, be
 }
 
 /// `first` frees space without deleting a key.
-pub fn advise_on_full_quota(view: &ClusterView, first: Option<NextStep>) -> NextStep {
+pub fn advise_on_full_quota(view: &ClusterEvidence, first: Option<NextStep>) -> NextStep {
     let last = view.quota_advice("delete keys, or raise --quota-backend-bytes");
     match first {
         Some(first) => first.then(last.only_if("if that frees too little")),

@@ -2,7 +2,7 @@
 
 use crate::etcd::EtcdError;
 use crate::model::member::join_labels;
-use crate::model::{ClusterId, ClusterView, MemberState};
+use crate::model::{ClusterEvidence, ClusterId, MemberState};
 use crate::ops::call::CallContext;
 use crate::ops::outcome::StepStats;
 use crate::ops::plan::StepAction;
@@ -34,7 +34,7 @@ impl PlanBuilder<'_> {
 
 /// A hash check needs no leader, only two voters. It must not run during a defragmentation,
 /// because writes would then wait for two members.
-pub fn check_before(cluster: ClusterId, view: &ClusterView) -> Condition {
+pub fn check_before(cluster: ClusterId, view: &ClusterEvidence) -> Condition {
     if let Some(m) = view.voters().find(|m| m.state == MemberState::Defragmenting) {
         return not_yet(format!("{} is being defragmented", m.label()), WAIT);
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use itertools::Itertools;
 
 use crate::model::units::{latency, thousands};
-use crate::model::{ClusterId, ClusterView, MemberId, MemberView};
+use crate::model::{ClusterEvidence, ClusterId, ClusterView, MemberId, MemberView};
 use crate::ops::call::LostCall;
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
@@ -54,7 +54,7 @@ impl PlanBuilder<'_> {
 }
 
 impl Step {
-    pub(in crate::ops) fn move_leader(view: &ClusterView, from: MemberId, to: MemberId) -> Self {
+    pub(in crate::ops) fn move_leader(view: &ClusterEvidence, from: MemberId, to: MemberId) -> Self {
         let title = format!("move leader {} to {}", view.name_of(from), view.name_of(to));
         let etcdctl = etcdctl_for_member(view, from, &format!("move-leader {to}"));
         Self::new(StepAction::MoveLeader { from, to }, title, etcdctl)
@@ -64,7 +64,7 @@ impl Step {
 /// Returns the step that moves the leader from a member to a healthy voter. It prefers members that are near
 /// a quorum, have caught up, and are not `avoided`. None if no other voter is healthy.
 pub fn move_to_best_voter(
-    view: &ClusterView,
+    view: &ClusterEvidence,
     from: MemberId,
     different_data: &[MemberId],
     avoided: &[MemberId],
@@ -115,14 +115,14 @@ pub fn remaining(view: &ClusterView, to: MemberId) -> Result<PlanRequest, PlanEr
 }
 
 /// The lag does not matter: the old leader waits until the new one has caught up.
-pub fn check_before(cluster: ClusterId, view: &ClusterView, to: MemberId) -> Condition {
+pub fn check_before(cluster: ClusterId, view: &ClusterEvidence, to: MemberId) -> Condition {
     match voter(view, to) {
         Ok(m) => all([has_leader(view, cluster), is_healthy(view, m)]),
         Err(reason) => reason,
     }
 }
 
-pub fn check_after(cluster: ClusterId, view: &ClusterView, to: MemberId) -> Condition {
+pub fn check_after(cluster: ClusterId, view: &ClusterEvidence, to: MemberId) -> Condition {
     let voters = view.voters().filter(|m| m.state.is_responding());
     let following = voters.filter(|m| m.status.as_ref().is_some_and(|s| s.leader == Some(to)));
     if following.count() >= view.quorum().unwrap_or(1) {

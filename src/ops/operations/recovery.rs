@@ -176,19 +176,19 @@ pub async fn send(call: &CallContext<'_>, key: &str) -> Result<StepStats, EtcdEr
 mod tests {
 
     use super::*;
-    use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, MemberState, Revision};
+    use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence, MemberState, Revision};
     use crate::ops::plan::builder::PlanInput;
     use crate::ops::plan::planner::plan;
     use crate::ops::plan::{CheckResult, Plan};
     use crate::snapshot::DirectoryError;
     use crate::testing::{healthy, with_state};
 
-    fn plan_for(request: &PlanRequest, view: &ClusterView) -> Plan {
+    fn plan_for(request: &PlanRequest, view: &ClusterEvidence) -> Plan {
         let input = PlanInput { last_snapshot: Some(view.at), ..PlanInput::new(view, "prod", "k") };
         plan(request, &input).unwrap()
     }
 
-    fn with_alarms(mut view: ClusterView, kinds: &[AlarmKind]) -> ClusterView {
+    fn with_alarms(mut view: ClusterEvidence, kinds: &[AlarmKind]) -> ClusterEvidence {
         let alarm = |kind: &AlarmKind| Alarm { member: view.members[0].id.unwrap(), kind: *kind };
         view.alarms = kinds.iter().map(alarm).collect();
         view

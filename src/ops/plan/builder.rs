@@ -15,14 +15,14 @@ use super::{CheckResult, OnStepFailure, Plan, PlanId, PlanRequest, PreflightChec
 use crate::advice::next_step::NextStep;
 use crate::diagnose::Finding;
 use crate::etcd::EtcdError;
-use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView};
+use crate::model::{ClusterEvidence, ClusterId, MemberId, MemberState, MemberView};
 use crate::ops::table::StepKind;
 use crate::snapshot::{DirectoryError, DirectorySpace};
 
 /// Everything that the checks of a plan use, at one time.
 #[derive(Clone, Debug, Default)]
 pub struct PlanInput {
-    pub view: Arc<ClusterView>,
+    pub view: Arc<ClusterEvidence>,
     /// The name that must be typed to confirm a dangerous plan.
     pub cluster_name: String,
     /// See [`Plan::endpoints`].
@@ -54,7 +54,7 @@ pub struct PlanInput {
 
 impl PlanInput {
     /// Nothing is known but the view.
-    pub fn new(view: &ClusterView, cluster_name: &str, test_key: &str) -> Self {
+    pub fn new(view: &ClusterEvidence, cluster_name: &str, test_key: &str) -> Self {
         let view = Arc::new(view.clone());
         Self { view, cluster_name: cluster_name.into(), test_key: test_key.into(), ..Self::default() }
     }
@@ -112,7 +112,7 @@ pub fn name_to_type(name: &str, id: &str) -> String {
 }
 
 /// Returns the name that the user types to confirm a change of the whole cluster.
-pub(crate) fn confirmation_name(view: &ClusterView, cluster: ClusterId, name: &str) -> String {
+pub(crate) fn confirmation_name(view: &ClusterEvidence, cluster: ClusterId, name: &str) -> String {
     // A name that many clusters have would also confirm a plan for the wrong one.
     let is_shared = view.connection.pods.as_ref().is_some_and(|pods| pods.context.has_default_name());
     name_to_type(if is_shared { "" } else { name }, &cluster.short_name())

@@ -7,7 +7,8 @@ use crate::advice::next_step::{Means, NextStep, Reader};
 use crate::model::text::printable;
 use crate::model::units::thousands;
 use crate::model::{
-    AlarmKind, ClusterId, ClusterView, Conflict, ConnectionFlags, MemberId, MemberState, MemberView,
+    AlarmKind, ClusterEvidence, ClusterId, ClusterView, Conflict, ConnectionFlags, MemberId, MemberState,
+    MemberView,
 };
 use crate::poll::SAME_MOMENT;
 use Condition::{Failed, Met, NotYet};
@@ -98,20 +99,20 @@ pub(in crate::ops) fn failed(reason: impl Into<String>, next: impl Into<NextStep
 pub const WAIT: &str = "wait until it has finished";
 
 /// Returns a step with a command of etcdtop for this cluster.
-pub(crate) fn command_step(view: &ClusterView, text: impl Into<String>, arguments: &str) -> NextStep {
+pub(crate) fn command_step(view: &ClusterEvidence, text: impl Into<String>, arguments: &str) -> NextStep {
     NextStep::shell(text, view.connection.etcdtop(arguments))
 }
 
-pub(in crate::ops) fn wait_or_diagnose(view: &ClusterView) -> NextStep {
+pub(in crate::ops) fn wait_or_diagnose(view: &ClusterEvidence) -> NextStep {
     command_step(view, "wait, or find the cause", "diagnose")
 }
 
 /// Returns the next step for a problem of the whole cluster.
-pub(crate) fn diagnose(view: &ClusterView) -> NextStep {
+pub(crate) fn diagnose(view: &ClusterEvidence) -> NextStep {
     command_step(view, "find the cause", "diagnose")
 }
 
-pub(in crate::ops) fn removed(view: &ClusterView, id: MemberId) -> Refusal {
+pub(in crate::ops) fn removed(view: &ClusterEvidence, id: MemberId) -> Refusal {
     Refusal::new(
         format!("member {id} was removed"),
         command_step(view, "choose another member", "member list"),
@@ -123,7 +124,7 @@ pub(in crate::ops) fn all(conditions: impl IntoIterator<Item = Condition>) -> Co
     conditions.into_iter().find(|c| *c != Met).unwrap_or(Met)
 }
 
-pub(in crate::ops) fn same_cluster(view: &ClusterView, cluster: ClusterId) -> Condition {
+pub(in crate::ops) fn same_cluster(view: &ClusterEvidence, cluster: ClusterId) -> Condition {
     match view.cluster_id {
         Some(id) if id != cluster => failed(
             format!("the endpoints belong to cluster {id}, but the plan is for {cluster}"),
@@ -135,7 +136,7 @@ pub(in crate::ops) fn same_cluster(view: &ClusterView, cluster: ClusterId) -> Co
 }
 
 /// Checks that the view is of the right cluster, and has exactly one leader.
-pub(in crate::ops) fn has_leader(view: &ClusterView, cluster: ClusterId) -> Condition {
+pub(in crate::ops) fn has_leader(view: &ClusterEvidence, cluster: ClusterId) -> Condition {
     let differ = view.conflicts.iter().any(|c| matches!(c, Conflict::LeadersDiffer { .. }));
     let leader = match view.leader {
         _ if differ => not_yet("members report different leaders", "wait until the election ends"),
@@ -145,11 +146,11 @@ pub(in crate::ops) fn has_leader(view: &ClusterView, cluster: ClusterId) -> Cond
     all([same_cluster(view, cluster), leader])
 }
 
-pub(crate) fn compare_hashes(view: &ClusterView) -> NextStep {
+pub(crate) fn compare_hashes(view: &ClusterEvidence) -> NextStep {
     command_step(view, "compare the data of the members", "diagnose --hashkv")
 }
 
-pub(in crate::ops) fn no_corrupt(view: &ClusterView) -> Condition {
+pub(in crate::ops) fn no_corrupt(view: &ClusterEvidence) -> Condition {
     let raisers = view.alarm_members(AlarmKind::Corrupt);
     if raisers.is_empty() {
         return Met;
@@ -162,7 +163,7 @@ pub(in crate::ops) fn no_corrupt(view: &ClusterView) -> Condition {
 
 /// Returns whether there is a leader and every voter is healthy.
 /// If this is [`NotYet`], a plan that is blocked now may be possible soon.
-pub fn is_steady(view: &ClusterView) -> Condition {
+pub fn is_steady(view: &ClusterEvidence) -> Condition {
     let voters = view.voters().filter(|m| m.state != MemberState::Unstarted);
     let leader = view.cluster_id.map(|id| has_leader(view, id));
     let conditions: Vec<_> = leader.into_iter().chain(voters.map(|m| check_member(view, m))).collect();
@@ -176,14 +177,14 @@ pub fn is_steady(view: &ClusterView) -> Condition {
 /// The `Status` of a slow leader is newer than that of its followers and cannot be compared with theirs.
 /// Then the member is compared with the others of which the `Status` is equally old: a quorum knows what is
 /// committed, so one of them is ahead of a member that has a lag.
-pub fn lag(view: &ClusterView, m: &MemberView) -> Option<u64> {
+pub fn lag(view: &ClusterEvidence, m: &MemberView) -> Option<u64> {
     if m.lag.is_some() {
         return m.lag;
     }
     let at = m.status_time()?;
     let applied = m.status.as_ref()?.raft_applied_index;
     // A follower learns from each heartbeat what is committed.
-    let hears_leader = view.voters().any(|o| o.id == view.leader && o.is_confirmed);
+    let hears_leader = view.voters().any(|o| o.id == view.leader && view.of(o).is_confirmed);
     // A member can be compared with itself only if it knows what is committed.
     let comparable = view
         .responding()
@@ -194,11 +195,11 @@ pub fn lag(view: &ClusterView, m: &MemberView) -> Option<u64> {
 }
 
 /// An unknown lag does not count as caught up.
-pub(in crate::ops) fn has_caught_up(view: &ClusterView, m: &MemberView) -> bool {
+pub(in crate::ops) fn has_caught_up(view: &ClusterEvidence, m: &MemberView) -> bool {
     lag(view, m).is_some_and(|lag| lag <= MAX_LAG)
 }
 
-pub(in crate::ops) fn is_healthy(view: &ClusterView, m: &MemberView) -> Condition {
+pub(in crate::ops) fn is_healthy(view: &ClusterEvidence, m: &MemberView) -> Condition {
     let detail = m.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
     match m.state {
         MemberState::Ok | MemberState::Slow => Met,
@@ -217,7 +218,7 @@ pub(in crate::ops) fn is_healthy(view: &ClusterView, m: &MemberView) -> Conditio
 }
 
 /// Returns whether a member is healthy and has caught up.
-pub(in crate::ops) fn check_member(view: &ClusterView, m: &MemberView) -> Condition {
+pub(in crate::ops) fn check_member(view: &ClusterEvidence, m: &MemberView) -> Condition {
     let caught_up = match lag(view, m) {
         Some(lag) if lag > MAX_LAG => not_yet(
             format!("the lag of {} is {} entries", m.label(), thousands(lag)),
@@ -232,7 +233,7 @@ pub(in crate::ops) fn check_member(view: &ClusterView, m: &MemberView) -> Condit
     all([is_healthy(view, m), caught_up])
 }
 
-pub(in crate::ops) fn voter(view: &ClusterView, id: MemberId) -> Result<&MemberView, Condition> {
+pub(in crate::ops) fn voter(view: &ClusterEvidence, id: MemberId) -> Result<&MemberView, Condition> {
     match view.member(id) {
         Some(m) if m.is_voter() => Ok(m),
         Some(m) if m.learner => Err(failed(
@@ -249,7 +250,7 @@ pub(in crate::ops) fn is_raised(view: &ClusterView, member: Option<MemberId>, al
 }
 
 /// Returns whether the member of a step is healthy again, and has caught up.
-pub(in crate::ops) fn is_back(cluster: ClusterId, view: &ClusterView, member: MemberId) -> Condition {
+pub(in crate::ops) fn is_back(cluster: ClusterId, view: &ClusterEvidence, member: MemberId) -> Condition {
     all([has_leader(view, cluster), view.member(member).map_or(Met, |m| check_member(view, m))])
 }
 

@@ -18,7 +18,7 @@ use crate::diagnose::{Finding, MemberKey, RuleId};
 use crate::model::cluster::verdict::conflict_line;
 use crate::model::log::Cause;
 use crate::model::member::join_labels;
-use crate::model::{ClusterView, Conflict, MemberId, MemberView, Severity};
+use crate::model::{ClusterEvidence, ClusterView, Conflict, MemberId, MemberView, Severity};
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::member::checks::{listed, may_be_healthy_voter, member_at};
 use crate::ops::operations::move_leader::move_to_best_voter;
@@ -162,7 +162,7 @@ struct FoundHazard {
 }
 
 /// `different_data` has the members that the last hash check has named.
-fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHazard> {
+fn find_in_view(view: &ClusterEvidence, different_data: &[MemberId]) -> Vec<FoundHazard> {
     let mut found = Vec::new();
     let mut add = |hazard, member, refusal| found.push(FoundHazard { hazard, member, refusal });
     let has_hash_result = different_data.iter().any(|id| listed(view, *id).is_some());
@@ -209,13 +209,13 @@ fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHaz
     found
 }
 
-fn advise_hash_check(view: &ClusterView) -> NextStep {
+fn advise_hash_check(view: &ClusterEvidence) -> NextStep {
     compare_hashes(view).then("disarm CORRUPT if all members agree, or after the repair that it prints")
 }
 
 /// The majority may be the wrong side, so the comparison comes first.
 /// The leader cannot be replaced while another voter is down, and a hash check skips learners.
-fn advise_repair(view: &ClusterView, m: &MemberView, different_data: &[MemberId]) -> NextStep {
+fn advise_repair(view: &ClusterEvidence, m: &MemberView, different_data: &[MemberId]) -> NextStep {
     if m.learner {
         return advise_on_learner(m).with_flags(&view.connection);
     }
@@ -296,7 +296,7 @@ impl FoundHazard {
     /// Returns the worst response of all steps, until a step has ended the hazard.
     fn response_of_plan<'a>(
         &self,
-        view: &ClusterView,
+        view: &ClusterEvidence,
         steps: impl Iterator<Item = &'a StepAction>,
     ) -> Response {
         let mut leader = view.leader;
@@ -319,7 +319,7 @@ impl FoundHazard {
 }
 
 /// A member that is already down costs no vote. One with a lag, or with an unknown lag, still votes.
-fn can_spare(view: &ClusterView, own: &[MemberId]) -> bool {
+fn can_spare(view: &ClusterEvidence, own: &[MemberId]) -> bool {
     let voters = view.voters().filter(|m| m.id.is_some_and(|id| !view.closed_peer_urls.contains(&id)));
     let (spared, others): (Vec<_>, Vec<_>) = voters.partition(|m| m.id.is_some_and(|id| own.contains(&id)));
     let healthy = others.into_iter().filter(|m| check_member(view, m) == Condition::Met).count();
@@ -369,7 +369,7 @@ impl PlanBuilder<'_> {
 }
 
 /// The engine checks right before each step whether a hazard has appeared that blocks it.
-pub(in crate::ops) fn check_before(plan: &Plan, action: &StepAction, view: &ClusterView) -> Condition {
+pub(in crate::ops) fn check_before(plan: &Plan, action: &StepAction, view: &ClusterEvidence) -> Condition {
     let Some((column, own)) = classify(action, view, view.leader) else { return Condition::Met };
     let mut found = find_in_view(view, &plan.different_data).into_iter();
     found

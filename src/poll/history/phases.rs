@@ -88,7 +88,7 @@ impl PhaseHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{healthy, test_time, with_state};
+    use crate::testing::{healthy, test_time, with_state, with_time};
 
     #[test]
     fn worst_phase_of_a_time_span_is_returned() {
@@ -96,7 +96,7 @@ mod tests {
         let mut phases = PhaseHistory::default();
         let hung = with_state(healthy(3), 1, MemberState::Hung, "accepts TCP");
         for (second, view) in [(0, healthy(3)), (10, hung), (20, healthy(3)), (21, healthy(3))] {
-            phases.push(&ClusterView { at: at(second), ..view });
+            phases.push(&with_time(view, at(second)));
         }
         let m2 = healthy(3).members[1].id.unwrap();
         for (from, to, phase) in [
@@ -111,7 +111,7 @@ mod tests {
         let m1 = healthy(3).members[0].id.unwrap();
         assert_eq!(phases.worst(m1, at(0), at(1)), Some(MemberPhase::Leader));
         // A removed member is forgotten.
-        phases.push(&ClusterView { at: at(30), ..healthy(1) });
+        phases.push(&with_time(healthy(1), at(30)));
         assert_eq!(phases.worst(m2, at(0), at(40)), None);
     }
 }

@@ -1,7 +1,7 @@
 use super::*;
 use crate::model::Alarm;
 use crate::model::AlarmKind;
-use crate::testing::{healthy, test_time, with_state};
+use crate::testing::{healthy, test_time, with_state, with_time};
 
 /// Adds one view per second. The revision grows by ten each time.
 fn seconds(history: &mut ClusterHistory, from: i64, count: i64) {
@@ -34,7 +34,7 @@ fn history_before_an_alarm_does_not_have_it() {
     let at = |s| shift_time(test_time(), SignedDuration::from_secs(s));
     let mut history = ClusterHistory::default();
     seconds(&mut history, 0, 10);
-    let mut view = ClusterView { at: at(20), ..healthy(1) };
+    let mut view = with_time(healthy(1), at(20));
     view.alarms = vec![Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace }];
     history.push(&view);
     assert_eq!(history.trouble_at(), Some(at(20)));

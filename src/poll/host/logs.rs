@@ -13,10 +13,10 @@ use tokio::time::Instant;
 use super::reading::{BlockingState, HostDemand, READ_TIMEOUT, RowKey, key_of};
 use crate::host::{HostProcess, LogFollower, LogTail};
 use crate::kubectl::{KubectlError, read_log_since, read_recent_runs};
-use crate::model::ClusterView;
 use crate::model::host::pods::{KubeContext, PodReport};
 use crate::model::host::{HostValue, TIMED_OUT};
 use crate::model::member::MemberLog;
+use crate::model::{ClusterEvidence, ClusterView};
 
 const MAX_PODS: usize = 7;
 
@@ -36,16 +36,16 @@ impl LogPoller {
         self.readings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn attach(&self, view: &mut ClusterView) {
+    pub(crate) fn attach(&self, view: &mut ClusterEvidence) {
         let readings = self.readings();
-        for m in &mut view.members {
-            m.log = key_of(m).and_then(|key| readings.get(&key).cloned());
+        for index in 0..view.members.len() {
+            view.of_mut(index).log = key_of(&view.members[index]).and_then(|key| readings.get(&key).cloned());
         }
     }
 
     pub(crate) async fn read(
         &self,
-        view: &ClusterView,
+        view: &ClusterEvidence,
         processes: Vec<(RowKey, HostProcess)>,
         demand: HostDemand,
     ) {

@@ -11,15 +11,15 @@ use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::peer_probe::{PeerProbe, PortState};
 use crate::model::log::Cause;
 use crate::model::units::time_between;
-use crate::model::{ClusterView, Endpoint, MemberView, UntrustedText};
+use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberView, UntrustedText};
 
 /// etcd repeats its warning about a peer every 5 s.
 const MAX_WARNING_AGE: Duration = Duration::from_secs(15);
 
 /// A member with TLS logs a warning for each probe, so a cluster without a sign of trouble gets none.
-pub(super) fn needs_probes(view: &ClusterView) -> bool {
+pub(super) fn needs_probes(view: &ClusterEvidence) -> bool {
     let mut warnings =
-        view.members.iter().filter_map(MemberView::known_log).flat_map(|log| &log.report.warnings);
+        view.members.iter().filter_map(|m| view.known_log(m)).flat_map(|log| &log.report.warnings);
     view.members.iter().any(MemberView::may_wait_for_peers)
         || warnings.any(|group| {
             matches!(group.cause, Some(Cause::PeerRefuses | Cause::PeerUnreachable | Cause::PeerNameUnknown))
@@ -30,7 +30,7 @@ pub(super) fn needs_probes(view: &ClusterView) -> bool {
 
 /// etcd opens its peer port before its client port.
 /// So each member that accepts clients must accept peers too.
-pub(super) async fn probe_peers(view: &ClusterView, etcd: Option<&LocalEtcd>) -> Vec<PeerProbe> {
+pub(super) async fn probe_peers(view: &ClusterEvidence, etcd: Option<&LocalEtcd>) -> Vec<PeerProbe> {
     // This host cannot resolve the names in a network of containers.
     let has_own_network = etcd.iter().flat_map(|etcd| &etcd.containers).any(|c| !c.has_host_network);
     if has_own_network || !needs_probes(view) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::model::{ClusterView, MemberId, MemberState, MemberView, UntrustedText};
+use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, UntrustedText};
 
 /// After a normal election, every voter knows the new leader within this time.
 const MAX_ELECTION: Duration = Duration::from_secs(3);
@@ -22,7 +22,7 @@ pub(crate) struct FormerLeaderDetector {
 impl FormerLeaderDetector {
     /// A voter that follows a former leader for longer than an election takes cannot commit writes, so it
     /// gets the state `NoLeader`.
-    pub(crate) fn correct(&mut self, mut view: ClusterView) -> ClusterView {
+    pub(crate) fn correct(&mut self, mut view: ClusterEvidence) -> ClusterEvidence {
         let now = view.at;
         let following = view.members.iter().filter(|m| follows_former_leader(&view, m)).filter_map(|m| m.id);
         self.since = following.map(|id| (id, self.since.get(&id).copied().unwrap_or(now))).collect();

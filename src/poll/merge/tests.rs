@@ -89,7 +89,7 @@ impl TestMembers {
         self.report(source, ReportBody::Members(Ok(list)))
     }
 
-    fn view(&self) -> ClusterView {
+    fn view(&self) -> ClusterEvidence {
         self.0.view(at(self.1))
     }
 }

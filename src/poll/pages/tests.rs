@@ -90,7 +90,9 @@ fn fed(story: &[(u64, u64, u64, u64, u64)]) -> (ClusterHistory, MemberId) {
         let mut view = healthy(1);
         view.at = at(*second);
         let m: &mut MemberView = &mut view.members[0];
-        (m.status_at, m.metrics_at, id) = (Some(view.at), Some(view.at), m.id);
+        m.status_at = Some(at(*second));
+        m.metrics_at = m.status_at;
+        id = m.id;
         let status = m.status.as_mut().unwrap();
         (status.db_size, status.db_size_in_use) = (Some(Bytes(size * MIB)), Some(Bytes(in_use * MIB)));
         let mut metrics = m.metrics.as_deref().cloned().unwrap_or_default();

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use super::queries::FleetQuery;
 use crate::config::PrometheusSettings;
 use crate::model::text::shortened;
-use crate::model::{Bytes, ClusterView, MemberId, MemberView, MetricsSample};
+use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberView, MetricsSample};
 use crate::prometheus::cluster::{
     LabelValues, MAX_MEMBERS, is_same_host, label_values, literal, member_name, parse_id,
 };
@@ -250,7 +250,7 @@ impl ClusterAnswers {
     }
 
     /// Also returns a line if the labels seem to mix clusters or members.
-    pub(super) fn view(&self, at: Timestamp, scraped_at: Timestamp) -> (ClusterView, Option<String>) {
+    pub(super) fn view(&self, at: Timestamp, scraped_at: Timestamp) -> (ClusterEvidence, Option<String>) {
         if self.is_stale() {
             return (cluster_view(at, Vec::new(), Vec::new()), None);
         }

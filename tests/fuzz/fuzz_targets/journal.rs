@@ -4,14 +4,14 @@
 use std::fs;
 use std::sync::{Arc, LazyLock};
 
-use etcdtop::model::{ClusterId, ClusterView};
+use etcdtop::model::{ClusterEvidence, ClusterId};
 use etcdtop::ops::journal::history;
 use etcdtop::recording::{Recording, RecordingEntry};
 use etcdtop_fuzz::dashboard::{Dashboard, healthy};
 use etcdtop_fuzz::{directory, write_seeds};
 use libfuzzer_sys::fuzz_target;
 
-static CLUSTER: LazyLock<(Recording, ClusterView)> = LazyLock::new(healthy);
+static CLUSTER: LazyLock<(Recording, ClusterEvidence)> = LazyLock::new(healthy);
 
 /// A rolling defragmentation that was killed in its second step.
 const SEED: &str = r#"{"at":"2026-12-17T02:00:00Z","plan":"p1","event":"confirmed","by":"root","host":"cp1","body":{"title":"Defragmentation of m1, m2","cluster_name":"prod","request":{"defragment":{"members":[],"rule":"dbQuotaUsage > 0.8 || dbSizeFree > 200*1024*1024"}},"options":{"window":"02:00-04:00Z"},"steps":[{"title":"defragment m1","action":{"kind":"defragment","member":"8e9e05c52164694d"}},{"title":"defragment m2","action":{"kind":"defragment","member":"91bc3c398fb3c146"}}]}}

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::sync::{Arc, LazyLock};
 
 use etcdtop::etcd::metrics;
-use etcdtop::model::{ClusterView, MetricsSample};
+use etcdtop::model::{ClusterEvidence, MetricsSample};
 use etcdtop::recording::{Recording, RecordingEntry};
 use etcdtop_fuzz::dashboard::{Dashboard, healthy};
 use etcdtop_fuzz::write_seeds;
@@ -13,7 +13,7 @@ use flate2::read::GzDecoder;
 use jiff::SignedDuration;
 use libfuzzer_sys::fuzz_target;
 
-static CLUSTER: LazyLock<(Recording, ClusterView)> = LazyLock::new(healthy);
+static CLUSTER: LazyLock<(Recording, ClusterEvidence)> = LazyLock::new(healthy);
 /// The start of each scrape in the files of `tests/data/scrapes`.
 const SCRAPE: &str = "# scrape ";
 

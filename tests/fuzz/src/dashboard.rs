@@ -9,7 +9,7 @@ use etcdtop::dashboard::state::screen::SCREENS;
 use etcdtop::dashboard::state::update::replay::new_state;
 use etcdtop::dashboard::state::{Keymap, Message, State, update};
 use etcdtop::dashboard::ui;
-use etcdtop::model::ClusterView;
+use etcdtop::model::ClusterEvidence;
 use etcdtop::recording::{Cursor, Recording, RecordingEntry};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -61,7 +61,7 @@ impl Dashboard {
 }
 
 /// Returns the included recording, and its first view in which all members have a status and metrics.
-pub fn healthy() -> (Recording, ClusterView) {
+pub fn healthy() -> (Recording, ClusterEvidence) {
     let recording = Recording::from_bytes("included", INCLUDED_RECORDING.into()).unwrap();
     let mut cursor = Cursor::default();
     let mut views = std::iter::from_fn(|| cursor.next(&recording)).filter_map(|(_, entry)| match entry {

@@ -15,7 +15,7 @@ use etcdtop::lab::scenarios::{TABLE, find, mystery};
 use etcdtop::lab::session::{LabSession, SessionOptions};
 use etcdtop::lab::view::{CoachView, ScenarioState};
 use etcdtop::lab::{snapshot_directory, state_directory};
-use etcdtop::model::{ClusterView, ConnectionFlags, MemberView};
+use etcdtop::model::{ClusterEvidence, ConnectionFlags, MemberView};
 use etcdtop::ops::engine::launch::{launch, prepare};
 use etcdtop::ops::journal::OperationOutcome;
 use etcdtop::ops::operations::member::{MemberRequest, NewMember};
@@ -354,7 +354,7 @@ impl ScenarioPlayer {
 
     /// Waits until the learner is in the member list.
     async fn start_learner(&self) -> Result<(), String> {
-        let has_learner = |view: &Arc<ClusterView>| view.members.iter().any(|m| m.listed && m.learner);
+        let has_learner = |view: &Arc<ClusterEvidence>| view.members.iter().any(|m| m.listed && m.learner);
         self.poll.views().wait_for(has_learner).await.map_err(|_| "the lab has ended")?;
         self.run_action(LabAction::StartNew).await
     }
@@ -375,7 +375,7 @@ impl ScenarioPlayer {
         // A user would also see the member down before the next step.
         let LabAction::ShutDown(member) = action else { return Ok(()) };
         let name = self.session.slots.name(member);
-        let is_down = |view: &Arc<ClusterView>| {
+        let is_down = |view: &Arc<ClusterEvidence>| {
             view.members.iter().any(|m| m.name.raw() == name && !m.state.is_responding())
         };
         let view = self.poll.handle().refresh(PollScope::Status, STEP_TIMEOUT, is_down).await;
@@ -417,7 +417,7 @@ impl ScenarioPlayer {
     async fn plan(&self, request: &PlanRequest) -> Result<Plan, String> {
         let mut handle = self.poll.handle();
         let now = Timestamp::now();
-        let is_fresh = |view: &Arc<ClusterView>| {
+        let is_fresh = |view: &Arc<ClusterEvidence>| {
             let is_fresh = |m: &MemberView| !m.state.is_responding() || m.status_requested_at > Some(now);
             view.at > now && view.members.iter().all(is_fresh)
         };

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use etcdtop::diagnose::signals::all_signals;
 use etcdtop::diagnose::{Diagnoser, Finding, RuleId, Sources};
 use etcdtop::etcd::{ConnectionOptions, Dialer};
-use etcdtop::model::{ClusterView, ConnectionFlags, Endpoint};
+use etcdtop::model::{ClusterEvidence, ConnectionFlags, Endpoint};
 use etcdtop::poll::{ClusterPoller, PollOptions};
 use tokio::sync::watch::Receiver;
 
@@ -15,7 +15,7 @@ use super::wait_timeout;
 /// A poller with the history and the findings of its views.
 pub struct DiagnosisWatch {
     poll: ClusterPoller,
-    views: Receiver<Arc<ClusterView>>,
+    views: Receiver<Arc<ClusterEvidence>>,
     diagnoser: Diagnoser,
     /// The findings in the last view.
     pub findings: Vec<Finding>,
@@ -44,7 +44,7 @@ impl DiagnosisWatch {
         &self.poll
     }
 
-    pub async fn next_view(&mut self) -> Arc<ClusterView> {
+    pub async fn next_view(&mut self) -> Arc<ClusterEvidence> {
         tokio::time::timeout(wait_timeout(), self.views.changed()).await.unwrap().unwrap();
         let view = Arc::clone(&self.views.borrow_and_update());
         self.findings = self.diagnoser.follow(&view, &Sources::default()).findings;
@@ -81,7 +81,7 @@ impl DiagnosisWatch {
     }
 
     /// Polls until all members are healthy and have metrics.
-    pub async fn wait_healthy(&mut self) -> Arc<ClusterView> {
+    pub async fn wait_healthy(&mut self) -> Arc<ClusterEvidence> {
         let deadline = Instant::now() + wait_timeout();
         loop {
             let view = self.next_view().await;

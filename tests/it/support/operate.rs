@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use etcdtop::etcd::Dialer;
-use etcdtop::model::ClusterView;
+use etcdtop::model::ClusterEvidence;
 use etcdtop::ops::engine::live_cluster::LiveCluster;
 use etcdtop::ops::journal::history::{self, OperationHistory};
 use etcdtop::ops::journal::{Journal, OperationOutcome, StepOutcome};
@@ -22,7 +22,7 @@ pub fn dialer(cluster: &TestCluster) -> Dialer {
     Dialer::new(cluster.access().clone(), &cluster.endpoints()).unwrap()
 }
 
-pub fn plan(request: &PlanRequest, view: &ClusterView) -> Result<Plan, String> {
+pub fn plan(request: &PlanRequest, view: &ClusterEvidence) -> Result<Plan, String> {
     let input = PlanInput { last_snapshot: Some(view.at), ..PlanInput::new(view, "test", "etcdtop/proof") };
     planner::plan(request, &input).map_err(|e| e.to_string())
 }

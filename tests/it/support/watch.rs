@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use etcdtop::etcd::{ConnectionOptions, Dialer};
 use etcdtop::model::cluster::verdict::assess_cluster;
-use etcdtop::model::{ClusterView, ConnectionFlags, Endpoint, MemberState, VerdictKind};
+use etcdtop::model::{ClusterEvidence, ConnectionFlags, Endpoint, MemberState, VerdictKind};
 use etcdtop::poll::{ClusterPoller, PollOptions};
 
 use super::wait_timeout;
@@ -45,7 +45,11 @@ impl PollWatch {
     }
 
     /// Waits for a view for which `check` returns true. `what` is for the error message.
-    pub async fn wait_until(&self, what: &str, check: impl Fn(&ClusterView) -> bool) -> Arc<ClusterView> {
+    pub async fn wait_until(
+        &self,
+        what: &str,
+        check: impl Fn(&ClusterEvidence) -> bool,
+    ) -> Arc<ClusterEvidence> {
         let mut views = self.poll.views();
         let result = tokio::time::timeout(wait_timeout(), views.wait_for(|v| check(v))).await;
         let Ok(view) = result else {
@@ -55,7 +59,7 @@ impl PollWatch {
     }
 
     /// Waits for the next `count` views.
-    pub async fn next_views(&self, count: usize) -> Vec<Arc<ClusterView>> {
+    pub async fn next_views(&self, count: usize) -> Vec<Arc<ClusterEvidence>> {
         let mut views = self.poll.views();
         views.mark_unchanged();
         let mut next = Vec::new();
@@ -66,12 +70,12 @@ impl PollWatch {
         next
     }
 
-    pub async fn wait_for_verdict(&self, kind: VerdictKind) -> Arc<ClusterView> {
+    pub async fn wait_for_verdict(&self, kind: VerdictKind) -> Arc<ClusterEvidence> {
         self.wait_until(&format!("the verdict {kind:?}"), |v| assess_cluster(v).kind == kind).await
     }
 
-    pub async fn wait_for_state(&self, name: &str, state: MemberState) -> Arc<ClusterView> {
-        let has_state = |v: &ClusterView| v.members.iter().any(|m| m.label() == name && m.state == state);
+    pub async fn wait_for_state(&self, name: &str, state: MemberState) -> Arc<ClusterEvidence> {
+        let has_state = |v: &ClusterEvidence| v.members.iter().any(|m| m.label() == name && m.state == state);
         self.wait_until(&format!("{name} in state {state:?}"), has_state).await
     }
 }

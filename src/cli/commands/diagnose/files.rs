@@ -25,7 +25,7 @@ use crate::model::host::local_etcd::{DataReport, LocalEtcd};
 use crate::model::installation::InstallationKind;
 use crate::model::log::{LogEvent, LogReport, Tally};
 use crate::model::units::{latency, quantity};
-use crate::model::{ClusterView, Severity, UntrustedText};
+use crate::model::{ClusterEvidence, Severity, UntrustedText};
 use crate::os::activity::Activity;
 
 #[derive(Serialize)]
@@ -116,9 +116,9 @@ fn with_log(mut etcd: LocalEtcd, name: &UntrustedText, mut log: LogReport) -> Lo
 }
 
 /// The end of the log counts as now.
-fn view_of(etcd: LocalEtcd) -> ClusterView {
+fn view_of(etcd: LocalEtcd) -> ClusterEvidence {
     let at = etcd.log.as_ref().and_then(|log| log.last_line_at).unwrap_or_else(Timestamp::now);
-    ClusterView { local_etcd: Some(Arc::new(etcd)), ..ClusterView::empty(at) }
+    ClusterEvidence { local_etcd: Some(Arc::new(etcd)), ..ClusterEvidence::empty(at) }
 }
 
 fn judge(etcd: LocalEtcd) -> Vec<Finding> {

@@ -12,7 +12,7 @@ use crate::cli::runtime::DIRECTORY_TIMEOUT;
 use crate::config::{Settings, env, journal_directory};
 use crate::etcd::Dialer;
 use crate::model::cluster::hashes::HashCheck;
-use crate::model::{ClusterView, MemberState};
+use crate::model::{ClusterEvidence, ClusterView, MemberState};
 use crate::ops::event::OperationEvent;
 use crate::ops::journal::{Journal, JournalLine, JournalWriter, current_user, history};
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats};
@@ -37,7 +37,7 @@ pub(super) async fn run(
 
 /// Writes only a result that differs from the stored one: a monitoring system can run the check every few
 /// minutes.
-pub(super) async fn store(settings: &Settings, view: &ClusterView, check: &HashCheck) -> Result<()> {
+pub(super) async fn store(settings: &Settings, view: &ClusterEvidence, check: &HashCheck) -> Result<()> {
     let different = check.different_members();
     if !check.all_same() && different.is_empty() {
         return Ok(());

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::model::host::HostValue;
-use crate::model::{Bytes, ClusterView, MemberId, MemberView, UntrustedText};
+use crate::model::{Bytes, ClusterEvidence, MemberId, MemberView, UntrustedText};
 use crate::os::require_linux;
 
 #[derive(Default, Serialize)]
@@ -34,9 +34,9 @@ pub(super) struct HostJson<'a> {
 }
 
 impl<'a> HostJson<'a> {
-    pub(super) fn from_member(view: &ClusterView, m: &'a MemberView) -> Option<Self> {
+    pub(super) fn from_member(view: &'a ClusterEvidence, m: &MemberView) -> Option<Self> {
         let mut json = Self { member_id: m.id, member: m.label(), ..Self::default() };
-        let Some(host) = json.known("process", m.host.as_deref()?) else { return Some(json) };
+        let Some(host) = json.known("process", view.of(m).host.as_deref()?) else { return Some(json) };
         json.pid = Some(host.pid);
         if let Some(disk) = json.known("disk", &host.disk) {
             (json.disk_free, json.disk_size) = (Some(disk.free), Some(disk.size));
@@ -59,8 +59,12 @@ impl<'a> HostJson<'a> {
             json.auto_compaction_retention = flags.compaction_retention.as_ref();
         }
         json.api_server_compaction_interval = json.known("api_server", &host.api_server_interval);
-        json.log_warnings =
-            m.log.as_deref().and_then(|log| json.known("log_warnings", log)).and(view.logged_warnings(m));
+        json.log_warnings = view
+            .of(m)
+            .log
+            .as_deref()
+            .and_then(|log| json.known("log_warnings", log))
+            .and(view.logged_warnings(m));
         Some(json)
     }
 
@@ -76,21 +80,23 @@ fn rounded(share: f64) -> f64 {
 
 /// Returns how to check a log, unless one was read.
 /// The findings about members that are down say that already.
-pub(super) fn advise_on_unread_logs(view: &ClusterView) -> Option<String> {
+pub(super) fn advise_on_unread_logs(view: &ClusterEvidence) -> Option<String> {
     if view.members.iter().any(|m| view.log_of(m).is_some()) {
         return None;
     }
-    let m = view.responding().min_by_key(|m| (m.log.is_none(), m.host.is_none(), m.id != view.leader))?;
+    let m = view
+        .responding()
+        .min_by_key(|m| (view.of(m).log.is_none(), view.of(m).host.is_none(), m.id != view.leader))?;
     Some(format!("  {}\n", view.log_check_advice(m)))
 }
 
-pub(super) fn format_table(view: &ClusterView) -> String {
+pub(super) fn format_table(view: &ClusterEvidence) -> String {
     if let Err(reason) = require_linux("inspecting a host", "run etcdtop on the Linux host of a member") {
         return format!("\n{reason}\n");
     }
     let mut out = String::new();
     for m in &view.members {
-        match m.host.as_deref() {
+        match view.of(m).host.as_deref() {
             None => {
                 out.extend(view.log_lines(m).iter().map(|line| format!("log of {}: {line}\n", m.label())));
             }

@@ -10,7 +10,7 @@ use crate::advice::copy_table::CopyRow;
 use crate::dashboard::state::Keymap;
 use crate::diagnose::signals::Reading;
 use crate::diagnose::{Finding, MemberKey};
-use crate::model::{ClusterView, MemberId, MemberView, Severity};
+use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView, Severity};
 
 #[derive(Serialize)]
 pub struct FindingJson<'a> {
@@ -48,7 +48,7 @@ struct InstructionJson<'a> {
 }
 
 impl<'a> FindingJson<'a> {
-    pub(super) fn new(view: &ClusterView, f: &'a Finding, keys: &Keymap) -> Self {
+    pub(super) fn new(view: &ClusterEvidence, f: &'a Finding, keys: &Keymap) -> Self {
         let steps = f.next.steps().iter().map(|step| InstructionJson {
             host: step.host.as_deref(),
             text: &step.text,

@@ -10,7 +10,7 @@ use crate::cli::runtime::DIRECTORY_TIMEOUT;
 use crate::config::{Settings, snapshot_dir, state_directory};
 use crate::diagnose::{LatestSnapshot, Sources};
 use crate::model::units::time_between;
-use crate::model::{ClusterId, ClusterView, Revision};
+use crate::model::{ClusterEvidence, ClusterId, ClusterView, Revision};
 use crate::ops::journal::history;
 use crate::ops::{SnapshotLister, last_good_snapshot};
 use crate::os::files::directory_of;
@@ -38,7 +38,7 @@ impl KnownSnapshot {
 /// Looks in the snapshot directory and in the journal, as the checks of a plan do.
 pub async fn latest_snapshot(
     settings: &Settings,
-    view: &ClusterView,
+    view: &ClusterEvidence,
     lister: &SnapshotLister,
 ) -> KnownSnapshot {
     if let Some(cluster) = view.lost_cluster() {

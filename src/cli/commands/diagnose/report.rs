@@ -21,13 +21,13 @@ use crate::model::cluster::hashes::HashCheck;
 use crate::model::installation::InstallationKind;
 use crate::model::text::printable;
 use crate::model::units::age;
-use crate::model::{ClusterId, ClusterView, MemberState, Severity, Verdict, VerdictKind};
+use crate::model::{ClusterEvidence, ClusterId, MemberState, Severity, Verdict, VerdictKind};
 
 pub struct DiagnosisReport<'k> {
     /// The output names the key of each next step.
     keys: &'k Keymap,
     name: String,
-    pub view: Arc<ClusterView>,
+    pub view: Arc<ClusterEvidence>,
     pub verdict: Verdict,
     pub findings: Vec<Finding>,
     signals: Vec<Reading>,
@@ -87,7 +87,7 @@ impl<'k> DiagnosisReport<'k> {
     /// Creates the report of a cluster from Prometheus, which has only findings.
     pub fn from_findings(
         keys: &'k Keymap,
-        view: ClusterView,
+        view: ClusterEvidence,
         verdict: Verdict,
         findings: Vec<Finding>,
     ) -> Self {

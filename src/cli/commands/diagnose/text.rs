@@ -12,7 +12,7 @@ use crate::diagnose::signals::{RECENT, Reading, Subject};
 use crate::diagnose::{Finding, MemberKey, NotRead, RecentEvent};
 use crate::model::text::wrap;
 use crate::model::units::time_between;
-use crate::model::{ClusterView, MemberView, Severity};
+use crate::model::{ClusterEvidence, ClusterView, MemberView, Severity};
 
 const MAX_EVENTS: usize = 10;
 
@@ -48,7 +48,7 @@ fn format_time(view: &ClusterView, at: Timestamp) -> String {
 }
 
 pub(super) fn format_findings(
-    view: &ClusterView,
+    view: &ClusterEvidence,
     findings: &[Finding],
     keys: &Keymap,
     explain: bool,
@@ -72,7 +72,7 @@ pub(super) fn format_findings(
     out
 }
 
-pub(super) fn format_steps(view: &ClusterView, next: &NextStep, keys: &Keymap) -> String {
+pub(super) fn format_steps(view: &ClusterEvidence, next: &NextStep, keys: &Keymap) -> String {
     let text = next.lines(&view.connection).join("\n") + "\n";
     let with_key = next.steps().iter().find(|step| step.action().is_some());
     match (with_key.and_then(|step| step.command(&view.connection)), keys.of_step(next)) {

@@ -32,7 +32,7 @@ use crate::diagnose::Finding;
 use crate::etcd::ConnectionOptions;
 use crate::model::cluster::fleet::{ClusterSummary, ContextStatus, FleetSummary, NOT_IN_METRICS};
 use crate::model::units::{age, latency, percent, time_between};
-use crate::model::{ClusterView, Verdict, VerdictKind};
+use crate::model::{ClusterEvidence, Verdict, VerdictKind};
 use crate::prometheus::{FleetDiagnosis, PrometheusError, ScrapedFleet};
 
 const MAX_PARALLEL: usize = 16;
@@ -54,7 +54,7 @@ struct ContextReport {
     cells: Vec<String>,
     /// The same JSON as for a single cluster.
     json: Box<RawValue>,
-    view: Option<Arc<ClusterView>>,
+    view: Option<Arc<ClusterEvidence>>,
 }
 
 /// The place of a cluster in Prometheus. If Prometheus has failed, only the URL is known.

@@ -19,8 +19,8 @@ use crate::model::cluster::verdict::tolerated_failures_text;
 use crate::model::text::printable;
 use crate::model::units::{latency, percent, thousands};
 use crate::model::{
-    AlarmKind, Bytes, ClusterId, ClusterView, MemberId, MemberState, MemberView, RaftIndex, Revision, Role,
-    Term, UntrustedText, Verdict, VerdictKind,
+    AlarmKind, Bytes, ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, MemberView, RaftIndex,
+    Revision, Role, Term, UntrustedText, Verdict, VerdictKind,
 };
 use crate::poll::PollOptions;
 
@@ -65,7 +65,7 @@ struct MemberJson<'a> {
 }
 
 pub struct StatusReport {
-    pub view: Arc<ClusterView>,
+    pub view: Arc<ClusterEvidence>,
     pub verdict: Verdict,
 }
 
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn table_has_the_name_the_size_in_use_and_the_alarms() {
-        let format = |view: &ClusterView| format_table("prod", view, &first_verdict(view), None);
+        let format = |view: &ClusterEvidence| format_table("prod", view, &first_verdict(view), None);
         let mut view = healthy(3);
         let table = format(&view);
         assert!(table.contains("1.28 GiB  281 MiB") && table.contains("\ncluster: prod (id "), "{table}");

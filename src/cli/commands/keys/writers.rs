@@ -23,7 +23,7 @@ use crate::keys::{KeyReader, KeysError, TempDirectories, WriteTally, WriteWatche
 use crate::model::keys::{KeyLevel, UnknownCause, WriteCounts, WriteReport, WriterName, share};
 use crate::model::text::shortened;
 use crate::model::units::{percent, span, thousands};
-use crate::model::{Bytes, ClusterView, UntrustedText};
+use crate::model::{Bytes, ClusterEvidence, UntrustedText};
 use crate::os::activity::Activity;
 use crate::os::signals::Signals;
 
@@ -167,7 +167,7 @@ fn print_reports(
     kept: Option<&WriteReport>,
     args: &WritersArgs,
     format: OutputFormat,
-    view: &ClusterView,
+    view: &ClusterEvidence,
 ) -> Result<()> {
     let mut text = format!("watch on {} for {}", view.name_of(report.member), span(report.span));
     let (tables, watched) = format_report(report, args, format);

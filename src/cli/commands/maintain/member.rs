@@ -16,7 +16,7 @@ use crate::cli::headless::member_names::find_member;
 use crate::cli::output::{fits_width, or_dash, print_result, table, terminal_width, wrap_note};
 use crate::cli::runtime::run_async;
 use crate::config::Settings;
-use crate::model::{ClusterView, MemberId, MemberView};
+use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView};
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::operations::member::checks::{LearnerState, listed, member_at};
 use crate::ops::operations::member::{MemberRequest, NewMember};
@@ -101,7 +101,7 @@ impl MemberChangeCommand {
         }
     }
 
-    fn request(&self, view: &ClusterView) -> Result<PlanRequest> {
+    fn request(&self, view: &ClusterEvidence) -> Result<PlanRequest> {
         Ok(PlanRequest::Member(match self {
             Self::Add { name, peer_urls, voter: true, .. } => MemberRequest::AddVoter {
                 new: NewMember { name: name.clone(), peer_urls: peer_urls.clone() },
@@ -157,7 +157,7 @@ fn removal(view: &ClusterView, text: &str) -> Result<MemberRequest> {
 }
 
 fn replacement(
-    view: &ClusterView,
+    view: &ClusterEvidence,
     text: &str,
     new_name: Option<&str>,
     peer_urls: &[String],
@@ -231,7 +231,7 @@ fn list(settings: &Settings) -> Result<Exit> {
     Ok(report.exit())
 }
 
-fn member_row(view: &ClusterView, m: &MemberView) -> [String; 6] {
+fn member_row(view: &ClusterEvidence, m: &MemberView) -> [String; 6] {
     let role = if m.learner {
         "learner"
     } else if m.id == view.leader {

@@ -23,7 +23,7 @@ use crate::cli::output::{print_json, warn_if_unwritten, write_stdout};
 use crate::cli::runtime::{DIRECTORY_TIMEOUT, run_async};
 use crate::config::{OutputFormat, Settings, snapshot_dir};
 use crate::model::text::quoted_path;
-use crate::model::{ClusterId, ClusterView};
+use crate::model::{ClusterEvidence, ClusterId};
 use crate::ops::journal::history::call_with_timeout;
 use crate::ops::journal::operation::Operation;
 use crate::ops::plan::conditions::Refusal;
@@ -89,7 +89,7 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     check_target(settings, args, &directory, name.as_deref())?;
     let start = Instant::now();
     let verify = if args.verify == VerifyChoice::Fast { VerifyLevel::Fast } else { VerifyLevel::Full };
-    let request = |view: &ClusterView| {
+    let request = |view: &ClusterEvidence| {
         let member = args.member.as_ref().map(|m| find_member(view, m)).transpose()?;
         Ok(PlanRequest::Snapshot { member, directory: directory.clone(), name, verify })
     };

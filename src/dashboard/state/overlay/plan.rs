@@ -8,7 +8,7 @@ use tui_input::{Input, InputRequest};
 use super::confirmation::{Confirmation, DialogResult, next_field};
 use crate::dashboard::state::key::{Key, KeyCode, MAX_PASTED_CHARS};
 use crate::model::text::printable;
-use crate::model::{ClusterView, MemberState, MemberView, Role};
+use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Role};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::defrag::leader::can_move_leader;
 use crate::ops::operations::delete::DeleteRequest;
@@ -323,8 +323,8 @@ impl PlanDialog {
     /// A snapshot directory with much more space than the disk of a member is on another disk.
     fn can_snapshot_fill_member_disk(&self) -> bool {
         let Some(Ok(space)) = self.evidence.snapshot_space else { return false };
-        let endangered = self.defragmented_members().filter(|m| m.can_snapshot_fill_disk());
-        endangered.filter_map(MemberView::data_disk).any(|disk| space.free.0 / 2 <= disk.free.0)
+        let endangered = self.defragmented_members().filter(|m| self.evidence.view.can_snapshot_fill_disk(m));
+        endangered.filter_map(|m| self.evidence.view.data_disk(m)).any(|disk| space.free.0 / 2 <= disk.free.0)
     }
 
     fn count(&self, result: CheckResult) -> usize {
@@ -376,7 +376,7 @@ impl PlanDialog {
 
     /// Returns whether a newer view may replace the plan.
     /// Once the user has begun to confirm a plan, only a failed member can stop it.
-    pub(crate) fn can_update(&self, view: &ClusterView) -> bool {
+    pub(crate) fn can_update(&self, view: &ClusterEvidence) -> bool {
         let has_warning = self.count(CheckResult::Warn) > 0 && self.confirmation.typed.value().is_empty();
         view.cluster_id == Some(self.plan.cluster)
             && (self.count(CheckResult::Block) > 0
@@ -390,7 +390,7 @@ impl PlanDialog {
     }
 
     /// The peer URLs are probed only after the dialog has opened.
-    fn has_older_probes(&self, view: &ClusterView) -> bool {
+    fn has_older_probes(&self, view: &ClusterEvidence) -> bool {
         self.request.is_member_operation() && self.evidence.view.closed_peer_urls != view.closed_peer_urls
     }
 

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use crate::dashboard::state::observation::Observation;
 use crate::model::cluster::event::EventKind;
 use crate::model::log::entry::{EntryLevel, LogEntry};
-use crate::model::{ClusterView, Severity};
+use crate::model::{ClusterEvidence, Severity};
 use crate::ops::journal::{OperationOutcome, StepOutcome};
 use crate::ops::plan::PlanId;
 
@@ -52,7 +52,7 @@ pub enum LogSubject {
 
 impl LogTable {
     /// Makes the rows again. The lines of etcd come from `view`, up to the time `until`.
-    pub(crate) fn fill(&mut self, shown: &Observation, view: &ClusterView, until: Timestamp) {
+    pub(crate) fn fill(&mut self, shown: &Observation, view: &ClusterEvidence, until: Timestamp) {
         self.rows.clear();
         self.add_own_rows(shown);
         if self.scope != LogScope::Etcdtop {
@@ -95,7 +95,7 @@ impl LogTable {
         }
     }
 
-    fn add_lines(&mut self, view: &ClusterView, until: Timestamp) {
+    fn add_lines(&mut self, view: &ClusterEvidence, until: Timestamp) {
         for m in &view.members {
             let entries = view.newest_log_of(m).into_iter().flat_map(|log| &log.entries);
             for entry in entries.filter(|entry| entry.listed_at <= until) {

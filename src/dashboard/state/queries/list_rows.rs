@@ -109,7 +109,7 @@ impl State {
 
     /// Returns the clients of all members on this host, the busiest first.
     pub(crate) fn clients(&self) -> ShownRows<'_, ClientLoad> {
-        let lists = self.shown.view.members.iter().map(MemberView::known_clients);
+        let lists = self.shown.view.members.iter().map(|m| self.shown.view.known_clients(m));
         ShownRows::new(self, ListId::Clients, lists.kmerge_by(|a, b| a.rank() > b.rank()))
     }
 

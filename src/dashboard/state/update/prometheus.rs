@@ -85,24 +85,24 @@ mod tests {
     use crate::dashboard::state::update::tests::state_with;
     use crate::dashboard::state::{Key, Message, update};
     use crate::diagnose::FindingKey;
-    use crate::model::{ClusterView, MemberState, MemberView};
+    use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView};
     use crate::poll::history::past::PastHistory;
     use crate::recording::RecordingEntry;
-    use crate::testing::{healthy, test_time, with_state};
+    use crate::testing::{healthy, test_time, with_state, with_time};
 
-    fn show(state: &mut State, view: ClusterView) {
+    fn show(state: &mut State, view: ClusterEvidence) {
         update(state, Message::Recorded(RecordingEntry::View(Arc::new(view))));
     }
 
     #[test]
     fn finding_that_appears_after_the_past_was_read_has_its_real_start() {
         let (mut state, start) = (state_with(healthy(3)), test_time() - Duration::from_secs(3_600));
-        let later = |view| ClusterView { at: test_time() + Duration::from_secs(30), ..view };
+        let later = |view| with_time(view, test_time() + Duration::from_secs(30));
         show(&mut state, later(healthy(3)));
         // The past arrives while the user looks back.
         update(&mut state, Message::Key(Key::parse(",").unwrap()));
         let mut history = PastHistory::default();
-        history.push(&ClusterView { at: start, ..healthy(3) }, Duration::from_secs(60));
+        history.push(&with_time(healthy(3), start), Duration::from_secs(60));
         let key =
             FindingKey { rule: RuleId::MemberNotServing, member: healthy(3).members[1].id, subject: None };
         let (history, findings_since) = (history.into(), [(key.clone(), start)].into());
@@ -122,14 +122,17 @@ mod tests {
 
     #[test]
     fn change_during_a_gap_is_an_event_after_it() {
-        let from_prometheus = |view| ClusterView { is_from_prometheus: true, ..view };
+        let from_prometheus = |mut view: ClusterEvidence| {
+            view.is_from_prometheus = true;
+            view
+        };
         let mut state = state_with(from_prometheus(healthy(3)));
         show(
             &mut state,
-            from_prometheus(ClusterView {
+            from_prometheus(ClusterEvidence::from(ClusterView {
                 members: vec![MemberView::unknown(test_time())],
                 ..ClusterView::empty(test_time())
-            }),
+            })),
         );
         show(&mut state, from_prometheus(healthy(2)));
         assert!(

@@ -17,7 +17,7 @@ use crate::diagnose::{Finding, RuleId};
 use crate::model::cluster::event::EventKind;
 use crate::model::keys::{KeyGroup, KeyReport};
 use crate::model::units::time_between;
-use crate::model::{ClusterView, Severity};
+use crate::model::{ClusterEvidence, Severity};
 use crate::ops::journal::history::OperationHistory;
 use crate::recording::playback::SeekTarget;
 use crate::recording::{Cursor, Playback, Recording, RecordingEntry, RecordingMeta, UserAction, recent};
@@ -43,7 +43,8 @@ pub fn new_state(
         lab: meta.lab,
         ..SessionInfo::default()
     };
-    let mut state = State::new(Arc::new(ClusterView::empty(from)), session, style, keymap, meta.interval());
+    let mut state =
+        State::new(Arc::new(ClusterEvidence::empty(from)), session, style, keymap, meta.interval());
     apply_settings(&mut state, meta, notices);
     state
 }

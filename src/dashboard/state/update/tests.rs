@@ -11,14 +11,14 @@ use crate::dashboard::state::list::{ListId, RowKey};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{Key, Keymap, Screen};
 use crate::model::cluster::event::EventKind;
-use crate::model::{ClusterView, Endpoint, MemberState};
+use crate::model::{ClusterEvidence, Endpoint, MemberState};
 use crate::recording::RecordingEntry;
 use crate::testing::{healthy, sample_coach_view, solved_coach_view, with_state};
 
 fn state() -> State {
     let look = DisplayStyle::default();
     let mut state = State::new(
-        Arc::new(ClusterView::empty(Timestamp::UNIX_EPOCH)),
+        Arc::new(ClusterEvidence::empty(Timestamp::UNIX_EPOCH)),
         SessionInfo::default(),
         look,
         Keymap::default(),
@@ -32,7 +32,7 @@ pub(in crate::dashboard::state) fn press(state: &mut State, keys: &str) -> Vec<E
     keys.split(' ').flat_map(|k| update(state, Message::Key(Key::parse(k).unwrap()))).collect()
 }
 
-pub(in crate::dashboard::state) fn state_with(view: ClusterView) -> State {
+pub(in crate::dashboard::state) fn state_with(view: ClusterEvidence) -> State {
     let mut s = state();
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
     s

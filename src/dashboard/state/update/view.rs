@@ -14,7 +14,7 @@ use crate::diagnose::{self, Diagnosis, Finding, FindingKey, FlapPolicy, RuleId, 
 use crate::model::cluster::event::{EventKind, diff_views};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::age;
-use crate::model::{ClusterView, Event, Severity};
+use crate::model::{ClusterEvidence, ClusterView, Event, Severity};
 use crate::ops::newest_good_snapshot;
 use crate::poll::history::MemberHistory;
 
@@ -41,7 +41,7 @@ pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     add_event(state, Event { at, severity: Severity::Note, kind: EventKind::Clock(by), member: None, line });
 }
 
-pub(super) fn on_view(state: &mut State, view: Arc<ClusterView>) {
+pub(super) fn on_view(state: &mut State, view: Arc<ClusterEvidence>) {
     state.shown.data_time = view.at;
     if state.replay.is_none() {
         state.set_wall_time(view.at);
@@ -108,7 +108,7 @@ pub(super) fn on_view(state: &mut State, view: Arc<ClusterView>) {
     follow_up::on_view(state);
 }
 
-fn diagnose_view(state: &mut State, view: &ClusterView) -> Diagnosis {
+fn diagnose_view(state: &mut State, view: &ClusterEvidence) -> Diagnosis {
     let snapshots = &state.shown.snapshots;
     // `diagnose` also looks in the directory of the last snapshot in the journal, which may have a newer one.
     let last_file = state.shown.operations.history.last_snapshot_file.as_deref();

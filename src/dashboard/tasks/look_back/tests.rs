@@ -13,12 +13,12 @@ use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{Effect, Key, Keymap, Screen, update};
 use crate::dashboard::tasks::session_recorder::SessionRecorder;
 use crate::dashboard::ui;
-use crate::model::{Bytes, ClusterView, MemberState};
+use crate::model::{Bytes, ClusterEvidence, MemberState};
 use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
 use crate::recording::RecordingEntry;
 use crate::snapshot::DirectorySpace;
-use crate::testing::{healthy, listing, running_defrag, test_time, with_state};
+use crate::testing::{healthy, listing, running_defrag, test_time, with_state, with_time};
 
 /// A dashboard with its recorder, without a cluster.
 struct Dashboard {
@@ -33,7 +33,7 @@ struct Dashboard {
 
 impl Dashboard {
     fn new() -> Self {
-        let view = Arc::new(ClusterView::empty(test_time()));
+        let view = Arc::new(ClusterEvidence::empty(test_time()));
         let (session, style) = (SessionInfo::default(), DisplayStyle::default());
         let mut state = State::new(view, session, style, Keymap::default(), Duration::from_secs(1));
         (state.display.zone, state.display.size) = (jiff::tz::TimeZone::UTC, (120, 40));
@@ -72,10 +72,10 @@ impl Dashboard {
     }
 
     /// Polls this view every 5 s, with a write each time.
-    fn poll(&mut self, seconds: i64, view: &ClusterView) {
+    fn poll(&mut self, seconds: i64, view: &ClusterEvidence) {
         for _ in 0..seconds / 5 {
             self.now = self.now.checked_add(SignedDuration::from_secs(5)).unwrap();
-            let mut view = ClusterView { at: self.now, ..view.clone() };
+            let mut view = with_time(view.clone(), self.now);
             let since_start = self.now.duration_since(test_time()).as_secs().unsigned_abs();
             for m in view.members.iter_mut().filter(|m| m.state.is_responding()) {
                 m.status_at = Some(self.now);
@@ -125,7 +125,7 @@ impl Dashboard {
     }
 }
 
-fn hung() -> ClusterView {
+fn hung() -> ClusterEvidence {
     with_state(healthy(3), 1, MemberState::Hung, "accepts TCP, no response for 2 s")
 }
 

@@ -15,7 +15,7 @@ use crate::ops::journal::OperationOutcome;
 use crate::testing::{running_defrag, sample_log, test_time, with_host};
 
 /// The first member runs on this host, and one of its clients lists all pods in a loop.
-pub(super) fn add_load(view: &mut ClusterView) {
+pub(super) fn add_load(view: &mut ClusterEvidence) {
     *view = with_host(view.clone(), 0, |_| {});
     let seconds = view.at.duration_since(test_time()).as_secs().unsigned_abs();
     for (i, m) in view.members.iter_mut().enumerate() {
@@ -31,7 +31,7 @@ pub(super) fn add_load(view: &mut ClusterView) {
             metrics.methods.push((GrpcMethod(name.into()), stats));
         }
     }
-    let m = &mut view.members[0];
+    let m = &view.members[0];
     let clients = [
         (ClientName::Address([10, 0, 4, 17].into()), 4, 66 << 20, 2 << 10),
         (ClientName::Process { name: "kube-apiserver".into(), pid: Some(812) }, 71, 310 << 10, 48 << 10),
@@ -46,12 +46,12 @@ pub(super) fn add_load(view: &mut ClusterView) {
         total: Bytes(reads * seconds),
         unsent: Bytes(0),
     });
-    m.clients = Some(Arc::new(Ok(loads.into())));
-    m.log = Some(Arc::new(Ok(sample_log(view.at))));
+    view.of_mut(0).clients = Some(Arc::new(Ok(loads.into())));
+    view.of_mut(0).log = Some(Arc::new(Ok(sample_log(view.at))));
 }
 
-fn send_next_view(s: &mut State, change: impl FnOnce(&mut ClusterView)) {
-    let mut view = ClusterView::clone(&s.shown.view);
+fn send_next_view(s: &mut State, change: impl FnOnce(&mut ClusterEvidence)) {
+    let mut view = ClusterEvidence::clone(&s.shown.view);
     view.at += Duration::from_secs(1);
     change(&mut view);
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
@@ -84,8 +84,8 @@ fn finding_about_load_names_a_busy_client_and_the_key_range_outside_its_line() {
         assert!(s.shown.timeline.iter().all(|event| !event.line.contains(name)));
     }
     send_next_view(&mut s, |view| {
-        let m = &mut view.members[0];
-        m.clients = Some(Arc::new(Ok(m.known_clients()[1..].to_vec())));
+        let others = view.known_clients(&view.members[0])[1..].to_vec();
+        view.of_mut(0).clients = Some(Arc::new(Ok(others)));
     });
     assert_eq!(finding(&s).top_load, ["slow: list /registry/pods/"]);
 }
@@ -165,7 +165,7 @@ fn evidence_key_opens_each_pane_and_esc_returns() {
 fn step_to_read_a_log_is_a_key_only_for_a_log_that_was_read() {
     for (index, next) in [(1, "next  press 4: see etcd's log"), (0, "read etcd's log")] {
         let mut view = with_state(healthy(3), 1, MemberState::Failing, "internal error");
-        view.members[index].log = Some(Arc::new(Ok(MemberLog::default())));
+        view.of_mut(index).log = Some(Arc::new(Ok(MemberLog::default())));
         let shown = text(&mut state(&[view]), 80, 24);
         assert!(shown.contains(next), "{shown}");
     }
@@ -231,9 +231,10 @@ fn finding_about_load_blames_no_small_client_and_no_other_requests() {
         send_next_view(&mut s, |view| {
             let mut log = sample_log(view.at);
             log.report.slow_requests.iter_mut().for_each(change);
-            let m = &mut view.members[0];
-            let small = ClientLoad { reads: Some(Bytes(5 << 20)), ..m.known_clients()[0].clone() };
-            (m.clients, m.log) = (Some(Arc::new(Ok(vec![small]))), Some(Arc::new(Ok(log))));
+            let m = &view.members[0];
+            let small = ClientLoad { reads: Some(Bytes(5 << 20)), ..view.known_clients(m)[0].clone() };
+            view.of_mut(0).clients = Some(Arc::new(Ok(vec![small])));
+            view.of_mut(0).log = Some(Arc::new(Ok(log)));
         });
         let finding = s.shown.findings.iter().find(|f| f.pane == Pane::Clients(ClientOrder::Reads)).unwrap();
         assert_eq!(finding.full_line(), finding.line());

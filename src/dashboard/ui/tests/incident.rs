@@ -4,10 +4,10 @@ use super::*;
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::RuleId;
 use crate::model::{Revision, Term};
-use crate::testing::{cluster_without_findings, listing, test_time};
+use crate::testing::{cluster_without_findings, listing, test_time, with_time};
 
-fn feed(s: &mut State, second: u64, view: ClusterView) {
-    let view = ClusterView { at: test_time() + Duration::from_secs(second), ..view };
+fn feed(s: &mut State, second: u64, view: ClusterEvidence) {
+    let view = with_time(view, test_time() + Duration::from_secs(second));
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
 }
 
@@ -137,7 +137,7 @@ fn advice_to_save_a_snapshot_ends_when_one_has_the_current_revision() {
     for (current, next) in
         [(Revision(revision.0 + 1), "next  press s: save"), (revision, "next  repair the other voters")]
     {
-        feed(&mut s, 1, ClusterView { revision: Some(current), ..quorum_lost() });
+        feed(&mut s, 1, ClusterEvidence::from(ClusterView { revision: Some(current), ..quorum_lost().view }));
         let shown = text(&mut s, 80, 24);
         assert!(shown.contains(next), "{shown}");
     }

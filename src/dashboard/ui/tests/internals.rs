@@ -8,7 +8,7 @@ use crate::config::ThemeName;
 use crate::dashboard::state::dashboard_state::SymbolSet;
 use crate::dashboard::state::{Message, State, update};
 use crate::lab::view::{CoachView, WatcherView};
-use crate::model::{Bytes, ClusterView, MemberState, RaftIndex, Revision, Role};
+use crate::model::{Bytes, ClusterEvidence, MemberState, RaftIndex, Revision, Role};
 use crate::recording::RecordingEntry;
 use crate::testing::{healthy, sample_coach_view, test_time};
 
@@ -16,18 +16,20 @@ const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 50)];
 const MIB: u64 = 1 << 20;
 
 /// 90 seconds of writes. `change` modifies the view of each second.
-fn fed(members: usize, seconds: u64, change: impl Fn(u64, &mut ClusterView)) -> State {
+fn fed(members: usize, seconds: u64, change: impl Fn(u64, &mut ClusterEvidence)) -> State {
     let mut s = state(&[]);
     for second in 0..seconds {
         let mut view = healthy(members);
         view.at = test_time().checked_add(Duration::from_secs(second)).unwrap();
         view.revision = Some(Revision(1_284_000 + i64::try_from(second * 12).unwrap()));
+        let now = view.at;
+        let revision = view.revision;
         for m in &mut view.members {
-            (m.status_at, m.metrics_at) = (Some(view.at), Some(view.at));
+            (m.status_at, m.metrics_at) = (Some(now), Some(now));
             if let Some(status) = &mut m.status {
                 status.raft_index = RaftIndex(17_000 + second * 9);
                 status.raft_applied_index = status.raft_index;
-                status.revision = view.revision.unwrap();
+                status.revision = revision.unwrap();
                 status.db_size = Some(Bytes(60 * MIB));
                 status.db_size_in_use = Some(Bytes(20 * MIB + second * MIB / 6));
                 status.db_quota = Some(Bytes(96 * MIB));

@@ -8,6 +8,7 @@ use crate::model::keys::{
     WriteCounts, WriteReport, WriterName,
 };
 use crate::model::{Alarm, AlarmKind};
+use crate::testing::with_time;
 
 /// Key, live MiB, old MiB, writes per second, writer.
 type SampleKey = (&'static str, u64, u64, u64, &'static str);
@@ -83,7 +84,7 @@ fn with_keys(keys: &[SampleKey], missed: u64) -> State {
 }
 
 fn poll_after(s: &mut State, seconds: u64) {
-    let view = ClusterView { at: s.shown.view.at + Duration::from_secs(seconds), ..healthy(3) };
+    let view = with_time(healthy(3), s.shown.view.at + Duration::from_secs(seconds));
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
 }
 
@@ -254,8 +255,9 @@ fn kept_writes_name_the_writer_only_under_nospace() {
     Arc::make_mut(s.shown.keys.sizes.as_mut().unwrap()).kept_writes = Some(kept);
     poll_after(&mut s, 1);
     assert_eq!(findings(&s), []);
-    let mut view = ClusterView { at: s.shown.view.at + Duration::from_secs(1), ..healthy(3) };
-    view.alarms.push(Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace });
+    let mut view = with_time(healthy(3), s.shown.view.at + Duration::from_secs(1));
+    let member = view.members[0].id.unwrap();
+    view.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
     let line = "hot wrote 100% of the kept bytes (2.9 MiB), to pods, mostly a/1";
     assert_eq!(findings(&s), [("dominant_writer", line.to_owned())]);
@@ -293,7 +295,7 @@ fn high_write_rate_leads_to_the_screen_without_a_watch() {
     for (rate, is_found) in [(100, false), (400, true)] {
         let mut s = state(&[healthy(3)]);
         for second in 1..60 {
-            let mut view = ClusterView { at: s.shown.view.at + Duration::from_secs(1), ..healthy(3) };
+            let mut view = with_time(healthy(3), s.shown.view.at + Duration::from_secs(1));
             view.members[0].metrics_at = Some(view.at);
             view.members[0].metrics_mut().proposals_committed = Some(second * rate);
             update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));

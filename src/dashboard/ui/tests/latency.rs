@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{press, state, text};
 use crate::dashboard::state::{Message, State, update};
 use crate::diagnose::Finding;
-use crate::model::ClusterView;
+use crate::model::ClusterEvidence;
 use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
 use crate::recording::RecordingEntry;
 use crate::testing::{healthy, test_time};
@@ -26,7 +26,7 @@ pub(super) fn slow_disk() -> State {
 }
 
 /// `change` modifies each view.
-pub(super) fn measured(members: usize, change: impl Fn(&mut ClusterView)) -> State {
+pub(super) fn measured(members: usize, change: impl Fn(&mut ClusterEvidence)) -> State {
     let mut s = state(&[]);
     let mut fsyncs = [0_u64; 2];
     for i in 0..120_u64 {
@@ -35,8 +35,9 @@ pub(super) fn measured(members: usize, change: impl Fn(&mut ClusterView)) -> Sta
         let ids: Vec<_> = view.members.iter().filter_map(|m| m.id).collect();
         let slow = i >= 72;
         fsyncs[usize::from(slow)] += 100;
+        let now = view.at;
         for (n, m) in view.members.iter_mut().enumerate() {
-            (m.status_at, m.metrics_at) = (Some(view.at), Some(view.at));
+            (m.status_at, m.metrics_at) = (Some(now), Some(now));
             let is_slow_member = n == 1;
             let mut fsync = took(2, fsyncs[0]);
             fsync.add(&took(if is_slow_member { 700 } else { 3 }, fsyncs[1]));

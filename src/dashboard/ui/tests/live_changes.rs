@@ -7,15 +7,16 @@ use crate::dashboard::state::Effect;
 use crate::model::{ClusterId, MemberId};
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation};
 
-fn feed(s: &mut State, mut view: ClusterView) {
+fn feed(s: &mut State, mut view: ClusterEvidence) {
     view.at = s.shown.view.at + Duration::from_secs(1);
+    let now = view.at;
     for m in view.members.iter_mut().filter(|m| m.state.is_responding()) {
-        (m.status_requested_at, m.status_at) = (Some(view.at), Some(view.at));
+        (m.status_requested_at, m.status_at) = (Some(now), Some(now));
     }
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
 }
 
-fn with_hung(index: usize) -> ClusterView {
+fn with_hung(index: usize) -> ClusterEvidence {
     with_state(healthy(3), index, MemberState::Hung, "accepts TCP, no response for 4 s")
 }
 
@@ -55,7 +56,7 @@ fn blocked_plan_is_made_again_for_the_same_member_and_needs_a_new_confirmation()
 fn command_of_a_blocked_plan_is_shown_completely_or_not_at_all() {
     let endpoints = (1..=7).map(|i| format!("https://host{i}.example:2379")).join(",");
     let connection = crate::model::ConnectionFlags::of_endpoints(&endpoints);
-    let mut s = state(&[ClusterView { connection, ..healthy(3) }]);
+    let mut s = state(&[ClusterEvidence { connection, ..healthy(3) }]);
     update(&mut s, held_lock());
     press(&mut s, "D");
     assert_shows(&mut s, "1. Wait until it has finished.");
@@ -83,7 +84,7 @@ fn warning_disappears_unless_the_user_has_begun_to_confirm() {
 fn blocked_plan_stays_blocked_on_another_cluster_and_with_a_wrong_field() {
     let mut s = state(&[with_hung(2)]);
     press(&mut s, "D");
-    feed(&mut s, ClusterView { cluster_id: Some(ClusterId(1)), ..healthy(3) });
+    feed(&mut s, ClusterEvidence::from(ClusterView { cluster_id: Some(ClusterId(1)), ..healthy(3).view }));
     assert_shows(&mut s, "blocked: m3 is hung");
 
     let mut s = state(&[healthy(3)]);
@@ -190,8 +191,9 @@ fn cause_of_an_outage_comes_before_the_operation_of_another_process() {
 
 #[test]
 fn cluster_without_a_context_has_a_short_name_and_shows_its_endpoint() {
-    for view in [healthy(3), with_hung(2), no_space()] {
-        let mut s = state(&[ClusterView { cluster_id: Some(ClusterId(0xd90b_0000_0000_0001)), ..view }]);
+    for mut view in [healthy(3), with_hung(2), no_space()] {
+        view.cluster_id = Some(ClusterId(0xd90b_0000_0000_0001));
+        let mut s = state(&[view]);
         (s.session.name, s.session.endpoints) = (String::new(), "https://127.0.0.1:2379".into());
         assert_shows(&mut s, " etcdtop etcd-d90b ");
         press(&mut s, "c");

@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{no_space, press, state, text};
 use crate::dashboard::state::{Message, State, update};
-use crate::model::{Bytes, ClusterView, MemberState, Revision};
+use crate::model::{Bytes, ClusterEvidence, MemberState, Revision};
 use crate::ops::OperationEvent;
 use crate::ops::journal::operation::Operation;
 use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
@@ -29,18 +29,19 @@ fn send(s: &mut State, entry: RecordingEntry) {
 }
 
 /// The cluster after `ms` of the operation: m3, m2 and m1 are defragmented in this order.
-fn view(ms: i64) -> ClusterView {
+fn view(ms: i64) -> ClusterEvidence {
     let mut view = healthy(3);
     view.at = at(ms);
     view.revision = Some(Revision(1_285_000 + (30_000 + ms) * 31 / 1_000));
     for (i, (from, to)) in TIMES.into_iter().enumerate() {
+        let revision = view.revision;
         let m = &mut view.members[2 - i];
         m.status_at = Some(at(if (from..to).contains(&ms) { from } else { ms }));
         if (from..to).contains(&ms) {
             m.state = MemberState::Hung;
         }
         if let Some(status) = &mut m.status {
-            status.revision = view.revision.unwrap();
+            status.revision = revision.unwrap();
             status.db_size = Some(Bytes(if ms >= to { SIZES[i].1 } else { SIZES[i].0 } << 20));
             status.db_size_in_use = Some(Bytes(281 << 20));
         }
@@ -183,7 +184,7 @@ fn progress_bar_never_moves_back() {
 #[test]
 fn warnings_have_one_row_each_and_hide_no_step_of_a_recovery() {
     let mut view = with_state(healthy(5), 4, MemberState::Refused, "nothing listens");
-    view.alarms = no_space().alarms;
+    view.alarms = no_space().view.alarms;
     view.members.iter_mut().for_each(|m| m.status.as_mut().unwrap().version = "3.5.5".into());
     let mut s = state(&[view]);
     press(&mut s, "R up space");

@@ -10,7 +10,7 @@ use crate::ops::journal::operation::Operation;
 use crate::testing::{running_defrag, sample_coach_view};
 
 /// A cluster with a quota of 2 GiB. Each member has its size in use and its db size, in MiB.
-fn sized(sizes: &[(u64, u64)]) -> ClusterView {
+fn sized(sizes: &[(u64, u64)]) -> ClusterEvidence {
     let mut view = healthy(sizes.len());
     for (m, (in_use, size)) in view.members.iter_mut().zip(sizes) {
         let status = m.status.as_mut().unwrap();
@@ -27,20 +27,20 @@ fn bars(shown: &str) -> Vec<(usize, usize)> {
     rows.map(|line| (line.matches('▆').count(), line.matches('▂').count())).collect()
 }
 
-fn with_alarms(mut view: ClusterView) -> ClusterView {
+fn with_alarms(mut view: ClusterEvidence) -> ClusterEvidence {
     let alarms = iproduct!(&view.members, [AlarmKind::NoSpace, AlarmKind::Corrupt]);
     view.alarms = alarms.map(|(m, kind)| Alarm { member: m.id.unwrap(), kind }).collect();
     view
 }
 
-fn with_last_hung(view: ClusterView) -> ClusterView {
+fn with_last_hung(view: ClusterEvidence) -> ClusterEvidence {
     let last = view.members.len() - 1;
     with_state(view, last, MemberState::Hung, "accepts TCP, no response for 4 s")
 }
 
 #[test]
 fn members_storage_and_alarms_are_visible_at_80x24_in_every_state() {
-    let faults: [fn(ClusterView) -> ClusterView; 4] =
+    let faults: [fn(ClusterEvidence) -> ClusterEvidence; 4] =
         [|view| view, with_last_hung, with_alarms, |view| with_last_hung(with_alarms(view))];
     let names = ["m", "ip-10-20-130-14.eu-central-1.compute-"];
     for (count, fault, name, activity) in iproduct!([1, 3, 5], faults, names, ["none", "operation", "coach"])
@@ -121,7 +121,8 @@ fn scale_is_the_quota_halved_while_the_largest_db_fits() {
 
 #[test]
 fn scale_shrinks_only_for_another_cluster() {
-    let other = ClusterView { cluster_id: Some(ClusterId(1)), ..sized(&[(45, 45)]) };
+    let other =
+        ClusterEvidence::from(ClusterView { cluster_id: Some(ClusterId(1)), ..sized(&[(45, 45)]).view });
     for (view, scale) in [(sized(&[(45, 45)]), " 1 GiB  OF QUOTA"), (other, " 64 MiB  OF QUOTA")] {
         let shown = text(&mut state(&[sized(&[(45, 900)]), view]), 80, 24);
         assert!(shown.contains(scale), "{shown}");

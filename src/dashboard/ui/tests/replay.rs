@@ -14,16 +14,16 @@ use crate::dashboard::state::panes::replay::Replay;
 use crate::dashboard::state::replay_seeker::ReplaySeeker;
 use crate::dashboard::state::update::{replay, update};
 use crate::dashboard::state::{Effect, Keymap, Message, State};
-use crate::model::ClusterView;
+use crate::model::ClusterEvidence;
 use crate::recording::encoder::Encoder;
 use crate::recording::{Cursor, Playback, Recorder, Recording, RecordingEntry, UserAction};
-use crate::testing::{sample_recording, test_time};
+use crate::testing::{sample_recording, test_time, with_time};
 
 fn blank() -> State {
     let access =
         SessionInfo { name: "prod-eu1".into(), origin: "context prod-eu1".into(), ..SessionInfo::default() };
     let look = DisplayStyle::default();
-    let first = Arc::new(ClusterView::empty(test_time()));
+    let first = Arc::new(ClusterEvidence::empty(test_time()));
     let mut s = State::new(first, access, look, Keymap::default(), Duration::from_secs(1));
     s.display.zone = jiff::tz::TimeZone::UTC;
     s
@@ -348,7 +348,7 @@ fn clock_change_does_not_lengthen_a_recording_and_is_an_event() {
             if second >= 10 {
                 at = at.checked_add(by).unwrap();
             }
-            let view = ClusterView { at, ..crate::testing::healthy(3) };
+            let view = with_time(crate::testing::healthy(3), at);
             recorder.record_blocking(at, RecordingEntry::View(Arc::new(view)));
         }
         recorder.finish(at).unwrap();

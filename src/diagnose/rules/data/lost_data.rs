@@ -21,7 +21,7 @@ use crate::model::keys::revisions::format_revision;
 use crate::model::member::join_labels;
 use crate::model::text::{printable, quoted_path};
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterView, MemberView, Severity, UntrustedText};
+use crate::model::{ClusterEvidence, MemberView, Severity, UntrustedText};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -242,7 +242,7 @@ fn old_cluster(
 
 /// Returns whether the member of this host has the id that its restore has given to the cluster.
 /// `None` if either is unknown.
-fn runs_with_restored_data(view: &ClusterView) -> Option<bool> {
+fn runs_with_restored_data(view: &ClusterEvidence) -> Option<bool> {
     let etcd = view.local_etcd.as_deref()?;
     let status = view.row_of(etcd).filter(|m| m.state.is_responding())?.status.as_ref()?;
     Some(status.cluster_id == etcd.restore.as_ref()?.cluster_id?)
@@ -301,7 +301,7 @@ fn not_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn has_old_data(view: &ClusterView, m: &MemberView) -> bool {
+fn has_old_data(view: &ClusterEvidence, m: &MemberView) -> bool {
     if is_left_behind(view) { m.state.is_responding() } else { waits_for_restore(view, m) }
 }
 

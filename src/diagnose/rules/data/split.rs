@@ -2,11 +2,11 @@
 
 use crate::diagnose::finding::MemberKey;
 use crate::diagnose::repair::{Repair, choose_repair, repair_evidence};
-use crate::model::{ClusterView, MemberState, MemberView};
+use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView};
 
 /// A member that was down while its cluster lost data can have the only copy.
 /// If it starts, the leader may overwrite that copy.
-pub fn may_have_only_copy(view: &ClusterView, m: &MemberView) -> bool {
+pub fn may_have_only_copy(view: &ClusterEvidence, m: &MemberView) -> bool {
     let Some(change) = view.alarming_change() else { return false };
     let has_lost_data = change.before.cluster_id == change.after.cluster_id || change.is_emptied();
     let is_local =
@@ -22,7 +22,7 @@ pub fn is_left_behind(view: &ClusterView) -> bool {
 }
 
 /// A restore writes the names of all members. A member adds its client URLs when it joins.
-pub fn waits_for_restore(view: &ClusterView, m: &MemberView) -> bool {
+pub fn waits_for_restore(view: &ClusterEvidence, m: &MemberView) -> bool {
     let restore = view.local_etcd.as_ref().and_then(|etcd| etcd.restore.as_ref());
     let is_restored = restore.is_some_and(|restore| {
         restore.cluster_id.zip(view.cluster_id).is_none_or(|(new, shown)| new == shown)
@@ -32,13 +32,13 @@ pub fn waits_for_restore(view: &ClusterView, m: &MemberView) -> bool {
 }
 
 /// Returns whether a member is in another cluster that has writes of its own.
-pub fn has_second_cluster(view: &ClusterView) -> bool {
+pub fn has_second_cluster(view: &ClusterEvidence) -> bool {
     view.members.iter().any(|m| m.separate.is_some() && !is_empty_cluster(view, m))
 }
 
 /// A restore of an old snapshot has a low revision too.
 /// Only the evidence on the host of a member shows the difference.
-pub fn is_empty_cluster(view: &ClusterView, m: &MemberView) -> bool {
+pub fn is_empty_cluster(view: &ClusterEvidence, m: &MemberView) -> bool {
     if !m.separate.is_some_and(|other| other.is_emptied) {
         return false;
     }

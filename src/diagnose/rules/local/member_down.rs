@@ -33,7 +33,7 @@ use crate::model::host::repair::{DataOrigin, OwnData, RepairEvidence};
 use crate::model::log::{Cause, LogError};
 use crate::model::text::quoted_path;
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterView, MemberState, MemberView, Revision, Severity};
+use crate::model::{ClusterEvidence, MemberState, MemberView, Revision, Severity};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::LocalMemberDown,
@@ -465,7 +465,7 @@ fn peer_certificate_problem(input: &Evidence<'_>, file: &CertificateFile) -> Opt
 
 /// Returns the words after the name of the member, and the next step, if the settings show why it is not
 /// healthy.
-fn describe_settings_cause(view: &ClusterView, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
+fn describe_settings_cause(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
     let pending = &etcd.settings.pending;
     let listeners = etcd.settings.settings.urls("listen-client-urls");
     let serves_stored_url = etcd.client_url.as_ref().is_some_and(|url| is_served(url, &listeners));

@@ -178,12 +178,12 @@ impl JudgedLog<'_> {
 
     fn pod(&self) -> Option<&PodReport> {
         let m = self.member?;
-        self.input.view.pod_report_of(m).or_else(|| m.known_log()?.pod.as_ref())
+        self.input.view.pod_report_of(m).or_else(|| self.input.view.known_log(m)?.pod.as_ref())
     }
 
     fn is_out_of_memory(&self, last: &EtcdRun) -> bool {
         let inspected = self.input.view.local_etcd.as_ref().and_then(|etcd| etcd.oom_kills);
-        let followed = self.member.and_then(|m| m.known_log()?.oom_kills);
+        let followed = self.member.and_then(|m| self.input.view.known_log(m)?.oom_kills);
         inspected.into_iter().chain(followed).any(|kills| kills.last_at >= last.started_at)
             || self
                 .pod()

@@ -8,7 +8,7 @@ use crate::diagnose::rules::quorum::pod;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details};
 use crate::diagnose::rules::settings::urls::local_client_urls;
 use crate::model::cluster::verdict::{conflict_line, proxy_line};
-use crate::model::{ClusterView, Conflict, Endpoint, MemberState, MemberView, Severity};
+use crate::model::{ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, MemberView, Severity};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -117,7 +117,7 @@ fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 /// The rule `url_unusable` names the cause for these members.
-fn has_only_local_urls(view: &ClusterView, m: &MemberView) -> bool {
+fn has_only_local_urls(view: &ClusterEvidence, m: &MemberView) -> bool {
     let count = local_client_urls(view, m).len();
     m.has_peers == Some(true) && count > 0 && count == m.client_urls.len()
 }

@@ -12,7 +12,7 @@ use crate::model::host::local_etcd::CertificateRole;
 use crate::model::host::peer_probe::{CertificateState, PeerProbe, PortState};
 use crate::model::log::Cause;
 use crate::model::text::printable;
-use crate::model::{ClusterView, MemberView, Severity};
+use crate::model::{ClusterEvidence, MemberView, Severity};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -44,7 +44,7 @@ fn name((m, probe): &Probed<'_>) -> NamedMember {
 
 fn add<'f>(
     found: &'f mut FindingCollector,
-    view: &ClusterView,
+    view: &ClusterEvidence,
     faulty: &[Probed<'_>],
     line: Statement,
     next: NextStep,
@@ -131,7 +131,7 @@ fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 /// Returns the line and the next step for probes that have failed in the same way.
-fn describe_failure(view: &ClusterView, state: PortState, group: &[Probed<'_>]) -> (Statement, NextStep) {
+fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_>]) -> (Statement, NextStep) {
     let ports = group.iter().filter_map(port_of).unique().join(", ");
     let names = Part::Members(group.iter().map(name).sorted_by(|a, b| a.label.cmp(&b.label)).collect());
     let hosts = group.iter().map(|(_, probe)| printable(probe.url.host())).sorted().dedup().join(", ");
@@ -178,18 +178,18 @@ fn port_of((_, probe): &Probed<'_>) -> Option<u16> {
 type Probed<'a> = (&'a MemberView, &'a PeerProbe);
 
 /// Returns the probed members that still run. The member of this host is first.
-fn probed(view: &ClusterView) -> Vec<Probed<'_>> {
+fn probed(view: &ClusterEvidence) -> Vec<Probed<'_>> {
     let running = view.members.iter().filter(|m| m.may_wait_for_peers() || m.state.is_healthy());
     running.filter_map(|m| with_probe(view, m)).sorted_by_key(|(_, probe)| !probe.is_own).collect()
 }
 
-fn with_probe<'a>(view: &'a ClusterView, m: &'a MemberView) -> Option<Probed<'a>> {
+fn with_probe<'a>(view: &'a ClusterEvidence, m: &'a MemberView) -> Option<Probed<'a>> {
     view.peer_probes.iter().find(|p| m.endpoint.as_ref() == Some(&p.endpoint)).map(|probe| (m, probe))
 }
 
 /// Returns the members that wait because of the `faulty` ones: these themselves, and all if the quorum needs
 /// them.
-fn cut_off<'a>(view: &'a ClusterView, faulty: &[Probed<'_>]) -> Vec<&'a MemberView> {
+fn cut_off<'a>(view: &'a ClusterEvidence, faulty: &[Probed<'_>]) -> Vec<&'a MemberView> {
     let is_faulty = |m: &MemberView| faulty.iter().any(|(other, _)| std::ptr::eq(*other, m));
     let running = probed(view).into_iter().map(|(m, _)| m).collect_vec();
     let voters = running.iter().filter(|m| !m.learner);
@@ -198,7 +198,7 @@ fn cut_off<'a>(view: &'a ClusterView, faulty: &[Probed<'_>]) -> Vec<&'a MemberVi
     running.iter().copied().filter(|m| m.may_wait_for_peers() && (breaks_quorum || is_faulty(m))).collect()
 }
 
-fn with_wrong_certificate(view: &ClusterView) -> Vec<Probed<'_>> {
+fn with_wrong_certificate(view: &ClusterEvidence) -> Vec<Probed<'_>> {
     let mut members = probed(view);
     // If no certificate fits a guessed URL, the peers probably use other names than the clients.
     let is_guess_good = members.iter().any(|(_, probe)| probe.certificate == Some(CertificateState::Fits));
@@ -214,12 +214,12 @@ fn with_wrong_certificate(view: &ClusterView) -> Vec<Probed<'_>> {
 
 /// Returns whether the probes show a certificate that keeps `m` from joining.
 /// They know more than the files and the log of one host.
-pub fn has_certificate_cause(view: &ClusterView, m: &MemberView) -> bool {
+pub fn has_certificate_cause(view: &ClusterEvidence, m: &MemberView) -> bool {
     cut_off(view, &with_wrong_certificate(view)).into_iter().any(|other| std::ptr::eq(other, m))
 }
 
 /// Returns whether this host cannot resolve the name of a peer.
 /// etcd then also rejects a good certificate that has this name.
-pub fn has_unknown_name(view: &ClusterView) -> bool {
+pub fn has_unknown_name(view: &ClusterEvidence) -> bool {
     probed(view).iter().any(|(_, probe)| !probe.is_own && probe.state == PortState::UnknownName)
 }

@@ -5,7 +5,7 @@ use crate::diagnose::evidence::Evidence;
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::rule::member_command;
 use crate::model::member::join_labels;
-use crate::model::{ClusterView, Endpoint, MemberState, MemberView, Severity};
+use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberState, MemberView, Severity};
 
 /// With a quorum, a restart of the one member is safe.
 const IF_HUNG: &str = "if it stays hung, restart this member";
@@ -108,7 +108,7 @@ pub fn is_closed_on_loopback(m: &MemberView) -> bool {
         && m.endpoint.as_ref().is_some_and(Endpoint::is_loopback)
 }
 
-pub fn advise_on_loopback(view: &ClusterView, m: &MemberView) -> NextStep {
+pub fn advise_on_loopback(view: &ClusterEvidence, m: &MemberView) -> NextStep {
     view.cause_advice(m).then("if you use a tunnel, check it")
 }
 
@@ -123,7 +123,7 @@ pub fn advise_on_waiting(view: &ClusterView) -> String {
     format!("{first}: after a start, etcd waits for a quorum")
 }
 
-fn advise_on_refusal(view: &ClusterView, m: &MemberView) -> NextStep {
+fn advise_on_refusal(view: &ClusterEvidence, m: &MemberView) -> NextStep {
     let find_cause = view.cause_advice(m);
     // A member without its data can start an empty cluster, and the leader can overwrite the only copy of a
     // write.
@@ -146,7 +146,7 @@ fn advise_on_refusal(view: &ClusterView, m: &MemberView) -> NextStep {
     }
 }
 
-pub fn advise_on_restarts(view: &ClusterView, m: &MemberView) -> NextStep {
+pub fn advise_on_restarts(view: &ClusterEvidence, m: &MemberView) -> NextStep {
     view.cause_advice(m).only_if("because etcd exits")
 }
 

@@ -6,7 +6,7 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::{Repair, advise, choose_repair, repair_evidence};
 use crate::model::host::repair::{OwnData, Peer, PeerState, RepairEvidence};
 use crate::model::text::shell_quoted;
-use crate::model::{ClusterView, UntrustedText};
+use crate::model::{ClusterEvidence, UntrustedText};
 
 /// Why a member with good data has no quorum.
 pub struct MissingVoters {
@@ -19,7 +19,7 @@ pub struct MissingVoters {
 }
 
 /// Returns `None` if enough voters run, or if the member needs another repair first.
-pub fn find(view: &ClusterView) -> Option<MissingVoters> {
+pub fn find(view: &ClusterEvidence) -> Option<MissingVoters> {
     let evidence = repair_evidence(view)?;
     if !matches!(evidence.own.data, OwnData::Good(_)) || evidence.has_lost_data() {
         return None;

@@ -15,7 +15,7 @@ use crate::model::cluster::verdict::unknown_state_line;
 use crate::model::log::Cause;
 use crate::model::member::join_labels;
 use crate::model::units::age;
-use crate::model::{ClusterView, MemberState, MemberView, Outage, Severity, Term};
+use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Outage, Severity, Term};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -130,7 +130,7 @@ fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
     name_stall(input, f);
 }
 
-fn advise_on_unreachable(view: &ClusterView, failing: &[&MemberView]) -> NextStep {
+fn advise_on_unreachable(view: &ClusterEvidence, failing: &[&MemberView]) -> NextStep {
     use MemberState::{Failing, Hung, Refused, Restarting, Starting};
     let Some(first) = failing.first() else { return view.installation().log_advice() };
     let read_log = view.installation_of(first).log_advice();
@@ -288,7 +288,7 @@ fn name_stall(input: &Evidence<'_>, finding: &mut Finding) {
     finding.cause = stall.signal.cause;
 }
 
-fn set_members(finding: &mut Finding, view: &ClusterView, members: &[&MemberView]) {
+fn set_members(finding: &mut Finding, view: &ClusterEvidence, members: &[&MemberView]) {
     finding.members = members.iter().map(|m| MemberKey::of(m)).collect();
     if members.iter().all(|m| m.may_wait_for_peers() && pod::find_cause(view, m).is_none()) {
         finding.cause = Some(Cause::NoLeader);
@@ -296,7 +296,7 @@ fn set_members(finding: &mut Finding, view: &ClusterView, members: &[&MemberView
 }
 
 /// Returns the state of a member and its next step. A cause that its pod shows replaces the general words.
-fn describe_with_pod(view: &ClusterView, m: &MemberView, general: NextStep) -> (String, NextStep) {
+fn describe_with_pod(view: &ClusterEvidence, m: &MemberView, general: NextStep) -> (String, NextStep) {
     match pod::find_cause(view, m) {
         Some((cause, next)) => (format!("{}: {cause}", m.state.label()), next),
         None if m.state == MemberState::NoLeader => (format!("has {}", m.state_with_detail()), general),
@@ -320,7 +320,7 @@ fn term_as_leader(m: &MemberView) -> Option<Term> {
     m.status.as_ref().filter(|last| last.leader == Some(last.member_id)).map(|last| last.raft_term)
 }
 
-fn member_evidence(view: &ClusterView, m: &MemberView) -> Vec<String> {
+fn member_evidence(view: &ClusterEvidence, m: &MemberView) -> Vec<String> {
     let response = match m.status_age(view.at) {
         Some(time) => format!("last response {} ago", age(time)),
         None if view.is_from_prometheus => "no successful scrape is known".to_owned(),

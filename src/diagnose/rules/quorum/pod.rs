@@ -8,10 +8,10 @@ use crate::diagnose::rules::data::split;
 use crate::model::host::pods::{PodReport, PodState};
 use crate::model::log::{Cause, LogError};
 use crate::model::text::shell_quoted;
-use crate::model::{ClusterView, MemberState, MemberView};
+use crate::model::{ClusterEvidence, MemberState, MemberView};
 
 /// Returns the cause and the next step, or `None` if the pod shows no cause.
-pub fn find_cause(view: &ClusterView, m: &MemberView) -> Option<(String, NextStep)> {
+pub fn find_cause(view: &ClusterEvidence, m: &MemberView) -> Option<(String, NextStep)> {
     let report = view.pod_report_of(m)?;
     let installation = view.installation_of(m);
     Some(match &report.state {
@@ -71,7 +71,7 @@ pub fn find_cause(view: &ClusterView, m: &MemberView) -> Option<(String, NextSte
     })
 }
 
-fn exit_cause(view: &ClusterView, m: &MemberView, report: &PodReport) -> Option<(String, NextStep)> {
+fn exit_cause(view: &ClusterEvidence, m: &MemberView, report: &PodReport) -> Option<(String, NextStep)> {
     let exit = report.last_exit.as_ref()?;
     if exit.reason.raw() == "OOMKilled" {
         return Some(("etcd was killed, because it has too little memory".into(), more_memory_advice()));
@@ -89,14 +89,14 @@ fn exit_cause(view: &ClusterView, m: &MemberView, report: &PodReport) -> Option<
     Some((format!("its container has exited with {exit}"), next))
 }
 
-fn log_command(view: &ClusterView, m: &MemberView, report: &PodReport) -> String {
+fn log_command(view: &ClusterEvidence, m: &MemberView, report: &PodReport) -> String {
     let logs = view.installation_of(m).fill("{kubectl} logs {pod}", &[]);
     let previous = if report.state == PodState::Restarted { " --previous" } else { "" };
     format!("{logs} -c {}{previous}", shell_quoted(&report.container))
 }
 
 fn from_log(
-    view: &ClusterView,
+    view: &ClusterEvidence,
     m: &MemberView,
     report: &PodReport,
     state: &str,
@@ -117,7 +117,7 @@ fn from_log(
     (format!("etcd {state}{cause}. Its log says: {}", error.quote), next)
 }
 
-fn advise(view: &ClusterView, m: &MemberView, known: Cause) -> NextStep {
+fn advise(view: &ClusterEvidence, m: &MemberView, known: Cause) -> NextStep {
     let installation = view.installation_of(m);
     if let Some(advice) = known.advice(&installation) {
         advice
@@ -139,7 +139,7 @@ fn advise(view: &ClusterView, m: &MemberView, known: Cause) -> NextStep {
 }
 
 /// Returns the lines of evidence about the pod of a member.
-pub fn evidence(view: &ClusterView, m: &MemberView) -> Vec<String> {
+pub fn evidence(view: &ClusterEvidence, m: &MemberView) -> Vec<String> {
     let Some(report) = view.pod_report_of(m) else { return Vec::new() };
     let mut lines = Vec::new();
     if !report.node.raw().is_empty() {

@@ -9,7 +9,7 @@ use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
 use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair, repair_evidence};
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
-use crate::model::{ClusterView, MemberState, Outage, Severity};
+use crate::model::{ClusterEvidence, ClusterView, MemberState, Outage, Severity};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::QuorumRecovery,
@@ -84,7 +84,7 @@ fn describe_unstarted_voters(view: &ClusterView) -> Option<Statement> {
 }
 
 /// Only the host of a member can compare the copies of the data. `recover quorum` does that too.
-fn advise_from_afar(view: &ClusterView, has_wrong_url: bool) -> Option<NextStep> {
+fn advise_from_afar(view: &ClusterEvidence, has_wrong_url: bool) -> Option<NextStep> {
     let (condition, place) = match view.outage()? {
         _ if has_wrong_url => ("if the URL is wrong", "the host of a member that has data"),
         _ if has_only_learners(view) => ("if the voters are lost", "the host of the learner"),

@@ -6,7 +6,7 @@ use crate::diagnose::finding::MemberKey;
 use crate::diagnose::finding::statement::Statement;
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::host::settings::{DEFAULT_PEER_URL, MemberSettings, SettingsReport, covers};
-use crate::model::{Bytes, ClusterView, Endpoint, MemberView, Severity, UntrustedText};
+use crate::model::{Bytes, ClusterEvidence, Endpoint, MemberView, Severity, UntrustedText};
 
 /// A member that runs on this host.
 pub struct ConfiguredMember<'a> {
@@ -14,6 +14,8 @@ pub struct ConfiguredMember<'a> {
     pub settings: &'a MemberSettings,
     /// `None` unless the files of this host belong to it.
     pub report: Option<&'a SettingsReport>,
+    /// Whether the settings were read from the running process.
+    pub is_from_process: bool,
 }
 
 /// Returns no members if a distribution writes their settings.
@@ -25,12 +27,13 @@ pub fn configured_members<'a>(input: &Evidence<'a>) -> Vec<ConfiguredMember<'a>>
     view.members.iter().filter_map(|row| with_settings(view, row)).collect()
 }
 
-fn with_settings<'a>(view: &'a ClusterView, row: &'a MemberView) -> Option<ConfiguredMember<'a>> {
+fn with_settings<'a>(view: &'a ClusterEvidence, row: &'a MemberView) -> Option<ConfiguredMember<'a>> {
     let etcd =
         view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd).is_some_and(|own| std::ptr::eq(own, row)));
     let report = etcd.filter(|etcd| etcd.has_process || row.state.is_responding()).map(|etcd| &etcd.settings);
-    let of_process = row.known_host().and_then(|host| host.settings.as_deref());
-    Some(ConfiguredMember { row, settings: of_process.or(report.map(|r| &r.settings))?, report })
+    let of_process = view.known_host(row).and_then(|host| host.settings.as_deref());
+    let settings = of_process.or(report.map(|r| &r.settings))?;
+    Some(ConfiguredMember { row, settings, report, is_from_process: of_process.is_some() })
 }
 
 pub fn is_served(url: &Endpoint, listeners: &[Endpoint]) -> bool {

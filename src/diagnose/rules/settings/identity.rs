@@ -17,7 +17,7 @@ use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::repair::Peer;
 use crate::model::host::settings::DEFAULT_PEER_URL;
 use crate::model::text::{printable, shell_quoted};
-use crate::model::{ClusterId, ClusterView, Endpoint, MemberView, Severity};
+use crate::model::{ClusterEvidence, ClusterId, Endpoint, MemberView, Severity};
 
 /// etcd computes this id from its default peer URL and its default token.
 const DEFAULT_CLUSTER_ID: ClusterId = ClusterId(0xcdf8_1819_4e3a_8c32);
@@ -148,7 +148,7 @@ fn update_command(m: &MemberView, urls: &[Endpoint]) -> Means {
 }
 
 /// Returns the cause and the next step for a member that is not healthy because its host has another address.
-pub fn describe_new_address(view: &ClusterView, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
+pub fn describe_new_address(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
     let lost = find_lost_listener(&etcd.settings.settings);
     if let Some(lost) = lost.filter(|lost| etcd.has_process && !lost.may_float) {
         return Some((
@@ -199,7 +199,7 @@ fn address_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
 
 /// Returns the words after the name of the member, and the next step.
 fn describe_move(
-    view: &ClusterView,
+    view: &ClusterEvidence,
     etcd: &LocalEtcd,
     m: &MemberView,
     old: &Endpoint,

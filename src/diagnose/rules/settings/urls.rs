@@ -11,7 +11,7 @@ use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::host::settings::MemberSettings;
 use crate::model::text::printable;
-use crate::model::{ClusterView, Endpoint, MemberView, Severity};
+use crate::model::{ClusterEvidence, Endpoint, MemberView, Severity};
 
 pub const REPLACE_ADDRESS: &[FixedStep] = &[
     FixedStep::advice("give the host that address again"),
@@ -39,8 +39,7 @@ impl ConfiguredMember<'_> {
             url.is_loopback() || self.settings.lacks_address_of(url) || is_served(url, &listeners)
         });
         // Stored settings can lack a listener that a script adds.
-        let is_known =
-            !listeners.is_empty() || self.row.known_host().is_some_and(|host| host.settings.is_some());
+        let is_known = !listeners.is_empty() || self.is_from_process;
         if is_known && !may_work { urls.first() } else { None }
     }
 }
@@ -124,7 +123,7 @@ fn check_peer_url(input: &Evidence<'_>, m: &ConfiguredMember<'_>, found: &mut Fi
 
 /// Returns the client URLs of a member that lead each client to its own host, if the cluster has several
 /// hosts.
-pub fn local_client_urls(view: &ClusterView, m: &MemberView) -> Vec<Endpoint> {
+pub fn local_client_urls(view: &ClusterEvidence, m: &MemberView) -> Vec<Endpoint> {
     let hosts = view
         .members
         .iter()
@@ -149,7 +148,7 @@ fn is_local(url: &Endpoint) -> bool {
     url.is_loopback() || url.host().parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
-fn check_local_urls(view: &ClusterView, found: &mut FindingCollector) {
+fn check_local_urls(view: &ClusterEvidence, found: &mut FindingCollector) {
     let members =
         view.members.iter().filter_map(|m| Some((m, local_client_urls(view, m).pop()?))).collect_vec();
     if members.is_empty() {

@@ -25,7 +25,7 @@ const LOW_SPACE: Bytes = Bytes(4 * WAL_SEGMENT.0);
 
 fn disk_space(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in &input.view.members {
-        let Some(disk) = m.data_disk() else { continue };
+        let Some(disk) = input.view.data_disk(m) else { continue };
         let local = input.view.local_etcd.as_deref().filter(|etcd| input.view.row_of(etcd) == Some(m));
         let of_restore = local.and_then(LocalEtcd::advise_on_restore_directory);
         let next = of_restore.unwrap_or_else(|| {

@@ -2,7 +2,6 @@
 
 use crate::advice::next_step::Action;
 use crate::diagnose::evidence::Evidence;
-use crate::model::MemberView;
 use crate::model::host::{Retention, StorageFlags, is_zero};
 use crate::model::keys::revisions::revisions_to_keep;
 use crate::model::units::{age, thousands, time_between};
@@ -23,7 +22,7 @@ pub struct LongRetention {
 
 /// Returns whether there is evidence that Kubernetes uses this cluster, and compacts it.
 pub fn has_api_server(input: &Evidence<'_>) -> bool {
-    let mut hosts = input.view.members.iter().filter_map(MemberView::known_host);
+    let mut hosts = input.view.members.iter().filter_map(|m| input.view.known_host(m));
     match hosts.find_map(|host| host.api_server_interval.as_ref().ok()) {
         Some(interval) => !is_zero(interval),
         None => input.view.installation().kind.is_control_plane(),
@@ -32,7 +31,7 @@ pub fn has_api_server(input: &Evidence<'_>) -> bool {
 
 /// Returns the retention of a member on this host, unless an API server compacts long before it.
 pub fn configured(input: &Evidence<'_>) -> Option<Retention> {
-    let mut flags = input.view.members.iter().filter_map(|m| m.known_host()?.flags.as_ref().ok());
+    let mut flags = input.view.members.iter().filter_map(|m| input.view.known_host(m)?.flags.as_ref().ok());
     if has_api_server(input) { None } else { flags.find_map(StorageFlags::retention) }
 }
 

@@ -130,7 +130,7 @@ fn time_without_compaction(input: &Evidence<'_>, compact_revision: Revision) -> 
 
 fn compaction_off(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in &input.view.members {
-        if let Some(host) = m.known_host()
+        if let Some(host) = input.view.known_host(m)
             && host.api_server_interval.as_ref().is_ok_and(is_zero)
             && host.flags.as_ref().is_ok_and(|flags| !flags.has_auto_compaction())
         {

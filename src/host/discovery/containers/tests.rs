@@ -4,8 +4,8 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::model::MemberState;
 use crate::model::installation::InstallationKind;
+use crate::model::{ClusterEvidence, MemberState};
 use crate::testing::{healthy, with_state};
 
 const INSPECT: &str = include_str!("../../../../tests/data/docker-inspect.json");
@@ -20,7 +20,7 @@ fn parse(json: Value) -> Option<Container> {
 }
 
 /// `start` is the endpoint without its last digit.
-fn view_without_e3(start: &str) -> ClusterView {
+fn view_without_e3(start: &str) -> ClusterEvidence {
     let mut view = with_state(healthy(3), 2, MemberState::Refused, "");
     for (i, m) in (1..).zip(&mut view.members) {
         m.peer_urls = vec![format!("http://e{i}:2380").into()];

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn moves_leader(request: &PlanRequest, view: ClusterView, faults: Vec<(u32, SimFault)>) -> bool {
+fn moves_leader(request: &PlanRequest, view: ClusterEvidence, faults: Vec<(u32, SimFault)>) -> bool {
     let (end, log, _) = run_plan(request, view, faults);
     assert_eq!((end, log.violations), (OperationOutcome::Done, Vec::new()));
     log.journal.iter().any(|line| line.contains("MoveLeader"))

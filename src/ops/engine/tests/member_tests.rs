@@ -26,7 +26,7 @@ enum CallFault {
 
 #[derive(Default)]
 struct MemberSim {
-    view: ClusterView,
+    view: ClusterEvidence,
     clock: Duration,
     polls: usize,
     /// At this poll, the member with this index gets this state.
@@ -52,6 +52,7 @@ impl MemberSim {
     fn apply(&mut self, change: &MemberChange) {
         assert!(self.has_quorum(), "{change:?} without a quorum");
         let is_alone = self.view.voter_count() == 1;
+        let leader = self.view.leader;
         let members = &mut self.view.members;
         match change {
             MemberChange::AddLearner { peer_urls } | MemberChange::AddVoter { peer_urls } => {
@@ -79,7 +80,7 @@ impl MemberSim {
                 }
             }
             MemberChange::RemoveMember { member } => {
-                assert!(*member != NEW_ID && Some(*member) != self.view.leader);
+                assert!(*member != NEW_ID && Some(*member) != leader);
                 members.retain(|m| m.id != Some(*member));
             }
         }
@@ -117,9 +118,10 @@ impl ClusterApi for &mut MemberSim {
         false
     }
 
-    async fn refresh_view(&mut self, _: PollScope) -> Arc<ClusterView> {
+    async fn refresh_view(&mut self, _: PollScope) -> Arc<ClusterEvidence> {
         self.polls += 1;
-        let members = &mut self.view.members;
+        let view = &mut *self.view;
+        let members = &mut view.members;
         for m in members.iter_mut().filter(|m| m.learner && self.clock >= self.start_time) {
             let applied = if self.clock < self.stalled_until { 0 } else { 1_000 };
             (m.state, m.lag) = (MemberState::Ok, m.lag.map(|lag| lag.saturating_sub(applied)));
@@ -130,9 +132,9 @@ impl ClusterApi for &mut MemberSim {
         }
         // Members report a leader for some time after the quorum is lost.
         let working = members.iter().filter(|m| is_working_voter(m));
-        self.view.leader = working.min_by_key(|m| m.id != self.view.leader).and_then(|m| m.id);
+        view.leader = working.min_by_key(|m| m.id != view.leader).and_then(|m| m.id);
         for status in members.iter_mut().filter_map(|m| m.status.as_mut()) {
-            status.leader = self.view.leader;
+            status.leader = view.leader;
         }
         Arc::new(self.view.clone())
     }

@@ -24,7 +24,7 @@ pub(super) use sim_journal::{SimJournal, SimLog};
 
 #[derive(Default)]
 struct SimCluster {
-    view: ClusterView,
+    view: ClusterEvidence,
     faults: BTreeMap<u32, SimFault>,
     moment: u32,
     clock: Duration,
@@ -107,7 +107,7 @@ impl SimCluster {
         self.moment += 1;
         let Some(fault) = self.faults.remove(&self.moment) else { return };
         let n = self.view.members.len();
-        let is_leader = |view: &ClusterView, i: usize| view.leader == view.members[i].id;
+        let is_leader = |view: &ClusterEvidence, i: usize| view.leader == view.members[i].id;
         match fault {
             SimFault::Crash(i) | SimFault::Hang(i) => {
                 let state = if matches!(fault, SimFault::Crash(_)) {
@@ -265,7 +265,7 @@ impl ClusterApi for SimCluster {
         }
     }
 
-    async fn refresh_view(&mut self, scope: PollScope) -> Arc<ClusterView> {
+    async fn refresh_view(&mut self, scope: PollScope) -> Arc<ClusterEvidence> {
         self.next_moment();
         self.pass_time(self.status_latency.max(if scope == PollScope::StatusAndMetrics {
             self.metrics_latency
@@ -394,7 +394,7 @@ impl ClusterApi for SimCluster {
 }
 
 /// With NOSPACE and old revisions.
-pub(super) fn full_cluster() -> ClusterView {
+pub(super) fn full_cluster() -> ClusterEvidence {
     let mut view = healthy(3);
     view.alarms = vec![Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace }];
     view
@@ -418,7 +418,7 @@ pub(super) fn defragment_all(
 
 pub(super) fn run_plan(
     request: &PlanRequest,
-    view: ClusterView,
+    view: ClusterEvidence,
     faults: Vec<(u32, SimFault)>,
 ) -> (OperationOutcome, SimLog, Vec<OperationEvent>) {
     run_plan_with(&RunOptions::default(), None, request, view, faults)
@@ -428,7 +428,7 @@ pub(super) fn run_plan_with(
     options: &RunOptions,
     all: Option<Duration>,
     request: &PlanRequest,
-    view: ClusterView,
+    view: ClusterEvidence,
     faults: Vec<(u32, SimFault)>,
 ) -> (OperationOutcome, SimLog, Vec<OperationEvent>) {
     try_run_plan(options, all, request, view, faults).unwrap()
@@ -439,7 +439,7 @@ pub(super) fn try_run_plan(
     options: &RunOptions,
     all: Option<Duration>,
     request: &PlanRequest,
-    mut view: ClusterView,
+    mut view: ClusterEvidence,
     faults: Vec<(u32, SimFault)>,
 ) -> Result<(OperationOutcome, SimLog, Vec<OperationEvent>), String> {
     for m in &mut view.members {

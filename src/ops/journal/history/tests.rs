@@ -1,5 +1,5 @@
 use super::*;
-use crate::model::{AlarmKind, ClusterView, Revision};
+use crate::model::{AlarmKind, ClusterEvidence, Revision};
 use crate::ops::dispatch::remaining_request;
 use crate::ops::operations::defrag::DefragOptions;
 use crate::ops::operations::member::{MemberChange, MemberRequest, NewMember};
@@ -7,7 +7,7 @@ use crate::ops::plan::run_options::Permille;
 use crate::ops::table::KeepRevisions;
 use crate::testing::{healthy, replace_request};
 
-fn read_journal(view: &ClusterView, lines: &[String]) -> OperationHistory {
+fn read_journal(view: &ClusterEvidence, lines: &[String]) -> OperationHistory {
     let directory = tempfile::tempdir().unwrap();
     let cluster = view.cluster_id.unwrap();
     fs::write(path_of(directory.path(), cluster), lines.join("\n")).unwrap();
@@ -15,7 +15,7 @@ fn read_journal(view: &ClusterView, lines: &[String]) -> OperationHistory {
 }
 
 /// A rolling defragmentation in another order than planned, whose process was killed in the second step.
-fn interrupted_journal(view: &ClusterView) -> Vec<String> {
+fn interrupted_journal(view: &ClusterEvidence) -> Vec<String> {
     let [a, b, c] = [0, 1, 2].map(|i| view.members[i].id.unwrap());
     let step =
         |id| format!(r#"{{"title":"defragment {id}","action":{{"kind":"defragment","member":"{id}"}}}}"#);

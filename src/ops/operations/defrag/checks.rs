@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::diagnose::thresholds::{QUOTA_WARNING, to_share};
 use crate::model::host::TIMED_OUT;
 use crate::model::units::percent;
-use crate::model::{ClusterId, ClusterView, MemberId, MemberState};
+use crate::model::{ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState};
 use crate::ops::call::{LostCall, new_metrics};
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::conditions::Condition::Met;
@@ -14,7 +14,7 @@ use crate::ops::plan::conditions::{
 };
 use crate::ops::plan::{DefragOptions, Step, StepAction};
 
-pub fn check_before(cluster: ClusterId, view: &ClusterView, member: MemberId) -> Condition {
+pub fn check_before(cluster: ClusterId, view: &ClusterEvidence, member: MemberId) -> Condition {
     let no_snapshot = running_snapshot(view, member).map_or(Met, |reason| not_yet(reason, WAIT));
     all([has_leader(view, cluster), no_corrupt(view), can_defragment(view, member), no_snapshot])
 }
@@ -22,16 +22,16 @@ pub fn check_before(cluster: ClusterId, view: &ClusterView, member: MemberId) ->
 /// Returns whether the cluster still has a healthy quorum while this voter is unavailable.
 /// Under NOSPACE the member itself counts: it votes while it is defragmented, clients cannot write anyway,
 /// and the defragmentation is the way out.
-fn can_spare(view: &ClusterView, member: MemberId) -> Condition {
+fn can_spare(view: &ClusterEvidence, member: MemberId) -> Condition {
     let mut healthy = 0;
     let mut missing = Met;
     // The lag of a hidden voter is unknown, so it counts only while no voter at all is missing, or no client
     // can write.
-    let are_all_up = view.voters().all(|m| m.state.is_healthy() || m.is_confirmed);
+    let are_all_up = view.voters().all(|m| m.state.is_healthy() || view.of(m).is_confirmed);
     for m in view.voters().filter(|m| m.id != Some(member)) {
         match check_member(view, m) {
             Met => healthy += 1,
-            _ if m.is_confirmed => healthy += usize::from(are_all_up || view.has_no_space()),
+            _ if view.of(m).is_confirmed => healthy += usize::from(are_all_up || view.has_no_space()),
             // The last message of a healthy leader gets old while etcdtop waits for a follower.
             // So the follower is named.
             _ if m.is_hidden() && (m.id != view.leader || missing == Met) => {
@@ -48,7 +48,7 @@ fn can_spare(view: &ClusterView, member: MemberId) -> Condition {
 }
 
 /// Returns whether the health of the members allows to defragment this voter.
-pub fn can_defragment(view: &ClusterView, member: MemberId) -> Condition {
+pub fn can_defragment(view: &ClusterEvidence, member: MemberId) -> Condition {
     match voter(view, member) {
         Ok(m) => all([is_healthy(view, m), can_spare(view, member), check_member(view, m)]),
         Err(reason) => reason,
@@ -64,16 +64,16 @@ fn running_snapshot(view: &ClusterView, member: MemberId) -> Option<String> {
 
 /// Returns why the disk does not allow this action.
 /// A member exits if the copy of its database leaves no space for its log.
-pub fn find_full_disk(action: &StepAction, view: &ClusterView) -> Option<String> {
+pub fn find_full_disk(action: &StepAction, view: &ClusterEvidence) -> Option<String> {
     let m = view.member(action.defragmented_member()?)?;
-    if m.known_host().is_some_and(|host| host.disk == Err(TIMED_OUT)) {
+    if view.known_host(m).is_some_and(|host| host.disk == Err(TIMED_OUT)) {
         return Some(format!("the free disk space of {} is unknown: {TIMED_OUT}", m.label()));
     }
-    Some(Refusal::new(m.disk_shortage()?, FREE_DISK_SPACE).to_string())
+    Some(Refusal::new(view.disk_shortage(m)?, FREE_DISK_SPACE).to_string())
 }
 
 /// Returns the problem and its next step, if the data in use alone is near the quota.
-pub fn find_full_quota(view: &ClusterView, options: &DefragOptions) -> Option<String> {
+pub fn find_full_quota(view: &ClusterEvidence, options: &DefragOptions) -> Option<String> {
     let sizes = view.responding().filter_map(|m| m.in_use().zip(m.quota().bytes().or(options.quota)));
     let share = sizes.map(|(in_use, quota)| in_use.share_of(quota)).find(|s| *s > to_share(QUOTA_WARNING))?;
     // The size in use can be from before a compaction, because no client writes.

@@ -15,7 +15,9 @@ use crate::model::cluster::upgrade::release_of;
 use crate::model::member::{DEFAULT_QUOTA, join_labels};
 use crate::model::units::{quantity, thousands};
 use crate::model::version::known_defects::{DEFECTS, DefectCondition};
-use crate::model::{Bytes, ClusterView, MemberId, MemberState, MemberView, Quota, Revision, Role};
+use crate::model::{
+    Bytes, ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, Quota, Revision, Role,
+};
 use crate::ops::journal::history::{PastOperation, PastStep, defragmentation_work};
 use crate::ops::operations::compact::COMPACTION_IS_FINAL;
 use crate::ops::plan::builder::{PlanBuilder, PlanError, name_to_type};
@@ -136,7 +138,7 @@ impl<'a> PlanBuilder<'a> {
             // compaction causes two. A busy member can need more than two.
             let mut members = self.input.view.members.iter();
             let is_disk_short =
-                members.any(|m| m.disk_shortage().is_some() || self.can_snapshot_fill_disk(m));
+                members.any(|m| self.input.view.disk_shortage(m).is_some() || self.can_snapshot_fill_disk(m));
             if revision - 1 > compacted && is_disk_short {
                 for earlier in (revision - 2).max(compacted + 1)..revision {
                     self.compact_step(Revision(earlier));
@@ -215,8 +217,10 @@ impl<'a> PlanBuilder<'a> {
     /// Checks a cluster whose voters are all healthy or hidden.
     /// The engine waits for a sign of life from the hidden ones.
     fn hidden_voter_checks(&mut self, targets: &[&MemberView]) {
-        let mut view = ClusterView::clone(&self.input.view);
-        view.members.iter_mut().for_each(|m| m.is_confirmed = m.is_hidden());
+        let mut view = ClusterEvidence::clone(&self.input.view);
+        for index in 0..view.members.len() {
+            view.of_mut(index).is_confirmed = view.members[index].is_hidden();
+        }
         self.warn(advise_on_hidden(&view));
         let conditions = targets.iter().filter_map(|m| m.id).map(|id| can_defragment(&view, id));
         self.require(all(conditions), "no voter is known to be down");
@@ -346,7 +350,8 @@ impl<'a> PlanBuilder<'a> {
         let disarm = self.plan.steps.iter().find_map(|step| self.disarm_condition(step));
         let continues = self.plan.after_failure == OnStepFailure::Continue;
         let helps_against_alarm = disarm.is_some_and(|condition| {
-            continues && targets.iter().any(|m| m.disk_shortage().is_none()) || condition == Condition::Met
+            continues && targets.iter().any(|m| self.input.view.disk_shortage(m).is_none())
+                || condition == Condition::Met
         });
         for m in targets {
             let name = m.label();
@@ -355,7 +360,7 @@ impl<'a> PlanBuilder<'a> {
             } else {
                 format!("the operation stops at {name}")
             };
-            match m.disk_shortage() {
+            match self.input.view.disk_shortage(m) {
                 Some(shortage) if self.compacts() => {
                     self.warn(format!("{shortage}: {effect} unless the compaction frees enough"));
                 }
@@ -375,7 +380,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     fn describe_disk(&mut self, m: &MemberView) {
-        let Some(host) = m.host.as_deref() else { return };
+        let Some(host) = self.input.view.of(m).host.as_deref() else { return };
         match host.as_ref().and_then(|host| host.disk.as_ref()) {
             Ok(disk) => self.pass(format!("the disk of {} has {} free", m.label(), disk.free)),
             Err(reason) => {
@@ -385,7 +390,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     pub(super) fn can_snapshot_fill_disk(&self, m: &MemberView) -> bool {
-        self.plan.has_step(StepKind::Snapshot) && m.can_snapshot_fill_disk()
+        self.plan.has_step(StepKind::Snapshot) && self.input.view.can_snapshot_fill_disk(m)
     }
 }
 
@@ -439,7 +444,7 @@ pub fn remaining(
 mod tests {
 
     use super::*;
-    use crate::model::{Alarm, AlarmKind, ClusterView, MemberState};
+    use crate::model::{Alarm, AlarmKind, MemberState};
     use crate::ops::operations::defrag::DefragOptions;
     use crate::ops::operations::defrag::checks::find_full_disk;
     use crate::ops::plan::{CheckResult, PlanRequest};
@@ -474,7 +479,7 @@ mod tests {
         }
     }
 
-    fn disk_check(view: &ClusterView, request: &PlanRequest) -> Option<CheckResult> {
+    fn disk_check(view: &ClusterEvidence, request: &PlanRequest) -> Option<CheckResult> {
         defrag_plan(view, request)
             .checks
             .iter()

@@ -3,7 +3,7 @@
 use super::{DeleteRequest, DeleteSize, DeleteTarget, reclaim_commands};
 use crate::model::keys::revisions::format_revision;
 use crate::model::units::{quantity, thousands};
-use crate::model::{ClusterId, ClusterView};
+use crate::model::{ClusterEvidence, ClusterId, ClusterView};
 use crate::ops::call::LostCall;
 use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::snapshot::VerifyLevel;
@@ -109,7 +109,7 @@ pub fn remaining(past: &PastOperation, request: DeleteRequest) -> Result<PlanReq
     Ok(PlanRequest::Delete(DeleteRequest { is_resumed: true, ..request }))
 }
 
-pub fn check_before(cluster: ClusterId, view: &ClusterView) -> Condition {
+pub fn check_before(cluster: ClusterId, view: &ClusterEvidence) -> Condition {
     all([has_leader(view, cluster), no_corrupt(view)])
 }
 
@@ -177,7 +177,8 @@ mod tests {
     #[test]
     fn corrupt_blocks_a_deletion() {
         let mut view = healthy(3);
-        view.alarms.push(Alarm { member: view.leader.unwrap(), kind: AlarmKind::Corrupt });
+        let member = view.leader.unwrap();
+        view.alarms.push(Alarm { member, kind: AlarmKind::Corrupt });
         let plan = defrag_plan(&view, &PlanRequest::Delete(delete_request(b"jobs/")));
         assert!(plan.blocking_checks().any(|line| line.starts_with("CORRUPT")));
     }

@@ -6,7 +6,7 @@ use super::MemberChange;
 use super::checks::member_at;
 use crate::etcd::mutate::CALL_TIMEOUT;
 use crate::etcd::{Connection, EtcdError};
-use crate::model::{ClusterView, MemberView};
+use crate::model::{ClusterEvidence, MemberView};
 use crate::ops::call::CallContext;
 use crate::ops::outcome::StepStats;
 use crate::poll::PollHandle;
@@ -16,7 +16,7 @@ use crate::poll::PollHandle;
 pub async fn verify_member_list(
     poll: &PollHandle,
     connection: &Connection,
-) -> Result<Arc<ClusterView>, EtcdError> {
+) -> Result<Arc<ClusterEvidence>, EtcdError> {
     // After a linearizable read the member has applied every committed change.
     // Under CORRUPT etcd refuses the read after that wait.
     if let Err(error) = connection.time_read(CALL_TIMEOUT).await

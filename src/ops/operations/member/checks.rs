@@ -11,7 +11,9 @@ use crate::diagnose::repair::advise_on_empty_member;
 use crate::model::endpoint::is_loopback_url;
 use crate::model::host::settings::DEFAULT_PEER_URL;
 use crate::model::units::thousands;
-use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView, Outage, UntrustedText};
+use crate::model::{
+    ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, MemberView, Outage, UntrustedText,
+};
 use crate::ops::call::LostCall;
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::conditions::Condition::{Failed, Met, NotYet};
@@ -51,7 +53,7 @@ pub enum LearnerState {
 
 impl LearnerState {
     /// Judges health and lag. It does not check that `m` is a learner.
-    pub fn new(view: &ClusterView, m: &MemberView) -> Self {
+    pub fn new(view: &ClusterEvidence, m: &MemberView) -> Self {
         match (m.state, lag(view, m)) {
             (MemberState::Unstarted, _) => Self::NeverStarted,
             (state, _) if !state.is_healthy() => Self::Unhealthy(state),
@@ -93,7 +95,7 @@ pub(in crate::ops) fn is_applied(change: &MemberChange, view: &ClusterView) -> b
 /// Returns whether at least `needed` voters other than `except` are healthy and have caught up.
 /// `risk` says why they are needed.
 fn has_voters(
-    view: &ClusterView,
+    view: &ClusterEvidence,
     except: Option<MemberId>,
     needed: usize,
     risk: &str,
@@ -116,7 +118,7 @@ fn has_voters(
 /// Returns whether the change keeps a quorum of healthy voters.
 pub(in crate::ops) fn check_before(
     cluster: ClusterId,
-    view: &ClusterView,
+    view: &ClusterEvidence,
     change: &MemberChange,
 ) -> Condition {
     if let Some(outage @ Outage::QuorumLost { .. }) = view.outage() {
@@ -141,7 +143,7 @@ fn takes_no_vote(change: &MemberChange, view: &ClusterView) -> bool {
 }
 
 /// With a hidden leader, no lag is known either.
-fn with_hidden_members_healthy(view: &ClusterView) -> ClusterView {
+fn with_hidden_members_healthy(view: &ClusterEvidence) -> ClusterEvidence {
     let mut view = view.clone();
     for m in &mut view.members {
         if m.is_hidden() {
@@ -153,7 +155,7 @@ fn with_hidden_members_healthy(view: &ClusterView) -> ClusterView {
 }
 
 /// etcd's own checks are weaker, and `--strict-reconfig-check` can turn them off.
-fn keeps_quorum(change: &MemberChange, view: &ClusterView) -> Condition {
+fn keeps_quorum(change: &MemberChange, view: &ClusterEvidence) -> Condition {
     if is_applied(change, view) {
         return Met;
     }
@@ -177,7 +179,7 @@ fn keeps_quorum(change: &MemberChange, view: &ClusterView) -> Condition {
 
 /// Refuses a new member at the peer URL of `owner`.
 /// If that member is down, the user probably wants to give it new data.
-pub(super) fn url_is_taken(view: &ClusterView, owner: &MemberView) -> Refusal {
+pub(super) fn url_is_taken(view: &ClusterEvidence, owner: &MemberView) -> Refusal {
     let next = match owner {
         _ if owner.state.is_healthy() => "choose another".into(),
         _ if owner.learner || !has_started(owner) => {
@@ -188,11 +190,16 @@ pub(super) fn url_is_taken(view: &ClusterView, owner: &MemberView) -> Refusal {
     Refusal::new(format!("{} has this peer URL", owner.label()), next)
 }
 
-pub(in crate::ops) fn member_step(view: &ClusterView, text: &str, verb: &str, m: &MemberView) -> NextStep {
+pub(in crate::ops) fn member_step(
+    view: &ClusterEvidence,
+    text: &str,
+    verb: &str,
+    m: &MemberView,
+) -> NextStep {
     command_step(view, text, &format!("member {verb} {}", m.argument()))
 }
 
-fn remove_if_gone(view: &ClusterView, m: &MemberView) -> NextStep {
+fn remove_if_gone(view: &ClusterEvidence, m: &MemberView) -> NextStep {
     member_step(view, "if it is gone for good, remove it", "remove", m)
 }
 
@@ -203,14 +210,14 @@ fn may_be_gone(m: &MemberView) -> bool {
 
 /// Returns the step for the voter that [`has_voters`] names.
 /// A member that may still run is not offered for removal.
-fn advise_on_unhealthy_voter(view: &ClusterView, except: Option<MemberId>) -> NextStep {
+fn advise_on_unhealthy_voter(view: &ClusterEvidence, except: Option<MemberId>) -> NextStep {
     match view.voters().find(|m| m.id != except && check_member(view, m) != Met) {
         Some(m) if may_be_gone(m) => remove_if_gone(view, m).after("repair it first"),
         _ => command_step(view, "repair it first", "diagnose"),
     }
 }
 
-fn can_add(view: &ClusterView, peer_urls: &[String]) -> Condition {
+fn can_add(view: &ClusterEvidence, peer_urls: &[String]) -> Condition {
     if let Some(m) = member_at(view, peer_urls) {
         return Failed(url_is_taken(view, m));
     }
@@ -240,7 +247,7 @@ fn can_add(view: &ClusterView, peer_urls: &[String]) -> Condition {
 
 /// etcd accepts a promotion from 90% of the leader's index on, also of a learner that is down.
 /// The learner counts for the quorum at once.
-pub fn check_learner(view: &ClusterView, peer_urls: &[String]) -> Condition {
+pub fn check_learner(view: &ClusterEvidence, peer_urls: &[String]) -> Condition {
     let Some(m) = member_at(view, peer_urls) else {
         return failed("the learner was removed", "add it again");
     };
@@ -262,7 +269,7 @@ pub fn check_learner(view: &ClusterView, peer_urls: &[String]) -> Condition {
     }
 }
 
-fn can_update(view: &ClusterView, id: MemberId, peer_urls: &[String], quorum: usize) -> Condition {
+fn can_update(view: &ClusterEvidence, id: MemberId, peer_urls: &[String], quorum: usize) -> Condition {
     let Some(m) = listed(view, id) else { return Failed(removed(view, id)) };
     let name = m.label();
     if m.learner {
@@ -284,7 +291,7 @@ fn can_update(view: &ClusterView, id: MemberId, peer_urls: &[String], quorum: us
     all([has_voters(view, m.id, quorum, &risk, "repair that member first"), is_follower(view, m)])
 }
 
-fn can_remove(view: &ClusterView, m: &MemberView) -> Condition {
+fn can_remove(view: &ClusterEvidence, m: &MemberView) -> Condition {
     let name = m.label();
     let others = view.voter_count().saturating_sub(1);
     if m.learner {
@@ -312,7 +319,7 @@ fn is_follower(view: &ClusterView, m: &MemberView) -> Condition {
 
 pub(in crate::ops) fn check_after(
     cluster: ClusterId,
-    view: &ClusterView,
+    view: &ClusterEvidence,
     change: &MemberChange,
 ) -> Condition {
     let own = match change {

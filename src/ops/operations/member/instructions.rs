@@ -5,7 +5,7 @@ use itertools::Itertools;
 use super::NewMember;
 use super::checks::{has_started, member_at};
 use crate::advice::installation::Procedure;
-use crate::model::ClusterView;
+use crate::model::ClusterEvidence;
 use crate::model::text::{printable, shell_quoted};
 
 /// Returns whether a shell, a YAML file and `--initial-cluster` all take it as it is.
@@ -15,7 +15,7 @@ pub(super) fn is_plain_name(name: &str) -> bool {
 
 /// Says how to start the new member, which `view` already lists.
 /// It is empty if it has started: it must keep its data then.
-pub(super) fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
+pub(super) fn instructions(view: &ClusterEvidence, new: &NewMember) -> Vec<String> {
     let Some(learner) = member_at(view, &new.peer_urls).filter(|m| !has_started(m)) else {
         return Vec::new();
     };

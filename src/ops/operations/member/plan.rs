@@ -14,7 +14,7 @@ use crate::advice::next_step::Means;
 use crate::model::cluster::upgrade::release_of;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::version::Release;
-use crate::model::{ClusterView, MemberId, MemberState, MemberView};
+use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState, MemberView};
 use crate::ops::journal::history::{PastOperation, PastStep};
 use crate::ops::operations::move_leader::is_far;
 use crate::ops::outcome::{OperationOutcome, StepOutcome};
@@ -32,7 +32,7 @@ enum JoinAs {
 struct MemberPlanner<'a, 'b> {
     builder: &'b mut PlanBuilder<'a>,
     /// The cluster after the steps so far.
-    expected: ClusterView,
+    expected: ClusterEvidence,
 }
 
 impl PlanBuilder<'_> {
@@ -47,7 +47,7 @@ impl PlanBuilder<'_> {
             self.refuse_replacement(*member, name, manual);
             return Ok(());
         }
-        let mut planner = MemberPlanner { builder: self, expected: ClusterView::clone(view) };
+        let mut planner = MemberPlanner { builder: self, expected: ClusterEvidence::clone(view) };
         let (title, name, effect) = match request {
             MemberRequest::Add { new, stays_learner } => {
                 let role = if *stays_learner { JoinAs::Learner } else { JoinAs::LearnerThenVoter };
@@ -132,7 +132,7 @@ impl PlanBuilder<'_> {
     }
 }
 
-fn find_member(view: &ClusterView, id: MemberId) -> Result<&MemberView, PlanError> {
+fn find_member(view: &ClusterEvidence, id: MemberId) -> Result<&MemberView, PlanError> {
     listed(view, id).ok_or_else(|| PlanError::from(removed(view, id)))
 }
 

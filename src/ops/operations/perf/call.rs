@@ -17,7 +17,7 @@ use super::{ClusterUsage, KEY_BYTES, KEYS_PER_LEASE, OBSERVATION_TIME, PerfOptio
 use crate::etcd::{Connection, Dialer, EtcdError, LeaseId};
 use crate::model::keys::{KUBERNETES_ROOTS, prefix_end};
 use crate::model::units::{quantity, span, thousands};
-use crate::model::{ClusterId, ClusterView, Revision};
+use crate::model::{ClusterEvidence, ClusterId, Revision};
 use crate::ops::call::CallContext;
 use crate::ops::event::Progress;
 use crate::ops::lock::{self, voter_for_reads};
@@ -35,7 +35,11 @@ const LEASES_PER_BATCH: usize = 10;
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Connects to a follower, if one is healthy.
-async fn connect(dialer: &Dialer, view: &ClusterView, cluster: ClusterId) -> Result<Connection, EtcdError> {
+async fn connect(
+    dialer: &Dialer,
+    view: &ClusterEvidence,
+    cluster: ClusterId,
+) -> Result<Connection, EtcdError> {
     let voter = voter_for_reads(view).and_then(|m| m.endpoint.as_ref().zip(m.id));
     let (endpoint, member) = voter.ok_or(EtcdError::NoLeader)?;
     Box::pin(dialer.connect_to(endpoint, cluster, member)).await
@@ -50,7 +54,7 @@ async fn count(connection: &Connection, prefix: &[u8]) -> Result<(u64, Revision)
 /// Finds out whether clients use the cluster.
 pub async fn observe(
     dialer: &Dialer,
-    view: &ClusterView,
+    view: &ClusterEvidence,
     options: &PerfOptions,
 ) -> Result<ClusterUsage, PlanError> {
     options.check_prefix().map_err(PlanError::impossible)?;

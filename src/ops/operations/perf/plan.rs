@@ -6,7 +6,7 @@ use crate::model::host::WAL_SEGMENT;
 use crate::model::member::{DEFAULT_QUOTA, join_labels};
 use crate::model::text::shell_quoted;
 use crate::model::units::{percent, quantity, span, thousands};
-use crate::model::{Bytes, ClusterId, ClusterView, Quota};
+use crate::model::{Bytes, ClusterEvidence, ClusterId, ClusterView, Quota};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::plan::builder::PlanBuilder;
 use crate::ops::plan::conditions::Condition::Met;
@@ -97,7 +97,7 @@ pub fn is_superseded(past: &PastOperation, later: &[PastOperation]) -> bool {
 /// The rest of the quota is for other clients, and for the removal of the test keys.
 pub(super) const MAX_PERF_QUOTA_SHARE: f64 = 0.8;
 
-pub fn check_before(cluster: ClusterId, view: &ClusterView, options: &PerfOptions) -> Condition {
+pub fn check_before(cluster: ClusterId, view: &ClusterEvidence, options: &PerfOptions) -> Condition {
     all([
         can_keep_writing(view, cluster),
         is_steady(view),
@@ -107,7 +107,7 @@ pub fn check_before(cluster: ClusterId, view: &ClusterView, options: &PerfOption
 }
 
 /// Returns whether a performance check may continue. A lag is normal under its load.
-pub(super) fn can_keep_writing(view: &ClusterView, cluster: ClusterId) -> Condition {
+pub(super) fn can_keep_writing(view: &ClusterEvidence, cluster: ClusterId) -> Condition {
     let no_alarm =
         view.alarms.first().map_or(Met, |a| failed(format!("{} is raised", a.kind), diagnose(view)));
     let voters = all(view.voters().map(|m| is_healthy(view, m)));
@@ -116,10 +116,10 @@ pub(super) fn can_keep_writing(view: &ClusterView, cluster: ClusterId) -> Condit
 
 /// Each write is in the WAL too, which needs less than the db.
 /// etcd exits if it cannot allocate the next segment.
-fn has_disk_space(view: &ClusterView, options: &PerfOptions) -> Condition {
+fn has_disk_space(view: &ClusterEvidence, options: &PerfOptions) -> Condition {
     let growth = options.max_growth().0;
     all(view.members.iter().filter_map(|m| {
-        let disk = m.data_disk()?;
+        let disk = view.data_disk(m)?;
         let for_wal = growth / 2 + WAL_SEGMENT.0;
         let disks = match disk.wal_free {
             Some(wal_free) => vec![("disk", disk.free, growth), ("WAL disk", wal_free, for_wal)],
@@ -160,7 +160,7 @@ fn can_grow(view: &ClusterView, growth: Bytes) -> Condition {
 mod tests {
 
     use super::{can_keep_writing, *};
-    use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, MemberState};
+    use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence, MemberState};
     use crate::ops::journal::history::OperationHistory;
     use crate::ops::operations::delete::DeleteTarget;
     use crate::ops::operations::perf::PerfLoad;
@@ -179,7 +179,7 @@ mod tests {
         }
     }
 
-    fn worst(view: &ClusterView, usage: ClusterUsage) -> CheckResult {
+    fn worst(view: &ClusterEvidence, usage: ClusterUsage) -> CheckResult {
         defrag_plan(view, &request(usage)).checks.iter().map(|c| c.result).max().unwrap()
     }
 
@@ -193,10 +193,13 @@ mod tests {
 
     #[test]
     fn problem_of_one_member_blocks_the_plan_and_stops_the_load() {
-        let problems: [fn(&mut ClusterView); 3] = [
+        let problems: [fn(&mut ClusterEvidence); 3] = [
             |view| view.members[2].state = MemberState::Hung,
             |view| view.members[2].status.as_mut().unwrap().db_quota = Some(Bytes(1 << 20)),
-            |view| view.alarms.push(Alarm { member: view.leader.unwrap(), kind: AlarmKind::NoSpace }),
+            |view| {
+                let member = view.leader.unwrap();
+                view.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
+            },
         ];
         for add_problem in problems {
             let mut view = healthy(3);

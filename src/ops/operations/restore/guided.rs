@@ -15,7 +15,7 @@ use crate::model::installation::Installation;
 use crate::model::keys::revisions::format_revision;
 use crate::model::membership::MemberRecord;
 use crate::model::text::quoted_path;
-use crate::model::{ClusterView, MemberView, Revision, UntrustedText};
+use crate::model::{ClusterEvidence, ClusterView, MemberView, Revision, UntrustedText};
 use crate::os::PathRule;
 use crate::snapshot::{
     RestoredState, Snapshot, SnapshotError, SnapshotMetadata, VerifyDepth, applied_index,
@@ -40,7 +40,7 @@ pub struct GuidedRecovery {
 
 impl GuidedRecovery {
     /// Reads the whole snapshot. `view` has no members if the cluster cannot be asked.
-    pub fn new(mut request: GuidedRequest, view: &ClusterView) -> Self {
+    pub fn new(mut request: GuidedRequest, view: &ClusterEvidence) -> Self {
         request.installation = Installation { kind: request.installation.kind, ..view.installation() };
         let members = view.members.iter().filter_map(MemberView::record).collect();
         let mut recovery =

@@ -13,7 +13,7 @@ use super::other_tools::OtherToolSearch;
 use crate::host::HostFiles;
 use crate::model::cluster::change::ClusterChange;
 use crate::model::keys::KUBERNETES_ROOTS;
-use crate::model::{Bytes, ClusterId, ClusterView, KeyRecord, MemberView, RecordMark};
+use crate::model::{Bytes, ClusterEvidence, ClusterId, ClusterView, KeyRecord, MemberView, RecordMark};
 use crate::ops::journal::history::{self, FILE_TIMEOUT, OperationHistory, call_with_timeout};
 use crate::poll::PollHandle;
 use crate::snapshot::{DirectoryListing, SavedSnapshot, list, mark_other_clusters, newest, read_snapshot};
@@ -159,7 +159,7 @@ fn record_prefixes(view: &ClusterView) -> Vec<String> {
 
 /// Returns the context that selects the cluster, or else its short name.
 /// Endpoints on the command line win over a context.
-pub fn name_in_metadata(view: &ClusterView) -> String {
+pub fn name_in_metadata(view: &ClusterEvidence) -> String {
     let flags = &view.connection.etcdtop;
     match flags.iter().find(|flag| flag.name == "context") {
         Some(context) if flags.iter().all(|flag| flag.name != "endpoints") => context.value.clone(),
@@ -167,7 +167,7 @@ pub fn name_in_metadata(view: &ClusterView) -> String {
     }
 }
 
-fn mark_others(saved: &mut [SavedSnapshot], view: &ClusterView, record: Option<&KeyRecord>) {
+fn mark_others(saved: &mut [SavedSnapshot], view: &ClusterEvidence, record: Option<&KeyRecord>) {
     if let Some(cluster) = view.cluster_id {
         mark_other_clusters(saved, cluster, &name_in_metadata(view), record);
     }

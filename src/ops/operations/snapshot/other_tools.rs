@@ -84,6 +84,7 @@ mod tests {
     use std::io::Write;
 
     use super::*;
+    use crate::model::ClusterEvidence;
     use crate::snapshot::stored_members;
     use crate::testing::healthy;
 
@@ -102,7 +103,7 @@ mod tests {
         zip.start_file("etcd-snapshot-h-1798000000", zip::write::SimpleFileOptions::default()).unwrap();
         zip.write_all(&fs::read(FILE).unwrap()).unwrap();
         zip.finish().unwrap();
-        let find = |view: &ClusterView| {
+        let find = |view: &ClusterEvidence| {
             let mut saved = Vec::new();
             OtherToolSearch::new(host.clone()).mark_newest(&mut saved, Path::new("/none"), view, None);
             newest(&saved, view.cluster_id.unwrap()).map(|s| s.path.clone())

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{TIME_IN_NAME, VerifyLevel};
 use crate::model::text::shell_quoted;
 use crate::model::units::{age, thousands, time_between};
-use crate::model::{ClusterView, MemberId, MemberView, Role};
+use crate::model::{ClusterEvidence, MemberId, MemberView, Role};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::Condition::{self, Failed, Met};
@@ -177,7 +177,7 @@ pub fn remaining(past: &PastOperation, request: PlanRequest) -> Result<PlanReque
 }
 
 /// A snapshot needs neither a leader nor a quorum, and it is needed most without them.
-pub fn check_before(view: &ClusterView, member: MemberId) -> Condition {
+pub fn check_before(view: &ClusterEvidence, member: MemberId) -> Condition {
     match view.member(member) {
         Some(m) if m.state.is_responding() => Met,
         Some(m) => not_yet(m.describe_state(), wait_or_diagnose(view)),
@@ -188,13 +188,13 @@ pub fn check_before(view: &ClusterView, member: MemberId) -> Condition {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Alarm, AlarmKind, ClusterView};
+    use crate::model::{Alarm, AlarmKind};
     use crate::ops::plan::builder::PlanInput;
     use crate::ops::plan::planner::plan;
     use crate::testing::healthy;
 
     /// Returns the member that the plan saves a snapshot of, and whether it warns of its data.
-    fn source(view: &ClusterView, different_data: &[MemberId]) -> (MemberId, bool) {
+    fn source(view: &ClusterEvidence, different_data: &[MemberId]) -> (MemberId, bool) {
         let input =
             PlanInput { different_data: different_data.to_vec(), ..PlanInput::new(view, "prod", "k") };
         let request = PlanRequest::Snapshot {

@@ -17,18 +17,18 @@ use crate::poll::history::ClusterHistory;
 use crate::testing::{delete_request, findings_after, free_disk, healthy, replace_request, with_host};
 
 /// m1 is the leader, and m6 is a learner in a plan that promotes it.
-fn cluster(column: Column) -> ClusterView {
+fn cluster(column: Column) -> ClusterEvidence {
     let mut view = healthy(if column == Column::Promote { 6 } else { 5 });
     view.members.iter_mut().skip(5).for_each(|m| m.learner = true);
     view
 }
 
-fn id(view: &ClusterView, index: usize) -> MemberId {
+fn id(view: &ClusterEvidence, index: usize) -> MemberId {
     view.members[index].id.unwrap()
 }
 
 /// Returns a request whose plan has only steps of this column, and the index of their own member.
-fn request(column: Column, view: &ClusterView) -> (PlanRequest, Option<usize>) {
+fn request(column: Column, view: &ClusterEvidence) -> (PlanRequest, Option<usize>) {
     let (member, peer_urls) = (id(view, 1), vec!["https://new:2380".to_owned()]);
     let request = match column {
         Column::Compact => return (PlanRequest::Compact(KeepRevisions::Last(10)), None),
@@ -75,7 +75,7 @@ fn request(column: Column, view: &ClusterView) -> (PlanRequest, Option<usize>) {
 }
 
 /// Gives a member the fault. Returns a part of the text for this hazard.
-fn cause(hazard: Hazard, view: &mut ClusterView, index: usize) -> &'static str {
+fn cause(hazard: Hazard, view: &mut ClusterEvidence, index: usize) -> &'static str {
     let member = id(view, index);
     let seconds = view.at.duration_since(crate::testing::test_time()).as_secs().unsigned_abs();
     match hazard {
@@ -157,8 +157,9 @@ fn check_of(request: &PlanRequest, column: Column, hazard: Hazard, faulty: &[usi
     for seconds in (0..=60).step_by(5) {
         view = cluster(column);
         view.at += Duration::from_secs(seconds);
+        let now = view.at;
         for m in &mut view.members {
-            (m.status_at, m.metrics_at) = (Some(view.at), Some(view.at));
+            (m.status_at, m.metrics_at) = (Some(now), Some(now));
         }
         for index in faulty {
             text = cause(hazard, &mut view, *index);
@@ -166,7 +167,8 @@ fn check_of(request: &PlanRequest, column: Column, hazard: Hazard, faulty: &[usi
         history.push(&view);
     }
     if column == Column::Disarm && view.alarms.is_empty() {
-        view.alarms.push(Alarm { member: id(&view, 0), kind: AlarmKind::NoSpace });
+        let member = id(&view, 0);
+        view.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
     }
     let findings = findings_after(&view, &history, Sources::default());
     worst_check(&plan(request, &PlanInput { findings, ..PlanInput::new(&view, "prod", "k") }).unwrap(), text)
@@ -204,7 +206,7 @@ fn worst_check(plan: &Plan, text: &str) -> Option<CheckResult> {
     plan.checks.iter().filter(|check| check.line.contains(text)).map(|check| check.result).max()
 }
 
-fn plan_for(request: &PlanRequest, view: &ClusterView) -> Plan {
+fn plan_for(request: &PlanRequest, view: &ClusterEvidence) -> Plan {
     plan(request, &PlanInput::new(view, "prod", "k")).unwrap()
 }
 

@@ -6,12 +6,12 @@ use strum::IntoEnumIterator;
 use crate::advice::installation::word_check::assert_fit;
 use crate::advice::installation::{Procedure, Repairs};
 use crate::model::installation::InstallationKind;
-use crate::model::{ClusterView, MemberState};
+use crate::model::{ClusterEvidence, MemberState};
 use crate::ops::operations::member::{MemberRequest, NewMember};
 use crate::ops::plan::{CheckResult, Plan, PlanRequest};
 use crate::testing::{cluster_without_findings, replace_request, with_state};
 
-fn requests(view: &ClusterView) -> Vec<PlanRequest> {
+fn requests(view: &ClusterEvidence) -> Vec<PlanRequest> {
     let member = view.members[2].id.unwrap();
     let new = NewMember { name: "m4".into(), peer_urls: vec!["https://10.0.0.4:2380".into()] };
     let changes = [
@@ -58,7 +58,7 @@ fn each_plan_has_the_words_of_its_kind() {
     assert_fit(texts);
 }
 
-fn plan_for(view: &ClusterView, request: &PlanRequest) -> Plan {
+fn plan_for(view: &ClusterEvidence, request: &PlanRequest) -> Plan {
     super::plan(request, &super::PlanInput::new(view, "prod", "key")).unwrap()
 }
 

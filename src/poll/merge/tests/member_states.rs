@@ -14,7 +14,7 @@ fn disarmed_alarm_of_an_unreachable_member_is_removed() {
     cut_off.raft_applied_index = RaftIndex(90);
     cut_off.errors = vec!["etcdserver: no leader".into(), "memberID:2 alarm:NOSPACE ".into()];
     w.responds("http://10.0.0.3:2379", cut_off.clone());
-    assert_eq!((w.view().alarms, assess_cluster(&w.view()).kind), (vec![], VerdictKind::Degraded));
+    assert_eq!((w.view().view.alarms, assess_cluster(&w.view()).kind), (vec![], VerdictKind::Degraded));
     // A new alarm counts even if not every member knows it yet.
     let mut raised = status(1, 1);
     raised.raft_applied_index = RaftIndex(101);
@@ -113,7 +113,7 @@ fn running_defragmentation_does_not_hide_dead_members() {
 }
 
 /// `m1` was the leader in term 3 until its disk froze. The others follow `m2` in term 4.
-fn frozen_leader(w: &mut TestMembers) -> ClusterView {
+fn frozen_leader(w: &mut TestMembers) -> ClusterEvidence {
     for (member, leader, term) in [(1, 1, 3), (2, 2, 4), (3, 2, 4)] {
         let url = format!("http://10.0.0.{member}:2379");
         w.responds(&url, MemberStatus { raft_term: Term(term), ..status(member, leader) });

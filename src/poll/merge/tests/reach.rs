@@ -46,13 +46,14 @@ fn reconnect_to_another_member_removes_no_member() {
     w.responds("balancer:2379", status(2, 1));
     let after = w.view();
     assert_eq!(after.member_count(), 3, "{after:#?}");
-    let events = |before: &ClusterView, after: &ClusterView| {
+    let events = |before: &ClusterEvidence, after: &ClusterEvidence| {
         let events = event::diff_views(before, after, (&assess_cluster(before), &assess_cluster(after)));
         events.into_iter().map(|e| e.line).filter(|l| l.contains("removed")).collect::<Vec<_>>()
     };
     assert_eq!(events(&before, &after), [""; 0]);
     // The same holds for a view without a member list.
-    let unlisted = ClusterView { members: Vec::new(), ..after.clone() };
+    let mut unlisted = after.clone();
+    unlisted.members.clear();
     assert_eq!(events(&after, &unlisted), [""; 0]);
 }
 
@@ -255,6 +256,9 @@ fn only_a_fresh_message_confirms_a_hidden_member() {
     for (age, expected) in [(1_000, true), (5_000, false), (-1_000, false)] {
         let mut view = w.view();
         crate::poll::confirm_hidden(&mut view, &[], at(first_scrape + age));
-        assert_eq!((view.members[1].is_confirmed, view.members[2].is_confirmed), (expected, false));
+        assert_eq!(
+            (view.of(&view.members[1]).is_confirmed, view.of(&view.members[2]).is_confirmed),
+            (expected, false)
+        );
     }
 }

@@ -50,7 +50,7 @@ async fn read_local_members(
     let mut local = BTreeMap::new();
     for m in &view.members {
         let from = minor_of(m).filter(|from| *from != target);
-        let (Some(id), Some(from), Some(host)) = (m.id, from, m.host.as_deref()) else { continue };
+        let (Some(id), Some(from), Some(host)) = (m.id, from, view.of(m).host.as_deref()) else { continue };
         let member = match host.as_ref().map(|host| host.pid) {
             Ok(pid) => {
                 let reading = spawn_blocking(move || inspect_for_upgrade(pid, from, target));

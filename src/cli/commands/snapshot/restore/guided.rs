@@ -17,7 +17,7 @@ use crate::config::Settings;
 use crate::etcd::ConnectionOptions;
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::{printable, wrap};
-use crate::model::{ClusterView, MemberStatus};
+use crate::model::{ClusterEvidence, MemberStatus};
 use crate::ops::operations::restore::{ExpectedCluster, GuidedRecovery, GuidedRequest};
 use crate::ops::plan::CheckResult;
 use crate::poll::{ClusterPoller, PollOptions, known_members};
@@ -75,7 +75,7 @@ pub async fn run(settings: &Settings, args: &RestoreRunArgs, request: GuidedRequ
 }
 
 /// The guide is also needed if the certificates are lost, so that is no error.
-async fn first_view(settings: &Settings, access: Option<&ConnectionOptions>) -> Result<Arc<ClusterView>> {
+async fn first_view(settings: &Settings, access: Option<&ConnectionOptions>) -> Result<Arc<ClusterEvidence>> {
     if let Some(access) = access {
         match poll_once(settings, access).await {
             Ok((_, view)) => return require_one_cluster(&view).map(|()| view),
@@ -83,14 +83,14 @@ async fn first_view(settings: &Settings, access: Option<&ConnectionOptions>) -> 
         }
     }
     let connection = settings.connection_flags(&settings.endpoints.value);
-    Ok(Arc::new(ClusterView { connection, ..ClusterView::empty(Timestamp::now()) }))
+    Ok(Arc::new(ClusterEvidence { connection, ..ClusterEvidence::empty(Timestamp::now()) }))
 }
 
 /// A poller stays with its first cluster and its certificates, and a restore can change both.
 async fn poll_once(
     settings: &Settings,
     access: &ConnectionOptions,
-) -> Result<(ClusterPoller, Arc<ClusterView>)> {
+) -> Result<(ClusterPoller, Arc<ClusterEvidence>)> {
     let options =
         PollOptions { metrics_interval: None, ..PollOptions::discover(settings, access.clone()).await? };
     let limit = first_poll_timeout(&options);

@@ -7,7 +7,7 @@ use super::*;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::update::tests::{press, state_with};
 use crate::dashboard::state::{Effect, Message, State, update};
-use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, MemberState, Revision};
+use crate::model::{Alarm, AlarmKind, Bytes, MemberState, Revision};
 use crate::ops::plan::CheckResult;
 use crate::recording::RecordingEntry;
 use crate::snapshot::{DirectoryError, DirectoryListing, DirectorySpace};
@@ -16,14 +16,14 @@ use crate::testing::{free_disk, healthy, with_host, with_state};
 const GIB: u64 = 1 << 30;
 
 /// A cluster `prod` without a snapshot. Its snapshot directory has this many free bytes.
-fn prod(view: ClusterView, free: u64) -> State {
+fn prod(view: ClusterEvidence, free: u64) -> State {
     let mut s = state_with(view);
     s.session.name = "prod".into();
     s.shown.snapshots.free_space = Some(Ok(DirectorySpace { free: Bytes(free), can_be_filled: false }));
     s
 }
 
-fn no_space() -> ClusterView {
+fn no_space() -> ClusterEvidence {
     let mut view = healthy(3);
     view.alarms = vec![Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace }];
     view
@@ -288,8 +288,13 @@ fn number_of_revisions_is_chosen_typed_or_pasted() {
 fn compaction_proposes_a_number_that_removes_revisions_and_a_recovery_keeps_none() {
     for (compacted, keep) in [(1_280_000, 1_000), (1_284_023, 100), (1_284_951, 10), (1_285_022, 1)] {
         for (key, expected) in [("c", keep), ("R", 0)] {
-            let mut s =
-                prod(ClusterView { compact_revision: Some(Revision(compacted)), ..no_space() }, 9 * GIB);
+            let mut s = prod(
+                ClusterEvidence::from(ClusterView {
+                    compact_revision: Some(Revision(compacted)),
+                    ..no_space().view
+                }),
+                9 * GIB,
+            );
             press(&mut s, key);
             assert_eq!(dialog(&s).keep(), Some(expected), "{key}, compacted to {compacted}");
         }

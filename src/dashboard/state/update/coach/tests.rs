@@ -12,7 +12,7 @@ use crate::testing::{healthy, sample_coach_view, solved_coach_view, test_time};
 
 fn state(coach: Option<CoachView>) -> State {
     let look = DisplayStyle::default();
-    let view = Arc::new(crate::model::ClusterView::empty(test_time()));
+    let view = Arc::new(crate::model::ClusterEvidence::empty(test_time()));
     let mut s = State::new(view, SessionInfo::default(), look, Keymap::default(), Duration::from_secs(1));
     s.display.size = (120, 40);
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(3)))));

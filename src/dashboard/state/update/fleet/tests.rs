@@ -8,13 +8,13 @@ use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::panes::fleet::{Fleet, FleetAccess};
 use crate::dashboard::state::{Key, Keymap, Message, Screen, update};
-use crate::model::{ClusterView, MemberState};
+use crate::model::{ClusterEvidence, MemberState};
 use crate::recording::RecordingEntry;
 use crate::testing::{cluster_without_findings, context, contexts, test_time, with_state};
 
 fn blank() -> State {
     let look = DisplayStyle::default();
-    let view = Arc::new(ClusterView::empty(test_time()));
+    let view = Arc::new(ClusterEvidence::empty(test_time()));
     State::new(view, SessionInfo::default(), look, Keymap::default(), Duration::from_secs(1))
 }
 
@@ -74,7 +74,7 @@ fn clusters_are_sorted_by_name_quota_and_size() {
 #[test]
 fn no_context_is_selected_before_all_have_responded() {
     let mut s = fleet(vec![
-        context("a", &ClusterView::empty(test_time())),
+        context("a", &ClusterEvidence::empty(test_time())),
         context("b", &cluster_without_findings(3)),
     ]);
     assert_eq!(selected(&s), "a");

@@ -8,7 +8,7 @@ use jiff::SignedDuration;
 use super::super::operation::tests::confirmed;
 use super::super::tests::press;
 use crate::dashboard::state::{Effect, Message, Screen, State, update};
-use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, MemberState, Severity};
+use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence, MemberState, Severity};
 use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::operation::Operation;
@@ -16,7 +16,7 @@ use crate::ops::plan::PlanRequest;
 use crate::recording::RecordingEntry;
 use crate::testing::{defrag_plan, healthy, with_state};
 
-fn poll(s: &mut State, seconds: u64, mut view: ClusterView) {
+fn poll(s: &mut State, seconds: u64, mut view: ClusterEvidence) {
     view.at = view.at.checked_add(Duration::from_secs(seconds)).unwrap();
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
 }
@@ -25,7 +25,7 @@ fn end(s: &mut State) -> Vec<Effect> {
     update(s, Message::Recorded(RecordingEntry::Operation(OperationEvent::Ended(OperationOutcome::Done))))
 }
 
-fn full() -> ClusterView {
+fn full() -> ClusterEvidence {
     let mut view = healthy(3);
     view.alarms =
         view.members.iter().map(|m| Alarm { member: m.id.unwrap(), kind: AlarmKind::NoSpace }).collect();

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use crate::dashboard::state::Observation;
 use crate::model::cluster::event::EventKind;
 use crate::model::units::time_between;
-use crate::model::{ClusterView, Event, MemberId, MemberState, MemberView, Role, Severity};
+use crate::model::{ClusterEvidence, ClusterView, Event, MemberId, MemberState, MemberView, Role, Severity};
 use crate::ops::journal::operation::Operation;
 use crate::ops::plan::StepAction;
 use crate::poll::history::maintenance::CATCH_UP_TIME;
@@ -29,7 +29,7 @@ struct Maintenance {
 }
 
 /// Records the time of an operation in the history, and returns `view` with the states that it explains.
-pub(super) fn explain_states(shown: &mut Observation, view: Arc<ClusterView>) -> Arc<ClusterView> {
+pub(super) fn explain_states(shown: &mut Observation, view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
     let mut view = with_own_defragmentation(shown, view);
     let Some(maintenance) = other_operation(shown, &view).or_else(|| own_operation(shown, view.at)) else {
         return view;
@@ -39,7 +39,7 @@ pub(super) fn explain_states(shown: &mut Observation, view: Arc<ClusterView>) ->
     let has_outage = view.members.iter().any(|m| m.state == MemberState::NoLeader);
     let now = view.at;
     if !has_outage && view.members.iter().any(|m| is_busy(m, &maintenance, now)) {
-        let view = Arc::make_mut(&mut view);
+        let view = &mut Arc::make_mut(&mut view).view;
         view.leader = view.leader.or(shown.view.leader);
         view.term = view.term.or(shown.view.term);
         for m in view.members.iter_mut().filter(|m| is_busy(m, &maintenance, now)) {
@@ -91,7 +91,7 @@ fn is_busy(m: &MemberView, maintenance: &Maintenance, now: Timestamp) -> bool {
 }
 
 /// A member that etcdtop defragments does not respond, and is neither hung nor slow.
-fn with_own_defragmentation(shown: &Observation, mut view: Arc<ClusterView>) -> Arc<ClusterView> {
+fn with_own_defragmentation(shown: &Observation, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
     let Some((_, step, since)) = shown.operations.running().and_then(Operation::current) else {
         return view;
     };

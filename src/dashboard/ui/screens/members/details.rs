@@ -23,7 +23,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     };
     let values = MemberFields { state, theme: canvas.theme, glyphs: canvas.glyphs, m };
     let mut groups = vec![values.health(), values.identity()];
-    match m.host.as_deref() {
+    match state.shown.view.of(m).host.as_deref() {
         None => groups
             .push(values.group("HOST", vec![("unknown", "run etcdtop on the host of this member".into())])),
         Some(Err(reason)) => groups.push(values.group("THIS HOST", vec![("unknown", (*reason).into())])),
@@ -32,7 +32,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
             values.group(&format!("PROCESS {}", host.pid), host.setting_rows()),
         ]),
     }
-    let settings = m.known_host().and_then(|host| host.settings.as_ref()).map(|settings| {
+    let settings = state.shown.view.known_host(m).and_then(|host| host.settings.as_ref()).map(|settings| {
         values.group(
             "SETTINGS",
             settings.values.iter().map(|(flag, value)| (*flag, value.to_string())).collect(),

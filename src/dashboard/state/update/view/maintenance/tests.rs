@@ -9,7 +9,7 @@ use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation};
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest};
 use crate::recording::RecordingEntry;
-use crate::testing::{cluster_without_findings, defrag_plan, test_time, with_state};
+use crate::testing::{cluster_without_findings, defrag_plan, test_time, with_state, with_time};
 
 const COMPACT: PlanRequest = PlanRequest::Compact(KeepRevisions::Last(10));
 
@@ -42,14 +42,14 @@ fn with_lock(since: Timestamp, announcement: &str) -> State {
 }
 
 /// The members have had these states since the second 1.
-fn view_at(second: u64, states: [MemberState; 3]) -> ClusterView {
+fn view_at(second: u64, states: [MemberState; 3]) -> ClusterEvidence {
     let mut view = (0..3).fold(cluster_without_findings(3), |view, i| with_state(view, i, states[i], "why"));
     view.members.iter_mut().for_each(|m| m.since = at(1));
     view.leader.take_if(|_| !states.contains(&MemberState::Ok));
-    ClusterView { at: at(second), ..view }
+    with_time(view, at(second))
 }
 
-fn verdict_after(s: &mut State, view: ClusterView) -> VerdictKind {
+fn verdict_after(s: &mut State, view: ClusterEvidence) -> VerdictKind {
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
     s.shown.verdict.kind
 }
