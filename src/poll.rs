@@ -7,14 +7,12 @@
 mod endpoint;
 mod handle;
 pub mod hash_check;
-pub mod history;
 mod host;
 pub(crate) mod known_members;
 mod local;
 pub(crate) mod memory;
 pub mod merge;
 mod options;
-pub(crate) mod pages;
 mod supervisor;
 pub(crate) mod survey;
 

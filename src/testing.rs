@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use proptest::test_runner::{Config as ProptestConfig, FileFailurePersistence};
 
+use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::{Diagnoser, Finding, Sources};
 pub use crate::host::log::messages::{classify, classify_exit};
 use crate::lab::view::{ActionChoice, CoachEvent, CoachView, ScenarioState, WatcherView};
@@ -24,7 +25,6 @@ use crate::ops::operations::member::{MemberRequest, NewMember};
 use crate::ops::plan::DefragOptions;
 use crate::ops::plan::planner::{self, PlanInput};
 use crate::ops::{OperationEvent, Plan, PlanRequest, Progress};
-use crate::poll::history::ClusterHistory;
 use crate::recording::{RecordingEntry, RecordingMeta, UserAction};
 use crate::snapshot::{
     DirectoryListing, DirectorySpace, MetadataMember, SavedSnapshot, SnapshotMetadata, Verification,

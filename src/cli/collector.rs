@@ -69,7 +69,8 @@ impl Collector {
         let mut views = self.poll.views();
         while let Ok(Ok(())) = timeout_at(end, views.changed()).await {
             self.view = Arc::clone(&views.borrow_and_update());
-            self.diagnoser.history.push(&self.view);
+            let sources = self.complete(Sources::default());
+            self.diagnoser.follow(&self.view, &sources);
             self.follow_clients();
         }
     }

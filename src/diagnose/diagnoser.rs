@@ -1,26 +1,49 @@
 //! The only way from evidence to a verdict.
 
-use jiff::Timestamp;
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use itertools::Itertools;
+use jiff::{SignedDuration, Timestamp};
 
 use super::evidence::{Evidence, Sources};
-use super::finding::{Finding, RuleId};
-use super::flap_filter::FlapFilter;
+use super::finding::Finding;
+use super::history::ClusterHistory;
 use super::merge::merge;
 use super::observations::add_observations;
+use super::readings::{Reading, ReadingCache, read_signals};
 use super::rules::all_rules;
-use super::signals::{Reading, ReadingCache, measure};
+use super::tracker::FindingTracker;
 use super::verdict::{final_verdict, verdict};
+use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, Verdict};
-use crate::poll::history::ClusterHistory;
+
+/// Screens show a finding for this long after its end, and plans warn of it.
+const JUST_ENDED: Duration = Duration::from_secs(5 * 60);
 
 /// The verdict, the findings and the signals of a cluster at one time.
 #[derive(Clone, Debug)]
 pub struct Diagnosis {
     pub verdict: Verdict,
-    /// The worst finding is first.
+    /// The findings that have not ended. The worst is first.
     pub findings: Vec<Finding>,
+    /// The findings that have ended in the last hour. They do not count for the verdict.
+    pub ended: Vec<Finding>,
     /// In the order from cause to effect.
     pub signals: Vec<Reading>,
+}
+
+impl Diagnosis {
+    /// Returns the findings that have ended in the last five minutes: the newest first, and notes last.
+    pub fn just_ended(&self, now: Timestamp) -> Vec<Finding> {
+        let is_new = |f: &&Finding| f.life.last_at().is_some_and(|at| time_between(at, now) <= JUST_ENDED);
+        self.ended
+            .iter()
+            .filter(is_new)
+            .cloned()
+            .sorted_by_key(|f| Reverse((f.is_problem(), f.life.last_at())))
+            .collect()
+    }
 }
 
 /// Diagnoses one cluster.
@@ -29,7 +52,7 @@ pub struct Diagnosis {
 pub struct Diagnoser {
     pub history: ClusterHistory,
     readings: ReadingCache,
-    flap_filter: FlapFilter,
+    tracker: FindingTracker,
 }
 
 impl Diagnoser {
@@ -38,41 +61,76 @@ impl Diagnoser {
         Self { history: ClusterHistory::brief(), ..Self::default() }
     }
 
-    /// Diagnoses one view without earlier ones.
+    /// Diagnoses one view. The past comes only from its stored totals and its logs.
     pub fn once(view: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
         let mut diagnoser = Self::default();
         diagnoser.history.push(view);
         diagnoser.conclude(view, sources)
     }
 
-    /// Adds the next view of a series.
-    /// A finding appears and disappears as its [`FlapPolicy`](super::FlapPolicy) says.
+    /// Returns the findings for the plan of a command: those of one view, and those that have just ended.
+    pub(crate) fn findings_for_plan(view: &ClusterEvidence) -> Vec<Finding> {
+        let diagnosis = Self::once(view, &Sources::default());
+        let ended = diagnosis.just_ended(view.at);
+        [diagnosis.findings, ended].concat()
+    }
+
+    /// Adds the next view of a series. A finding appears as its [`Onset`](super::Onset) says.
     pub fn follow(&mut self, view: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
         self.history.push(view);
-        let signals = self.readings.measure(view, &self.history);
+        let signals = self.readings.read(view, &self.history);
         let input = Evidence { view, history: &self.history, sources, signals: &signals };
-        let started_at = self.history.started_at().unwrap_or(Timestamp::MIN);
-        let mut findings = merge(view, self.flap_filter.settle(run_rules(&input), view, started_at));
-        add_observations(&input, &mut findings);
-        Diagnosis { verdict: verdict(view, &findings), findings, signals }
+        let mut found = run_rules(&input);
+        self.tracker.delay(&mut found, &input);
+        let findings = track(&mut self.tracker, found, &input);
+        Diagnosis {
+            verdict: verdict(view, &findings),
+            findings,
+            ended: merge(view, self.tracker.ended()),
+            signals,
+        }
     }
 
     /// Diagnoses the last view, which must be in the history.
-    /// A member that has not responded yet counts as missing.
+    /// No finding is delayed, and a member that has not responded yet counts as missing.
     pub fn conclude(&self, view: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
-        let signals = measure(view, &self.history);
+        let signals = read_signals(view, &self.history);
         let input = Evidence { view, history: &self.history, sources, signals: &signals };
-        let mut findings = merge(view, run_rules(&input));
-        add_observations(&input, &mut findings);
-        Diagnosis { verdict: final_verdict(view, &findings), findings, signals }
+        let mut tracker = self.tracker.clone();
+        let findings = track(&mut tracker, run_rules(&input), &input);
+        Diagnosis {
+            verdict: final_verdict(view, &findings),
+            findings,
+            ended: merge(view, tracker.ended()),
+            signals,
+        }
     }
 
-    /// Hides the findings of a rule without a delay, because their cause is known to be gone.
-    pub(crate) fn forget(&mut self, rule: RuleId) {
-        self.flap_filter.forget(rule);
+    /// Returns the newest state of a finding of an earlier view, also if another problem hides it now.
+    /// The result is `None` for advice, which has no end.
+    pub fn follow_up(&self, finding: &Finding) -> Option<Finding> {
+        self.tracker.follow_up(finding)
+    }
+
+    /// Returns the problems that planned work or a worse problem hides. Plans still warn of them.
+    pub(crate) fn hidden_findings(&self) -> impl Iterator<Item = Finding> {
+        self.tracker.hidden()
+    }
+
+    /// The host's clock was set. All times move with it, so that their age stays right.
+    pub(crate) fn set_clock(&mut self, by: SignedDuration) {
+        self.history.set_clock(by);
+        self.tracker.set_clock(by);
     }
 }
 
 fn run_rules(input: &Evidence<'_>) -> Vec<Finding> {
     all_rules().flat_map(|rule| rule.run(input)).collect()
+}
+
+fn track(tracker: &mut FindingTracker, found: Vec<Finding>, input: &Evidence<'_>) -> Vec<Finding> {
+    let mut findings = merge(input.view, tracker.update(found, input));
+    add_observations(input, &mut findings);
+    tracker.keep_top_load(&findings, input.view.at);
+    findings
 }

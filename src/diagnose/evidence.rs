@@ -8,14 +8,14 @@ use itertools::Itertools;
 use serde::Serialize;
 
 use super::finding::MemberKey;
-use super::signals::Reading;
+use super::readings::Reading;
+use crate::diagnose::history::ClusterHistory;
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::keys::{KeySizes, SizeEstimate, WriteReport};
 use crate::model::units::time_between;
 use crate::model::{
     ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, MetricsSample, Revision,
 };
-use crate::poll::history::ClusterHistory;
 
 /// The newest snapshot of the cluster, as far as it is known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl<'a> Evidence<'a> {
         if self.sources.is_lab {
             return None;
         }
-        self.signals.iter().find(|reading| reading.is_stall() && reading.member == MemberKey::of(m))
+        self.signals.iter().find(|reading| reading.stall.is_some() && reading.member == MemberKey::of(m))
     }
 
     pub fn kept_revisions(&self) -> Option<(u64, Revision)> {

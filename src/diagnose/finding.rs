@@ -1,17 +1,20 @@
 //! Problems that a rule found: what is wrong, where, the evidence, and the next step.
 
+pub mod life;
 pub mod measurement;
 mod member_key;
 pub mod statement;
 
 use jiff::Timestamp;
 
+use self::life::{Life, LifeStage};
 use self::measurement::Measurement;
 pub use self::member_key::MemberKey;
 use self::statement::Statement;
 use crate::advice::next_step::NextStep;
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::Cause;
+use crate::model::units::{age, time_between};
 use crate::model::{MemberId, Severity};
 
 /// Names the kind of a finding.
@@ -116,15 +119,12 @@ pub enum Layer {
     Requests,
 }
 
-/// When a finding appears and disappears.
+/// When a finding appears on a screen that follows the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FlapPolicy {
-    /// Appears and disappears at once.
+pub enum Onset {
     Immediate,
-    /// Appears after it lasted a while, and disappears at once.
-    DelayShow,
-    /// Appears and disappears with a delay, because its value may cross the threshold often.
-    DelayShowAndHide,
+    /// After it has lasted for 10 s.
+    Delayed,
 }
 
 /// Identifies a finding across polls.
@@ -184,11 +184,12 @@ pub struct Finding {
     pub explains_up_to: Option<Severity>,
     /// The problem has lasted since this time, or longer.
     pub since: Option<Timestamp>,
-    pub flap_policy: FlapPolicy,
+    pub onset: Onset,
     /// Whether it is advice about how the cluster is set up, and not about its state now.
     pub can_wait: bool,
-    /// Whether the problem has ended a short time ago.
-    pub is_over: bool,
+    pub life: Life,
+    /// The name of the signal that is unusual, and its method.
+    pub signal: Option<(&'static str, Option<String>)>,
     /// The meaning, and the source of the threshold.
     pub meaning: &'static str,
     /// The evidence that is always printed: what the host has, or that the cause is unknown and what is
@@ -231,9 +232,10 @@ impl Finding {
             layer: rule.layer(),
             explains_up_to: Some(if severity > Severity::Note { Severity::Critical } else { severity }),
             since: None,
-            flap_policy: FlapPolicy::Immediate,
+            onset: Onset::Immediate,
             can_wait: false,
-            is_over: false,
+            life: Life::default(),
+            signal: None,
             members: member.map(MemberKey::Id).into_iter().collect(),
             observations: Vec::new(),
             top_load: Vec::new(),
@@ -248,14 +250,39 @@ impl Finding {
         if self.merged.is_empty() { std::slice::from_ref(self) } else { &self.merged }
     }
 
-    /// Returns whether it is more than a note, and goes on.
+    /// Returns whether it is more than a note.
     pub(crate) fn is_problem(&self) -> bool {
-        self.severity > Severity::Note && !self.is_over
+        self.severity > Severity::Note
     }
 
-    /// Returns the statement with the value of now.
+    /// Returns whether it comes from a signal or a log, which know their own times.
+    pub(crate) const fn has_own_times(&self) -> bool {
+        matches!(self.key.rule, RuleId::UnusualSignal | RuleId::LogWarning)
+    }
+
+    /// Returns whether it has a start and an end. Advice and totals without a time only disappear.
+    /// So do findings about keys, which are measured only on request.
+    pub(crate) fn can_end(&self) -> bool {
+        if self.has_own_times() {
+            return !self.life.episodes.is_empty();
+        }
+        self.is_problem() && !self.can_wait && !self.is_about_keys()
+    }
+
+    /// Returns the sentence. It has the value of now while the problem lasts, and otherwise its peak.
     pub fn line(&self) -> String {
-        self.statement.render(&self.measurement.map(|m| m.unit.format(m.value)).unwrap_or_default())
+        let mut line = match self.life.stage {
+            LifeStage::Lasting => {
+                self.statement.render(&self.measurement.map(|m| m.unit.format(m.value)).unwrap_or_default())
+            }
+            LifeStage::Recurring => self.past_line() + "; this keeps coming back",
+            LifeStage::Unknown => self.past_line() + "; unknown now",
+            LifeStage::Ended => self.past_line(),
+        };
+        if let episodes @ [first, .., last] = self.life.current_episodes() {
+            line += &format!(" ({} episodes in {})", episodes.len(), age(time_between(first.from, last.to)));
+        }
+        line
     }
 
     /// Returns the past statement with the worst value.
@@ -275,7 +302,7 @@ impl Finding {
 
     /// Returns whether it is about a load that goes on.
     pub fn needs_clients(&self) -> bool {
-        matches!(self.pane, Pane::Clients(_)) && !self.is_over
+        matches!(self.pane, Pane::Clients(_)) && self.life.is_lasting()
     }
 
     /// Returns whether it belongs to the Keys screen.

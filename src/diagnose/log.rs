@@ -7,15 +7,18 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::evidence::Evidence;
+use super::finding::life::{Episode, Life};
 use super::finding::statement::{NamedMember, Statement, statement};
+use super::readings::SETTLE_TIME;
 use super::repair::advise_on_unknown_side;
 use crate::advice::causes::{CauseKind, Remedy};
 use crate::advice::next_step::{Means, NextStep};
+use crate::diagnose::history::maintenance::CATCH_UP_TIME;
 use crate::model::installation::Installation;
 use crate::model::log::{Cause, LogEvent, LogReport, Tally, WarningGroup};
+use crate::model::metrics::NOW;
 use crate::model::units::time_between;
 use crate::model::{MemberId, MemberState, MemberView, Severity};
-use crate::poll::history::maintenance::CATCH_UP_TIME;
 
 const MAX_AGE: Duration = Duration::from_secs(15 * 60);
 /// etcd repeats its warnings about a peer every 5 s, and those about a request every 7 s.
@@ -25,7 +28,7 @@ const MIN_SPAN: Duration = Duration::from_secs(20);
 const MIN_PERIODS: usize = 3;
 /// etcd's default election timeout. etcd already logs delays of 100 ms, which most clusters have.
 const HARMFUL_DELAY: Duration = Duration::from_secs(1);
-/// Within [`RECOVERY_TIME`]. One large read in each minute is not enough.
+/// Within [`HARMFUL_SPAN`]. One large read in each minute is not enough.
 const MIN_HARMFUL_PERIODS: usize = 4;
 const MAX_STOP_TIME: Duration = Duration::from_secs(60);
 /// Requests time out during one such delay of the disk.
@@ -33,8 +36,7 @@ const STALL: Duration = Duration::from_secs(5);
 
 const MAX_GROUPS: usize = 5;
 
-/// Delays often come in bursts. They are over after this time without one.
-const RECOVERY_TIME: Duration = Duration::from_secs(120);
+const HARMFUL_SPAN: Duration = Duration::from_secs(120);
 
 /// A log, and the member that has written it.
 pub struct JudgedLog<'a> {
@@ -241,6 +243,15 @@ impl<'a> JudgedLog<'a> {
 
     /// Returns the time of the last event that makes earlier lines void.
     fn solved_at(&self, cause: Cause, group: &WarningGroup) -> Option<Timestamp> {
+        // Requests wait while there is no leader, and etcd logs them some seconds later.
+        if matches!(cause, Cause::SlowReads | Cause::SlowRequests | Cause::RequestsTimeOut)
+            && self.is_healthy()
+            && let Some(at) = self.report.times_of(LogEvent::LeaderFound).next_back()
+            && self.report.times_of(LogEvent::LeaderLost).next_back()
+                > self.report.times_of(LogEvent::Ready).next_back()
+        {
+            return at.checked_add(SETTLE_TIME).ok();
+        }
         self.report.events.iter().rfind(|(_, event)| solves(*event, cause, group)).map(|(at, _)| *at)
     }
 
@@ -261,9 +272,9 @@ impl<'a> JudgedLog<'a> {
     /// A busy cluster logs short delays all day, and sometimes a long one.
     fn has_harmful_delays(&self, groups: &[RecentGroup<'_>]) -> bool {
         let harmful = periods_of(groups).filter(|period| period.worst >= Some(HARMFUL_DELAY)).collect_vec();
-        let new = harmful.iter().filter(|period| {
-            period.last_at.is_some_and(|at| time_between(at, self.read_at) <= RECOVERY_TIME)
-        });
+        let new = harmful
+            .iter()
+            .filter(|period| period.last_at.is_some_and(|at| time_between(at, self.read_at) <= HARMFUL_SPAN));
         count_periods(new.copied()) >= MIN_HARMFUL_PERIODS
             || self.member.is_none() && 4 * harmful.len() >= periods_of(groups).count()
     }
@@ -274,7 +285,7 @@ impl<'a> JudgedLog<'a> {
         let row = cause.row();
         let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
         let is_frequent = tally.count >= u64::from(row.min_lines);
-        if matches!(cause, Cause::SlowRequests | Cause::LateHeartbeats) && !self.has_harmful_delays(groups) {
+        if is_delay(cause) && !self.has_harmful_delays(groups) {
             let is_constant = count_periods(periods_of(groups)) >= 10 * MIN_PERIODS;
             let severity =
                 if is_constant && cause == Cause::LateHeartbeats { row.severity } else { Severity::Note };
@@ -300,12 +311,29 @@ impl<'a> JudgedLog<'a> {
         .then_some(Severity::Note)
     }
 
-    /// Returns whether a running member has stopped logging such lines.
-    pub fn has_faded(&self, groups: &[RecentGroup<'_>]) -> bool {
-        let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
-        let Some((_, last_at)) = self.member.zip(tally.last_at) else { return false };
-        let usual_pause = tally.span() / u32::try_from(count_periods(periods_of(groups))).unwrap_or(1).max(1);
-        time_between(last_at, self.read_at) > RECOVERY_TIME.max(3 * usual_pause)
+    /// Returns the episodes of a cause, and removes the lines of earlier problems from `groups`.
+    /// A log that the user has named has no present, and so no episodes.
+    pub fn split_episodes(&self, cause: Cause, groups: &mut Vec<RecentGroup<'_>>) -> Life {
+        if self.member.is_none() {
+            return Life::default();
+        }
+        // Short delays go on when the harmful ones have ended.
+        let needs_harm = is_delay(cause) && self.has_harmful_delays(groups);
+        let periods = periods_of(groups).filter(|period| !needs_harm || period.worst >= Some(HARMFUL_DELAY));
+        let times =
+            periods.filter_map(|period| Some(Episode { from: period.first_at?, to: period.last_at? }));
+        // etcd repeats some warnings every 30 s.
+        let mut life = Life::from_times(times, NOW + Duration::from_secs(1));
+        let Some(extent) = life.extent() else { return life };
+        groups.retain_mut(|recent| {
+            recent.periods.retain(|period| period.last_at >= Some(extent.from));
+            !recent.periods.is_empty()
+        });
+        // Silence does not disprove a corruption.
+        if time_between(extent.to, self.read_at) > NOW && cause != Cause::Corruption {
+            life.mark_absent(self.input.view.at);
+        }
+        life
     }
 }
 
@@ -341,6 +369,10 @@ impl RecentGroup<'_> {
     pub fn is_about_peer(&self) -> bool {
         self.cause != Cause::LateHeartbeats
     }
+}
+
+const fn is_delay(cause: Cause) -> bool {
+    matches!(cause, Cause::SlowRequests | Cause::LateHeartbeats)
 }
 
 pub const fn is_lost_peer(cause: Cause) -> bool {

@@ -5,9 +5,12 @@ use std::cmp::Reverse;
 
 use itertools::Itertools;
 
+use super::finding::life::LifeStage;
 use super::finding::{Finding, Layer, MemberKey, RuleId};
 use crate::model::ClusterView;
 use crate::model::log::Cause;
+use crate::model::metrics::NOW;
+use crate::model::units::time_between;
 
 /// Replaces each effect by its cause, which gets the worse severity of both. The worst finding is first.
 pub(super) fn merge(view: &ClusterView, mut list: Vec<Finding>) -> Vec<Finding> {
@@ -45,7 +48,20 @@ fn has_any(cause: &Finding, members: &[MemberKey]) -> bool {
     members.iter().any(|m| cause.members.contains(m))
 }
 
+/// A problem of the past explains only what has happened at its time.
+fn is_at_same_time(cause: &Finding, effect: &Finding) -> bool {
+    match (cause.life.stage, cause.life.extent().zip(effect.life.extent())) {
+        (LifeStage::Lasting, _) => true,
+        _ if effect.life.is_lasting() => false,
+        (_, Some((a, b))) => time_between(b.from, a.from) <= NOW && time_between(a.to, b.to) <= NOW,
+        (_, None) => false,
+    }
+}
+
 fn explains(view: &ClusterView, cause: &Finding, effect: &Finding) -> bool {
+    if !is_at_same_time(cause, effect) {
+        return false;
+    }
     if !matches!(effect.key.rule, RuleId::UnusualSignal | RuleId::LogWarning) {
         return (cause.is_problem() || !effect.is_problem()) && explains_state(cause, effect);
     }
@@ -84,6 +100,7 @@ fn explains_state(cause: &Finding, effect: &Finding) -> bool {
     let is_outage = matches!(effect.key.rule, MemberNotServing | NoLeader | QuorumLost | Unreachable);
     match (cause.key.rule, effect.key.rule) {
         (AlarmNospace, QuotaSoon)
+        | (QuorumLost | Unreachable, NoLeader)
         | (SharedEndpoint, MemberOutOfReach | MetricsMissing)
         | (StartedAlone, PeerUrlDiffers | SeparateCluster | VoterCount) => true,
         (DataDiffers, DataDiffers) => cause.next == effect.next,

@@ -9,6 +9,7 @@ use itertools::Itertools;
 use super::evidence::Evidence;
 use super::finding::{Finding, Layer, MemberKey, Pane, RuleId};
 use super::log::JudgedLog;
+use super::readings::Reading;
 use crate::model::host::clients::{ClientLoad, ClientOrder};
 use crate::model::log::Cause;
 use crate::model::log::entry::{RequestKind, SlowRequests};
@@ -17,7 +18,7 @@ use crate::model::{Bytes, MemberState, MemberView};
 
 /// The limit applies to the signals, and to the log of each member.
 const MAX_LINES: usize = 3;
-/// The rates of signals cover this time too.
+/// A log is read every 30 s, and a rate covers 30 s more.
 const MAX_REQUEST_AGE: Duration = Duration::from_secs(60);
 
 pub(super) fn add_observations(input: &Evidence<'_>, findings: &mut [Finding]) {
@@ -44,6 +45,8 @@ fn add_top_load(input: &Evidence<'_>, finding: &mut Finding) {
     let logged = members.iter().filter_map(|m| input.view.log_of(m)).flat_map(|log| &log.slow_requests);
     // Old requests, and those of another kind, have nothing to do with this load.
     let logged = logged.filter(|part| time_between(part.last_at, input.view.at) <= MAX_REQUEST_AGE);
+    let logged =
+        logged.filter(|part| finding.life.episodes.last().is_none_or(|own| own.from <= part.last_at));
     let logged = logged.filter(|part| match order {
         ClientOrder::Reads => matches!(part.kind, RequestKind::Get | RequestKind::List),
         ClientOrder::Writes => part.kind == RequestKind::Write,
@@ -81,7 +84,7 @@ fn is_main_client(input: &Evidence<'_>, finding: &Finding, client: &ClientLoad, 
         .iter()
         .filter(|r| signals.contains(&r.signal.name) && finding.members.contains(&r.member));
     let value = client.value(order);
-    value >= least && Bytes(value).as_f64() >= counted.map(|r| r.now).fold(0.0, f64::max) / 4.0
+    value >= least && Bytes(value).as_f64() >= counted.map(Reading::number).fold(0.0, f64::max) / 4.0
 }
 
 fn describe_client(client: &ClientLoad) -> String {
@@ -95,14 +98,15 @@ fn describe_client(client: &ClientLoad) -> String {
 
 /// Says once that a cause is unknown, below the worst finding that is only a symptom.
 fn add_unknown_cause(input: &Evidence<'_>, findings: &mut [Finding]) {
-    if findings.iter().any(|f| f.is_problem() && f.layer == Some(Layer::Process)) {
+    if findings.iter().any(|f| f.is_problem() && f.life.is_lasting() && f.layer == Some(Layer::Process)) {
         return;
     }
     let Some(finding) = findings.iter_mut().find(|f| is_symptom(input, f)) else { return };
     let members = members_of(input, finding);
     let mut observations = vec!["cause unknown".to_owned()];
-    let unusual = input.signals.iter().filter(|r| r.severity.is_some() && r.signal.layer < Layer::Raft);
-    for reading in unusual.sorted_by_key(|r| Reverse(r.severity)).unique_by(|r| r.signal.name).take(MAX_LINES)
+    let unusual = input.signals.iter().filter(|r| r.severity().is_some() && r.signal.layer < Layer::Raft);
+    for reading in
+        unusual.sorted_by_key(|r| Reverse(r.severity())).unique_by(|r| r.signal.name).take(MAX_LINES)
     {
         if let Some(m) = reading.member.find(input.view) {
             observations.push(format!("{}: {}", m.label(), reading.describe(input.view)));
@@ -124,7 +128,7 @@ fn members_of<'a>(input: &Evidence<'a>, finding: &Finding) -> Vec<&'a MemberView
 /// Returns whether a finding says only that something fails or is slow, and not why.
 fn is_symptom(input: &Evidence<'_>, finding: &Finding) -> bool {
     match finding.key.rule {
-        _ if !finding.is_problem() => false,
+        _ if !finding.is_problem() || !finding.life.is_lasting() => false,
         RuleId::UnusualSignal | RuleId::LogWarning => finding.layer >= Some(Layer::Raft),
         RuleId::MemberNotServing | RuleId::NoLeader | RuleId::Unreachable => {
             let members = members_of(input, finding);

@@ -1,4 +1,4 @@
-//! The restarts, elections, stalls and lost peers of the last hour, also if they are over.
+//! The findings that have ended in the last hour, and the restarts, elections and stalls that were no finding.
 
 use std::time::Duration;
 
@@ -6,19 +6,23 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::finding::MemberKey;
-use super::signals::{RECENT, Reading, Subject, Unit};
+use super::diagnoser::Diagnosis;
+use super::finding::{Finding, MemberKey};
+use super::history::series::{increase, within};
+use super::readings::Reading;
+use super::signals::{Measure, Subject, names};
+use crate::diagnose::history::ClusterHistory;
 use crate::model::log::{Cause, LogEvent, LogReport, Tally};
+use crate::model::metrics::RECENT;
 use crate::model::units::{latency, time_between};
 use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView};
-use crate::poll::history::ClusterHistory;
 
 /// Members that start within less time were down together.
 const MIN_TURN: Duration = Duration::from_millis(500);
 /// From the stop of a member to its next start.
 const RESTART_TIME: Duration = Duration::from_secs(30);
 /// From a start or a move of the leader until all members know of it.
-const SETTLE_TIME: Duration = Duration::from_secs(3);
+const SPREAD_TIME: Duration = Duration::from_secs(3);
 
 /// Something that has happened once, or several times.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -27,7 +31,7 @@ pub struct RecentEvent {
     pub at: Timestamp,
     pub first_at: Timestamp,
     pub count: u64,
-    /// The name of a member, or `etcdtop`.
+    /// The name of a member, `etcdtop`, or `ended` for a finding.
     pub member: String,
     pub text: String,
 }
@@ -36,20 +40,27 @@ impl RecentEvent {
     pub fn new(at: Timestamp, member: String, text: String) -> Self {
         Self { at, first_at: at, count: 1, member, text }
     }
+
+    fn from_finding(finding: &Finding) -> Option<Self> {
+        let extent = finding.life.extent()?;
+        Some(Self { first_at: extent.from, ..Self::new(extent.to, "ended".into(), finding.full_line()) })
+    }
 }
 
 /// Returns the events in the order of their time, with repeats folded. `operations` are those of etcdtop.
 pub fn list_recent_events(
     view: &ClusterEvidence,
     history: &ClusterHistory,
-    signals: &[Reading],
+    diagnosis: &Diagnosis,
     operations: &[RecentEvent],
 ) -> Vec<RecentEvent> {
     let mut all = operations.to_vec();
+    let ended = diagnosis.ended.iter().flat_map(Finding::parts).collect_vec();
+    all.extend(diagnosis.ended.iter().filter_map(RecentEvent::from_finding));
     for m in &view.members {
         let started_at = m.metrics.as_ref().and_then(|sample| sample.started_at);
         if let Some(log) = view.log_of(m) {
-            all.extend(from_log(view, m, log, signals));
+            all.extend(from_log(view, m, log, history, &ended));
             if log.times_of(LogEvent::Started).next().is_some() {
                 continue;
             }
@@ -66,16 +77,13 @@ pub fn list_recent_events(
         all.push(RecentEvent::new(at, view.name_of(id), format!("became the leader{cause}")));
     }
     // All members count the same elections.
-    let counted = signals.iter().filter(|r| r.signal.unit == Unit::Events).unique_by(|r| {
+    let counted = diagnosis.signals.iter().filter(|r| matches!(r.signal.measure, Measure::Events(..)));
+    let counted =
+        counted.filter_map(|reading| Some((reading, from_counter(view, history, reading, &ended)?)));
+    let distinct = counted.unique_by(|(r, _)| {
         (r.signal.name, r.subject_label(view), (!r.signal.is_of_cluster()).then_some(&r.member))
     });
-    for reading in counted {
-        let Some(((_, at), m)) = reading.worst.zip(reading.member.find(view)) else { continue };
-        all.push(RecentEvent {
-            first_at: reading.since.unwrap_or(at),
-            ..RecentEvent::new(at, m.label(), reading.describe(view))
-        });
-    }
+    all.extend(distinct.map(|(_, event)| event));
     all.retain(|event| time_between(event.at, view.at) <= RECENT);
     all.sort_by_key(|event| event.at);
     let mut folded = Vec::<RecentEvent>::new();
@@ -89,6 +97,37 @@ pub fn list_recent_events(
         folded.push(event);
     }
     folded
+}
+
+/// Returns whether a finding covers this member at this time.
+fn covers(finding: &Finding, member: &MemberKey, at: Timestamp) -> bool {
+    finding.members.iter().chain(&finding.peers).contains(member)
+        && finding
+            .life
+            .extent()
+            .is_some_and(|extent| extent.from <= at && time_between(extent.to, at) <= SPREAD_TIME)
+}
+
+fn from_counter(
+    view: &ClusterEvidence,
+    history: &ClusterHistory,
+    reading: &Reading,
+    ended: &[&Finding],
+) -> Option<RecentEvent> {
+    let m = reading.member.find(view)?;
+    let name = reading.signal.name;
+    let findings = ended.iter().filter(|f| f.signal.as_ref().is_some_and(|(other, _)| *other == name));
+    let periods =
+        within(history.periods_of(m.id?, name, &reading.subject), RECENT, view.at).iter().filter(|period| {
+            period.is_dated
+                && period.sum > 0.0
+                && !(reading.signal.has_separate_events && is_near_start(view, None, period.from))
+                && !findings.clone().any(|f| covers(f, &reading.member, period.to))
+        });
+    let periods = periods.collect_vec();
+    let (first, last) = periods.first().zip(periods.last())?;
+    let text = reading.describe_events(view, increase(periods.iter().copied()));
+    Some(RecentEvent { first_at: first.from, ..RecentEvent::new(last.to, m.label(), text) })
 }
 
 fn is_rolling_restart(view: &ClusterView) -> bool {
@@ -110,7 +149,7 @@ fn is_near_start(view: &ClusterEvidence, id: Option<MemberId>, at: Timestamp) ->
     view.members.iter().filter(|m| id.is_none() || m.id == id).any(|m| {
         let logged = view.log_of(m).into_iter().flat_map(|log| log.times_of(LogEvent::Started));
         let mut starts = logged.chain(m.metrics.as_ref().and_then(|sample| sample.started_at));
-        starts.any(|start| time_between(at, start) <= RESTART_TIME && time_between(start, at) <= SETTLE_TIME)
+        starts.any(|start| time_between(at, start) <= RESTART_TIME && time_between(start, at) <= SPREAD_TIME)
     })
 }
 
@@ -118,14 +157,15 @@ fn from_log(
     view: &ClusterEvidence,
     m: &MemberView,
     log: &LogReport,
-    signals: &[Reading],
+    history: &ClusterHistory,
+    ended: &[&Finding],
 ) -> Vec<RecentEvent> {
     let mut events = Vec::new();
     let logs = view.members.iter().filter_map(|m| view.log_of(m));
     let moves = logs.flat_map(|log| log.times_of(LogEvent::LeaderMoved)).collect_vec();
     let mut end = None;
     for &(at, event) in &log.events {
-        let is_near_move = moves.iter().any(|moved| at.duration_since(*moved).unsigned_abs() <= SETTLE_TIME);
+        let is_near_move = moves.iter().any(|moved| at.duration_since(*moved).unsigned_abs() <= SPREAD_TIME);
         let text = match (event, end) {
             (LogEvent::Started, Some(LogEvent::Stopped)) => {
                 "restarted after a clean stop (planned, or by its supervisor)"
@@ -148,12 +188,16 @@ fn from_log(
         }
     }
     for group in &log.warnings {
-        let counted_since = losses_counted_since(signals, m, group.peer);
+        let counted_since = losses_counted_since(history, m, group.peer);
+        let findings = ended.iter().filter(|f| f.cause == group.cause);
         let tally: Tally = group
             .periods
             .iter()
             .filter(|period| is_worth_listing(view, m, group.peer, period))
             .filter(|period| counted_since.is_none() || period.first_at < counted_since)
+            .filter(|period| {
+                !findings.clone().any(|f| period.last_at.is_some_and(|at| covers(f, &MemberKey::of(m), at)))
+            })
             .copied()
             .sum();
         let text = match (group.cause, group.peer) {
@@ -173,10 +217,13 @@ fn from_log(
 }
 
 /// etcd logs several lines for one lost connection. So from the returned time on, only its counter is used.
-fn losses_counted_since(signals: &[Reading], m: &MemberView, peer: Option<MemberId>) -> Option<Timestamp> {
-    let subject = Subject::Peer(peer?);
-    let mut losses = signals.iter().filter(|r| r.signal.name == "lost_connections");
-    losses.find(|r| r.member == MemberKey::of(m) && r.subject == subject)?.since
+fn losses_counted_since(
+    history: &ClusterHistory,
+    m: &MemberView,
+    peer: Option<MemberId>,
+) -> Option<Timestamp> {
+    let losses = history.periods_of(m.id?, names::LOST_CONNECTIONS, &Subject::Peer(peer?));
+    Some(losses.iter().find(|period| period.is_dated && period.sum > 0.0)?.from)
 }
 
 /// Warnings about a peer are expected while either end restarts.

@@ -1,21 +1,22 @@
-//! Signals: the measured quantities of each member.
-//! A signal is one row in `resources.rs` or `load.rs`, and [`measure`] reads all rows.
+//! The table of signals: the measured quantities of each member.
+//! A signal is one row in `resources.rs` or `load.rs`. The history, the screens and JSON get it from there.
 
-mod cache;
-mod calls;
-mod intervals;
 mod load;
-mod measure;
-mod reading;
+pub mod names;
 mod resources;
-mod series;
 mod signal;
+pub(crate) mod thresholds;
+mod unlisted;
 
-pub(super) use cache::ReadingCache;
-pub use calls::calls_by_method;
-pub use measure::{all_signals, measure};
-pub use reading::{Period, RECENT, Reading, explain_values};
-pub use series::{LevelHistory, counted_series};
+pub(super) use signal::{Counter, CounterStart, Measure, ReadIndex, Scope, float};
 pub use signal::{Signal, Subject};
 
-pub use super::finding::measurement::Unit;
+/// Returns the signals that tables show, in the order from cause to effect.
+pub fn all_signals() -> impl Iterator<Item = &'static Signal> {
+    resources::SIGNALS.iter().chain(load::SIGNALS)
+}
+
+/// Like [`all_signals`], with those that only charts and rules read.
+pub(crate) fn stored_signals() -> impl Iterator<Item = &'static Signal> {
+    all_signals().chain(unlisted::SIGNALS)
+}

@@ -21,13 +21,13 @@ use self::next_steps::findings_after;
 use super::Sources;
 use super::verdict::verdict;
 use crate::advice::next_step::Action;
+use crate::diagnose::history::ClusterHistory;
 use crate::model::host::MemberHost;
 use crate::model::member::{ClockOffset, PeerCertificate};
 use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterEvidence, ClusterId, Conflict, Endpoint, MemberState, MemberView,
     Revision, Role, Severity, Term, VerdictKind,
 };
-use crate::poll::history::ClusterHistory;
 use crate::testing::{free_disk, healthy, test_time, with_host, with_state};
 
 fn diagnosed(view: &ClusterEvidence) -> Vec<crate::diagnose::Finding> {

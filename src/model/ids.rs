@@ -97,6 +97,12 @@ impl RaftIndex {
 pub struct Bytes(pub u64);
 
 impl Bytes {
+    /// Rounds down. A negative value gives 0.
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // the cast saturates
+    pub const fn from_f64(value: f64) -> Self {
+        Self(value as u64)
+    }
+
     /// Returns the number of bytes, exact up to 2^53.
     #[allow(clippy::cast_precision_loss)] // for charts and estimates
     pub const fn as_f64(self) -> f64 {

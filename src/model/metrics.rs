@@ -1,6 +1,7 @@
 //! The values of one scrape of `/metrics`, and what two scrapes say together.
 
 pub(crate) mod linear_fit;
+pub mod quantity;
 pub mod totals;
 
 use std::time::Duration;
@@ -9,9 +10,17 @@ use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
+use self::quantity::{Accuracy, Quantity};
 use super::ids::{Bytes, MemberId, Revision};
 use super::text::UntrustedText;
 use super::version::MinorVersion;
+
+/// A rate or a latency of "now" covers this time. So a problem leaves all screens this long after its end.
+pub const NOW: Duration = Duration::from_secs(30);
+/// The worst value and the number of events cover this time.
+pub const RECENT: Duration = Duration::from_secs(3_600);
+/// An older scrape is never current.
+pub(crate) const MAX_SCRAPE_AGE: Duration = Duration::from_secs(180);
 
 /// Part of `/metrics` that screens and rules use. Counters start with the process. A field is `None` if the
 /// member does not export the metric.
@@ -188,18 +197,6 @@ fn read_bounds<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(f64, u64)>, D:
     Ok(buckets)
 }
 
-/// Quantiles of the `count` observations within `span`.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct LatencySummary {
-    pub p50: Duration,
-    /// The value is only a minimum if the true p99 lies above the last finite bound of the histogram.
-    pub p99: Duration,
-    /// One or two slow calls do not change it. It is `None` with fewer than three calls.
-    pub third_slowest: Option<Duration>,
-    pub count: u64,
-    pub span: Duration,
-}
-
 impl Histogram {
     /// Returns the observations since `earlier`. All of them if the process was restarted in between.
     #[must_use]
@@ -269,24 +266,25 @@ impl Histogram {
         None
     }
 
-    /// Returns the lower bound of the slowest bucket that has grown since `earlier`, in seconds.
-    pub fn slowest_since(&self, earlier: Option<&Self>) -> Option<f64> {
-        let earlier = earlier.filter(|e| e.buckets.len() == self.buckets.len() && e.count() <= self.count());
-        let count_in = |i: usize| self.buckets[i].1.saturating_sub(earlier.map_or(0, |e| e.buckets[i].1));
-        let all = count_in(self.buckets.len().checked_sub(1)?);
-        let slowest = (0..self.buckets.len()).find(|i| all > 0 && count_in(*i) == all)?;
-        Some(self.buckets[slowest.saturating_sub(1)].0)
-    }
-
-    /// Returns `None` if nothing was observed within `span`.
-    pub fn spread(&self, span: Duration) -> Option<LatencySummary> {
-        let p50 = self.quantile(0.5)?;
-        let p99 = self.quantile(0.99)?;
-        Some(LatencySummary { p50, p99, third_slowest: self.third_slowest(), count: self.count(), span })
-    }
-
+    /// Like [`Self::quantile`], in seconds. The result is a bound in the first and in the last bucket, and
+    /// for the slowest call, whose `q` is 1.
     #[allow(clippy::cast_precision_loss)] // counts of observations
-    fn third_slowest(&self) -> Option<Duration> {
+    pub fn estimate(&self, q: f64) -> Option<Quantity> {
+        let interpolated = self.quantile(q)?.as_secs_f64();
+        let index = self.buckets.iter().position(|(_, n)| *n as f64 >= q * self.count() as f64)?;
+        let upper = self.buckets[index].0;
+        if index == 0 {
+            upper.is_finite().then_some(Quantity { number: upper, accuracy: Accuracy::Below })
+        } else if q >= 1.0 || upper.is_infinite() {
+            Some(Quantity { number: self.buckets[index - 1].0, accuracy: Accuracy::Above })
+        } else {
+            Some(Quantity::exact(interpolated))
+        }
+    }
+
+    /// One or two slow calls do not change it. The result is `None` with fewer than three calls.
+    #[allow(clippy::cast_precision_loss)] // counts of observations
+    pub fn third_slowest(&self) -> Option<Duration> {
         // Half a rank lower, so that rounding does not lead into the next bucket.
         let below = self.count().checked_sub(3)? as f64 + 0.5;
         self.quantile(below / self.count() as f64)
@@ -321,7 +319,7 @@ mod tests {
 
     #[test]
     fn two_slow_calls_do_not_change_the_third_slowest() {
-        let third = |counts| histogram(counts).spread(Duration::ZERO).unwrap().third_slowest;
+        let third = |counts| histogram(counts).third_slowest();
         let ms = Duration::from_millis;
         assert!(third(&[10, 10, 10, 12]).unwrap() <= ms(1));
         assert_eq!(third(&[10, 10, 10, 13]), Some(ms(4)));
@@ -329,7 +327,14 @@ mod tests {
     }
 
     #[test]
-    fn quantile_in_the_last_bucket_is_its_lower_bound() {
-        assert_eq!(histogram(&[0, 0, 0, 9]).quantile(0.5), Some(Duration::from_millis(4)));
+    fn first_bucket_last_bucket_and_slowest_call_are_bounds() {
+        for (counts, q, number, accuracy) in [
+            ([8, 8, 8, 8], 0.5, 0.001, Accuracy::Below),
+            ([0, 0, 8, 8], 0.5, 0.003, Accuracy::Exact),
+            ([7, 7, 8, 8], 1.0, 0.002, Accuracy::Above),
+            ([0, 0, 0, 8], 0.5, 0.004, Accuracy::Above),
+        ] {
+            assert_eq!(histogram(&counts).estimate(q), Some(Quantity { number, accuracy }), "{counts:?}");
+        }
     }
 }

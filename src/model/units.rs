@@ -106,6 +106,11 @@ pub fn tenths_of_seconds(milliseconds: u64) -> String {
     if tenths == 0 { "<0.1 s".into() } else { format!("{}.{} s", tenths / 10, tenths % 10) }
 }
 
+/// Converts a time after the host's clock was set.
+pub fn shift_time(at: Timestamp, by: jiff::SignedDuration) -> Timestamp {
+    at.checked_add(by).unwrap_or(at)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,10 +13,10 @@ use super::range::read_range;
 use super::search::{is_other_process, other_cluster};
 use super::targets::{Duplicates, Targets};
 use super::views::for_each_view;
+use crate::diagnose::history::past::{PAST_SPAN, PastHistory};
+use crate::diagnose::history::{COARSE_SPAN, FINE_SPAN};
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterEvidence, ClusterView};
-use crate::poll::history::past::{PAST_SPAN, PastHistory};
-use crate::poll::history::{COARSE_SPAN, FINE_SPAN};
 use crate::recording::encoder::Encoder;
 use crate::recording::{Recording, RecordingEntry, RecordingMeta, frame};
 

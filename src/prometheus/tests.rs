@@ -11,12 +11,12 @@ use super::member_rows::AlarmSigns;
 use super::response::{Labels, Series};
 use super::targets::{TargetSeries, Targets};
 use super::views::for_each_view;
-use crate::diagnose::forecast::{Confidence, ForecastResult, forecast};
+use crate::diagnose::history::ClusterHistory;
+use crate::diagnose::history::forecast::{Confidence, ForecastResult, forecast};
+use crate::diagnose::history::past::PastHistory;
 use crate::model::cluster::event::diff_views;
 use crate::model::cluster::verdict::assess_cluster;
 use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence};
-use crate::poll::history::ClusterHistory;
-use crate::poll::history::past::PastHistory;
 use crate::testing::{healthy, test_time, with_time};
 
 fn at(second: u64) -> Timestamp {
@@ -222,7 +222,7 @@ fn forecast_uses_days_from_prometheus_and_rules_do_not() {
     let ForecastResult::Grows(found) = forecast(&now.members[0], &history) else { panic!("no growth") };
     assert_eq!(((found.full_in.as_secs() + 1_800) / 3_600, found.confidence), (830, Confidence::High));
     assert_eq!(
-        (history.span(), history.ring(now.members[0].id.unwrap()).unwrap().fine().len()),
+        (history.span(), history.periods(now.members[0].id.unwrap(), "db_size").len()),
         (Duration::ZERO, 1)
     );
 }

@@ -77,6 +77,7 @@ mod states;
 mod stored_formats;
 mod support;
 mod this_host;
+mod true_values;
 mod unhealthy_clusters;
 mod upgrades;
 mod without_metrics;

@@ -4,16 +4,18 @@
 //! `src/diagnose/tests/mixin.rs` has the thresholds.
 
 use std::io::Read;
+use std::time::Duration;
 
+use etcdtop::diagnose::history::ClusterHistory;
+use etcdtop::diagnose::history::series::{calls, window};
+use etcdtop::diagnose::signals::Subject;
 use etcdtop::diagnose::{Diagnoser, Finding, Sources};
 use etcdtop::etcd::metrics::parse;
-use etcdtop::model::metrics::{GrpcMethod, LatencySummary};
+use etcdtop::model::metrics::GrpcMethod;
 use etcdtop::model::{
     ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, MemberStatus, MemberView, RaftIndex,
     Revision, Role, Severity, Term,
 };
-use etcdtop::poll::history::ClusterHistory;
-use etcdtop::poll::history::scrapes::{MIXIN_WINDOW, ScrapeWindow};
 use itertools::Itertools;
 use jiff::Timestamp;
 
@@ -89,20 +91,20 @@ fn history(name: &str) -> (ClusterEvidence, ClusterHistory) {
 
 #[test]
 fn quantiles_match_prometheus() {
-    type Quantile = fn(&ScrapeWindow<'_>) -> Option<LatencySummary>;
-    let fsync: Quantile = |window| window.spread(|s| s.wal_fsync.as_ref());
-    let commit: Quantile = |window| window.spread(|s| s.backend_commit.as_ref());
-    let rtt: Quantile = |window| window.spread(|s| s.rtt_to(MemberId(0x37c0_0be1_2fbf_3f5e)));
-    let put: Quantile = |window| window.spread(|s| s.calls(&GrpcMethod("KV/Put".into()))?.handling.as_ref());
+    const MIXIN_WINDOW: Duration = Duration::from_secs(300);
+    let fsync = &("fsync", Subject::None);
+    let commit = &("commit", Subject::None);
+    let rtt = &("round_trip", Subject::Peer(MemberId(0x37c0_0be1_2fbf_3f5e)));
+    let put = &("call_time", Subject::Method(GrpcMethod("KV/Put".into())));
     for (name, member, quantiles) in [
         ("slow-disk", 2, &[(fsync, 0.919_68), (commit, 0.975_67), (put, 0.999_62)][..]),
         ("slower-disk", 2, &[(fsync, 1.849_79), (commit, 1.937_66), (put, 3.825)]),
         ("slow-link", 0, &[(rtt, 0.407_55)]),
     ] {
         let (view, history) = history(name);
-        let window = history.window(view.members[member].id.unwrap(), MIXIN_WINDOW).unwrap();
-        for (quantile, expected) in quantiles {
-            let p99 = quantile(&window).unwrap().p99.as_secs_f64();
+        for ((signal, subject), expected) in quantiles {
+            let periods = history.periods_of(view.members[member].id.unwrap(), signal, subject);
+            let p99 = calls(window(periods, MIXIN_WINDOW)).estimate(0.99).unwrap().number;
             // Prometheus extrapolates each bucket to the ends of its window, and etcdtop keeps fewer old scrapes.
             assert!((p99 - expected).abs() <= 0.01 * expected, "{name}: {p99}, expected {expected}");
         }

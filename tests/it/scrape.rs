@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use etcd_client::proto::{PbMember, PbMemberListResponse, PbStatusResponse};
 use etcdtop::etcd::{ConnectionOptions, Dialer};
-use etcdtop::model::metrics::totals::ClusterTotals;
 use etcdtop::model::{ConnectionFlags, Endpoint};
 use etcdtop::poll::{ClusterPoller, PollOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -266,7 +265,7 @@ async fn clock_differences_of_seconds_are_found() {
 async fn trouble_since_the_start_is_a_note_until_a_run_shows_a_quiet_day() {
     let now = jiff::Timestamp::now();
     let body = format!(
-        "process_start_time_seconds {}\netcd_server_leader_changes_seen_total 69\n",
+        "process_start_time_seconds {}\netcd_server_leader_changes_seen_total 70\n",
         now.as_second() - 166 * 3_600
     );
     let server = FixedReplyServer::at("127.0.0.1:0", move || http("200 OK", "", body.as_bytes())).await;
@@ -281,8 +280,8 @@ async fn trouble_since_the_start_is_a_note_until_a_run_shows_a_quiet_day() {
     let files = std::fs::read_dir(job.directory().join("state/etcdtop/clusters")).unwrap();
     let file =
         files.map(|f| f.unwrap().path()).find(|f| f.extension().is_some_and(|e| e == "totals")).unwrap();
-    let mut totals: ClusterTotals = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
-    totals.set_clock(jiff::SignedDuration::from_hours(-24));
+    let mut totals: serde_json::Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+    totals[0][1][0]["at"] = (now - jiff::SignedDuration::from_hours(24)).to_string().into();
     std::fs::write(&file, serde_json::to_vec(&totals).unwrap()).unwrap();
     let second = job.expect_exit(0, &diagnose).await;
     assert!(!second.out.contains("leader has changed"), "{}", second.out);

@@ -12,8 +12,8 @@ use tokio::time::{Instant, timeout};
 
 use super::rounds::Allowed;
 
-/// How often the same finding can appear. If it appears more often, its threshold is not stable enough.
-const MAX_TIMES: u32 = 2;
+/// How often the same finding can appear. From its third episode on, it must stay.
+const MAX_TIMES: u32 = 3;
 
 /// The findings of one cluster by one route.
 #[derive(Debug, Default)]

@@ -22,7 +22,7 @@ use crate::cli::runtime::DIRECTORY_TIMEOUT;
 use crate::config::{Settings, journal_directory, snapshot_dir};
 use crate::dashboard::keymap;
 use crate::dashboard::state::ActionId;
-use crate::diagnose::{Diagnoser, Sources};
+use crate::diagnose::Diagnoser;
 use crate::etcd::Dialer;
 use crate::model::units::short_duration;
 use crate::model::{ClusterEvidence, ClusterView};
@@ -282,7 +282,7 @@ async fn plan(
     let snapshots = listing.ok().and_then(Result::ok).unwrap_or_default().snapshots;
     let input = PlanInput {
         view: Arc::clone(view),
-        findings: Diagnoser::once(view, &Sources::default()).findings,
+        findings: Diagnoser::findings_for_plan(view),
         cluster_name: settings.cluster_name(view.cluster_id),
         endpoints: settings.given_endpoints(),
         test_key: format!("{}proof", settings.test_key_prefix.value),

@@ -17,7 +17,7 @@ use crate::dashboard::state::replay_seeker::MAX_MEMORY;
 use crate::dashboard::state::update::replay::new_state;
 use crate::dashboard::state::{Effect, Message, State, ToastKind, update};
 use crate::dashboard::tasks::replay_thread::{ReplayProgress, ReplayThread};
-use crate::poll::history::past::PastHistory;
+use crate::diagnose::history::past::PastHistory;
 use crate::prometheus::PastRecording;
 use crate::recording::{Cursor, Recording};
 

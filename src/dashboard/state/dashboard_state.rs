@@ -27,6 +27,8 @@ use super::screen::Screen;
 use super::toast::{ToastKind, ToastQueue};
 use crate::advice::next_step::{Means, NextStep};
 use crate::config::ThemeName;
+use crate::diagnose::history::past::PAST_SPAN;
+use crate::diagnose::history::{COARSE_SPAN, FINE_SPAN};
 use crate::diagnose::{Finding, RuleId};
 use crate::model::cluster::event::EventKind;
 use crate::model::ids::cluster_name;
@@ -34,8 +36,6 @@ use crate::model::keys::KeyGroup;
 use crate::model::{ClusterEvidence, ClusterId, MemberId, Revision, Severity};
 use crate::ops::journal::operation::Operation;
 use crate::ops::operations::delete::DeleteTarget;
-use crate::poll::history::past::PAST_SPAN;
-use crate::poll::history::{COARSE_SPAN, FINE_SPAN};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ColorDepth {

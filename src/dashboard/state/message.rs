@@ -13,12 +13,12 @@ use super::observation::{LeaseResult, Observation};
 use super::panes::replay::ReplayMarker;
 use super::toast::ToastKind;
 use crate::diagnose::FindingKey;
+use crate::diagnose::history::past::PastHistory;
 use crate::model::cluster::fleet::ContextRow;
 use crate::model::{Bytes, Event};
 use crate::ops::Plan;
 use crate::ops::journal::other_operation::LockStatus;
 use crate::ops::operations::delete::{DeleteSize, DeleteTarget};
-use crate::poll::history::past::PastHistory;
 use crate::recording::RecordingEntry;
 use crate::snapshot::{SavedSnapshot, SnapshotContents, SnapshotError};
 

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::diagnose::signals::{LevelHistory, Reading};
+use crate::diagnose::MemberKey;
+use crate::diagnose::history::ClusterHistory;
+use crate::diagnose::readings::Reading;
 use crate::diagnose::{Diagnoser, Finding, FindingKey};
 use crate::lab::view::CoachView;
 use crate::model::cluster::event::EventKind;
@@ -20,7 +22,6 @@ use crate::model::keys::leases::LeaseList;
 use crate::model::keys::revisions::RevisionRange;
 use crate::model::units::{age, time_between};
 use crate::model::{Bytes, ClusterEvidence, ClusterView, Event, MemberId, MemberView, Severity, Verdict};
-use crate::poll::history::ClusterHistory;
 use keys::KeyData;
 use operations::OperationsState;
 use snapshot_directory::SnapshotDirectory;
@@ -37,11 +38,12 @@ pub struct Observation {
     /// The worst finding comes first.
     pub findings: Vec<Finding>,
     pub findings_since: BTreeMap<FindingKey, Timestamp>,
-    /// A finding stays here for a minute, so that it gives no second event if it returns.
-    pub recent_findings: BTreeMap<FindingKey, (Timestamp, Finding)>,
+    /// The findings that have ended in the last five minutes.
+    pub ended_findings: Vec<Finding>,
+    /// The findings whose start is in the timeline, and whose end is not.
+    pub(super) announced_findings: Vec<Finding>,
     pub diagnoser: Diagnoser,
     pub readings: Vec<Reading>,
-    pub levels: LevelHistory,
     /// The first member reaches its quota after this time. It is `None` without a reliable forecast.
     pub time_to_quota: Option<Duration>,
     /// The largest db size of this cluster since etcdtop was started. The scale of the bars depends on it.
@@ -77,10 +79,10 @@ impl Observation {
             verdict: assess_cluster(&view),
             findings: Vec::new(),
             findings_since: BTreeMap::new(),
-            recent_findings: BTreeMap::new(),
+            ended_findings: Vec::new(),
+            announced_findings: Vec::new(),
             diagnoser: Diagnoser::default(),
             readings: Vec::new(),
-            levels: LevelHistory::default(),
             time_to_quota: None,
             largest_db: Bytes(0),
             hashes: None,
@@ -104,6 +106,13 @@ impl Observation {
 
     pub const fn history(&self) -> &ClusterHistory {
         &self.diagnoser.history
+    }
+
+    /// Returns the reading of a signal on a member. Of several peers or methods, it is the highest now.
+    pub(crate) fn reading(&self, m: &MemberView, signal: &str) -> Option<&Reading> {
+        let key = MemberKey::of(m);
+        let own = self.readings.iter().filter(|r| r.signal.name == signal && r.member == key);
+        own.max_by(|a, b| a.number().total_cmp(&b.number()))
     }
 
     /// Updates [`Self::largest_db`] with a view that is not shown yet.

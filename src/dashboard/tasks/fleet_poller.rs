@@ -1,11 +1,10 @@
 //! Polls each context of the fleet and keeps its newest row.
 //! `/metrics` are scraped rarely: there may be hundreds of members.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use jiff::Timestamp;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -15,8 +14,7 @@ use crate::diagnose::{self, Diagnoser, Sources};
 use crate::etcd::ConnectionOptions;
 use crate::model::cluster::fleet::{ClusterSummary, ContextRow};
 use crate::model::text::printable;
-use crate::model::units::time_between;
-use crate::model::{ClusterEvidence, ClusterView, ListedMember, MemberView, Revision};
+use crate::model::{ClusterEvidence, ListedMember, MemberView};
 use crate::poll::{ClusterPoller, PollOptions};
 
 /// The first polls start one after the other, because hundreds of TLS handshakes at once would make each
@@ -27,8 +25,6 @@ const MAX_START_TIME: Duration = Duration::from_secs(1);
 /// A context whose certificates or endpoints could not be used is tried again this often.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const METRICS_INTERVAL: Duration = Duration::from_secs(60);
-/// The rate of writes is computed over at least this time.
-const MIN_RATE_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct PollRate {
@@ -150,7 +146,7 @@ async fn follow(name: &str, settings: &Settings, updates: &RowUpdates, mut rate:
         options.interval = last.interval(own);
         let poll = ClusterPoller::start(options);
         let mut views = poll.views();
-        let mut tracker = ContextTracker::new();
+        let mut diagnoser = Diagnoser::brief();
         loop {
             tokio::select! {
                 changed = views.changed() => {
@@ -159,7 +155,7 @@ async fn follow(name: &str, settings: &Settings, updates: &RowUpdates, mut rate:
                         break;
                     }
                     let view = Arc::clone(&views.borrow_and_update());
-                    let summary = ClusterSummary { interval: last.interval(own), ..tracker.summarize(&view) };
+                    let summary = ClusterSummary { interval: last.interval(own), ..summarize(&mut diagnoser, &view) };
                     updates.views.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), view);
                     updates.insert(name, Ok(summary));
                 }
@@ -182,49 +178,20 @@ async fn follow(name: &str, settings: &Settings, updates: &RowUpdates, mut rate:
     }
 }
 
-struct ContextTracker {
-    diagnoser: Diagnoser,
-    revisions: VecDeque<(Timestamp, Revision)>,
-}
-
-impl ContextTracker {
-    fn new() -> Self {
-        Self { diagnoser: Diagnoser::brief(), revisions: VecDeque::new() }
-    }
-
-    fn summarize(&mut self, view: &ClusterEvidence) -> ClusterSummary {
-        let found = self.diagnoser.follow(view, &Sources::default()).findings;
-        ClusterSummary { rate: self.rate(view), ..diagnose::summary(view, &found) }
-    }
-
-    /// Returns the revisions per second, over at least [`MIN_RATE_TIME`].
-    fn rate(&mut self, view: &ClusterView) -> Option<f64> {
-        let revision = view.revision?;
-        while self.revisions.get(1).is_some_and(|(at, _)| time_between(*at, view.at) >= MIN_RATE_TIME) {
-            self.revisions.pop_front();
-        }
-        // The cluster was restored or the clock was set back.
-        if self.revisions.back().is_some_and(|(at, r)| *at > view.at || *r > revision) {
-            self.revisions.clear();
-        }
-        self.revisions.push_back((view.at, revision));
-        let (at, first) = *self.revisions.front()?;
-        let span = time_between(at, view.at);
-        #[allow(clippy::cast_precision_loss)] // differences are small
-        let rate = (revision.0 - first.0) as f64 / span.as_secs_f64();
-        (span >= MIN_RATE_TIME).then_some(rate)
-    }
+fn summarize(diagnoser: &mut Diagnoser, view: &ClusterEvidence) -> ClusterSummary {
+    let found = diagnoser.follow(view, &Sources::default()).findings;
+    ClusterSummary { rate: diagnoser.history.write_rate(), ..diagnose::summary(view, &found) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Bytes, VerdictKind};
+    use crate::model::{Bytes, Revision, VerdictKind};
     use crate::testing::{cluster_without_findings, test_time};
 
     #[test]
     fn warning_from_metrics_stays_until_the_next_scrape() {
-        let mut tracker = ContextTracker::new();
+        let mut diagnoser = Diagnoser::brief();
         let mut view = cluster_without_findings(3);
         for m in &mut view.members {
             m.metrics_at = Some(test_time());
@@ -235,7 +202,7 @@ mod tests {
         }
         for seconds in [0, 19, 21, 59, 70] {
             view.at = test_time() + Duration::from_secs(seconds);
-            let verdict = tracker.summarize(&view).verdict;
+            let verdict = summarize(&mut diagnoser, &view).verdict;
             assert_eq!(verdict.kind, VerdictKind::Warning, "{seconds} s after the scrape: {verdict:?}");
         }
     }
@@ -243,7 +210,7 @@ mod tests {
     /// Kubernetes compacts every 5 min. Here 47% to 53% of the file are in use between two compactions.
     #[test]
     fn fragmentation_near_its_threshold_is_a_warning_until_its_cause_ends() {
-        let mut tracker = ContextTracker::new();
+        let mut diagnoser = Diagnoser::brief();
         let mut verdict = |seconds: u64, size: u64, in_use: u64| {
             let mut view = cluster_without_findings(3);
             view.at = test_time() + Duration::from_secs(seconds);
@@ -254,7 +221,7 @@ mod tests {
                 (status.db_size, status.db_size_in_use) =
                     (Some(Bytes(size << 20)), Some(Bytes(in_use << 20)));
             }
-            tracker.summarize(&view).verdict.kind
+            summarize(&mut diagnoser, &view).verdict.kind
         };
         for seconds in (0..3_600).step_by(7) {
             assert_eq!(verdict(seconds, 1_000, 470 + seconds % 300 / 5), VerdictKind::Warning, "{seconds} s");
@@ -266,7 +233,7 @@ mod tests {
 
     #[test]
     fn late_first_response_is_a_warning_only_until_the_next_poll() {
-        let mut tracker = ContextTracker::new();
+        let mut diagnoser = Diagnoser::brief();
         let mut view = cluster_without_findings(3);
         for seconds in 0..20 {
             view.at = test_time() + Duration::from_secs(seconds);
@@ -277,7 +244,7 @@ mod tests {
             let (millis, expected) =
                 if seconds == 0 { (1_500, VerdictKind::Warning) } else { (1, VerdictKind::Healthy) };
             view.members[1].latency = Some(Duration::from_millis(millis));
-            assert_eq!(tracker.summarize(&view).verdict.kind, expected, "{seconds} s");
+            assert_eq!(summarize(&mut diagnoser, &view).verdict.kind, expected, "{seconds} s");
         }
     }
 }

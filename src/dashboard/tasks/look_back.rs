@@ -11,8 +11,8 @@ use super::runtime::receive;
 use crate::dashboard::state::message::ReplayEvent;
 use crate::dashboard::state::update::replay::start_of_last_hour;
 use crate::dashboard::state::{Message, State, ToastKind};
+use crate::diagnose::history::FINE_SPAN;
 use crate::model::units::time_between;
-use crate::poll::history::FINE_SPAN;
 use crate::recording::{RecentRecording, Recording};
 
 /// The states that are stored to make jumps fast use at most this many bytes.

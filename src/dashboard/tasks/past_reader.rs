@@ -15,9 +15,9 @@ use crate::dashboard::state::dashboard_state::DisplayStyle;
 use crate::dashboard::state::message::{PastObservation, PrometheusEvent, ReplayEvent};
 use crate::dashboard::state::update::replay::new_state;
 use crate::dashboard::state::{Keymap, Message, update};
+use crate::diagnose::history::past::PAST_SPAN;
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterEvidence, ClusterView, MemberState};
-use crate::poll::history::past::PAST_SPAN;
 use crate::prometheus::{
     PAST_SPANS, PastReader, PastRecording, PrometheusClient, PrometheusError, ScrapedCluster, find_cluster,
 };

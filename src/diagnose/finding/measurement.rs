@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::model::host::cores;
+use crate::model::metrics::quantity::{Accuracy, Quantity};
 use crate::model::units::{age, bytes, latency, percent, thousands};
 
 /// The value that a rule has judged.
@@ -40,6 +41,14 @@ impl Measurement {
         Self { direction: Direction::LowerIsWorse, ..self }
     }
 
+    /// Compares the peaks.
+    pub(crate) fn is_worse_than(&self, other: &Self) -> bool {
+        match self.direction {
+            Direction::HigherIsWorse => self.peak > other.peak,
+            Direction::LowerIsWorse => self.peak < other.peak,
+        }
+    }
+
     /// Returns a number that is higher for a worse value.
     pub(crate) fn rank(self) -> f64 {
         match self.direction {
@@ -68,12 +77,24 @@ pub enum Unit {
 }
 
 impl Unit {
+    /// Like [`Self::format`], with `<` or `>` before a bound.
+    pub fn format_quantity(self, value: Quantity) -> String {
+        let number = self.format(value.number);
+        match value.accuracy {
+            // The first bucket has a round bound.
+            Accuracy::Below => format!("<{}", number.replace(".0 ", " ")),
+            Accuracy::Exact => number,
+            Accuracy::Above => format!(">{number}"),
+        }
+    }
+
     /// Returns a text such as `8.2 s` or `41`.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // the cast saturates
     pub fn format(self, value: f64) -> String {
         let whole = value.round() as u64;
         let time = Duration::try_from_secs_f64(value).unwrap_or_default();
         match self {
+            Self::Number if value <= -0.5 => format!("-{}", self.format(-value)),
             Self::Number | Self::Events => thousands(whole),
             Self::Boolean => if whole == 0 { "no" } else { "yes" }.into(),
             Self::PerSecond if value < 10.0 => format!("{value:.1}/s"),

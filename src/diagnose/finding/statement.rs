@@ -104,7 +104,7 @@ impl Statement {
     }
 
     /// `value` is the text of [`Part::Value`].
-    pub(super) fn render(&self, value: &str) -> String {
+    pub(crate) fn render(&self, value: &str) -> String {
         self.parts.iter().map(|part| part.render(value)).collect()
     }
 }
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn few_other_members_are_named_and_many_are_counted() {
-        let members = healthy(5).members;
+        let members = healthy(5).view.members;
         for (count, end) in [(1, ""), (4, "; m2, m3, m4 too"), (5, "; 4 other members too")] {
             let line = statement![&members[0], " has ", Part::Value, Part::others(&members[1..count])];
             assert_eq!(line.render("7"), format!("m1 has 7{end}"));

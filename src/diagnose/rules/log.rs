@@ -10,19 +10,18 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{FlapPolicy, Layer, MemberKey, Pane, RuleId};
+use crate::diagnose::finding::{Layer, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::log::{JudgedLog, RecentGroup};
 use crate::model::Severity;
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::{Cause, Tally};
-use crate::model::units::{age, time_between};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::LogWarning,
     meaning: "etcd logs most problems itself. Lines from a start, a stop or a defragmentation do not \
         count, and neither do those about a peer, a leader or free space that is back.",
     past: Past::OfMembers("logged warnings"),
-    flap_policy: FlapPolicy::Immediate,
+    onset: Onset::Immediate,
     pane: Pane::Log,
     find: warnings,
 }];
@@ -30,51 +29,44 @@ pub const RULES: &[Rule] = &[Rule {
 fn warnings(input: &Evidence<'_>, found: &mut FindingCollector) {
     for log in JudgedLog::all(input) {
         let known = log.recent_groups().into_iter().filter(|recent| recent.cause != Cause::Internal);
-        for groups in
-            known.sorted_by_key(|recent| recent.cause).collect_vec().chunk_by(|a, b| a.cause == b.cause)
-        {
-            add_cause(&log, groups[0].cause, groups, found);
+        for (cause, groups) in &known.sorted_by_key(|recent| recent.cause).chunk_by(|recent| recent.cause) {
+            add_cause(&log, cause, groups.collect(), found);
         }
         add_unknown(&log, found);
     }
     found.join_common(input.view);
 }
 
-fn add_cause(log: &JudgedLog<'_>, cause: Cause, groups: &[RecentGroup<'_>], found: &mut FindingCollector) {
+fn add_cause(
+    log: &JudgedLog<'_>,
+    cause: Cause,
+    mut groups: Vec<RecentGroup<'_>>,
+    found: &mut FindingCollector,
+) {
+    let life = log.split_episodes(cause, &mut groups);
+    let groups = groups.as_slice();
     let Some(severity) = log.severity(cause, groups) else { return };
     let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
-    let ended_at = if log.has_faded(groups) { tally.last_at } else { None };
     let amount = (tally.count > 1 || tally.worst > Some(Duration::ZERO)).then(|| tally.to_string());
-    let details = [
-        ended_at
-            .map(|at| format!("until {} ago", age(time_between(at, log.input.view.at))))
-            .or_else(|| log.subject(groups)),
-        amount.clone(),
-    ];
+    let details = [log.subject(groups), amount.clone()];
     let details = details.into_iter().flatten().join("; ");
     let line = if details.is_empty() {
         log.headline(cause)
     } else {
         statement![log.headline(cause), format!(" ({details})")]
     };
-    let f = found.add_from_log(
-        log,
-        if ended_at.is_some() { Severity::Note } else { severity },
-        line,
-        log.advise(cause),
-    );
+    let f = found.add_from_log(log, severity, line, log.advise(cause));
     f.key.subject = Some(<&str>::from(cause).into());
     let amount = amount.map(|amount| format!(" ({amount})")).unwrap_or_default();
     f.past_statement = statement![log.named_member(), " logged: ", cause.row().text.as_str(), amount];
     let delay = tally.worst.filter(|worst| !worst.is_zero());
     f.measurement = delay.map(|delay| Measurement::new(delay.as_secs_f64(), None, Unit::Seconds));
-    (f.cause, f.layer, f.since, f.is_over) =
-        (Some(cause), layer_of(cause), tally.first_at, ended_at.is_some());
+    f.cause = Some(cause);
+    f.layer = layer_of(cause);
+    f.since = tally.first_at;
+    f.life = life;
     if cause == Cause::SlowRequests {
         f.pane = Pane::Clients(ClientOrder::Traffic);
-    }
-    if f.is_over {
-        f.explains_up_to = None;
     }
     f.peers = groups.iter().filter_map(|recent| recent.group.peer).unique().map(MemberKey::Id).collect();
     f.evidence.extend(

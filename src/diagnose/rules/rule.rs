@@ -6,7 +6,7 @@ use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::Measurement;
 use crate::diagnose::finding::statement::{NamedMember, Part, Statement, statement};
-use crate::diagnose::finding::{Finding, FlapPolicy, MemberKey, Pane, RuleId};
+use crate::diagnose::finding::{Finding, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::log::JudgedLog;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::{ClusterView, MemberId, MemberView, Severity};
@@ -37,7 +37,7 @@ pub struct Rule {
     /// What it means, and what etcd does internally.
     pub meaning: &'static str,
     pub past: Past,
-    pub flap_policy: FlapPolicy,
+    pub onset: Onset,
     pub(super) pane: Pane,
     pub(super) find: fn(&Evidence<'_>, &mut FindingCollector),
 }
@@ -66,7 +66,7 @@ impl FindingCollector {
     ) -> &mut Finding {
         let mut finding = Finding::new(self.rule.id, id, severity, line, next, self.rule.meaning);
         finding.past_statement = self.rule.past.to_statement(&finding.statement);
-        self.list.push(Finding { pane: self.rule.pane, flap_policy: self.rule.flap_policy, ..finding });
+        self.list.push(Finding { pane: self.rule.pane, onset: self.rule.onset, ..finding });
         let last = self.list.len() - 1;
         &mut self.list[last]
     }
@@ -110,7 +110,7 @@ fn is_same_problem(a: &Finding, b: &Finding) -> bool {
         && b.key.member.is_some()
         && a.key.subject == b.key.subject
         && a.severity == b.severity
-        && a.is_over == b.is_over
+        && a.life.stage == b.life.stage
         && a.next == b.next
 }
 

@@ -15,7 +15,7 @@ use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
+use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::model::Severity;
 use crate::model::host::settings::IgnoreReason;
 
@@ -27,7 +27,7 @@ pub const RULES: &[Rule] = &[
             They have the same ids and different keys. etcd cannot merge them: `etcdtop snapshot diff` \
             shows the keys that you must copy.",
         past: Past::OfMembers("ran as a cluster of one member"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: identity::started_alone,
     },
@@ -37,7 +37,7 @@ pub const RULES: &[Rule] = &[
             the URL in the member list. A member with a wrong one can seem healthy, but it gets no \
             snapshot, and new members cannot reach it.",
         past: Past::OfMembers("had another peer URL than the member list"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: identity::peer_url_differs,
     },
@@ -46,7 +46,7 @@ pub const RULES: &[Rule] = &[
         meaning: "Peers and many clients connect to the URLs in the member list. Open connections hide a \
             wrong URL until they break. Behind NAT or a proxy, a note can be normal.",
         past: Past::OfMembers("had an unusable URL"),
-        flap_policy: FlapPolicy::DelayShow,
+        onset: Onset::Delayed,
         pane: Pane::Explanation,
         find: urls::unusable,
     },
@@ -55,7 +55,7 @@ pub const RULES: &[Rule] = &[
         meaning: "etcd checks a certificate only for a new connection, so a cluster can work until the \
             next restart. etcdtop assumes that all members trust the same authorities.",
         past: Past::OfMembers("had a wrong TLS setting"),
-        flap_policy: FlapPolicy::DelayShow,
+        onset: Onset::Delayed,
         pane: Pane::Explanation,
         find: tls::problems,
     },
@@ -65,7 +65,7 @@ pub const RULES: &[Rule] = &[
             API server. etcdtop compares only those URLs in --etcd-servers that have an address of this \
             host.",
         past: Past::Sentence("the settings of the API server did not fit etcd"),
-        flap_policy: FlapPolicy::DelayShow,
+        onset: Onset::Delayed,
         pane: Pane::Explanation,
         find: api_server::cannot_connect,
     },
@@ -74,7 +74,7 @@ pub const RULES: &[Rule] = &[
         meaning: "etcd reads its settings only at its start. With --config-file it ignores all other flags \
             and variables. It reports no unknown key in that file.",
         past: Past::OfMembers("had settings that were not in effect"),
-        flap_policy: FlapPolicy::DelayShow,
+        onset: Onset::Delayed,
         pane: Pane::Explanation,
         find: unused,
     },
@@ -83,7 +83,7 @@ pub const RULES: &[Rule] = &[
         meaning: "With a quota above the size of the disk, etcd exits before it raises NOSPACE. \
             --initial-cluster cannot list two members with one name.",
         past: Past::OfMembers("had a quota or a name that did not fit"),
-        flap_policy: FlapPolicy::DelayShow,
+        onset: Onset::Delayed,
         pane: Pane::Explanation,
         find: unfit,
     },

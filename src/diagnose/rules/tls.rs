@@ -10,7 +10,7 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::{Part, Statement, statement};
-use crate::diagnose::finding::{Finding, FlapPolicy, MemberKey, Pane, RuleId};
+use crate::diagnose::finding::{Finding, MemberKey, Onset, Pane, RuleId};
 use crate::model::host::local_etcd::CertificateRole;
 use crate::model::member::EXPIRES_SOON;
 use crate::model::units::time_between;
@@ -24,7 +24,7 @@ pub const RULES: &[Rule] = &[
             --trusted-ca-file only at its start, so a new authority needs a restart. etcdtop sees a peer \
             certificate only on the host of its member.",
         past: Past::Sentence("a certificate was about to expire, or had expired"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: certificates,
     },
@@ -33,7 +33,7 @@ pub const RULES: &[Rule] = &[
         meaning: "etcd reads its certificate for each new connection. After a wrong certificate was \
             installed, open connections keep working, and each client fails when it connects again.",
         past: Past::OfMembers("failed new TLS connections"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: handshakes,
     },

@@ -5,16 +5,20 @@ use itertools::Itertools;
 use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{Finding, FlapPolicy, Layer, MemberKey, Pane, RuleId};
-use crate::diagnose::signals::{Reading, Subject};
+use crate::diagnose::finding::life::LifeStage;
+use crate::diagnose::finding::measurement::Measurement;
+use crate::diagnose::finding::statement::{Part, Statement, statement};
+use crate::diagnose::finding::{Finding, Layer, MemberKey, Onset, Pane, RuleId};
+use crate::diagnose::readings::{Reading, SignalProblem};
+use crate::diagnose::signals::Subject;
+use crate::diagnose::signals::names;
 use crate::model::{ClusterView, MemberView, Severity};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::UnusualSignal,
     meaning: "A signal is above its limit, or far above that of the other members or of an earlier time.",
     past: Past::Sentence("a signal was unusual"),
-    flap_policy: FlapPolicy::DelayShowAndHide,
+    onset: Onset::Delayed,
     pane: Pane::Signals,
     find: unusual_signals,
 }];
@@ -24,13 +28,17 @@ const MAX_CALLS: usize = 3;
 /// All members share one finding for each signal, and for each method.
 fn unusual_signals(input: &Evidence<'_>, found: &mut FindingCollector) {
     for readings in input.signals.chunk_by(|a, b| a.signal.name == b.signal.name) {
-        let unusual = readings.iter().filter(|r| r.severity.is_some());
-        let by_method = unusual.sorted_by_key(|r| method_of(r)).collect_vec();
-        for group in by_method.chunk_by(|a, b| method_of(a) == method_of(b)) {
+        let unusual = readings.iter().filter_map(|reading| Some((reading, reading.problem.as_ref()?)));
+        let groups = unusual.into_group_map_by(|(reading, problem)| {
+            (problem.life.stage == LifeStage::Ended, method_of(reading))
+        });
+        for (_, group) in groups.into_iter().sorted_by_key(|(key, _)| *key) {
             // The line has only the worst value, so a member with 14 ms must not stand beside one with a
             // stall.
-            let mut worst = group.iter().copied().max_set_by_key(|r| (r.severity, !r.is_over));
-            worst.sort_by(|a, b| b.now.total_cmp(&a.now));
+            let mut worst = group
+                .into_iter()
+                .max_set_by_key(|(_, problem)| (problem.severity, problem.life.is_lasting()));
+            worst.sort_by(|(a, _), (b, _)| b.number().total_cmp(&a.number()));
             add(input, &worst, found);
         }
     }
@@ -44,69 +52,113 @@ fn peer_of(reading: &Reading) -> Option<MemberKey> {
     if let Subject::Peer(id) = reading.subject { Some(MemberKey::Id(id)) } else { None }
 }
 
-/// `readings` have the same signal and severity, and the highest is first.
-fn add(input: &Evidence<'_>, readings: &[&Reading], found: &mut FindingCollector) -> Option<()> {
-    let view = input.view;
-    let worst = readings.first()?;
-    let (signal, severity) = (worst.signal, worst.severity?);
-    let mut members = readings.iter().map(|r| r.member.clone()).unique().collect_vec();
-    let mut peers = readings.iter().filter_map(|r| peer_of(r)).unique().collect_vec();
-    let mut text = worst.describe(view);
-    // The trouble is at the one member that all unusual links have in common.
-    let mut ends = members.iter().chain(&peers).unique().cloned().collect_vec();
-    // Only the links of the leader carry data.
-    // If one of them breaks, its others work, so the trouble is at the other end.
-    ends.sort_by_key(|key| signal.is_of_link() && Some(key) == view.leader.map(MemberKey::Id).as_ref());
-    if let Some(common) = ends.iter().find(|key| is_common_end(readings, key))
-        && !peers.is_empty()
-    {
-        peers = ends.iter().filter(|key| *key != common).cloned().collect();
-        members = vec![common.clone()];
-        text = worst.describe_with(view, &peers.iter().map(|key| label(view, key)).sorted().join(", "));
+/// The members that a finding names.
+struct Blame {
+    /// The worst is first.
+    members: Vec<MemberKey>,
+    peers: Vec<MemberKey>,
+    /// The peers or the method in the sentence.
+    subject: Statement,
+}
+
+impl Blame {
+    fn new(view: &ClusterView, readings: &[&Reading]) -> Self {
+        let worst = readings[0];
+        let members = readings.iter().map(|r| r.member.clone()).unique().collect_vec();
+        let peers = readings.iter().filter_map(|r| peer_of(r)).unique().collect_vec();
+        if peers.is_empty() {
+            return Self { members, peers, subject: method_of(worst).unwrap_or_default().into() };
+        }
+        // The trouble is at the one member that all unusual links have in common.
+        let mut ends = members.iter().chain(&peers).unique().cloned().collect_vec();
+        // Only the links of the leader carry data.
+        // If one of them breaks, its others work, so the trouble is at the other end.
+        ends.sort_by_key(|key| {
+            worst.signal.is_of_link() && Some(key) == view.leader.map(MemberKey::Id).as_ref()
+        });
+        let Some(common) = ends.iter().position(|key| is_common_end(readings, key)) else {
+            return Self { members, subject: Part::members(peers[0].find(view)).into(), peers };
+        };
+        let members = vec![ends.remove(common)];
+        let subject = Part::members(view.members.iter().filter(|m| ends.contains(&MemberKey::of(m)))).into();
+        Self { members, peers: ends, subject }
     }
-    let first = members[0].find(view)?;
+
+    /// Puts the members around the words of a signal.
+    fn around(&self, view: &ClusterView, role: &str, words: Statement) -> Statement {
+        let mut members = self.members.iter().filter_map(|key| key.find(view));
+        statement![Part::members(members.next()), role, ": ", words, Part::others(members)]
+    }
+}
+
+/// The readings of `group` have the same signal and severity, and the highest is first.
+fn add(
+    input: &Evidence<'_>,
+    group: &[(&Reading, &SignalProblem)],
+    found: &mut FindingCollector,
+) -> Option<()> {
+    let view = input.view;
+    let &(worst, problem) = group.first()?;
+    let signal = worst.signal;
+    let severity = problem.severity;
+    let readings = group.iter().map(|(reading, _)| *reading).collect_vec();
+    let blame = Blame::new(view, &readings);
+    let first = blame.members[0].find(view)?;
     let is_slow_leader = severity > Severity::Note
         && signal.layer == Layer::Disk
         && first.id == view.leader
         && view.voter_count() > 1;
-    let role = if is_slow_leader { ", the leader" } else { "" };
-    let line = if signal.is_of_cluster() {
-        statement![text]
-    } else {
-        statement![
-            first,
-            role,
-            ": ",
-            text,
-            Part::others(members[1..].iter().filter_map(|key| key.find(view)))
-        ]
-    };
+    let mut line = worst.statement(view, &blame.subject);
+    if !signal.is_of_cluster() {
+        line = blame.around(view, if is_slow_leader { ", the leader" } else { "" }, line);
+    }
     // Below its warning, a signal is only worth knowing. Without one, its note is the highest that it gets.
-    let is_high =
-        severity > Severity::Note || signal.limits.warning.is_infinite() && worst.comparison.is_none();
+    let is_high = severity > Severity::Note || signal.limits.warning.is_infinite() && !worst.is_compared();
     let next = match faster_voter(input) {
         Some(other) if is_slow_leader => {
             let text = format!("move the leader to {}: its disk is faster", other.label());
             NextStep::with_action(text, Action::MoveLeader(other.argument())).then(worst.next_step(view))
         }
-        _ if is_high || worst.comparison.is_some() => worst.next_step(view),
+        _ if is_high || worst.is_compared() => worst.next_step(view),
         _ => worst.next_step(view).after("do nothing unless it gets worse or comes back"),
     };
-    let is_of_one_member = members.len() == 1 && !signal.is_of_cluster() && severity > Severity::Note;
+    let is_of_one_member = blame.members.len() == 1 && !signal.is_of_cluster() && severity > Severity::Note;
     let f = found.add(severity, if is_of_one_member { first.id } else { None }, line, next);
     f.key.subject = Some([Some(signal.name), method_of(worst)].into_iter().flatten().join(" "));
-    (f.members, f.peers, f.meaning, f.pane) = (members, peers, signal.meaning, signal.pane);
-    (f.cause, f.layer, f.is_over) = (signal.cause, Some(signal.layer), worst.is_over);
-    f.since = readings.iter().filter_map(|r| r.since).min();
+    f.signal = Some((signal.name, method_of(worst).map(str::to_owned)));
+    f.members = blame.members;
+    f.peers = blame.peers;
+    f.meaning = signal.meaning;
+    f.pane = signal.pane;
+    f.cause = signal.cause;
+    f.layer = Some(signal.layer);
+    let limit = (!worst.is_compared()).then(|| signal.limits.of(severity));
+    f.measurement = Some(Measurement::new(worst.number(), limit, signal.unit));
+    add_past(view, group, f);
     // A value that is only worth a note proves no cause of a problem.
     let explains_up_to = if severity > Severity::Note { Severity::Critical } else { Severity::Note };
-    f.explains_up_to = (is_high && signal.can_delay && !worst.is_over).then_some(explains_up_to);
+    f.explains_up_to = (is_high && signal.can_delay).then_some(explains_up_to);
     f.evidence =
         readings.iter().map(|r| format!("{}: {}", label(view, &r.member), r.describe(view))).collect();
     f.evidence.push(format!("{}: {}", signal.source, signal.describe_limits()));
     if is_high && matches!(signal.layer, Layer::Cpu | Layer::Load) {
         add_busiest_calls(input, f);
     }
+    Some(())
+}
+
+/// Adds the times and the peak. The member with the highest peak may not be the worst one now.
+fn add_past(view: &ClusterView, group: &[(&Reading, &SignalProblem)], finding: &mut Finding) -> Option<()> {
+    let peaks = group.iter().filter_map(|(reading, problem)| Some((*reading, problem.peak?)));
+    let (readings, peaks): (Vec<_>, Vec<_>) =
+        peaks.sorted_by(|a, b| b.1.number.total_cmp(&a.1.number)).unzip();
+    let (highest, peak) = readings.first().zip(peaks.first())?;
+    let blame = Blame::new(view, &readings);
+    let words = highest.past_statement(*peak, &blame.subject);
+    finding.past_statement =
+        if highest.signal.is_of_cluster() { words } else { blame.around(view, "", words) };
+    finding.measurement.as_mut()?.peak = peak.number;
+    finding.life = group.iter().map(|(_, problem)| &problem.life).max_by_key(|life| life.last_at())?.clone();
     Some(())
 }
 
@@ -122,9 +174,9 @@ fn add_busiest_calls(input: &Evidence<'_>, finding: &mut Finding) {
     let calls = input
         .signals
         .iter()
-        .filter(|r| r.signal.name == "calls" && r.member == finding.members[0] && r.now >= 1.0);
+        .filter(|r| r.signal.name == names::CALLS && r.member == finding.members[0] && r.number() >= 1.0);
     let busiest = calls
-        .k_largest_by(MAX_CALLS, |a, b| a.now.total_cmp(&b.now))
+        .k_largest_by(MAX_CALLS, |a, b| a.number().total_cmp(&b.number()))
         .map(|r| r.describe(input.view))
         .join(", ");
     if !busiest.is_empty() {
@@ -137,7 +189,7 @@ fn faster_voter<'a>(input: &Evidence<'a>) -> Option<&'a MemberView> {
     let measured = input.view.voters().filter(|m| m.state.is_healthy()).filter_map(|m| {
         let own =
             input.signals.iter().filter(|r| r.signal.layer == Layer::Disk && r.member == MemberKey::of(m));
-        Some((own.map(|r| r.severity).max()?, m))
+        Some((own.map(Reading::severity).max()?, m))
     });
     let (severity, fastest) = measured.min_by_key(|(severity, _)| *severity)?;
     (severity <= Some(Severity::Note)).then_some(fastest)

@@ -1,16 +1,19 @@
 //! The signals of the load of clients, of Raft and of requests.
 
+use std::time::Duration;
+
+use super::names;
 use super::resources::MIB;
-use super::signal::Measure::{Events, Gauge, Latency, Level, Poll, Rate, Ratio};
-use super::signal::{Limits, ONE, ROW, Scope, Signal, Subject, float};
+use super::signal::Measure::{Events, Gauge, Latency, Level, Poll, Progress, Rate, Ratio};
+use super::signal::{CounterStart, Limits, ONE, ROW, Scope, Signal, Subject, float};
+use super::thresholds::{LAG_CRITICAL, LAG_WARNING};
 use crate::advice::next_step::{Action, FixedStep};
 use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::{Layer, Pane};
-use crate::diagnose::thresholds::{LAG_CRITICAL, LAG_WARNING};
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::Cause;
 use crate::model::member::SLOW_AFTER;
-use crate::model::metrics::{Histogram, MethodStats};
+use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
 use crate::model::{ClusterEvidence, MemberView, MetricsSample};
 
 const SLOW_READER: &[FixedStep] =
@@ -32,8 +35,11 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::Share,
         source: "etcd_debugging_mvcc_slow_watcher_total",
         measure: Gauge(slow_watchers),
+        // A few watchers are slow for a moment whenever they start at an old revision.
+        is_harmless: |m| m.metrics.as_ref().is_none_or(|s| s.slow_watchers <= Some(100)),
         limits: Limits::warning(0.25, 0.25),
         text: "{} of its watchers are slow",
+        past_text: "{} of its watchers were slow",
         meaning: "etcd reads the events of a slow watcher from the db again and again, and writes wait \
             meanwhile.",
         next: SLOW_READER,
@@ -48,6 +54,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Rate(|s, _| s.client_received, ONE),
         limits: Limits::note(10.0 * MIB),
         text: "its clients write {}",
+        past_text: "its clients wrote {}",
         meaning: "Each member receives and stores every write.",
         next: &[FixedStep::advice("see who writes, and slow that client down")],
         action: Some(Action::ShowWriters),
@@ -62,6 +69,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Rate(|s, _| s.client_sent, ONE),
         limits: Limits::note(10.0 * MIB),
         text: "its clients read {}",
+        past_text: "its clients read {}",
         meaning: "Large responses cost CPU, memory and network.",
         next: &[FixedStep::advice(
             "unless a backup runs, make the clients read less: in pages, or less often",
@@ -77,6 +85,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Ratio(|s, _| s.client_received, all_calls),
         limits: Limits::note(32.0 * 1024.0),
         text: "its clients send {} per request",
+        past_text: "its clients sent {} per request",
         meaning: "Other requests wait behind a large write, and its old values fill the db.",
         next: &[FixedStep::advice("see who writes, and slow that client down")],
         action: Some(Action::ShowWriters),
@@ -84,30 +93,41 @@ pub(super) static SIGNALS: &[Signal] = &[
         ..ROW
     },
     Signal {
-        name: "writes",
+        name: names::WRITES,
         layer: Layer::Load,
         unit: Unit::PerSecond,
-        source: "etcd_server_proposals_committed_total",
-        measure: Rate(|s, _| s.proposals_committed, ONE),
+        source: "Status",
+        measure: Progress(revision),
         scope: Scope::Cluster,
+        is_detailed: true,
         limits: Limits::note(150.0),
         text: "the cluster commits writes at {}",
+        past_text: "the cluster committed writes at {}",
         can_delay: false,
-        meaning: "A Kubernetes node makes one write in 10 s. A high rate can be a client in a loop.",
+        meaning: "The new revisions. A Kubernetes node makes one in 10 s. A high rate can be a client in a loop.",
         next: &[FixedStep::advice("see who writes")],
         action: Some(Action::ShowWriters),
         pane: Pane::Clients(ClientOrder::Writes),
         ..ROW
     },
     Signal {
-        name: "calls",
+        name: "all_calls",
+        layer: Layer::Load,
+        unit: Unit::PerSecond,
+        source: "grpc_server_handled_total",
+        measure: Rate(all_calls, ONE),
+        meaning: "The calls that its clients have finished.",
+        ..ROW
+    },
+    Signal {
+        name: names::CALLS,
         layer: Layer::Load,
         unit: Unit::PerSecond,
         source: "grpc_server_handled_total",
         measure: Rate(calls, ONE),
         scope: Scope::Method,
         text: "{subject} {}",
-        meaning: "The calls that its clients have finished.",
+        meaning: "The finished calls of one method. The Members screen shows the busiest method.",
         ..ROW
     },
     Signal {
@@ -136,13 +156,17 @@ pub(super) static SIGNALS: &[Signal] = &[
         ..ROW
     },
     Signal {
-        name: "leases",
+        name: "lease_growth",
         layer: Layer::Load,
         source: "etcd_debugging_lease_granted_total, etcd_debugging_lease_revoked_total",
-        measure: Gauge(|s| Some(float(s.leases_granted?.saturating_sub(s.leases_revoked?)))),
+        measure: Gauge(|s| Some(float(s.leases_granted?) - float(s.leases_revoked?))),
         compare_from: Some(1_000.0),
-        text: "it has {} new leases",
-        meaning: "The leases that were granted since its start, and still exist.",
+        limits: Limits::note(10_000.0),
+        can_delay: false,
+        text: "it has {} more leases than at its start",
+        past_text: "it had {} more leases than at its start",
+        meaning: "Granted minus revoked leases since its start. etcd has no metric for their number. The \
+            Internals screen counts them.",
         next: &[FixedStep::advice(
             "if the number keeps growing, let the client reuse one lease, or use a shorter TTL",
         )],
@@ -197,6 +221,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Level(stream_use),
         limits: Limits::note(0.8),
         text: "its open streams are {} of the limit for one connection",
+        past_text: "its open streams were {} of the limit for one connection",
         meaning: "Requests wait without a free stream. The limit is for one connection, and etcd reports \
             only the sum.",
         next: &[FixedStep::advice("if requests hang, raise or remove --max-concurrent-streams")],
@@ -210,19 +235,24 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Events(|s, _| s.heartbeat_failures, 10.0),
         limits: Limits::warning(20.0, 100.0),
         text: "it has sent a heartbeat late {}",
+        past_text: "it sent a heartbeat late {}",
         meaning: "The leader waited for its disk or a CPU. Its followers can then start an election.",
         cause: Some(Cause::LateHeartbeats),
         ..EFFECT
     },
     Signal {
-        name: "leader_changes",
+        name: names::LEADER_CHANGES,
         layer: Layer::Raft,
         unit: Unit::Events,
         source: "etcd_server_leader_changes_seen_total",
-        measure: Events(|s, _| s.leader_changes, 1.0),
+        // etcd also counts the first leader that a process sees.
+        measure: Events(|s, _| Some(s.leader_changes?.saturating_sub(1)), 1.0),
+        counter_start: CounterStart::AfterElections,
+        has_separate_events: true,
         limits: Limits::warning(1.0, 3.0),
         scope: Scope::Cluster,
         text: "the leader has changed {}",
+        past_text: "the leader changed {}",
         meaning: "Each election stops all writes for about a second.",
         cause: Some(Cause::LeaderChanges),
         ..EFFECT
@@ -242,7 +272,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         name: "term",
         layer: Layer::Raft,
         source: "Status",
-        measure: Level(|_, m| Some(float(m.status.as_ref()?.raft_term.0)).filter(|term| *term > 0.0)),
+        measure: Poll(|m| Some(float(m.status.as_ref()?.raft_term.0)).filter(|term| *term > 0.0)),
         meaning: "It grows with each election, and so with each start of an only member.",
         ..ROW
     },
@@ -250,9 +280,11 @@ pub(super) static SIGNALS: &[Signal] = &[
         name: "lag",
         layer: Layer::Raft,
         source: "Status",
-        measure: Poll(|m, s| if m.learner { None } else { s.lag.map(float) }),
+        measure: Poll(|m| m.lag.map(float)),
+        is_harmless: |m| m.learner,
         limits: LAG,
         text: "it has a lag of {} entries",
+        past_text: "it had a lag of {} entries",
         meaning: "The entries that the leader has committed and the member has not applied. Its reads are \
             old, or wait.",
         ..EFFECT
@@ -263,8 +295,10 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::Events,
         source: "etcd_network_snapshot_receive_success",
         measure: Events(|s, _| s.received_snapshots.or(Some(0)), 1.0),
+        has_separate_events: true,
         limits: Limits::warning(1.0, 4.0),
         text: "it has needed the whole db of the leader {}",
+        past_text: "it needed the whole db of the leader {}",
         meaning: "The leader sends its whole db if a member is too far behind.",
         next: &[FixedStep::advice("check its disk, and its link to the leader")],
         ..ROW
@@ -276,6 +310,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Gauge(|s| s.proposals_pending.map(float)),
         limits: Limits::note(100.0),
         text: "{} of its proposals are pending",
+        past_text: "{} of its proposals were pending",
         meaning: "These writes wait until a majority has them on disk.",
         can_delay: false,
         ..EFFECT
@@ -288,18 +323,21 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Rate(|s, _| s.proposals_failed, ONE),
         limits: Limits::warning(5.0, 5.0),
         text: "its proposals fail at {}",
+        past_text: "its proposals failed at {}",
         meaning: "The client gets an error, and cannot know whether its write was applied.",
         cause: Some(Cause::RequestsTimeOut),
         ..EFFECT
     },
     Signal {
-        name: "response_time",
+        name: names::RESPONSE_TIME,
         layer: Layer::Requests,
         unit: Unit::Seconds,
         source: "Status",
-        measure: Poll(|_, s| Some(s.latency?.as_secs_f64())),
+        measure: Poll(|m| Some(m.latency?.as_secs_f64())),
+        is_detailed: true,
         limits: Limits::warning(SLOW_AFTER.as_secs_f64(), SLOW_AFTER.as_secs_f64()),
         text: "it is slow: Status takes {}",
+        past_text: "it was slow: Status took {}",
         meaning: "The time of a Status call from this host, which needs no other member.",
         ..EFFECT
     },
@@ -311,22 +349,36 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Events(|s, _| s.slow_reads, 20.0),
         limits: Limits::warning(20.0, 100.0),
         text: "a read has waited for the leader {}",
+        past_text: "a read waited for the leader {}",
         meaning: "A linearizable read waits until the leader has confirmed its commit index.",
         cause: Some(Cause::SlowReads),
         ..EFFECT
     },
     Signal {
-        name: "slow_requests",
+        name: "slow_applies",
         layer: Layer::Requests,
         unit: Unit::Share,
         source: "etcd_server_slow_apply_total",
-        measure: Ratio(|s, _| s.slow_applies, |s, none| all_calls(s, none).max(s.proposals_applied)),
+        measure: Ratio(|s, _| s.slow_applies, applied_requests),
+        counter_start: CounterStart::RaftIndex,
         limits: Limits::warning(0.01, 0.1),
-        text: "{} of its requests take over 100 ms",
-        meaning: "etcd counts and logs each request that takes more than 100 ms.",
+        text: "{} of its requests take over 100 ms to apply",
+        past_text: "{} of its requests took over 100 ms to apply",
+        meaning: "Reads and writes that take over 100 ms in the db. For a write, this leaves out the wait \
+            for the WAL and for the other members.",
         cause: Some(Cause::SlowRequests),
         pane: Pane::Clients(ClientOrder::Traffic),
         ..EFFECT
+    },
+    Signal {
+        name: "slow_calls",
+        layer: Layer::Requests,
+        unit: Unit::Share,
+        source: "grpc_server_handling_seconds",
+        measure: Ratio(slow_calls, calls),
+        scope: Scope::Method,
+        meaning: "The calls of a method that take over 100 ms in all. etcd needs --metrics=extensive for it.",
+        ..ROW
     },
     Signal {
         name: "call_time",
@@ -337,6 +389,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         scope: Scope::Method,
         limits: Limits { note: 0.15, warning: 1.0, critical: 5.0 },
         text: "{subject} takes {}",
+        past_text: "{subject} took {}",
         meaning: "How long clients wait, without the network. etcd needs --metrics=extensive for it.",
         ..EFFECT
     },
@@ -349,6 +402,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         scope: Scope::Method,
         limits: Limits { note: 0.01, warning: 0.01, critical: 0.05 },
         text: "{} of its {subject} calls fail",
+        past_text: "{} of its {subject} calls failed",
         meaning: "Calls that end with an error of the server, such as Unavailable, DeadlineExceeded or \
             ResourceExhausted.",
         next: &[FixedStep::advice("read the error in a client")],
@@ -363,6 +417,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Events(|s, _| s.invalid_writes.or(Some(0)), 0.0),
         limits: Limits::note(2.0),
         text: "it has rejected a write as invalid {}",
+        past_text: "it rejected a write as invalid {}",
         meaning: "A write is invalid if it is too large, or has too many operations, a wrong key or no user.",
         next: &[
             FixedStep::advice("read the error in the client"),
@@ -382,15 +437,32 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Events(|s, _| s.health_failures, 20.0),
         limits: Limits::note(10.0),
         text: "a request for /health has failed {}",
+        past_text: "a request for /health failed {}",
         meaning: "A liveness probe that fails restarts etcd.",
         can_delay: false,
         ..EFFECT
     },
 ];
 
-/// A few watchers are slow for a moment whenever they start at an old revision.
 fn slow_watchers(sample: &MetricsSample) -> Option<f64> {
-    Some(float(sample.slow_watchers?) / float(sample.watchers?.max(400)))
+    Some(float(sample.slow_watchers?) / float(sample.watchers?.max(1)))
+}
+
+pub(super) fn revision(m: &MemberView) -> Option<u64> {
+    u64::try_from(m.status.as_ref()?.known_revision()?.0).ok()
+}
+
+/// etcd times each entry that it applies, and each read.
+fn applied_requests(sample: &MetricsSample, _: &Subject) -> Option<u64> {
+    let reads = calls(sample, &Subject::Method(GrpcMethod("KV/Range".into())))?;
+    Some(sample.proposals_applied?.saturating_add(reads))
+}
+
+fn slow_calls(sample: &MetricsSample, method: &Subject) -> Option<u64> {
+    if stats(sample, method).is_none() {
+        return Some(0);
+    }
+    Some(call_time(sample, method)?.count_above(Duration::from_millis(100)))
 }
 
 fn stats<'a>(sample: &'a MetricsSample, subject: &Subject) -> Option<&'a MethodStats> {
@@ -426,6 +498,9 @@ fn call_time<'a>(sample: &'a MetricsSample, method: &Subject) -> Option<&'a Hist
 
 /// A sum far above the limit comes from many connections.
 fn stream_use(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
+    if !m.state.is_responding() {
+        return None;
+    }
     let limit: f64 = view.known_host(m)?.settings.as_ref()?.get("max-concurrent-streams")?.parse().ok()?;
     Some(float(m.metrics.as_ref()?.open_streams()) / limit).filter(|share| *share <= 1.05)
 }

@@ -4,16 +4,17 @@ use std::time::Duration;
 
 use itertools::Itertools;
 
-use super::reading::RECENT;
-use super::signal::Measure::{Events, Gauge, Latency, Level, Rate};
+use super::names;
+use super::signal::Measure::{Events, Gauge, Latency, Level, Poll, Rate};
 use super::signal::{Limits, ONE, ROW, Scope, Signal, Subject, float};
+use super::thresholds::{COMMIT, FSYNC, RTT};
 use crate::advice::next_step::FixedStep;
-use crate::diagnose::finding::measurement::Unit;
+use crate::diagnose::finding::measurement::{Direction, Unit};
 use crate::diagnose::finding::{Layer, Pane};
-use crate::diagnose::thresholds::{COMMIT, FSYNC, RTT};
 use crate::model::host::ProcessState;
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::{Cause, LogEvent};
+use crate::model::metrics::RECENT;
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, MemberId, MemberView, MetricsSample};
 
@@ -24,6 +25,13 @@ const SLOW_DISK: &[FixedStep] = &[
 ];
 const BUSY_CLIENTS: &[FixedStep] =
     &[FixedStep::advice("make the clients send fewer of the busiest calls, or give etcd more cores")];
+
+const MORE_MEMORY: &[FixedStep] = &[
+    FixedStep::advice(
+        "if clients have written large values, wait: newer writes replace them in the Raft log",
+    ),
+    FixedStep::advice("if it keeps growing, compare the slow watchers and the bytes that clients read"),
+];
 
 pub(super) static SIGNALS: &[Signal] = &[
     Signal {
@@ -49,6 +57,7 @@ pub(super) static SIGNALS: &[Signal] = &[
             let started_at = m.metrics.as_ref()?.started_at?;
             m.state.can_be_measured().then(|| time_between(started_at, view.at).as_secs_f64())
         }),
+        direction: Direction::LowerIsWorse,
         meaning: "All counters of etcd start with its process.",
         ..ROW
     },
@@ -60,6 +69,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Level(starts),
         limits: Limits::note(3.0),
         text: "it has started {}",
+        past_text: "it started {}",
         meaning: "The clients of a member lose their connections at each restart.",
         next: &[FixedStep::advice("if you have not restarted it, find out what stops it")],
         can_delay: false,
@@ -72,6 +82,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Gauge(file_use),
         limits: Limits::warning(0.8, 0.8),
         text: "{} of the files that it may open are open",
+        past_text: "{} of the files that it could open were open",
         meaning: "Each client connection needs a file. Without a free one, etcd accepts no connection.",
         next: &[FixedStep::advice("find the client with many connections, or raise {file_limit}")],
         cause: Some(Cause::TooFewFiles),
@@ -87,20 +98,22 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::note(0.25),
         stall: Some(0.75),
         text: "it is at its CPU limit {} of the time",
+        past_text: "it was at its CPU limit {} of the time",
         meaning: "The kernel pauses etcd at its CPU limit, which also lengthens the times of its disk and \
             network.",
         next: &[FixedStep::advice("raise or remove the CPU limit of etcd")],
         ..ROW
     },
     Signal {
-        name: "fsync",
+        name: names::FSYNC,
         layer: Layer::Disk,
         unit: Unit::Seconds,
         source: "etcd_disk_wal_fsync_duration_seconds",
         measure: Latency(0.99, |s, _| s.wal_fsync.as_ref()),
+        is_detailed: true,
         limits: Limits::of_latency(&FSYNC),
-        stall: Some(1.0),
         text: "fsync takes {}",
+        past_text: "fsync took {}",
         meaning: "Every write waits until a majority has it on disk. Above 1 s, the cluster can lose its \
             leader.",
         next: SLOW_DISK,
@@ -115,7 +128,21 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Latency(0.5, |s, _| s.wal_fsync.as_ref()),
         limits: Limits::warning(0.1, 0.1),
         text: "most fsyncs take {} or more",
+        past_text: "the median fsync took {}",
         meaning: "A disk that is always slow limits the writes of each client.",
+        next: SLOW_DISK,
+        cause: Some(Cause::SlowDisk),
+        ..ROW
+    },
+    Signal {
+        name: "slowest_fsync",
+        layer: Layer::Disk,
+        unit: Unit::Seconds,
+        source: "etcd_disk_wal_fsync_duration_seconds",
+        measure: Latency(1.0, |s, _| s.wal_fsync.as_ref()),
+        stall: Some(1.0),
+        text: "fsync takes {}",
+        meaning: "etcd counts its calls in buckets, so only a bound is known.",
         next: SLOW_DISK,
         cause: Some(Cause::SlowDisk),
         ..ROW
@@ -128,6 +155,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Events(|s, _| Some(s.wal_fsync.as_ref()?.count_above(Duration::from_secs(1))), 0.0),
         limits: Limits::warning(0.0, 2.0),
         text: "its disk has stalled for over 1 s {}",
+        past_text: "its disk stalled for over 1 s {}",
         meaning: "A p99 misses these stalls, because a stalled disk finishes few writes.",
         next: SLOW_DISK,
         cause: Some(Cause::SlowDisk),
@@ -148,14 +176,16 @@ pub(super) static SIGNALS: &[Signal] = &[
         ..ROW
     },
     Signal {
-        name: "commit",
+        name: names::COMMIT,
         layer: Layer::Disk,
         unit: Unit::Seconds,
         source: "etcd_disk_backend_commit_duration_seconds",
         measure: Latency(0.99, |s, _| s.backend_commit.as_ref()),
+        is_detailed: true,
         limits: Limits::of_latency(&COMMIT),
         stall: Some(1.0),
         text: "a commit of its db takes {}",
+        past_text: "a commit of its db took {}",
         meaning: "etcd applies nothing while it writes its changes into the db.",
         next: SLOW_DISK,
         ..ROW
@@ -177,16 +207,18 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "statvfs on its host",
         needs_host: true,
         measure: Level(|view, m| Some(view.data_disk(m)?.free.as_f64())),
+        direction: Direction::LowerIsWorse,
         meaning: "etcd exits if its disk is full. A defragmentation needs space for a copy of the data in \
             use.",
         ..ROW
     },
     Signal {
-        name: "db_size",
+        name: names::DB_SIZE,
         layer: Layer::Disk,
         unit: Unit::Bytes,
         source: "Status",
-        measure: Level(|_, m| Some(m.db_size()?.as_f64())),
+        measure: Poll(|m| Some(m.db_size()?.as_f64())),
+        is_detailed: true,
         meaning: "The size of the db file, which counts for the quota. Only a defragmentation makes it \
             smaller.",
         ..ROW
@@ -200,6 +232,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Level(|view, m| view.data_disk(m)?.inode_use),
         limits: Limits::warning(0.95, 0.99),
         text: "{} of the inodes of its disk are in use",
+        past_text: "{} of the inodes of its disk were in use",
         meaning: "Without a free inode, etcd cannot create its next WAL file, and exits.",
         next: &[FixedStep::advice("delete small files on that disk, but none in etcd's data directory")],
         can_delay: false,
@@ -213,6 +246,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Rate(|s, _| s.cpu_millis, |s| Some(0.001 / float(s.max_cores?))),
         limits: Limits::warning(0.8, 0.8),
         text: "it uses {} of its cores",
+        past_text: "it used {} of its cores",
         meaning: "Requests wait when etcd uses all of its cores.",
         next: BUSY_CLIENTS,
         pane: Pane::Clients(ClientOrder::Traffic),
@@ -227,6 +261,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         limits: Limits::note(1.5),
         compare_from: Some(0.5),
         text: "it uses {}",
+        past_text: "it used {}",
         meaning: "Logins, large reads and many watchers cost the most.",
         next: BUSY_CLIENTS,
         pane: Pane::Clients(ClientOrder::Traffic),
@@ -241,6 +276,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.steal),
         limits: Limits::note(0.2),
         text: "other virtual machines take {} of its CPU",
+        past_text: "other virtual machines took {} of its CPU",
         meaning: "The hypervisor gives this time to other machines.",
         next: &[FixedStep::advice("give its virtual machine CPUs that it does not share")],
         ..ROW
@@ -254,6 +290,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.waiting),
         limits: Limits::note(0.5),
         text: "it waits for a CPU {} of the time",
+        past_text: "it waited for a CPU {} of the time",
         meaning: "etcd is ready to run, and all cores are busy.",
         next: &[
             FixedStep::shell("find the busy programs on its host", "top"),
@@ -270,6 +307,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Level(memory_use),
         limits: Limits::warning(0.8, 0.8),
         text: "it uses {} of the memory that it can get",
+        past_text: "it used {} of the memory that it could get",
         meaning: "Near the limit, reads wait for the disk. At the limit, the kernel kills etcd.",
         next: &[FixedStep::advice("give it more memory, and look for slow watchers and large ranges")],
         ..ROW
@@ -283,6 +321,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Level(|view, m| Some(view.known_host(m)?.memory.ok()?.swapped.as_f64())),
         limits: Limits::note(64.0 * MIB),
         text: "{} of its memory are in swap",
+        past_text: "{} of its memory were in swap",
         meaning: "etcd waits for the disk when it needs this memory.",
         next: &[FixedStep::advice("give it more memory, then turn off swap on its host")],
         ..ROW
@@ -295,8 +334,9 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Gauge(|s| Some(s.resident_memory?.as_f64())),
         compare_from: Some(1024.0 * MIB),
         text: "it uses {} of memory",
-        meaning: "etcd maps its db, and has an index of all keys. Slow watchers and large ranges need more.",
-        next: &[FixedStep::advice("look for slow watchers and large ranges")],
+        meaning: "etcd maps its db, and has an index of all keys. The Raft log, slow watchers and large \
+            ranges need more.",
+        next: MORE_MEMORY,
         ..ROW
     },
     Signal {
@@ -305,22 +345,26 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::Bytes,
         source: "process_resident_memory_bytes, etcd_mvcc_db_total_size_in_bytes",
         measure: Gauge(|s| Some((s.resident_memory?.as_f64() - 3.0 * s.db_size?.as_f64()).max(0.0))),
-        limits: Limits::warning(1024.0 * MIB, 1024.0 * MIB),
+        limits: Limits::note(1024.0 * MIB),
         text: "it uses {} more memory than its db explains",
-        meaning: "The keys do not explain the memory beyond three times the db size.",
-        next: &[FixedStep::advice("look for slow watchers and large ranges")],
+        past_text: "it used {} more memory than its db explained",
+        meaning: "The memory beyond three times the db size. The Raft log keeps thousands of writes in \
+            memory, also after a defragmentation.",
+        next: MORE_MEMORY,
         can_delay: false,
         ..ROW
     },
     Signal {
-        name: "lost_connections",
+        name: names::LOST_CONNECTIONS,
         layer: Layer::Network,
         unit: Unit::Events,
         source: "etcd_network_disconnected_peers_total",
         measure: Events(|s, peer| Some(of_peer(&s.lost_connections, peer)), 0.0),
         scope: Scope::Link,
+        has_separate_events: true,
         limits: Limits::warning(1.0, 2.0),
         text: "it has lost its connection to {subject} {}",
+        past_text: "it lost its connection to {subject} {}",
         meaning: "A member loses its peer when no message arrives for 5 s.",
         next: &[FixedStep::advice("check its link, and each firewall or proxy on the way to its peers")],
         cause: Some(Cause::PeerUnreachable),
@@ -335,20 +379,23 @@ pub(super) static SIGNALS: &[Signal] = &[
         scope: Scope::Peer,
         limits: Limits::warning(0.1, 0.1),
         text: "messages to or from {subject} fail ({})",
+        past_text: "messages to or from {subject} failed ({})",
         meaning: "Both members run, but Raft messages do not reach the peer URL.",
         next: &[FixedStep::advice("check the network between their peer URLs")],
         cause: Some(Cause::PeerUnreachable),
         ..ROW
     },
     Signal {
-        name: "round_trip",
+        name: names::ROUND_TRIP,
         layer: Layer::Network,
         unit: Unit::Seconds,
         source: "etcd_network_peer_round_trip_time_seconds",
         measure: Latency(0.99, |s, peer| if let Subject::Peer(id) = peer { s.rtt_to(*id) } else { None }),
         scope: Scope::Peer,
+        is_detailed: true,
         limits: Limits::of_latency(&RTT),
         text: "a round trip to {subject} takes {}",
+        past_text: "a round trip to {subject} took {}",
         meaning: "Every write waits for the round trip from the leader to the nearest majority.",
         next: &[FixedStep::advice("look for delay and packet loss between these members, with ping or mtr")],
         cause: Some(Cause::SlowNetwork),
@@ -360,8 +407,10 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::Events,
         source: "etcd_network_snapshot_send_failures, etcd_network_snapshot_receive_failures",
         measure: Events(|s, _| s.failed_transfers.or(Some(0)), 1.0),
+        has_separate_events: true,
         limits: Limits::warning(1.0, 4.0),
         text: "a transfer of the db has failed {}",
+        past_text: "a transfer of the db failed {}",
         meaning: "A member that is far behind needs the whole db of the leader.",
         next: &[FixedStep::advice(
             "check the link between the members, and the free disk space of the receiver",
@@ -377,6 +426,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Level(clock_difference),
         limits: Limits::warning(1.0, 1.0),
         text: "its clock differs from the others by {} or more",
+        past_text: "its clock differed from the others by {}",
         meaning: "Each host checks certificates and login tokens with its own clock.",
         next: &[FixedStep::advice("synchronise the clocks with NTP")],
         cause: Some(Cause::ClockDrift),

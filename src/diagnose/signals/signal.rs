@@ -1,16 +1,18 @@
 //! A row of the table of signals.
 
+use super::thresholds::LatencyThresholds;
 use crate::advice::next_step::{Action, FixedStep};
-use crate::diagnose::finding::measurement::Unit;
+use crate::diagnose::finding::measurement::{Direction, Unit};
 use crate::diagnose::finding::{Layer, Pane};
-use crate::diagnose::thresholds::LatencyThresholds;
 use crate::model::log::Cause;
 use crate::model::metrics::{GrpcMethod, Histogram};
-use crate::model::{ClusterEvidence, MemberId, MemberView, MetricsSample, Severity};
-use crate::poll::history::Sample;
+use crate::model::{
+    ClusterEvidence, ClusterView, MemberId, MemberView, MetricsSample, Severity, UntrustedText,
+};
 
 /// One measured quantity of a member.
 #[derive(Debug)]
+#[allow(clippy::struct_excessive_bools)] // independent columns of a table
 pub struct Signal {
     /// The name in JSON. Tables show it with spaces.
     pub name: &'static str,
@@ -19,22 +21,32 @@ pub struct Signal {
     /// A metric, or another place.
     pub source: &'static str,
     /// Whether only the host of the member has that source.
-    pub(super) needs_host: bool,
-    pub(super) scope: Scope,
-    pub(super) measure: Measure,
+    pub(crate) needs_host: bool,
+    pub(crate) scope: Scope,
+    pub(crate) measure: Measure,
+    pub(crate) counter_start: CounterStart,
+    /// Whether each event is a problem of its own, as an election is. Other events come in bursts.
+    pub(crate) has_separate_events: bool,
+    /// Whether the history keeps short periods, for the main charts.
+    pub(crate) is_detailed: bool,
+    pub direction: Direction,
     pub limits: Limits,
+    /// Returns whether the limits do not apply to a member now.
+    pub(crate) is_harmless: fn(&MemberView) -> bool,
     /// From this value on, it is a note if it is three times that of the other members, or of an earlier
-    /// time.
+    /// time. A fast growth by this amount is a note too.
     pub compare_from: Option<f64>,
     /// From this value on, it explains why the member does not respond.
     pub stall: Option<f64>,
     /// The words after the name of the member. `{}` is the value, and `{subject}` the peer or the method.
     pub text: &'static str,
+    /// The same after the problem has ended. `{}` is the peak, as in `up to 1.2 s`.
+    pub past_text: &'static str,
     pub meaning: &'static str,
     /// `{pid}` is the process of the member.
     pub next: &'static [FixedStep],
     /// With an action, `next` has one step.
-    pub(super) action: Option<Action>,
+    pub(crate) action: Option<Action>,
     /// The cause under which the same problem appears in the log of etcd.
     pub cause: Option<Cause>,
     pub pane: Pane,
@@ -42,7 +54,7 @@ pub struct Signal {
     pub can_delay: bool,
 }
 
-pub(super) const ROW: Signal = Signal {
+pub(crate) const ROW: Signal = Signal {
     name: "",
     layer: Layer::Process,
     unit: Unit::Number,
@@ -50,10 +62,16 @@ pub(super) const ROW: Signal = Signal {
     needs_host: false,
     scope: Scope::Member,
     measure: Measure::Level(|_, _| None),
+    counter_start: CounterStart::Zero,
+    has_separate_events: false,
+    is_detailed: false,
+    direction: Direction::HigherIsWorse,
     limits: Limits::NONE,
+    is_harmless: |_| false,
     compare_from: None,
     stall: None,
     text: "",
+    past_text: "",
     meaning: "",
     next: &[],
     action: None,
@@ -64,7 +82,7 @@ pub(super) const ROW: Signal = Signal {
 
 /// How many values a member has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(crate) enum Scope {
     Member,
     /// One, which is about the whole cluster.
     Cluster,
@@ -75,6 +93,18 @@ pub(super) enum Scope {
     Link,
     /// One for each gRPC method that clients have called.
     Method,
+    /// One for each error code of each method.
+    Error,
+}
+
+/// The value of a counter when the process starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CounterStart {
+    Zero,
+    /// It continues where the last process has stopped.
+    RaftIndex,
+    /// It is 0, and lacks the elections while the member was down.
+    AfterElections,
 }
 
 /// The peer or the method that a value is about.
@@ -83,26 +113,29 @@ pub enum Subject {
     None,
     Peer(MemberId),
     Method(GrpcMethod),
+    Error(GrpcMethod, UntrustedText),
 }
 
-pub(super) type ReadSample = fn(&MemberView, &Sample) -> Option<f64>;
-pub(super) type Counter = fn(&MetricsSample, &Subject) -> Option<u64>;
-pub(super) type ReadHistogram = for<'a> fn(&'a MetricsSample, &Subject) -> Option<&'a Histogram>;
+pub(crate) type ReadIndex = fn(&MemberView) -> Option<u64>;
+pub(crate) type Counter = fn(&MetricsSample, &Subject) -> Option<u64>;
+pub(crate) type ReadHistogram = for<'a> fn(&'a MetricsSample, &Subject) -> Option<&'a Histogram>;
 
 /// How a value comes from its source.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Measure {
-    /// A value without a history.
+pub(crate) enum Measure {
+    /// A value of each view.
     Level(fn(&ClusterEvidence, &MemberView) -> Option<f64>),
     /// A value of each poll.
-    Poll(ReadSample),
+    Poll(fn(&MemberView) -> Option<f64>),
+    /// The increase of an index of `Status` in a second.
+    Progress(ReadIndex),
     /// A value of each scrape.
     Gauge(fn(&MetricsSample) -> Option<f64>),
     /// The increase of a counter in a second, times a factor.
     Rate(Counter, fn(&MetricsSample) -> Option<f64>),
     /// The increase of the first counter, divided by that of the second.
     Ratio(Counter, Counter),
-    /// A quantile of a histogram.
+    /// A quantile of a histogram. 1 is the slowest call.
     Latency(f64, ReadHistogram),
     /// The events of a counter in the last hour.
     /// The number says how many are normal for each planned restart.
@@ -118,18 +151,18 @@ pub struct Limits {
 }
 
 impl Limits {
-    pub(super) const NONE: Self =
+    pub(crate) const NONE: Self =
         Self { note: f64::INFINITY, warning: f64::INFINITY, critical: f64::INFINITY };
 
-    pub(super) const fn note(note: f64) -> Self {
+    pub(crate) const fn note(note: f64) -> Self {
         Self { note, ..Self::NONE }
     }
 
-    pub(super) const fn warning(note: f64, warning: f64) -> Self {
+    pub(crate) const fn warning(note: f64, warning: f64) -> Self {
         Self { note, warning, ..Self::NONE }
     }
 
-    pub(super) const fn of_latency(limits: &LatencyThresholds) -> Self {
+    pub(crate) const fn of_latency(limits: &LatencyThresholds) -> Self {
         let critical =
             if limits.critical.as_secs() == u64::MAX { f64::INFINITY } else { limits.critical.as_secs_f64() };
         Self { note: limits.note.as_secs_f64(), warning: limits.warning.as_secs_f64(), critical }
@@ -145,7 +178,21 @@ impl Limits {
         all.into_iter().filter(|(_, limit)| limit.is_finite())
     }
 
-    pub(super) fn severity(self, value: f64) -> Option<Severity> {
+    pub(crate) const fn of(self, severity: Severity) -> f64 {
+        match severity {
+            Severity::Note => self.note,
+            Severity::Warning => self.warning,
+            Severity::Critical => self.critical,
+        }
+    }
+
+    /// Judges a value that was measured once, or at an unknown time. A warning needs twice the limit.
+    pub(crate) fn severity_of_one_value(self, value: f64) -> Option<Severity> {
+        let highest = if value > 2.0 * self.warning { Severity::Warning } else { Severity::Note };
+        Some(self.severity(value)?.min(highest))
+    }
+
+    pub(crate) fn severity(self, value: f64) -> Option<Severity> {
         self.levels().rfind(|(_, limit)| value > *limit).map(|(severity, _)| severity)
     }
 }
@@ -162,8 +209,8 @@ impl Signal {
     }
 
     /// Returns whether the value comes from `/metrics`.
-    pub(super) fn is_scraped(&self) -> bool {
-        !matches!(self.measure, Measure::Level(_) | Measure::Poll(_))
+    pub(crate) fn is_scraped(&self) -> bool {
+        !matches!(self.measure, Measure::Level(_) | Measure::Poll(_) | Measure::Progress(_))
     }
 
     /// Returns the name with spaces.
@@ -171,9 +218,61 @@ impl Signal {
         self.name.replace('_', " ")
     }
 
-    /// Joins the values of two peers or methods: rates are added, and otherwise the worse one counts.
-    pub fn combine(&self, a: f64, b: f64) -> f64 {
-        if self.unit == Unit::PerSecond { a + b } else { a.max(b) }
+    /// Returns the label with the quantile of a latency, such as `fsync p99`.
+    pub fn title(&self) -> String {
+        match self.measure {
+            Measure::Latency(0.99, _) => format!("{} p99", self.label()),
+            _ => self.label(),
+        }
+    }
+
+    pub(crate) fn is_of_method(&self) -> bool {
+        matches!(self.scope, Scope::Method | Scope::Error)
+    }
+
+    /// Returns whether the history has one series for all members.
+    pub(crate) fn has_one_series(&self) -> bool {
+        self.is_of_cluster() && matches!(self.measure, Measure::Progress(_))
+    }
+
+    pub(crate) const fn is_latency(&self) -> bool {
+        matches!(self.measure, Measure::Latency(..))
+    }
+
+    pub(crate) const fn is_slowest_call(&self) -> bool {
+        matches!(self.measure, Measure::Latency(1.0, _))
+    }
+
+    pub(crate) const fn can_be_unusual(&self) -> bool {
+        self.limits.note.is_finite() || self.compare_from.is_some()
+    }
+
+    /// Returns whether etcd only repeats an old value: the last round trip to a peer that is down.
+    pub(crate) fn is_frozen(&self, view: &ClusterView, subject: &Subject) -> bool {
+        let Subject::Peer(id) = subject else { return false };
+        self.is_latency()
+            && view.member(*id).is_some_and(|peer| peer.state.has_problem() && !peer.state.is_responding())
+    }
+
+    /// Returns the peers, methods or errors for which a member has a value.
+    pub(crate) fn subjects(
+        &self,
+        view: &ClusterView,
+        m: &MemberView,
+        sample: Option<&MetricsSample>,
+    ) -> Vec<Subject> {
+        let peers = view.members.iter().filter(|peer| peer.listed && peer.id != m.id);
+        let methods = sample.into_iter().flat_map(|sample| &sample.methods);
+        match self.scope {
+            Scope::Member | Scope::Cluster => vec![Subject::None],
+            Scope::Peer | Scope::Link => peers.filter_map(|peer| peer.id.map(Subject::Peer)).collect(),
+            Scope::Method => methods.map(|(method, _)| Subject::Method(method.clone())).collect(),
+            Scope::Error => methods
+                .flat_map(|(method, calls)| {
+                    calls.errors.iter().map(|(code, _)| Subject::Error(method.clone(), code.clone()))
+                })
+                .collect(),
+        }
     }
 
     /// Returns a text such as `note above 10 ms, warning above 500 ms`. It is empty without limits.
@@ -191,9 +290,9 @@ impl Signal {
 }
 
 #[allow(clippy::cast_precision_loss)] // values for people
-pub(super) const fn float(count: u64) -> f64 {
+pub(crate) const fn float(count: u64) -> f64 {
     count as f64
 }
 
 /// The factor of a plain [`Measure::Rate`].
-pub(super) const ONE: fn(&MetricsSample) -> Option<f64> = |_| Some(1.0);
+pub(crate) const ONE: fn(&MetricsSample) -> Option<f64> = |_| Some(1.0);

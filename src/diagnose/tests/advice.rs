@@ -2,6 +2,7 @@
 
 use super::findings_after;
 use crate::advice::next_step::Action;
+use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::{Finding, Sources};
 use crate::model::cluster::verdict::assess_cluster;
 use crate::model::host::local_etcd::LocalEtcd;
@@ -11,7 +12,6 @@ use crate::model::metrics::Histogram;
 use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterEvidence, Endpoint, MemberState, Revision, Role, Severity,
 };
-use crate::poll::history::ClusterHistory;
 use crate::testing::{cluster_without_findings, test_time};
 
 const MIB: u64 = 1 << 20;

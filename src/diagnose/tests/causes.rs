@@ -4,6 +4,7 @@ use jiff::SignedDuration;
 
 use super::{changed, clean, diagnosed, findings_after, quota, size};
 use crate::advice::next_step::Action;
+use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::merge::merge;
 use crate::diagnose::{Diagnoser, Finding, Layer, MemberKey, RuleId, Sources};
 use crate::model::MemberState::{Hung, NoLeader, Refused};
@@ -15,7 +16,6 @@ use crate::model::log::Cause;
 use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterEvidence, Endpoint, MemberId, MemberState, Revision, Severity,
 };
-use crate::poll::history::ClusterHistory;
 use crate::testing::{test_time, with_host, with_state};
 
 const HEALTHY: MemberState = MemberState::Ok;

@@ -5,11 +5,11 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::findings_after;
+use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::{Finding, LatestSnapshot, Sources};
 use crate::model::cluster::hashes::{HashCheck, MemberHash};
 use crate::model::metrics::Histogram;
 use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence, MemberState, RaftIndex, Revision, Severity};
-use crate::poll::history::ClusterHistory;
 use crate::testing::{healthy, test_time, with_state, with_time};
 
 pub(super) fn at(seconds: i64) -> Timestamp {
@@ -85,8 +85,8 @@ fn failed_proposals_are_reported_above_a_rate_and_until_they_stop() {
         (5, 900, 900, vec![]),
         (6, 900, 900, vec![Severity::Warning]),
         (100, 120, 120, vec![Severity::Warning]),
-        (100, 120, 170, vec![Severity::Note]),
-        (100, 120, 240, vec![]),
+        (100, 120, 145, vec![Severity::Warning]),
+        (100, 120, 150, vec![]),
     ] {
         let history = history_of(now, 5, |s, view| {
             view.members[0].metrics_mut().proposals_failed = Some(rate * s.min(failing_for).unsigned_abs());
@@ -98,7 +98,7 @@ fn failed_proposals_are_reported_above_a_rate_and_until_they_stop() {
 #[test]
 fn four_leader_changes_are_a_warning() {
     for (changes, expected) in [(1, vec![]), (3, vec![Severity::Note]), (4, vec![Severity::Warning])] {
-        let counted = history_of(600, 5, |s, view| {
+        let counted = history_of(450, 5, |s, view| {
             let m = view.members[2].metrics_mut();
             m.leader_changes = Some(7 + u64::try_from(s / 100).unwrap().min(changes));
         });

@@ -352,7 +352,7 @@ fn slow_round_trips_are_found_without_a_new_sample() {
 #[test]
 fn fast_growth_is_found_within_half_a_minute() {
     let is_found = |size_at: fn(u64) -> u64| {
-        let (mut view, mut history) = (clean(), crate::poll::history::ClusterHistory::default());
+        let (mut view, mut history) = (clean(), crate::diagnose::history::ClusterHistory::default());
         for second in 0..30 {
             view.at = test_time() + std::time::Duration::from_secs(second);
             let now = view.at;

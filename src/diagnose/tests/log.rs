@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::findings_after;
+use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::{Finding, RuleId, Sources};
 use crate::model::Severity::{Critical, Note, Warning};
 use crate::model::host::local_etcd::{LocalEtcd, LocalRestore, OomKills};
@@ -13,7 +14,6 @@ use crate::model::log::LogEvent::{Failed, Ready, Started, Stopped};
 use crate::model::log::{Cause, LogError, LogEvent, LogReport, Tally, WarningGroup};
 use crate::model::member::MemberLog;
 use crate::model::{ClusterEvidence, ConnectionFlag, MemberId, MemberState, Severity};
-use crate::poll::history::ClusterHistory;
 use crate::testing::{healthy, test_time, with_state};
 
 const GOES_ON: &[u64] = &[45, 35, 25, 15, 5];
@@ -67,7 +67,7 @@ fn lasting_lines_warn_and_a_hiccup_or_old_lines_do_not() {
     let cases = [GOES_ON, &[700, 450, 200], &[5], &[440, 420, 400], &[1_040, 1_020, 1_000]];
     assert_eq!(
         cases.map(|times| severity(disk(times), &[])),
-        [Some(Warning), Some(Warning), Some(Note), Some(Note), None]
+        [Some(Warning), Some(Warning), Some(Note), None, None]
     );
     assert_eq!(severity(group(Cause::SlowDisk, &[5], 7_000), &[]), Some(Warning));
     assert_eq!(severity(group(Cause::SlowRequests, GOES_ON, 150), &[]), Some(Note));

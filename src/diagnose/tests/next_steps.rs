@@ -5,11 +5,11 @@ use strum::IntoEnumIterator;
 use crate::advice::installation::word_check::assert_fit;
 use crate::advice::next_step::{Action, NextStep, Reader};
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::rules::all_rules;
 use crate::diagnose::{Diagnoser, Finding, Sources};
 use crate::model::installation::InstallationKind;
 use crate::model::{ClusterEvidence, ConnectionFlags};
-use crate::poll::history::ClusterHistory;
 
 /// Returns the findings. Each rule that has one runs again for each kind of installation.
 pub(super) fn findings_after(

@@ -10,6 +10,7 @@ use super::{
     all_versions, causes, changed, clean, diagnosed, expires_in, findings_after, history, leaderless, log,
     quota, size, version,
 };
+use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::rules::all_rules;
 use crate::diagnose::{Finding, LatestSnapshot, MemberKey, RuleId, Sources};
 use crate::model::cluster::change::{ClusterChange, ClusterRecord};
@@ -23,7 +24,6 @@ use crate::model::{
     Alarm, AlarmKind, ClusterEvidence, ClusterId, Conflict, Endpoint, MemberId, MemberState, Revision, Role,
     Term,
 };
-use crate::poll::history::ClusterHistory;
 use crate::testing::{free_disk, test_time, with_host, with_state};
 
 #[test]

@@ -1,5 +1,8 @@
 //! The table of signals: how each kind of row is measured, and which signal leads a finding.
 
+mod lives;
+mod stories;
+
 use std::sync::Arc;
 
 use itertools::Itertools;
@@ -7,8 +10,10 @@ use itertools::Itertools;
 use super::history::{always, at, found, history_of, ms, severities};
 use super::log::{group, log};
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::signals::{LevelHistory, Reading, ReadingCache, all_signals, counted_series, measure};
-use crate::diagnose::{Diagnoser, Finding, Sources, list_recent_events};
+use crate::diagnose::history::ClusterHistory;
+use crate::diagnose::readings::{Aggregate, Reading, ReadingCache, read_signals};
+use crate::diagnose::signals::all_signals;
+use crate::diagnose::{Diagnoser, Finding, RecentEvent, Sources, list_recent_events};
 use crate::model::Severity::{Critical, Note, Warning};
 use crate::model::host::settings::MemberSettings;
 use crate::model::host::{CpuWait, MemberHost, ProcessState};
@@ -17,7 +22,6 @@ use crate::model::log::{Cause, WarningGroup};
 use crate::model::metrics::totals::ClusterTotals;
 use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
 use crate::model::{Bytes, ClusterEvidence, MemberState, MetricsSample};
-use crate::poll::history::ClusterHistory;
 use crate::testing::{healthy, with_host, with_time};
 
 const DAY: i64 = 86_400;
@@ -43,11 +47,17 @@ fn problems(cluster: &Cluster) -> Vec<String> {
 }
 
 fn reading((view, history): &Cluster, name: &str) -> Reading {
-    measure(view, history)
+    read_signals(view, history)
         .into_iter()
         .filter(|r| r.signal.name == name)
-        .max_by(|a, b| a.now.total_cmp(&b.now))
+        .max_by(|a, b| a.number().total_cmp(&b.number()))
         .unwrap()
+}
+
+fn recent_events((view, history): &Cluster) -> Vec<RecentEvent> {
+    let mut diagnoser = Diagnoser::default();
+    diagnoser.history = history.clone();
+    list_recent_events(view, history, &diagnoser.conclude(view, &Sources::default()), &[])
 }
 
 /// The stalls take more than 8 s.
@@ -81,6 +91,8 @@ fn rows_are_in_order_and_each_that_can_be_unusual_has_its_texts() {
     for signal in
         all_signals().filter(|signal| !signal.describe_limits().is_empty() || signal.stall.is_some())
     {
+        assert_eq!(signal.past_text.is_empty(), signal.limits.note.is_infinite(), "{}", signal.name);
+        assert!(signal.action.is_none() || signal.next.len() == 1, "{}", signal.name);
         assert!(!signal.text.is_empty() && !signal.next.is_empty(), "{}", signal.name);
         NextStep::from(signal.next).assert_short_steps();
     }
@@ -100,7 +112,7 @@ fn latency_needs_three_slow_calls() {
             all.add(&always(ms(took), s * count / 60));
             m2(view).wal_fsync = Some(all);
         });
-        assert_eq!(reading(&cluster, "fsync").severity, expected, "{count} of {took} ms");
+        assert_eq!(reading(&cluster, "fsync").severity(), expected, "{count} of {took} ms");
     }
 }
 
@@ -108,24 +120,23 @@ fn latency_needs_three_slow_calls() {
 fn first_scrape_has_the_usual_value_and_the_slowest_call() {
     let cluster = observed(30 * DAY, 0, |_, view| m2(view).wal_fsync = Some(fsyncs(9_000, 1)));
     let fsync = reading(&cluster, "fsync");
-    assert!(fsync.is_since_start && fsync.now < 0.002 && fsync.severity.is_none(), "{fsync:?}");
-    assert_eq!((fsync.past_peak(), found(&cluster)), (Some(8.192), vec![]));
+    assert!(fsync.is_since_start && fsync.number() <= 0.002 && fsync.severity().is_none(), "{fsync:?}");
+    assert_eq!(
+        (reading(&cluster, "slowest_fsync").past_peak().map(|peak| peak.number), found(&cluster)),
+        (Some(8.192), vec![])
+    );
     let slow = observed(DAY, 0, |_, view| m2(view).wal_fsync = Some(always(ms(590), 900)));
-    assert_eq!(reading(&slow, "fsync_median").severity, Some(Warning));
+    assert_eq!(reading(&slow, "fsync_median").severity(), Some(Warning));
 }
 
 #[test]
-fn stall_that_is_over_is_a_note_with_its_time() {
+fn stall_that_is_over_is_a_recent_event_with_its_time() {
     let cluster =
         observed(DAY, 300, |s, view| m2(view).wal_fsync = Some(fsyncs(s * 100, u64::from(s >= 100) * 3)));
-    let (view, history) = &cluster;
-    assert_eq!(severities(&found(&cluster), "fsync_stalls"), [Note]);
-    let events = list_recent_events(view, history, &measure(view, history), &[]);
-    assert!(
-        matches!(&events[..], [e] if e.member == "m2" && (at(100)..at(115)).contains(&e.at)),
-        "{events:?}"
-    );
-    assert_eq!(reading(&cluster, "fsync").worst.map(|(value, _)| value), Some(8.192));
+    assert_eq!(found(&cluster), []);
+    let event = recent_events(&cluster).into_iter().exactly_one().unwrap();
+    assert_eq!((event.at, &*event.text), (at(100), "m2: its disk stalled for over 1 s 3 times"));
+    assert_eq!(reading(&cluster, "slowest_fsync").format(Aggregate::Worst).unwrap(), ">8.2 s");
 }
 
 #[test]
@@ -153,7 +164,7 @@ fn totals_count_by_the_uptime() {
         (365 * DAY, 69, None),
     ] {
         let cluster = observed(uptime, 0, |_, view| m2(view).leader_changes = Some(changes));
-        assert_eq!(reading(&cluster, "leader_changes").severity, expected, "{changes} in {uptime} s");
+        assert_eq!(reading(&cluster, "leader_changes").severity(), expected, "{changes} in {uptime} s");
     }
 }
 
@@ -242,7 +253,7 @@ fn rolling_restart_is_named_and_is_no_finding() {
         }
     });
     assert_eq!(found(&cluster), []);
-    let events = list_recent_events(&cluster.0, &cluster.1, &[], &[]);
+    let events = recent_events(&cluster);
     assert!(events.len() == 3 && events.iter().all(|e| e.text.contains("planned")), "{events:?}");
 }
 
@@ -283,7 +294,8 @@ fn symptom_counts_only_outside_of_an_operation_or_a_defragmentation() {
 fn failed_calls_count_while_they_go_on_and_not_for_streams() {
     for (name, until, expected) in [
         ("KV/Put", 300, vec![Critical]),
-        ("KV/Put", 260, vec![Note]),
+        ("KV/Put", 275, vec![Critical]),
+        ("KV/Put", 270, vec![]),
         ("KV/Put", 100, vec![]),
         ("Lease/LeaseKeepAlive", 300, vec![]),
         ("Cluster/MemberPromote", 300, vec![]),
@@ -299,7 +311,7 @@ fn one_burst_of_slow_requests_is_a_note() {
     let cluster = observed(DAY, 60, |s, view| {
         (m2(view).slow_applies, m2(view).proposals_applied) = (Some(s.saturating_sub(50) * 20), Some(s));
     });
-    assert_eq!(severities(&found(&cluster), "slow_requests"), [Note]);
+    assert_eq!(severities(&found(&cluster), "slow_applies"), [Note]);
 }
 
 #[test]
@@ -341,7 +353,7 @@ fn note_is_evidence_for_a_problem_and_not_its_cause() {
         };
         assert_eq!(problems(&with_slow_requests(0)), [""; 0], "{text}");
         let cluster = with_slow_requests(2);
-        assert_eq!(problems(&cluster), ["m2: 20% of its requests take over 100 ms"]);
+        assert_eq!(problems(&cluster), ["m2: 20% of its requests take over 100 ms to apply"]);
         let observations = &found(&cluster)[0].observations;
         assert!(observations[0] == "cause unknown" && observations[1].contains(text), "{observations:?}");
     }
@@ -377,12 +389,9 @@ fn hung_member_gets_its_stall_as_the_cause_but_no_old_one() {
         "{suspended:?}"
     );
     let stalled = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 195))));
-    assert_eq!((&*stalled.line(), stalled.observations.len()), ("m2 hung: fsync takes 8.2 s", 0));
+    assert_eq!((&*stalled.line(), stalled.observations.len()), ("m2 hung: fsync takes over 8.2 s", 0));
     let earlier = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 20))));
-    assert!(
-        matches!(&earlier.observations[..], [first, stall] if first == "cause unknown" && stall.contains("stalled")),
-        "{earlier:?}"
-    );
+    assert_eq!(earlier.observations, ["cause unknown"]);
 }
 
 #[test]
@@ -404,6 +413,11 @@ fn value_far_above_its_peers_or_its_past_is_a_note() {
         "m1: it has 6,200 watchers (up from 200 in 10 min); m2, m3 too"
     );
     assert_eq!(watchers(|_, i| if i == 1 { 900 } else { 2 }), "");
+    assert_eq!(
+        watchers(|s, _| 20_000 + s.saturating_sub(560) * 475),
+        "m1: it has 39,000 watchers (up from 20,000 in 40 s); m2, m3 too"
+    );
+    assert_eq!(watchers(|s, _| 20_000 + s * 10), "");
     assert_eq!(watchers(|s, _| 200 + s % 400 * 50), "");
 }
 
@@ -461,43 +475,6 @@ fn one_broken_link_is_not_blamed_on_the_leader() {
 }
 
 #[test]
-fn series_repeats_the_rate_between_two_scrapes() {
-    let cluster = observed(DAY, 15, |s, view| m2(view).client_sent = Some(s * s));
-    let (signal, (view, history)) = (reading(&cluster, "client_reads").signal, &cluster);
-    let series =
-        |index: usize| counted_series(signal, &view.members[index], (view, history), at(6), ms(3_000));
-    assert_eq!(series(1), [(at(5), 15.0), (at(8), 15.0), (at(10), 25.0), (at(13), 25.0)]);
-    assert_eq!(series(0), []);
-}
-
-#[test]
-fn level_history_keeps_the_peak_of_each_step_for_15_minutes() {
-    let cluster = observed(DAY, 0, |_, view| change_host(view, 0, |_| {}));
-    let (mut busy, mut levels) = (reading(&cluster, "disk_busy"), LevelHistory::default());
-    let mut push = |second, now| {
-        busy.now = now;
-        levels.push(at(second), std::slice::from_ref(&busy));
-        levels.series(busy.signal, &cluster.0.members[0]).collect_vec()
-    };
-    for (second, now) in [(0, 0.1), (3, 0.9), (6, 0.2)] {
-        push(second, now);
-    }
-    assert_eq!(push(10, 0.3), [(at(0), 0.9), (at(10), 0.3)]);
-    assert_eq!(push(905, 0.4), [(at(10), 0.3), (at(905), 0.4)]);
-    assert_eq!(push(20, 0.5), [(at(20), 0.5)], "the clock was set back");
-}
-
-#[test]
-fn stopped_member_has_no_lag_and_no_running_time() {
-    let (mut view, history) = observed(DAY, 20, |_, _| {});
-    view.members[1].state = MemberState::Refused;
-    let readings = measure(&view, &history);
-    for name in ["lag", "running_for"] {
-        assert_eq!(readings.iter().filter(|r| r.signal.name == name).count(), 2, "{name}");
-    }
-}
-
-#[test]
 fn lost_connection_in_log_and_counter_is_one_event() {
     let peer = healthy(3).members[0].id;
     let (mut view, history) = observed(DAY, 20, |s, view| {
@@ -507,10 +484,10 @@ fn lost_connection_in_log_and_counter_is_one_event() {
         let mut lines = WarningGroup { peer, ..group(Cause::PeerLost, &[0], 0) };
         (lines.periods[0].first_at, lines.periods[0].last_at) = (Some(at(second)), Some(at(second)));
         view.of_mut(1).log = Some(Arc::new(Ok(log(&[lines], &[]))));
-        let events = list_recent_events(&view, &history, &measure(&view, &history), &[]);
+        let events = recent_events(&(view.clone(), history.clone()));
         events.into_iter().map(|e| e.text).sorted().collect_vec()
     };
-    let counted = "it has lost its connection to m1 once in the last hour";
+    let counted = "it lost its connection to m1 once";
     assert_eq!(texts_with_lines_at(8), [counted]);
     assert_eq!(texts_with_lines_at(-600), [counted, "lost its connection to m1"], "an earlier loss");
 }
@@ -520,12 +497,14 @@ fn signals_of_scrapes_are_measured_again_only_after_a_change() {
     let (first, history) = observed(DAY, 20, |_, view| m2(view).watchers = Some(7));
     let is_measured_again = |change: fn(&mut ClusterEvidence)| {
         let mut cache = ReadingCache::default();
-        cache.measure(&first, &history);
+        cache.read(&first, &history);
         let mut view = with_time(first.clone(), at(21));
         change(&mut view);
-        // Without a history, only the cache can know the watchers.
-        let readings = cache.measure(&view, &ClusterHistory::default());
-        !readings.iter().any(|r| r.signal.name == "watchers")
+        // Without a history, only the cache can know the time of the worst value.
+        let readings = cache.read(&view, &ClusterHistory::default());
+        !readings
+            .iter()
+            .any(|r| r.signal.name == "watchers" && r.worst.is_some_and(|(_, time)| time == at(20)))
     };
     assert!(!is_measured_again(|_| {}));
     assert!(is_measured_again(|view| view.members[2].metrics_at = Some(at(21))));
@@ -544,8 +523,8 @@ fn signals_of_polls_are_current_between_two_scrapes() {
         (view.members[1].status_at, view.members[1].lag) =
             (Some(view.at), Some(second.unsigned_abs() * 1_000));
         history.push(&view);
-        let [cached, measured] = [cache.measure(&view, &history), measure(&view, &history)]
-            .map(|readings| readings.iter().map(|r| (r.signal.name, r.now, r.severity)).collect_vec());
+        let [cached, measured] = [cache.read(&view, &history), read_signals(&view, &history)]
+            .map(|readings| readings.iter().map(|r| (r.signal.name, r.now, r.severity())).collect_vec());
         assert_eq!(cached, measured);
     }
 }

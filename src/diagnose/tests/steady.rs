@@ -80,7 +80,7 @@ fn failures_under_nospace_end_with_the_alarm() {
     };
     for (seconds, method, expected) in [
         (190, "KV/Put", vec![]),
-        (205, "KV/Put", vec![Severity::Note]),
+        (205, "KV/Put", vec![]),
         (190, "Lease/LeaseGrant", vec![]),
         (300, "Lease/LeaseGrant", vec![]),
     ] {

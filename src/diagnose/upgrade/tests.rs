@@ -1,8 +1,8 @@
 use super::*;
+use crate::diagnose::history::ClusterHistory;
 use crate::model::membership::MemberRecord;
 use crate::model::metrics::Histogram;
 use crate::model::{MemberId, MemberState};
-use crate::poll::history::ClusterHistory;
 use crate::testing::{cluster_without_findings, findings_after, with_state};
 
 /// The first member is the leader.

@@ -42,7 +42,7 @@ fn parse(Entry { line, meaning, values, .. }: &Entry<'_>, at: Timestamp) -> Opti
         return None;
     }
     let (kind, key) = match line.key().as_deref() {
-        None => (RequestKind::Other, line.request_name()?.to_owned()),
+        None => (RequestKind::Other, line.request_name().or_else(|| method_of(line))?.to_owned()),
         Some("\\000" | "\\x00") => (kind_of(line)?, String::new()),
         Some(key) => (kind_of(line)?, key.chars().take(MAX_KEY_CHARS).collect()),
     };
@@ -59,6 +59,14 @@ fn parse(Entry { line, meaning, values, .. }: &Entry<'_>, at: Timestamp) -> Opti
         largest_response: response_size(line),
         clients: Vec::from_iter(line.client()),
     })
+}
+
+/// Returns a name such as `Txn`. etcd logs no content for a transaction that has failed.
+fn method_of<'a>(line: &'a LogLine<'_>) -> Option<&'a str> {
+    let (service, method) = line.field("response type")?.rsplit_once('/')?;
+    // These calls are slow by design, and most of them are our own.
+    (!service.ends_with(".Maintenance") && !service.ends_with(".Cluster") && method.len() < 40)
+        .then_some(method)
 }
 
 fn kind_of(line: &LogLine<'_>) -> Option<RequestKind> {

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::model::units::time_between;
 use crate::model::{MemberId, MetricsSample};
 
 const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3_600);
-const MIN_INTERVAL: Duration = Duration::from_secs(60);
+const MIN_INTERVAL: Duration = Duration::from_secs(15);
 const HOUR: Duration = Duration::from_secs(3_600);
 /// A longer time between two scrapes does not show when its events have happened.
 pub const MAX_DATED_SPAN: Duration = Duration::from_secs(15 * 60);
@@ -51,23 +51,6 @@ impl ClusterTotals {
         scrapes.push(Scrape { at, sample: Arc::clone(sample) });
         thin_out(&mut scrapes, at);
         self.0.push((id, scrapes));
-    }
-
-    /// Adds the older scrapes that `earlier` has of the same processes.
-    pub fn prepend(&mut self, earlier: &Self) {
-        for (id, scrapes) in &mut self.0 {
-            let Some(first) = scrapes.first().cloned() else { continue };
-            let older =
-                earlier.of(*id).iter().filter(|s| s.at < first.at && s.sample.same_process(&first.sample));
-            scrapes.splice(..0, older.cloned());
-        }
-    }
-
-    /// The host's clock was set. All scrapes move with it, so that their age stays right.
-    pub fn set_clock(&mut self, by: SignedDuration) {
-        for scrape in self.0.iter_mut().flat_map(|(_, scrapes)| scrapes) {
-            scrape.at = scrape.at.checked_add(by).unwrap_or(scrape.at);
-        }
     }
 }
 

@@ -18,6 +18,7 @@ use crate::diagnose::{Finding, MemberKey, RuleId};
 use crate::model::cluster::verdict::conflict_line;
 use crate::model::log::Cause;
 use crate::model::member::join_labels;
+use crate::model::units::{age, time_between};
 use crate::model::{ClusterEvidence, ClusterView, Conflict, MemberId, MemberView, Severity};
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::member::checks::{listed, may_be_healthy_voter, member_at};
@@ -132,7 +133,7 @@ impl Hazard {
         let is_warning = f.severity >= Severity::Warning;
         let is_critical = f.severity >= Severity::Critical;
         match f.key.rule {
-            RuleId::UnusualSignal if f.is_problem() => match f.cause? {
+            RuleId::UnusualSignal | RuleId::LogWarning if f.is_problem() => match f.cause? {
                 Cause::SlowDisk => Some(Self::SlowDisk),
                 Cause::PeerUnreachable => Some(Self::PeerCut),
                 _ => None,
@@ -159,12 +160,15 @@ struct FoundHazard {
     /// `None` for the whole cluster, and if the member is unknown.
     member: Option<MemberId>,
     refusal: Refusal,
+    /// A hazard that is not measured now only warns.
+    is_lasting: bool,
 }
 
 /// `different_data` has the members that the last hash check has named.
 fn find_in_view(view: &ClusterEvidence, different_data: &[MemberId]) -> Vec<FoundHazard> {
     let mut found = Vec::new();
-    let mut add = |hazard, member, refusal| found.push(FoundHazard { hazard, member, refusal });
+    let mut add =
+        |hazard, member, refusal| found.push(FoundHazard { hazard, member, refusal, is_lasting: true });
     let has_hash_result = different_data.iter().any(|id| listed(view, *id).is_some());
     for m in view.members.iter().filter(|m| m.listed) {
         let Some(id) = m.id else { continue };
@@ -235,15 +239,22 @@ fn find(input: &PlanInput) -> Vec<FoundHazard> {
     let mut found = find_in_view(&input.view, &input.different_data);
     for f in input.findings.iter().flat_map(Finding::parts) {
         let Some(hazard) = Hazard::of(f) else { continue };
-        let refusal = Refusal::new(f.line(), f.next.clone().with_flags(&input.view.connection));
+        let is_lasting = f.life.is_lasting();
+        let refusal = match f.life.ended_at() {
+            Some(at) => Refusal::new(
+                format!("{}, until {} ago", f.line(), age(time_between(at, input.view.at))),
+                "continue only if its cause is gone",
+            ),
+            None => Refusal::new(f.line(), f.next.clone().with_flags(&input.view.connection)),
+        };
         // A broken connection is a problem of both of its ends.
         let peers = if hazard == Hazard::PeerCut { f.peers.as_slice() } else { &[] };
         for key in f.members.iter().chain(peers) {
             let member = if let MemberKey::Id(id) = key { Some(*id) } else { None };
-            found.push(FoundHazard { hazard, member, refusal: refusal.clone() });
+            found.push(FoundHazard { hazard, member, refusal: refusal.clone(), is_lasting });
         }
         if f.members.is_empty() {
-            found.push(FoundHazard { hazard, member: None, refusal });
+            found.push(FoundHazard { hazard, member: None, refusal, is_lasting });
         }
     }
     found
@@ -290,7 +301,8 @@ fn classify(
 impl FoundHazard {
     fn response(&self, column: Column, own: &[MemberId]) -> Response {
         let cell = self.hazard.cell(column);
-        if self.member.is_some_and(|id| own.contains(&id)) { cell.own } else { cell.other }
+        let response = if self.member.is_some_and(|id| own.contains(&id)) { cell.own } else { cell.other };
+        if self.is_lasting { response } else { response.min(Response::Warn) }
     }
 
     /// Returns the worst response of all steps, until a step has ended the hazard.

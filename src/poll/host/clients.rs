@@ -8,13 +8,13 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use crate::model::host::clients::{ClientLoad, ClientName};
+use crate::model::metrics::{MAX_SCRAPE_AGE, NOW};
 use crate::model::units::time_between;
 use crate::model::{Bytes, MemberView};
 use crate::os::traffic::SocketTraffic;
-use crate::poll::history::scrapes::MAX_SCRAPE_AGE;
 
-/// A rate is the average of this time.
-const RATE_WINDOW: Duration = Duration::from_secs(5);
+/// Readings come a little late. The window must still have a whole number of them.
+const JITTER: Duration = Duration::from_millis(500);
 
 /// Bytes that a member has sent and received.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -43,6 +43,14 @@ impl ByteCounts {
     }
 }
 
+/// The counters of etcd in one scrape.
+#[derive(Debug)]
+struct ScrapedBytes {
+    requested_at: Timestamp,
+    received_at: Timestamp,
+    counted: ByteCounts,
+}
+
 /// The recent traffic of the clients of one member.
 #[derive(Debug, Default)]
 pub(crate) struct ClientMeter {
@@ -52,8 +60,8 @@ pub(crate) struct ClientMeter {
     intervals: VecDeque<(Timestamp, HashMap<ClientName, ByteCounts>)>,
     /// The bytes of all clients up to each reading.
     sums: VecDeque<(Timestamp, ByteCounts)>,
-    /// The counters of etcd in the last two scrapes, each with the time of its request.
-    scrapes: VecDeque<(Timestamp, ByteCounts)>,
+    /// The scrapes within [`NOW`].
+    scrapes: VecDeque<ScrapedBytes>,
 }
 
 impl ClientMeter {
@@ -108,7 +116,7 @@ impl ClientMeter {
                 sum.add(new);
             }
         }
-        self.intervals.retain(|(from, _)| time_between(*from, now) <= RATE_WINDOW);
+        self.intervals.retain(|(from, _)| time_between(*from, now) <= NOW + JITTER);
         if let Some((from, _)) = self.sums.back() {
             self.intervals.push_back((*from, clients));
         }
@@ -116,7 +124,7 @@ impl ClientMeter {
         self.sums.push_back((now, sum));
     }
 
-    /// Compares two scrapes with the readings around them. So a burst on an open connection never counts
+    /// Compares the scrapes with the readings around them. So a burst on an open connection never counts
     /// here.
     fn unexplained_load(&mut self, m: &MemberView) -> Option<ClientLoad> {
         if m.metrics_error.is_some() || !m.state.is_responding() {
@@ -124,14 +132,23 @@ impl ClientMeter {
         }
         let (metrics, requested_at) = (m.metrics.as_ref()?, m.metrics_requested_at?);
         let counted = ByteCounts { sent: metrics.client_sent?, received: metrics.client_received? };
-        if self.scrapes.back().is_none_or(|(at, _)| *at != requested_at) {
-            self.scrapes.drain(..self.scrapes.len().saturating_sub(1));
-            self.scrapes.push_back((requested_at, counted));
+        if self.scrapes.back().is_none_or(|last| last.requested_at != requested_at) {
+            self.scrapes.push_back(ScrapedBytes { requested_at, received_at: m.metrics_at?, counted });
         }
-        let (from, counted_before) = *self.scrapes.front()?;
-        let (_, first) = self.sums.iter().rfind(|(at, _)| *at <= from)?;
-        let (_, last) = self.sums.iter().find(|(at, _)| Some(*at) >= m.metrics_at)?;
-        let rest = counted.without(counted_before).without(last.without(*first));
+        let first_reading_at = self.sums.front()?.0;
+        self.scrapes.retain(|scrape| (first_reading_at..=requested_at).contains(&scrape.requested_at));
+        while self.scrapes.len() > 2
+            && time_between(self.scrapes[0].requested_at, requested_at) > NOW + 2 * JITTER
+        {
+            self.scrapes.pop_front();
+        }
+        let from = self.scrapes.front()?.requested_at;
+        let mut rest = ByteCounts::default();
+        for (earlier, later) in self.scrapes.iter().tuple_windows() {
+            let (_, first) = self.sums.iter().rfind(|(at, _)| *at <= earlier.requested_at)?;
+            let (_, last) = self.sums.iter().find(|(at, _)| *at >= later.received_at)?;
+            rest.add(later.counted.without(earlier.counted).without(last.without(*first)));
+        }
         if rest == ByteCounts::default() {
             return None;
         }
@@ -186,8 +203,28 @@ mod tests {
         };
         assert_eq!(top(0, 500), (1, None));
         assert_eq!(top(2, 1_500), (2, Some((Bytes(1_000), Bytes(100)))));
-        assert_eq!(top(6, 1_500), (1, Some((Bytes(0), Bytes(0)))));
+        assert_eq!(top(31, 1_500), (1, Some((Bytes(0), Bytes(0)))));
         assert_eq!(top(1, 1_500), (1, None), "the clock was set back");
+    }
+
+    #[test]
+    fn client_that_lists_every_ten_seconds_has_its_average_in_each_frame() {
+        for is_connected in [true, false] {
+            let mut meter = ClientMeter::default();
+            let mut m = healthy(1).members.remove(0);
+            for second in 0..90 {
+                let sent = (second + 3) / 10 * 10_000;
+                if second % 5 == 0 {
+                    m.metrics_requested_at = Some(at(second));
+                    m.metrics_at = Some(at(second));
+                    m.metrics_mut().client_sent = Some(sent);
+                    m.metrics_mut().client_received = Some(0);
+                }
+                let sockets = Vec::from_iter(is_connected.then(|| socket(1, 1, sent)));
+                let loads = meter.measure(at(second), &m, &sockets);
+                assert!(second < 30 || loads[0].reads == Some(Bytes(1_000)), "at {second}: {loads:?}");
+            }
+        }
     }
 
     #[test]
@@ -205,7 +242,7 @@ mod tests {
             let (mut meter, mut m) = (ClientMeter::default(), healthy(1).members.remove(0));
             let sent = |second| if second >= burst_at { 1 << 30 } else { 0 };
             let mut rates = Vec::new();
-            for second in 0..30 {
+            for second in 0..60 {
                 // Scrapes and readings have different times.
                 if second % 5 == 1 {
                     (m.metrics_requested_at, m.metrics_at) = (Some(at(second)), Some(at(second)));

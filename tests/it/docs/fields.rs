@@ -24,6 +24,10 @@ fn add_field_paths(value: &Value, at: &str, found: &mut FieldPaths) {
                 add_field_paths(value, &below, found);
             }
         }
+        // Its entries have the fields of `findings`.
+        Value::Array(_) if at == "ended_findings" => {
+            found.insert(format!("{at}[]"));
+        }
         Value::Array(items) => {
             let below = format!("{at}[]");
             if items.is_empty() {

@@ -3,7 +3,7 @@
 use etcdtop::advice::causes::{CauseKind, Remedy};
 use etcdtop::advice::next_step::Reader;
 use etcdtop::diagnose::signals::all_signals;
-use etcdtop::diagnose::{FlapPolicy, RULE_GROUPS};
+use etcdtop::diagnose::{Direction, Onset, RULE_GROUPS};
 use etcdtop::glossary::GLOSSARY;
 use etcdtop::host::log::messages::texts_of;
 use etcdtop::model::ConnectionFlags;
@@ -22,10 +22,9 @@ pub fn findings() -> String {
     for groups in RULE_GROUPS.chunk_by(|a, b| a.title == b.title) {
         out.push_str(&format!("\n## {}\n", groups[0].title));
         for rule in groups.iter().flat_map(|group| group.rules) {
-            let delay = match rule.flap_policy {
-                FlapPolicy::Immediate => "",
-                FlapPolicy::DelayShow => " (when it lasts)",
-                FlapPolicy::DelayShowAndHide => " (settles slowly)",
+            let delay = match rule.onset {
+                Onset::Immediate => "",
+                Onset::Delayed => " (when it lasts)",
             };
             let name = rule.id.as_str();
             let section = page.split("\n##").find(|section| section.starts_with(&format!("# `{name}`")));
@@ -57,13 +56,19 @@ pub fn findings() -> String {
 pub fn signals() -> String {
     let mut out = String::new();
     for (layer, signals) in &all_signals().chunk_by(|signal| signal.layer) {
-        out += &format!("\n## {layer:?}\n\n| signal | meaning | limits | source |\n|---|---|---|---|\n")
-            .replace("Cpu", "CPU");
+        out += &format!(
+            "\n## {layer:?}\n\n| signal | meaning | worse if | limits | source |\n|---|---|---|---|---|\n"
+        )
+        .replace("Cpu", "CPU");
         for signal in signals {
             out += &format!(
-                "| `{}` | {} | {} | {} |\n",
+                "| `{}` | {} | {} | {} | {} |\n",
                 signal.name,
                 signal.meaning,
+                match signal.direction {
+                    Direction::HigherIsWorse => "higher",
+                    Direction::LowerIsWorse => "lower",
+                },
                 signal.describe_limits(),
                 signal.source
             );

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use etcdtop::diagnose::history::ClusterHistory;
+use etcdtop::diagnose::readings::Reading;
 use etcdtop::diagnose::signals::all_signals;
-use etcdtop::diagnose::{Diagnoser, Finding, RuleId, Sources};
+use etcdtop::diagnose::{Diagnoser, Finding, MemberKey, RuleId, Sources};
 use etcdtop::etcd::{ConnectionOptions, Dialer};
 use etcdtop::model::{ClusterEvidence, ConnectionFlags, Endpoint};
 use etcdtop::poll::{ClusterPoller, PollOptions};
@@ -19,6 +21,9 @@ pub struct DiagnosisWatch {
     diagnoser: Diagnoser,
     /// The findings in the last view.
     pub findings: Vec<Finding>,
+    pub ended: Vec<Finding>,
+    pub view: Arc<ClusterEvidence>,
+    signals: Vec<Reading>,
 }
 
 impl DiagnosisWatch {
@@ -37,7 +42,15 @@ impl DiagnosisWatch {
         });
         let views = poll.views();
 
-        Self { poll, views, diagnoser: Diagnoser::default(), findings: Vec::new() }
+        Self {
+            poll,
+            views,
+            diagnoser: Diagnoser::default(),
+            findings: Vec::new(),
+            ended: Vec::new(),
+            view: Arc::default(),
+            signals: Vec::new(),
+        }
     }
 
     pub const fn poll(&self) -> &ClusterPoller {
@@ -47,8 +60,38 @@ impl DiagnosisWatch {
     pub async fn next_view(&mut self) -> Arc<ClusterEvidence> {
         tokio::time::timeout(wait_timeout(), self.views.changed()).await.unwrap().unwrap();
         let view = Arc::clone(&self.views.borrow_and_update());
-        self.findings = self.diagnoser.follow(&view, &Sources::default()).findings;
+        let diagnosis = self.diagnoser.follow(&view, &Sources::default());
+        self.findings = diagnosis.findings;
+        self.ended = diagnosis.ended;
+        self.signals = diagnosis.signals;
+        self.view = Arc::clone(&view);
         view
+    }
+
+    pub const fn history(&self) -> &ClusterHistory {
+        &self.diagnoser.history
+    }
+
+    fn readings(&self, member: usize, signal: &str) -> impl Iterator<Item = &Reading> {
+        let key = self.view.members.get(member).map(MemberKey::of);
+        self.signals.iter().filter(move |r| r.signal.name == signal && Some(&r.member) == key.as_ref())
+    }
+
+    /// Returns the value that the Members screen shows under NOW.
+    pub fn now(&self, member: usize, signal: &str) -> Option<f64> {
+        self.readings(member, signal).filter_map(|r| Some(r.now?.number)).reduce(f64::max)
+    }
+
+    pub fn worst(&self, member: usize, signal: &str) -> Option<f64> {
+        self.readings(member, signal).filter_map(|r| Some(r.worst?.0.number)).reduce(f64::max)
+    }
+
+    pub async fn wait_until(&mut self, what: &str, is_reached: impl Fn(&Self) -> bool) {
+        let deadline = Instant::now() + wait_timeout();
+        while !is_reached(self) {
+            assert!(Instant::now() < deadline, "timed out waiting for {what}: {:#?}", self.findings);
+            self.next_view().await;
+        }
     }
 
     /// Polls until the rule has a finding for which `is_expected` is true.

@@ -8,8 +8,10 @@ use serde::Serialize;
 
 use crate::advice::copy_table::CopyRow;
 use crate::dashboard::state::Keymap;
-use crate::diagnose::signals::Reading;
+use crate::diagnose::LifeStage;
+use crate::diagnose::readings::Reading;
 use crate::diagnose::{Finding, MemberKey};
+use crate::model::metrics::quantity::Accuracy;
 use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView, Severity};
 
 #[derive(Serialize)]
@@ -28,6 +30,10 @@ pub struct FindingJson<'a> {
     /// The names of the findings that this one replaces.
     explains: BTreeSet<&'static str>,
     since: Option<Timestamp>,
+    stage: LifeStage,
+    ended_at: Option<Timestamp>,
+    episodes: usize,
+    peak: Option<f64>,
     #[serde(rename = "clues")]
     observations: &'a [String],
     meaning: &'static str,
@@ -62,12 +68,16 @@ impl<'a> FindingJson<'a> {
             subject: f.key.subject.as_deref(),
             members: member_labels(view, f),
             line: f.line(),
-            value: f.measurement.map(|m| m.value),
+            value: if f.life.is_lasting() { f.measurement.map(|m| m.value) } else { None },
             limit: f.measurement.and_then(|m| m.limit),
             unit: f.measurement.map(|m| m.unit.into()),
             evidence: &f.evidence,
             explains: f.merged.iter().skip(1).map(|effect| effect.key.rule.as_str()).collect(),
             since: f.since,
+            stage: f.life.stage,
+            ended_at: f.life.ended_at(),
+            episodes: f.life.current_episodes().len().max(1),
+            peak: f.measurement.map(|m| m.peak),
             observations: &f.observations,
             meaning: f.meaning,
             copies: f.next.copies(),
@@ -94,11 +104,14 @@ pub struct SignalJson {
     member: Option<String>,
     subject: Option<String>,
     unit: &'static str,
-    now: f64,
+    now: Option<f64>,
+    now_accuracy: Option<Accuracy>,
     is_since_start: bool,
     worst: Option<f64>,
+    worst_accuracy: Option<Accuracy>,
     worst_at: Option<Timestamp>,
     total: Option<f64>,
+    total_accuracy: Option<Accuracy>,
     severity: Option<Severity>,
 }
 
@@ -109,12 +122,15 @@ impl SignalJson {
             member: reading.member.find(view).map(MemberView::label),
             subject: reading.subject_label(view),
             unit: reading.signal.unit.into(),
-            now: reading.now,
+            now: reading.now.map(|value| value.number),
+            now_accuracy: reading.now.map(|value| value.accuracy),
             is_since_start: reading.is_since_start,
-            worst: reading.worst.map(|(value, _)| value),
+            worst: reading.worst.map(|(value, _)| value.number),
+            worst_accuracy: reading.worst.map(|(value, _)| value.accuracy),
             worst_at: reading.worst.map(|(_, at)| at),
-            total: reading.total,
-            severity: reading.severity,
+            total: reading.total.map(|value| value.number),
+            total_accuracy: reading.total.map(|value| value.accuracy),
+            severity: reading.severity(),
         }
     }
 }

@@ -15,10 +15,11 @@ use crate::cli::connect::verdict_line;
 use crate::cli::exit::{Exit, PluginStatus};
 use crate::config::Settings;
 use crate::dashboard::state::Keymap;
-use crate::diagnose::signals::Reading;
+use crate::diagnose::readings::Reading;
 use crate::diagnose::{Diagnosis, Finding, NotRead, RecentEvent, RuleId, Sources, list_recent_events};
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::installation::InstallationKind;
+use crate::model::metrics::NOW;
 use crate::model::text::printable;
 use crate::model::units::age;
 use crate::model::{ClusterEvidence, ClusterId, MemberState, Severity, Verdict, VerdictKind};
@@ -30,6 +31,7 @@ pub struct DiagnosisReport<'k> {
     pub view: Arc<ClusterEvidence>,
     pub verdict: Verdict,
     pub findings: Vec<Finding>,
+    ended: Vec<Finding>,
     signals: Vec<Reading>,
     recent: Vec<RecentEvent>,
     not_read: Vec<NotRead>,
@@ -51,6 +53,7 @@ pub struct DiagnosisJson<'a> {
     observed_seconds: f64,
     measured: bool,
     findings: Vec<FindingJson<'a>>,
+    ended_findings: Vec<FindingJson<'a>>,
     signals: Vec<SignalJson>,
     recent: &'a [RecentEvent],
     not_read: &'a [NotRead],
@@ -66,8 +69,10 @@ impl<'k> DiagnosisReport<'k> {
         collector: &Collector,
         sources: Sources<'_>,
     ) -> Self {
-        let Diagnosis { verdict, findings, signals } = collector.diagnose(sources);
+        let diagnosis = collector.diagnose(sources);
         let (view, history) = (&collector.view, &collector.diagnoser.history);
+        let recent = list_recent_events(view, history, &diagnosis, &collector.operations);
+        let Diagnosis { verdict, findings, ended, signals } = diagnosis;
         let mut members = view.members.iter().filter_map(|m| m.id);
         Self {
             keys,
@@ -75,11 +80,12 @@ impl<'k> DiagnosisReport<'k> {
             view: Arc::clone(view),
             verdict,
             findings,
-            recent: list_recent_events(view, history, &signals, &collector.operations),
+            ended,
+            recent,
             signals,
             not_read: collector.not_read(),
             observed: history.span(),
-            has_rates: members.any(|id| history.window(id, Duration::from_secs(60)).is_some()),
+            has_rates: members.any(|id| !history.scrape_window(view, id, NOW).is_empty()),
             hashes: None,
         }
     }
@@ -97,6 +103,7 @@ impl<'k> DiagnosisReport<'k> {
             view: Arc::new(view),
             verdict,
             findings,
+            ended: Vec::new(),
             signals: Vec::new(),
             recent: Vec::new(),
             not_read: Vec::new(),
@@ -121,6 +128,7 @@ impl<'k> DiagnosisReport<'k> {
             observed_seconds: (self.observed.as_secs_f64() * 10.0).round() / 10.0,
             measured: self.has_rates,
             findings: self.findings.iter().map(|f| FindingJson::new(&self.view, f, self.keys)).collect(),
+            ended_findings: self.ended.iter().map(|f| FindingJson::new(&self.view, f, self.keys)).collect(),
             signals: self.signals.iter().map(|reading| SignalJson::new(&self.view, reading)).collect(),
             recent: &self.recent,
             not_read: &self.not_read,

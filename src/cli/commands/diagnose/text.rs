@@ -8,8 +8,11 @@ use crate::advice::copy_table::format_copies;
 use crate::advice::next_step::NextStep;
 use crate::cli::output::{indented, or_dash, table, terminal_width};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::signals::{RECENT, Reading, Subject};
+use crate::diagnose::Unit;
+use crate::diagnose::readings::{Aggregate, Reading};
+use crate::diagnose::signals::Subject;
 use crate::diagnose::{Finding, MemberKey, NotRead, RecentEvent};
+use crate::model::metrics::RECENT;
 use crate::model::text::wrap;
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, ClusterView, MemberView, Severity};
@@ -91,7 +94,7 @@ pub(super) fn format_signals(view: &ClusterView, signals: &[Reading], explain: b
     for of_signal in signals.chunk_by(|a, b| a.signal.name == b.signal.name) {
         let by_subject = of_signal.iter().sorted_by_cached_key(|r| r.subject_label(view)).collect_vec();
         for readings in by_subject.chunk_by(|a, b| a.subject == b.subject) {
-            if explain || readings.iter().any(|r| r.severity.is_some()) {
+            if explain || readings.iter().any(|r| r.severity().is_some()) {
                 rows.push(signal_row(view, &members, readings, "", format_now));
             }
             if readings.iter().any(|r| r.past_peak().is_some()) {
@@ -111,7 +114,10 @@ pub(super) fn format_signals(view: &ClusterView, signals: &[Reading], explain: b
     head.push("limit");
     let has_totals = rows.iter().flat_map(|row| &row[1..]).any(|cell| cell.starts_with('~'));
     let legend = if has_totals { "   ~ since the start of etcd" } else { "" };
-    format!("\n{}! unusual (a value with few samples gets no mark){legend}\n", table(&head, rows, &[]))
+    format!(
+        "\n{}! unusual (no mark for planned work, few samples, or the past){legend}\n",
+        table(&head, rows, &[])
+    )
 }
 
 fn signal_row(
@@ -119,20 +125,21 @@ fn signal_row(
     members: &[&MemberView],
     readings: &[&Reading],
     suffix: &str,
-    cell: fn(&Reading) -> String,
+    cell: fn(&Reading) -> Option<String>,
 ) -> Vec<String> {
     let first = readings[0];
     let subject = first.subject_label(view).unwrap_or_default();
     let label = match first.subject {
-        Subject::None => format!("{}{suffix}", first.signal.label()),
-        Subject::Peer(_) => format!("{} to {subject}{suffix}", first.signal.label()),
-        Subject::Method(_) => format!("{} {subject}{suffix}", first.signal.label()),
+        Subject::None => format!("{}{suffix}", first.signal.title()),
+        Subject::Peer(_) => format!("{} to {subject}{suffix}", first.signal.title()),
+        Subject::Method(_) | Subject::Error(..) => format!("{} {subject}{suffix}", first.signal.title()),
     };
+    let label = if first.signal.unit == Unit::Events { label + ", 1 h" } else { label };
     let of_members = members.iter().map(|m| readings.iter().find(|r| r.member == MemberKey::of(m)));
-    let cells = of_members.map(|reading| or_dash(reading.copied().map(cell)));
+    let cells = of_members.map(|reading| or_dash(reading.copied().and_then(cell)));
     // The limit that the worst value has passed, or else the first one.
     let worst = if suffix.is_empty() {
-        readings.iter().filter_map(|r| r.severity).max()
+        readings.iter().filter_map(|r| r.severity()).max()
     } else {
         Some(Severity::Critical)
     };
@@ -141,20 +148,16 @@ fn signal_row(
     [label].into_iter().chain(cells).chain([limit]).collect()
 }
 
-fn format_cell(reading: &Reading, value: f64, is_since_start: bool, is_unusual: bool) -> String {
-    let before = if is_since_start { "~" } else { "" };
-    let after = if is_unusual { " !" } else { "" };
-    format!("{before}{}{after}", reading.signal.unit.format(value))
+fn format_now(reading: &Reading) -> Option<String> {
+    Some(reading.format(Aggregate::Now)? + if reading.severity().is_some() { " !" } else { "" })
 }
 
-fn format_now(reading: &Reading) -> String {
-    format_cell(reading, reading.now, reading.is_since_start, reading.severity.is_some())
-}
-
-fn format_worst(reading: &Reading) -> String {
-    let seen = reading.worst.map(|(value, _)| value);
-    let value = reading.past_peak().or(reading.total).or(seen).unwrap_or(reading.now);
-    format_cell(reading, value, seen != Some(value), reading.past_peak().is_some())
+fn format_worst(reading: &Reading) -> Option<String> {
+    let watched = reading.worst.map(|(value, _)| value);
+    let value = reading.past_peak().or(watched).or(reading.total)?;
+    let before = if watched == Some(value) { "" } else { "~" };
+    let after = if reading.past_peak().is_some() { " !" } else { "" };
+    Some(format!("{before}{}{after}", reading.signal.unit.format_quantity(value)))
 }
 
 pub(super) fn format_recent(events: &[RecentEvent], explain: bool) -> String {
@@ -164,7 +167,8 @@ pub(super) fn format_recent(events: &[RecentEvent], explain: bool) -> String {
     let hidden = if explain { 0 } else { events.len().saturating_sub(MAX_EVENTS) };
     let rows = events[hidden..].iter().map(|event| {
         let repeats = match event.count {
-            1 => String::new(),
+            1 if event.first_at.as_second() == event.at.as_second() => String::new(),
+            1 => format!(" (from {})", event.first_at.strftime("%T")),
             count => format!(" ({count} times since {})", event.first_at.strftime("%T")),
         };
         vec![event.at.strftime("%T").to_string(), event.member.clone(), format!("{}{repeats}", event.text)]

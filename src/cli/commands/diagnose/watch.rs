@@ -18,7 +18,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::{print, print_result};
 use crate::config::{OutputFormat, Settings};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{Diagnosis, Finding, RuleId};
+use crate::diagnose::{Diagnoser, Diagnosis, Finding, LifeStage};
 use crate::etcd::ConnectionOptions;
 use crate::model::{MemberState, VerdictKind};
 use crate::ops::SnapshotLister;
@@ -72,7 +72,7 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
         if shown_verdict.replace(verdict.kind) != Some(verdict.kind) && format == OutputFormat::Table {
             print(&format!("{time}  {}\n", verdict_line(&verdict)))?;
         }
-        for (event, finding) in changes_between(&shown, &findings) {
+        for (event, finding) in update_shown(&mut shown, findings, &collector.diagnoser) {
             let next = match event {
                 FindingChange::Over => String::new(),
                 _ => format_steps(&view, &finding.next, keys),
@@ -82,10 +82,9 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
                 finding.severity.as_str(),
                 finding.full_line()
             );
-            let finding = FindingJson::new(&view, finding, keys);
+            let finding = FindingJson::new(&view, &finding, keys);
             print_result(format, &text, &ChangeJson { at: view.at, event, finding })?;
         }
-        shown = findings;
         collector.follow_clients();
         if views.changed().await.is_err() {
             return Err(eyre!("polling stopped after an internal error"));
@@ -94,29 +93,33 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
     }
 }
 
-/// Only the worst of these is printed, because they replace each other.
-fn is_outage(finding: &Finding) -> bool {
-    matches!(finding.key.rule, RuleId::Unreachable | RuleId::QuorumLost | RuleId::NoLeader)
-}
-
-/// The new, changed and resolved findings.
-/// A finding is changed if its severity is; a new value is not a change.
-fn changes_between<'a>(before: &'a [Finding], after: &'a [Finding]) -> Vec<(FindingChange, &'a Finding)> {
+/// Returns the findings that are new, have another severity, or have ended. A new value is not a change.
+/// `shown` keeps a finding until it ends, also while a worse problem hides it.
+fn update_shown(
+    shown: &mut Vec<Finding>,
+    findings: Vec<Finding>,
+    diagnoser: &Diagnoser,
+) -> Vec<(FindingChange, Finding)> {
     let mut changes = Vec::new();
-    for f in after {
-        match before.iter().find(|old| old.key == f.key) {
-            None => changes.push((FindingChange::Found, f)),
-            Some(old) if old.severity < f.severity => changes.push((FindingChange::Worse, f)),
-            Some(old) if old.severity > f.severity => changes.push((FindingChange::Better, f)),
+    let mut open = Vec::new();
+    for old in shown.drain(..) {
+        match diagnoser.follow_up(&old) {
+            Some(now) if now.life.stage == LifeStage::Ended => changes.push((FindingChange::Over, now)),
+            Some(now) => open.push(Finding { key: now.key, ..old }),
+            None if findings.iter().flat_map(Finding::parts).any(|f| f.key == old.key) => open.push(old),
+            // A worse finding has replaced it.
+            None if old.parts()[0].can_end() => {}
+            None => changes.push((FindingChange::Over, old)),
+        }
+    }
+    for f in &findings {
+        match open.extract_if(.., |old| old.key == f.key).map(|old| old.severity).max() {
+            None => changes.push((FindingChange::Found, f.clone())),
+            Some(severity) if severity < f.severity => changes.push((FindingChange::Worse, f.clone())),
+            Some(severity) if severity > f.severity => changes.push((FindingChange::Better, f.clone())),
             Some(_) => {}
         }
     }
-    let lasting: Vec<_> = after.iter().flat_map(Finding::parts).collect();
-    for f in before {
-        // If no member responds any more, the quorum is still lost.
-        if !lasting.iter().any(|other| other.key == f.key || is_outage(other) && is_outage(f)) {
-            changes.push((FindingChange::Over, f));
-        }
-    }
+    *shown = [open, findings].concat();
     changes
 }

@@ -19,7 +19,7 @@ use crate::cli::headless::text::print_warnings;
 use crate::cli::output::{activity_line, write_refusal};
 use crate::cli::runtime::{Interruption, deadline_after, run_async, unless_interrupted, wait_for_end};
 use crate::config::Settings;
-use crate::diagnose::{Diagnoser, Sources};
+use crate::diagnose::Diagnoser;
 use crate::keys::KeyReader;
 use crate::ops::operations::snapshot::stream::write_to_output;
 use crate::ops::plan::planner::{PlanError, PlanInput, plan};
@@ -87,7 +87,7 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let request =
         PlanRequest::Snapshot { member, directory: ".".into(), name: None, verify: VerifyLevel::Fast };
     let view = add_host_evidence(&poller.handle(), view, &request).await;
-    let findings = Diagnoser::once(&view, &Sources::default()).findings;
+    let findings = Diagnoser::findings_for_plan(&view);
     let history = read_journal(&view).unwrap_or_default();
     let name = settings.cluster_name(view.cluster_id);
     let input =

@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 
 use crate::diagnose::MemberKey;
-use crate::diagnose::signals::{Period, Reading, Signal, all_signals};
+use crate::diagnose::readings::{Aggregate, Reading};
+use crate::diagnose::signals::{Signal, all_signals};
 
 /// A small terminal has rows for about these signals.
 const MAIN_SIGNALS: [&str; 9] = [
@@ -20,7 +21,7 @@ const MAIN_SIGNALS: [&str; 9] = [
 
 #[derive(Clone, Debug, Default)]
 pub struct SignalTable {
-    pub period: Period,
+    pub aggregate: Aggregate,
     pub order: Vec<&'static Signal>,
     pub(crate) unusual_members: Vec<MemberKey>,
 }
@@ -32,7 +33,7 @@ impl SignalTable {
         self.order = all_signals().collect();
         self.order.sort_by_cached_key(|signal| {
             let own = readings.iter().filter(|r| r.signal.name == signal.name);
-            let worst = own.map(|r| (r.severity, r.is_unusual())).max();
+            let worst = own.map(|r| (r.severity(), r.is_unusual())).max();
             Reverse((worst, MAIN_SIGNALS.contains(&signal.name)))
         });
         let unusual = readings.iter().filter(|r| r.is_unusual() && !r.signal.is_of_cluster());

@@ -12,6 +12,7 @@ use crate::dashboard::state::panes::log::{LogRow, LogSubject};
 use crate::dashboard::state::screen::Screen;
 use crate::diagnose::MemberKey;
 use crate::diagnose::signals::Signal;
+use crate::diagnose::signals::names;
 use crate::model::cluster::fleet::ContextRow;
 use crate::model::host::clients::ClientLoad;
 use crate::model::keys::KeyGroup;
@@ -19,8 +20,6 @@ use crate::model::text::shell_quoted;
 use crate::model::{Bytes, MemberStatus, MemberView, Role};
 use crate::snapshot::SavedSnapshot;
 
-/// Tables show the p99 of this time.
-pub const LATENCY_WINDOW: Duration = Duration::from_secs(60);
 /// The Overview has a row for this many members at 80x24.
 /// With more, the leader and members with a problem come first.
 pub const ALWAYS_VISIBLE_MEMBERS: usize = 5;
@@ -214,8 +213,11 @@ impl ListRow for MemberView {
             SortColumn::Quota => quota_share(self.db_size(), self.quota().bytes()),
             SortColumn::Lag => SortValue::number(self.lag),
             SortColumn::Fsync => {
-                let fsync = self.id.and_then(|id| state.shown.history().fsync(id, LATENCY_WINDOW));
-                SortValue::number(fsync.map(|fsync| fsync.p99.as_micros()))
+                let fsync = state
+                    .shown
+                    .reading(self, names::FSYNC)
+                    .and_then(|r| Duration::try_from_secs_f64(r.number()).ok());
+                SortValue::number(fsync.map(|fsync| fsync.as_micros()))
             }
             _ => SortValue::Text(self.label()),
         }

@@ -6,6 +6,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::dashboard::state::{Observation, State};
+use crate::diagnose::history::series::after;
+use crate::diagnose::signals::names;
 use crate::model::units::time_between;
 use crate::model::{Bytes, MemberId};
 use crate::ops::Progress;
@@ -318,11 +320,9 @@ fn slowest_other(
     to: Timestamp,
 ) -> Option<Duration> {
     let others = observation.view.members.iter().filter_map(|m| m.id).filter(|id| *id != member);
-    let samples = others.filter_map(|id| observation.history().ring(id)).flat_map(|ring| {
-        // Most samples are older than the operation.
-        ring.fine().iter().rev().take_while(|s| s.at >= from).filter(|s| s.at <= to)
-    });
-    samples.filter_map(|s| s.latency).max()
+    let periods = others.flat_map(|id| after(observation.history().periods(id, names::RESPONSE_TIME), from));
+    let own = periods.filter(|period| period.from >= from && period.to <= to);
+    Duration::try_from_secs_f64(own.map(|period| period.max).reduce(f64::max)?).ok()
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ fn disarms_no_space(operation: &Operation) -> bool {
 
 fn critical_findings(state: &State) -> Vec<FindingKey> {
     let findings = state.shown.findings.iter().flat_map(Finding::parts);
-    let critical = findings.filter(|f| f.severity == Severity::Critical && !f.is_over);
+    let critical = findings.filter(|f| f.severity == Severity::Critical);
     critical.map(|f| f.key.clone()).collect()
 }
 
@@ -103,7 +103,10 @@ fn explain_return(state: &mut State) {
     let Some(since) = state.shown.operations.follow_up.alarm_returned_after else { return };
     let sizes = state.shown.view.members.iter().filter_map(DbSizes::of);
     let fullest = sizes.max_by(|a, b| a.in_use.share_of(a.quota).total_cmp(&b.in_use.share_of(b.quota)));
-    let Some(finding) = state.shown.findings.iter_mut().find(|f| f.key.rule == RULE) else { return };
+    let Some(finding) = state.shown.findings.iter_mut().find(|f| f.key.rule == RULE && f.life.is_lasting())
+    else {
+        return;
+    };
     finding.statement = format!("NOSPACE returned after {}", after(since)).into();
     let mut first = "find the client that writes so much";
     if let Some(DbSizes { in_use, size, quota }) = fullest {

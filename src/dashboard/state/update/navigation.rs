@@ -13,7 +13,7 @@ use crate::dashboard::state::panes::evidence::{EvidenceOrigin, ShownFinding};
 use crate::dashboard::state::panes::log::{LogScope, LogSubject};
 use crate::dashboard::state::queries::list_rows::ListRow;
 use crate::dashboard::state::{Effect, Screen, State};
-use crate::diagnose::signals::Period;
+use crate::diagnose::readings::Aggregate;
 use crate::diagnose::{Finding, Pane, SizeThreshold};
 use crate::model::{MemberView, Revision, Severity};
 
@@ -94,8 +94,11 @@ pub(super) fn switch(state: &mut State) {
             next_field(&[LogScope::Important, LogScope::All, LogScope::Etcdtop], state.log.scope, 1);
         update_rows(state);
     } else {
-        state.signals.period =
-            next_field(&[Period::Now, Period::Worst, Period::SinceStart], state.signals.period, 1);
+        state.signals.aggregate = next_field(
+            &[Aggregate::Now, Aggregate::Worst, Aggregate::SinceStart],
+            state.signals.aggregate,
+            1,
+        );
     }
 }
 

@@ -124,10 +124,11 @@ pub(super) fn recovery_plan(state: &State) -> Option<Plan> {
 
 /// A plan is made from the newest observation, never from an earlier time on screen.
 fn evidence(state: &State) -> PlanInput {
-    let Observation { view, operations, snapshots, hashes, findings, .. } = state.newest();
+    let Observation { view, operations, snapshots, hashes, findings, ended_findings, diagnoser, .. } =
+        state.newest();
     let input = PlanInput {
         view: view.clone(),
-        findings: findings.clone(),
+        findings: findings.iter().chain(ended_findings).cloned().chain(diagnoser.hidden_findings()).collect(),
         cluster_name: state.session.cluster_name(view.cluster_id),
         endpoints: state.session.endpoints.clone(),
         test_key: state.session.proof_key.clone(),

@@ -85,8 +85,8 @@ mod tests {
     use crate::dashboard::state::update::tests::state_with;
     use crate::dashboard::state::{Key, Message, update};
     use crate::diagnose::FindingKey;
+    use crate::diagnose::history::past::PastHistory;
     use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView};
-    use crate::poll::history::past::PastHistory;
     use crate::recording::RecordingEntry;
     use crate::testing::{healthy, test_time, with_state, with_time};
 

@@ -227,7 +227,7 @@ fn new_and_resolved_findings_are_in_the_timeline() {
     at(&mut s, 32, 0);
     at(&mut s, 33, 5_000);
     assert_eq!(at(&mut s, 40, 0).len(), 1, "at the threshold");
-    assert_eq!(at(&mut s, 45, 0).last().unwrap(), "ended: m2: it has a lag of 5,000 entries");
+    assert_eq!(at(&mut s, 52, 0).last().unwrap(), "ended: m2: it had a lag of up to 5,000 entries");
 }
 
 #[test]

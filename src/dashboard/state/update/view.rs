@@ -10,13 +10,12 @@ use jiff::SignedDuration;
 
 use super::{follow_up, list};
 use crate::dashboard::state::State;
-use crate::diagnose::{self, Diagnosis, Finding, FindingKey, FlapPolicy, RuleId, Sources};
+use crate::diagnose::{self, Diagnosis, Finding, FindingKey, LifeStage, RuleId, Sources};
 use crate::model::cluster::event::{EventKind, diff_views};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::age;
 use crate::model::{ClusterEvidence, ClusterView, Event, Severity};
 use crate::ops::newest_good_snapshot;
-use crate::poll::history::MemberHistory;
 
 pub(super) const MAX_EVENTS: usize = 1_000;
 
@@ -25,7 +24,7 @@ pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     state.shown.clock_ahead = state.shown.clock_ahead.saturating_add(by);
     // Otherwise the message would stay until the old time is reached again.
     state.toasts.current = None;
-    state.shown.diagnoser.history.set_clock(by);
+    state.shown.diagnoser.set_clock(by);
     // The age of these values is not known any more.
     (state.shown.keys.writes, state.shown.keys.sizes) = (None, None);
     for since in state.shown.findings_since.values_mut() {
@@ -52,18 +51,17 @@ pub(super) fn on_view(state: &mut State, view: Arc<ClusterEvidence>) {
 
     state.shown.track_largest_db(&view);
 
-    if has_smaller_db(&state.shown.view, &view) {
-        state.shown.diagnoser.forget(RuleId::QuotaSoon);
-    }
-    let Diagnosis { verdict, findings, signals } = diagnose_view(state, &view);
-    state.shown.levels.push(view.at, &signals);
+    let diagnosis = diagnose_view(state, &view);
+    state.shown.ended_findings = diagnosis.just_ended(view.at);
+    let Diagnosis { verdict, findings, signals, .. } = diagnosis;
     state.shown.readings = signals;
-    state.shown.time_to_quota = diagnose::forecast::time_to_quota(&view, state.shown.history());
+    state.shown.time_to_quota = diagnose::history::forecast::time_to_quota(&view, state.shown.history());
     // The first view after a gap shows what has changed during the gap.
     let before = state.shown.before_gap.take().unwrap_or_else(|| Arc::clone(&state.shown.view));
     state.shown.before_gap = view.is_gap().then(|| Arc::clone(&before));
     let mut events = diff_views(&before, &view, (&state.shown.verdict, &verdict));
-    let appeared = remember_findings(state, &view, &findings);
+    let ends = take_ended_findings(state, &view, &findings);
+    let appeared = announce_findings(state, &findings);
     // Findings of the first view are not new.
     if before.member_count() > 0 {
         let reasons = findings_in_verdict_event(&events, &findings);
@@ -76,15 +74,14 @@ pub(super) fn on_view(state: &mut State, view: Arc<ClusterEvidence>) {
             }
         }
     }
-    events.extend(ended_findings(state, &view, &findings));
-    for mut event in events {
+    for mut event in ends.into_iter().chain(events) {
         if maintenance::is_caused_by_operation(&state.shown, &view, &event) {
             event.severity = Severity::Note;
         }
         add_event(state, event);
     }
     for id in view.members.iter().filter_map(|m| m.id) {
-        if let Some(ping) = state.shown.history().ring(id).and_then(MemberHistory::ping) {
+        if let Some(ping) = state.shown.history().ping(id) {
             let shown = state.shown.pings.entry(id).or_insert(ping);
             *shown = if has_moved(*shown, ping) { ping } else { *shown };
         }
@@ -143,14 +140,6 @@ fn findings_in_verdict_event<'a>(events: &[Event], findings: &'a [Finding]) -> V
     findings.iter().filter(|f| event.line.contains(&f.line())).map(|f| &f.key).collect()
 }
 
-/// Returns whether a member was defragmented between the two views.
-fn has_smaller_db(before: &ClusterView, after: &ClusterView) -> bool {
-    let mut sizes = after.members.iter().filter_map(|m| before.member(m.id?)?.db_size().zip(m.db_size()));
-    sizes.any(|(before, after)| after < before)
-}
-
-/// A finding must be absent for this long before it counts as gone.
-const MIN_ABSENCE: Duration = Duration::from_secs(60);
 /// The timeline already shows the findings of these rules as changes of members, verdict or alarms.
 const RULES_WITH_OWN_EVENTS: [RuleId; 7] = [
     RuleId::MemberNotServing,
@@ -179,45 +168,34 @@ const fn finding_event(view: &ClusterView, key: &FindingKey, severity: Severity,
     Event { at: view.at, severity, kind: EventKind::Finding, member: key.member, line }
 }
 
-/// Stores the findings that belong in the timeline, and returns those that are not in it yet.
-fn remember_findings<'a>(state: &mut State, view: &ClusterView, findings: &'a [Finding]) -> Vec<&'a Finding> {
+/// Returns the findings that belong in the timeline, and are not in it yet.
+fn announce_findings<'a>(state: &mut State, findings: &'a [Finding]) -> Vec<&'a Finding> {
+    let announced = &mut state.shown.announced_findings;
     let mut appeared = Vec::new();
-    for f in findings {
-        let is_reported = f.severity > Severity::Note && !RULES_WITH_OWN_EVENTS.contains(&f.key.rule);
-        if is_reported && state.shown.recent_findings.insert(f.key.clone(), (view.at, f.clone())).is_none() {
+    for f in findings.iter().filter(|f| f.is_problem() && !RULES_WITH_OWN_EVENTS.contains(&f.key.rule)) {
+        if announced.extract_if(.., |old| old.key == f.key).count() == 0 {
             appeared.push(f);
         }
+        announced.push(f.clone());
     }
     appeared
 }
 
-/// Forgets the findings that are gone, and returns their events.
-fn ended_findings(state: &mut State, view: &ClusterView, findings: &[Finding]) -> Vec<Event> {
+/// Forgets the announced findings that have ended, and returns their events.
+fn take_ended_findings(state: &mut State, view: &ClusterView, findings: &[Finding]) -> Vec<Event> {
     let mut events = Vec::new();
-    state.shown.recent_findings.retain(|key, (seen, finding)| {
-        // A finding that another one explains has not ended.
-        if findings.iter().flat_map(|f| f.merged.iter().skip(1)).any(|f| f.key == *key) {
-            *seen = view.at;
+    for old in std::mem::take(&mut state.shown.announced_findings) {
+        match state.shown.diagnoser.follow_up(&old) {
+            Some(now) if now.life.stage == LifeStage::Ended => {
+                events.push(finding_event(view, &now.key, Severity::Note, format!("ended: {}", now.line())));
+            }
+            Some(now) => state.shown.announced_findings.push(now),
+            None if findings.iter().flat_map(Finding::parts).any(|f| f.key == old.key) => {
+                state.shown.announced_findings.push(old)
+            }
+            None => {}
         }
-        // Without data, it is unknown whether the problem has ended.
-        if view.is_gap() {
-            return true;
-        }
-        // The flap filter has delayed these already.
-        let is_delayed = finding.flap_policy == FlapPolicy::DelayShowAndHide;
-        let min_absence = if is_delayed { Duration::ZERO } else { MIN_ABSENCE };
-        let absence = view.at.duration_since(*seen).unsigned_abs();
-        let is_gone = absence > min_absence;
-        // The finding about the alarm replaces that about the quota, whose problem has not ended.
-        let is_replaced = key.rule == RuleId::QuotaNearlyFull
-            && findings.iter().any(|f| f.key.rule == RuleId::AlarmNospace);
-        if is_gone && !is_replaced {
-            // The time comes last, because a narrow pane shows only the start of the line.
-            let ago = if is_delayed { String::new() } else { format!("; last seen {} ago", age(absence)) };
-            events.push(finding_event(view, key, Severity::Note, format!("ended: {}{ago}", finding.line())));
-        }
-        !is_gone
-    });
+    }
     events
 }
 

@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use itertools::Itertools;
-use jiff::Timestamp;
 use ratatui::layout::Rect;
 
-use super::latency_chart::{self, LatencyKind};
+use super::latency_chart::{LatencyKind, signal_values};
 use super::size_chart::{SizeScale, SizeSeries};
 use super::time_chart::{
     TimeAxis, chart_members, draw_values, members_with_phases, peak, peaks, round_scale,
@@ -15,8 +13,11 @@ use crate::dashboard::state::State;
 use crate::dashboard::state::queries::list_rows::ALWAYS_VISIBLE_MEMBERS;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
 use crate::dashboard::ui::widgets::rate::per_second;
+use crate::diagnose::Unit;
+use crate::diagnose::history::WHOLE_CLUSTER;
+use crate::diagnose::signals::names;
 use crate::model::MemberView;
-use crate::poll::history::{ClusterHistory, Sample};
+use crate::model::metrics::quantity::Quantity;
 
 /// More rows than these do not make a chart clearer.
 const MAX_CHART_ROWS: u16 = 5;
@@ -53,25 +54,10 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     area.height - rest.height
 }
 
-/// Returns the revision of the cluster over time. All members have the same revisions, some a little later.
-pub fn revisions(history: &ClusterHistory, from: Timestamp) -> Vec<(Timestamp, f64)> {
-    // A restore lowers the revision, so only the last value of each member counts.
-    let ids = history.member_ids();
-    let mut last = vec![None; ids.len()];
-    let rings =
-        ids.into_iter().enumerate().map(|(i, id)| history.samples(id, from).map(move |sample| (i, sample)));
-    let mut points = Vec::new();
-    for (i, sample) in rings.kmerge_by(|a, b| a.1.at < b.1.at) {
-        last[i] = revision(sample);
-        points.extend(peak(&last).map(|highest| (sample.at, highest)));
-    }
-    points
-}
-
 fn writes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
-    let values = axis.rate(revisions(axis.history, axis.time_at(0)).into_iter());
+    let values = axis.values(WHOLE_CLUSTER, names::WRITES, Duration::ZERO);
     let is_writable = state.shown.verdict.kind.is_writable();
-    let now = if is_writable { state.shown.history().early_revision_rate() } else { None };
+    let now = if is_writable { state.shown.history().write_rate() } else { None };
     let highest = peak(&values);
     draw_rates(canvas, axis.plot(area), &values, highest);
     let notes = [rate_note(now, axis.now_label()), rate_note(highest, "highest")];
@@ -90,19 +76,17 @@ pub fn rate_note(rate: Option<f64>, word: &str) -> String {
     rate.map_or_else(String::new, |rate| format!("{} {word}", per_second(rate)))
 }
 
-#[allow(clippy::cast_precision_loss)] // for a chart
-fn revision(sample: &Sample) -> Option<f64> {
-    sample.revision.map(|r| r.0 as f64)
-}
-
 /// Draws the fsync of the slowest member.
 fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
-    let kind = LatencyKind::Fsync;
-    let values = peaks(chart_members(state).into_iter().map(|id| kind.values(state, id, axis)));
-    let now = state.shown.view.members.iter().filter_map(|m| kind.current(state, m)).max();
-    let highest = peak(&values).map(Duration::from_secs_f64);
-    let notes = [latency_chart::note(now, axis.now_label()), latency_chart::note(highest, "highest")];
-    kind.draw(canvas, axis.plot(area), &values);
+    let ids = chart_members(state);
+    let values = peaks(ids.iter().map(|id| signal_values(state, axis, *id, names::FSYNC)));
+    let readings = state.shown.readings.iter().filter(|r| r.signal.name == names::FSYNC && !r.is_since_start);
+    let now = readings.filter_map(|r| r.now).reduce(Quantity::max);
+    let highest = ids.iter().filter_map(|id| axis.peak_of(*id, names::FSYNC)).reduce(Quantity::max);
+    let notes = [(now, axis.now_label()), (highest, "highest")].map(|(value, word)| {
+        value.map_or_else(String::new, |value| format!("{} {word}", Unit::Seconds.format_quantity(value)))
+    });
+    LatencyKind::Fsync.draw(canvas, axis.plot(area), &values);
     axis.draw_labels(canvas, area, if area.width < 100 { "fsync" } else { "fsync p99" }, &notes);
 }
 

@@ -1,4 +1,4 @@
-//! The latencies of a member: their thresholds, current values, and charts over time.
+//! The latencies of a member: their thresholds, and charts over time.
 
 use std::time::Duration;
 
@@ -7,15 +7,12 @@ use ratatui::style::Style;
 
 use super::time_chart::{TimeAxis, Values, draw_values};
 use crate::dashboard::state::State;
-use crate::dashboard::state::queries::list_rows::LATENCY_WINDOW;
 use crate::dashboard::ui::canvas::ThemedBuffer;
 use crate::dashboard::ui::theme::Theme;
-use crate::diagnose::thresholds;
+use crate::diagnose::signals::{names, thresholds};
+use crate::model::MemberId;
 use crate::model::member::SLOW_AFTER;
-use crate::model::metrics::LatencySummary;
 use crate::model::units::latency;
-use crate::model::{MemberId, MemberView};
-use crate::poll::history::scrapes::{LatencyPoint, MIXIN_WINDOW, ScrapeHistory};
 
 /// Usual scrape interval.
 const STEP: Duration = Duration::from_secs(5);
@@ -28,7 +25,7 @@ pub enum LatencyKind {
     Fsync,
     Commit,
     /// etcd measures this between two members.
-    RoundTrip(MemberId),
+    RoundTrip,
     /// etcdtop measures this from this host.
     Ping,
 }
@@ -39,7 +36,7 @@ impl LatencyKind {
         let of_rule = match self {
             Self::Fsync => thresholds::FSYNC,
             Self::Commit => thresholds::COMMIT,
-            Self::RoundTrip(_) => thresholds::RTT,
+            Self::RoundTrip => thresholds::RTT,
             Self::Ping => return [thresholds::RTT.note, SLOW_AFTER, Duration::MAX],
         };
         [of_rule.note, of_rule.warning, of_rule.critical]
@@ -55,55 +52,14 @@ impl LatencyKind {
         }
     }
 
-    /// Summarises the latency within `span`. Round trips use the window of the mixin.
-    /// Pings give `None`, because `/metrics` lack them.
-    pub fn spread(self, state: &State, m: &MemberView, span: Duration) -> Option<LatencySummary> {
-        let id = m.id?;
+    /// Returns the name of its signal.
+    pub const fn signal(self) -> &'static str {
         match self {
-            Self::Fsync => state.shown.history().fsync(id, span),
-            Self::Commit => state.shown.history().commit(id, span),
-            Self::RoundTrip(to) => state.shown.history().rtt(id, to),
-            Self::Ping => None,
+            Self::Fsync => names::FSYNC,
+            Self::Commit => names::COMMIT,
+            Self::RoundTrip => names::ROUND_TRIP,
+            Self::Ping => names::RESPONSE_TIME,
         }
-    }
-
-    /// The first scrape has this value. It is not the p99, because the totals also contain old outages.
-    pub fn median_since_start(self, m: &MemberView) -> Option<Duration> {
-        let metrics = m.metrics.as_ref()?;
-        let histogram = match self {
-            Self::Fsync => metrics.wal_fsync.as_ref(),
-            Self::Commit => metrics.backend_commit.as_ref(),
-            Self::RoundTrip(to) => metrics.rtt_to(to),
-            Self::Ping => None,
-        };
-        histogram?.quantile(0.5)
-    }
-
-    /// Returns the p99 of the last minute. Returns `None` if the member does not respond.
-    pub fn current(self, state: &State, m: &MemberView) -> Option<Duration> {
-        if !m.state.is_responding() {
-            return None;
-        }
-        Some(self.spread(state, m, LATENCY_WINDOW)?.p99)
-    }
-
-    fn latency_of(self, point: &LatencyPoint) -> Option<Duration> {
-        match self {
-            Self::Fsync => point.fsync,
-            Self::Commit => point.commit,
-            Self::RoundTrip(to) => point.rtt.iter().find(|(id, _)| *id == to).map(|(_, p99)| *p99),
-            Self::Ping => None,
-        }
-    }
-
-    /// Returns the slowest value of each half cell, in seconds.
-    pub fn values(self, state: &State, id: MemberId, axis: &TimeAxis) -> Values {
-        let interval = axis.history.scrapes(id).map(ScrapeHistory::interval).unwrap_or_default();
-        let valid_for = if matches!(self, Self::RoundTrip(_)) { RTT_MAX_AGE } else { STEP };
-        let points = axis.history.latency_points(id);
-        let points = points.filter_map(|p| Some((p.at, self.latency_of(p)?.as_secs_f64())));
-        // A scrape that comes one poll later than usual leaves no gap.
-        axis.highest(points, valid_for.max(interval) + state.shown.interval * 2)
     }
 
     /// Draws latencies in seconds, in the colours of their thresholds.
@@ -113,7 +69,7 @@ impl LatencyKind {
             canvas,
             plot,
             values,
-            &|seconds| self.height(Duration::from_secs_f64(seconds)),
+            &|seconds| self.height(Duration::try_from_secs_f64(seconds).unwrap_or_default()),
             &|height| self.style(theme, self.at_height(height)),
         );
     }
@@ -137,19 +93,14 @@ impl LatencyKind {
     }
 }
 
-/// Returns the visible peer with the slowest round trip.
-pub fn slowest_peer(state: &State, m: &MemberView) -> Option<LatencyKind> {
-    let peers = state.shown.view.members.iter().filter_map(|peer| peer.id.filter(|id| Some(*id) != m.id));
-    let measured = peers.map(LatencyKind::RoundTrip).filter_map(|kind| {
-        Some((
-            kind,
-            kind.spread(state, m, MIXIN_WINDOW).map(|spread| spread.p99).or(kind.median_since_start(m))?,
-        ))
-    });
-    measured.max_by_key(|(_, took)| *took).map(|(kind, _)| kind)
-}
-
 /// Returns a text such as `3.4 ms now`. It is empty without a value.
 pub fn note(value: Option<Duration>, word: &str) -> String {
     value.map_or_else(String::new, |value| format!("{} {word}", latency(value)))
+}
+
+/// Returns the highest value of a signal in each half cell. A value stays until the next scrape is due.
+pub fn signal_values(state: &State, axis: &TimeAxis<'_>, id: MemberId, signal: &str) -> Values {
+    let step = if signal == names::ROUND_TRIP { RTT_MAX_AGE } else { STEP };
+    // A scrape that comes one poll later than usual leaves no gap.
+    axis.values(id, signal, step.max(axis.history.scrape_interval(id)) + state.shown.interval * 2)
 }

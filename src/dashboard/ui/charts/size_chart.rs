@@ -8,6 +8,7 @@ use super::time_chart::{TimeAxis, Values, draw_layers, newest, peak, row_at_heig
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row};
 use crate::diagnose::SizeThreshold;
+use crate::diagnose::signals::names;
 use crate::model::{Bytes, MemberId, MemberView};
 
 /// The sizes of one db on a time axis, in bytes.
@@ -19,9 +20,10 @@ pub struct SizeSeries {
 impl SizeSeries {
     pub fn new(state: &State, axis: &TimeAxis, member: MemberId) -> Self {
         let valid_for = state.shown.interval.max(Duration::from_secs(1)) * 3;
-        let db_size = axis.samples(member).filter_map(|s| Some((s.at, s.db_size?.as_f64())));
-        let in_use = axis.samples(member).filter_map(|s| Some((s.at, s.in_use?.as_f64())));
-        Self { db_size: axis.highest(db_size, valid_for), in_use: axis.highest(in_use, valid_for) }
+        Self {
+            db_size: axis.values(member, names::DB_SIZE, valid_for),
+            in_use: axis.values(member, names::IN_USE, valid_for),
+        }
     }
 
     /// Draws the size in use in front of the db size.

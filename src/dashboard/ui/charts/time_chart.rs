@@ -10,17 +10,18 @@ use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::queries::list_rows::ALWAYS_VISIBLE_MEMBERS;
 use crate::dashboard::state::{Observation, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width};
+use crate::diagnose::Unit;
+use crate::diagnose::history::phases::MemberPhase;
+use crate::diagnose::history::series::within;
+use crate::diagnose::history::{ClusterHistory, FINE_SPAN, Period};
+use crate::diagnose::signals::all_signals;
 use crate::model::MemberId;
-use crate::poll::history::phases::MemberPhase;
-use crate::poll::history::{ClusterHistory, FINE_SPAN, Sample};
+use crate::model::metrics::quantity::Quantity;
 
 /// A cell has two values, as a braille pattern has two columns of dots.
 const PER_CELL: u16 = 2;
 /// On a long axis, a cell covers a multiple of the usual scrape interval, in milliseconds.
 const SCRAPE_MS: u64 = 5_000;
-/// Members report the same revision at slightly different times, so a rate over a shorter time would be
-/// wrong.
-const MIN_RATE_SECONDS: f64 = 0.5;
 /// A longer axis has dates. This is in seconds.
 const TWO_DAYS: u64 = 2 * 86_400;
 
@@ -106,10 +107,35 @@ impl<'a> TimeAxis<'a> {
         u16::try_from(self.half_cell(at)).unwrap_or(0) / PER_CELL
     }
 
-    /// Returns one sample per minute, and one per second for the last 15 minutes.
-    /// Those from Prometheus come before them.
-    pub fn samples(&self, member: MemberId) -> impl Iterator<Item = &'a Sample> + use<'a> {
-        self.history.samples(member, self.time_at(0))
+    /// Returns the periods of a signal on this axis, for each peer or method.
+    /// Those from Prometheus come first.
+    pub fn periods(&self, id: MemberId, signal: &str) -> Vec<impl Iterator<Item = &'a Period> + use<'a>> {
+        let mut all = Vec::new();
+        // The events since the start of a process have no time.
+        let has_events = all_signals().any(|row| row.name == signal && row.unit == Unit::Events);
+        for subject in self.history.subjects(id, signal) {
+            let parts = [
+                self.history.past_periods(id, signal, subject),
+                self.history.periods_of(id, signal, subject),
+            ];
+            // One earlier period gives the value at the start of the axis.
+            let parts = parts.map(|part| {
+                &part[(part.len() - within(part, self.span(), self.end).len()).saturating_sub(1)..]
+            });
+            all.push(parts.into_iter().flatten().filter(move |period| period.is_dated || !has_events));
+        }
+        all
+    }
+
+    /// Returns the highest value of a signal in each half cell.
+    pub fn values(&self, id: MemberId, signal: &str, valid_for: Duration) -> Values {
+        peaks(self.periods(id, signal).into_iter().map(|periods| self.highest(periods, valid_for)))
+    }
+
+    /// Returns the highest value of a signal on the whole axis.
+    pub fn peak_of(&self, id: MemberId, signal: &str) -> Option<Quantity> {
+        let periods = self.periods(id, signal).into_iter().flatten();
+        periods.filter(|period| period.to >= self.time_at(0)).map(Period::highest).reduce(Quantity::max)
     }
 
     /// Returns the word for the values of the time on screen.
@@ -160,18 +186,20 @@ impl<'a> TimeAxis<'a> {
 
     /// Returns the highest value of each half cell.
     /// A value stays valid until the next one, but not longer than `valid_for`.
-    pub fn highest(&self, points: impl Iterator<Item = (Timestamp, f64)>, valid_for: Duration) -> Values {
+    pub fn highest<'p>(&self, periods: impl Iterator<Item = &'p Period>, valid_for: Duration) -> Values {
         let mut values: Values = vec![None; usize::from(self.columns * PER_CELL)];
         let mut last = None;
         // Values older than 15 minutes are further apart.
         let valid_for = if self.span() > FINE_SPAN * 2 { valid_for.max(self.cell * 2) } else { valid_for };
-        for (at, value) in points {
-            let here = self.half_cell(at);
-            let valid_until = here + self.valid_half_cells(at, valid_for);
-            if let Some((before, old, until)) = last.replace((here, value, valid_until)) {
-                raise(&mut values, before + 1, (here - 1).min(until), old);
+        for period in periods {
+            let end = self.half_cell(period.to);
+            // The period before it can end in its first half cell.
+            let start = end.min(self.half_cell(period.from) + 1);
+            let valid_until = end + self.valid_half_cells(period.to, valid_for);
+            if let Some((before, old, until)) = last.replace((end, period.last, valid_until)) {
+                raise(&mut values, before + 1, (start - 1).min(until), old);
             }
-            raise(&mut values, here, here, value);
+            raise(&mut values, start, end, period.max);
         }
         if let Some((before, old, until)) = last {
             raise(&mut values, before + 1, until, old);
@@ -194,30 +222,6 @@ impl<'a> TimeAxis<'a> {
             }
         }
         values
-    }
-
-    /// Returns the increase per second of a counter.
-    /// Between two points that are further apart, the average fills the gap.
-    pub fn rate(&self, points: impl Iterator<Item = (Timestamp, f64)>) -> Values {
-        let mut values: Values = vec![None; usize::from(self.columns * PER_CELL)];
-        // Each half cell keeps its last point, so that a rate covers a whole one.
-        let mut ends: Vec<(i64, Timestamp, f64)> = Vec::new();
-        for (at, value) in points {
-            let here = self.half_cell(at);
-            if ends.last().is_some_and(|(i, ..)| *i == here) {
-                ends.pop();
-            }
-            ends.push((here, at, value));
-        }
-        ends.dedup_by(|later, earlier| later.1.duration_since(earlier.1).as_secs_f64() < MIN_RATE_SECONDS);
-        for pair in ends.windows(2) {
-            let [(from, earlier, before), (to, later, after)] = pair else { continue };
-            let seconds = later.duration_since(*earlier).as_secs_f64();
-            for slot in slots(&mut values, from + 1, *to) {
-                *slot = Some((after - before).max(0.0) / seconds);
-            }
-        }
-        self.without_gaps(values)
     }
 
     /// Returns the part of a chart that shows values.
@@ -389,7 +393,10 @@ pub fn peak(values: &[Option<f64>]) -> Option<f64> {
 
 /// Returns the highest value of each half cell in several series of one axis.
 pub fn peaks(series: impl Iterator<Item = Values>) -> Values {
-    series.reduce(|a, b| a.into_iter().zip(b).map(|(a, b)| peak(&[a, b])).collect()).unwrap_or_default()
+    series
+        .filter(|values| !values.is_empty())
+        .reduce(|a, b| a.into_iter().zip(b).map(|(a, b)| peak(&[a, b])).collect())
+        .unwrap_or_default()
 }
 
 /// Returns the last known value. It may be old.

@@ -11,7 +11,7 @@ use crate::advice::next_step::Reader;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{Screen, State};
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, width, wrap, wrap_styled};
-use crate::dashboard::ui::panes::findings::{connection, current_steps, is_counted_only};
+use crate::dashboard::ui::panes::findings::{connection, current_steps, describe_end, is_counted_only};
 use crate::dashboard::ui::panes::operation::instructions;
 use crate::dashboard::ui::screens;
 use crate::dashboard::ui::theme::Theme;
@@ -47,6 +47,12 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
         if state.shown.findings.first() == Some(f) || Some(&f.key) == opened {
             labelled(&mut lines, "why", &[f.meaning.to_owned()], columns, theme.muted);
         }
+        lines.push((String::new(), theme.text));
+    }
+    for f in state.shown.ended_findings.iter().filter(|_| state.screen != Screen::Keys) {
+        lines.extend(wrap_styled(&f.full_line(), columns, theme.muted));
+        indented(&mut lines, &describe_end(state, f).unwrap_or_default(), columns, theme.muted);
+        labelled(&mut lines, "evidence", &f.evidence, columns, theme.muted);
         lines.push((String::new(), theme.text));
     }
     lines.push(("VALUES ON THIS SCREEN".to_owned(), theme.strong));

@@ -1,5 +1,7 @@
 //! Findings with their next steps.
 
+use std::time::Duration;
+
 use ratatui::layout::Rect;
 
 use crate::advice::next_step::{Action, NextStep, Reader};
@@ -9,8 +11,11 @@ use crate::dashboard::state::{ActionId, State, action_of};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16, width, wrap, wrap_to};
 use crate::dashboard::ui::widgets::labels::{count, possible_key};
 use crate::diagnose::{Finding, MemberKey, RuleId};
+use crate::model::units::{age, time_between};
 use crate::model::{ConnectionFlags, Severity, VerdictKind};
 
+/// The explanation lists the other findings that have ended.
+const MAX_ENDED: usize = 2;
 const INDENT: u16 = 3;
 pub const NEXT: &str = "next  ";
 /// From this width on, all next steps stand in one column beside the findings.
@@ -74,7 +79,12 @@ fn others(state: &State) -> Vec<&Finding> {
 
 fn wrapped(state: &State, columns: u16) -> Vec<FindingRows<'_>> {
     let beside = beside_columns(state, columns);
-    others(state).into_iter().map(|f| FindingRows::new(state, f, columns, beside)).collect()
+    let mut shown = others(state);
+    // After a repair, its success matters more than notes.
+    let ended = state.shown.ended_findings.iter().take(MAX_ENDED);
+    shown.extend(ended);
+    shown.sort_by_key(|f| !f.is_problem());
+    shown.into_iter().map(|f| FindingRows::new(state, f, columns, beside)).collect()
 }
 
 /// Returns the rows of the heading and of all findings with their next steps. It is 0 without findings.
@@ -85,7 +95,9 @@ pub fn preferred_height(state: &State, columns: u16) -> u16 {
 
 /// Returns the rows that matter more than the charts: the heading, and all findings except notes.
 pub fn min_height(state: &State, columns: u16) -> u16 {
-    let problems = wrapped(state, columns).into_iter().filter(|rows| rows.finding.severity > Severity::Note);
+    let problems = wrapped(state, columns)
+        .into_iter()
+        .filter(|rows| rows.finding.is_problem() && rows.finding.life.ended_at().is_none());
     to_u16(1 + problems.map(|rows| rows.preferred_height()).sum::<usize>())
 }
 
@@ -165,14 +177,27 @@ pub fn connection(state: &State) -> ConnectionFlags {
     }
 }
 
+/// Returns a text such as `ended 14:00:41, after 35 s`, or `None` if the finding has not ended.
+pub fn describe_end(state: &State, finding: &Finding) -> Option<String> {
+    let (from, to) = finding.since.zip(finding.life.ended_at())?;
+    let length = time_between(from, to).max(Duration::from_secs(1));
+    Some(format!("ended {}, after {}", state.format_time(to, "%H:%M:%S"), age(length)))
+}
+
 fn step_in_pane(state: &State, finding: &Finding, columns: u16) -> Vec<String> {
+    if let Some(times) = describe_end(state, finding) {
+        return vec![times];
+    }
     let room = if columns >= WIDE { columns / 2 - 1 } else { columns.saturating_sub(INDENT + 3) };
     first_step(state, finding, room, 2)
 }
 
 /// Returns the width of the next steps: as much as the longest one needs, up to half.
 fn beside_columns(state: &State, columns: u16) -> u16 {
-    let rows = others(state).into_iter().flat_map(|f| step_in_pane(state, f, columns));
+    let rows = others(state)
+        .into_iter()
+        .chain(&state.shown.ended_findings)
+        .flat_map(|f| step_in_pane(state, f, columns));
     let longest = rows.map(|row| width(&row)).max().unwrap_or(0);
     (longest + 1).clamp(columns / 4, columns / 2)
 }
@@ -268,14 +293,20 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     }
     for (block, rows) in blocks.iter().zip(rows) {
         let severity = block.finding.severity;
-        canvas.text(rest, 1, canvas.glyphs.severity(severity), theme.severity(severity));
-        let at = canvas.lines(rest, INDENT, &block.lines, theme.text);
+        let [text, accent] = if block.finding.life.ended_at().is_some() {
+            canvas.text(rest, 1, canvas.glyphs.done, theme.ok);
+            [theme.muted; 2]
+        } else {
+            canvas.text(rest, 1, canvas.glyphs.severity(severity), theme.severity(severity));
+            [theme.text, theme.accent]
+        };
+        let at = canvas.lines(rest, INDENT, &block.lines, text);
         match block.next_column {
             _ if rows < block.preferred_height() => {}
-            Some(column) => _ = canvas.lines(rest, column, &block.next, theme.accent),
+            Some(column) => _ = canvas.lines(rest, column, &block.next, accent),
             None => {
                 canvas.text(at, INDENT, canvas.glyphs.branch, theme.muted);
-                canvas.lines(at, INDENT + 2, &block.next, theme.accent);
+                canvas.lines(at, INDENT + 2, &block.next, accent);
             }
         }
         rest = below(rest, to_u16(rows));

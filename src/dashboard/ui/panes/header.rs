@@ -287,9 +287,7 @@ fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         let since = view.term.map_or_else(String::new, |t| format!(", term {}", t.0));
         facts.push(format!("leader {}{since}", view.name_of(leader)));
     }
-    facts.extend(
-        state.shown.history().early_revision_rate().map(|rate| format!("{} writes/s", per_second(rate))),
-    );
+    facts.extend(state.shown.history().write_rate().map(|rate| format!("{} writes/s", per_second(rate))));
     if let Some((size, quota)) = view.fullest_db() {
         let full =
             state.shown.time_to_quota.map_or_else(String::new, |left| format!(", full in ~{}", age(left)));

@@ -6,12 +6,12 @@ use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
 use crate::dashboard::state::list::SortColumn;
-use crate::dashboard::state::queries::list_rows::LATENCY_WINDOW;
 use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, to_u16, width};
-use crate::dashboard::ui::charts::latency_chart::{self, LatencyKind};
+use crate::dashboard::ui::charts::latency_chart::LatencyKind;
 use crate::dashboard::ui::widgets::labels;
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
+use crate::diagnose::readings::Aggregate;
 use crate::model::keys::revisions::format_revision;
 use crate::model::member::HUNG_AFTER;
 use crate::model::units::{age, latency, thousands, time_between};
@@ -55,9 +55,9 @@ const COLUMNS: &[Column<MemberView>] = &[
     ),
     RAFT_INDEX,
     LAG,
-    sortable(SortColumn::Fsync, Column::right("FSYNC", 7, 5, |r| r.latency(Some(LatencyKind::Fsync)))),
-    Column::right("COMMIT", 7, 8, |r| r.latency(Some(LatencyKind::Commit))),
-    Column::right("RTT", 7, 9, |r| r.latency(latency_chart::slowest_peer(r.state, r.row))),
+    sortable(SortColumn::Fsync, Column::right("FSYNC", 7, 5, |r| r.latency(LatencyKind::Fsync))),
+    Column::right("COMMIT", 7, 8, |r| r.latency(LatencyKind::Commit)),
+    Column::right("RTT", 7, 9, |r| r.latency(LatencyKind::RoundTrip)),
     Column::left("ETCD", 7, 6, |r| r.value(r.status().map(|s| &s.version))),
     Column::fitted("ENDPOINT", endpoint_width, 10, |r| (r.value(r.row.endpoint.as_ref()).0, r.theme.muted)),
     Column::left("ID", 16, 11, |r| (r.value(r.row.id).0, r.theme.muted)),
@@ -159,19 +159,17 @@ impl MemberRow<'_> {
         self.row.status.as_ref()
     }
 
-    /// Shows the p99 of the last minute (five minutes for round trips), in the colour of its threshold.
-    /// Until there is one, it shows the median since the start of etcd, after a `~`.
-    fn latency(&self, kind: Option<LatencyKind>) -> StyledText {
-        let Some(kind) = kind else { return self.value(None::<String>) };
-        let Some(p99) = kind.spread(self.state, self.row, LATENCY_WINDOW).map(|spread| spread.p99) else {
-            let median =
-                if self.row.state.is_responding() { kind.median_since_start(self.row) } else { None };
-            let usual = median.map(|median| format!("~{}", latency(median)));
-            return (self.value(usual).0, self.theme.muted);
+    /// Shows the p99 of now, as the Members screen does, in the colour of its threshold.
+    fn latency(&self, kind: LatencyKind) -> StyledText {
+        let Some(reading) = self.state.shown.reading(self.row, kind.signal()) else {
+            return self.value(None::<String>);
         };
-        let (text, style) = self.value(Some(latency(p99)));
-        let is_high = self.row.state.is_responding() && p99 > kind.thresholds()[0];
-        (text, if is_high { kind.style(self.theme, p99) } else { style })
+        let (text, style) = self.value(reading.format(Aggregate::Now));
+        match Duration::try_from_secs_f64(reading.number()) {
+            _ if reading.is_since_start => (text, self.theme.muted),
+            Ok(p99) if p99 > kind.thresholds()[0] => (text, kind.style(self.theme, p99)),
+            _ => (text, style),
+        }
     }
 }
 

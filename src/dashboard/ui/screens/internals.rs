@@ -12,12 +12,12 @@ use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, columns_of, row, top};
 use crate::dashboard::ui::charts::size_chart;
 use crate::dashboard::ui::widgets::table::{visible_note, visible_rows};
-use crate::diagnose::forecast::forecast;
-use crate::diagnose::signals::Unit;
+use crate::diagnose::Unit;
+use crate::diagnose::history::forecast::forecast;
+use crate::diagnose::signals::names;
 use crate::diagnose::{Pane, SizeThreshold};
 use crate::lab::view::diagram::Diagram;
-use crate::model::{Bytes, MemberView};
-use crate::poll::history::{FINE_SPAN, Sample};
+use crate::model::MemberView;
 
 /// The heading, the numbers, the line, the marks and the result of a watch need this many rows.
 const MIN_REVISION_ROWS: u16 = 5;
@@ -151,14 +151,14 @@ fn draw_growth(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect
     let rest = columns_of(area, canvas.text(area, 1, &title, canvas.theme.strong) + 2, area.width);
     let parts = [
         Some(forecast(m, state.shown.history()).summary()),
-        hourly_growth(state, m, |s| s.db_size).map(|growth| format!("db size {growth}")),
-        hourly_growth(state, m, |s| s.in_use).map(|growth| format!("in use {growth}")),
+        hourly_growth(state, m, names::DB_SIZE).map(|growth| format!("db size {growth}")),
+        hourly_growth(state, m, names::IN_USE).map(|growth| format!("in use {growth}")),
     ];
     canvas.side_by_side(rest, &parts.into_iter().flatten().collect::<Vec<_>>(), canvas.theme.text);
     below(area, 1)
 }
 
-fn hourly_growth(state: &State, m: &MemberView, size: fn(&Sample) -> Option<Bytes>) -> Option<String> {
-    let rate = state.shown.history().ring(m.id?)?.rate(FINE_SPAN, |s| size(s).map(|b| i128::from(b.0)))?;
+fn hourly_growth(state: &State, m: &MemberView, signal: &str) -> Option<String> {
+    let rate = state.shown.history().trend(m.id?, signal)?;
     Some(format!("{}{}/h", if rate < 0.0 { "-" } else { "+" }, Unit::Bytes.format(rate.abs() * 3_600.0)))
 }

@@ -12,7 +12,7 @@ use crate::dashboard::ui::widgets::signal_grid::{SignalGrid, readings_of};
 use crate::dashboard::ui::widgets::table::{Column, Table, sortable};
 use crate::dashboard::ui::widgets::{fields, labels};
 use crate::diagnose::describe_unread_clients;
-use crate::diagnose::signals::{Period, calls_by_method};
+use crate::diagnose::readings::{Aggregate, calls_by_method};
 use crate::model::host::clients::ClientOrder::{Connections, Reads, Total, Unsent, Writes};
 use crate::model::host::clients::{ClientLoad, ClientName};
 use crate::model::keys::KeyGroup;
@@ -100,12 +100,14 @@ fn draw_calls(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     canvas.right(errors, "FAILED ", canvas.theme.muted);
     for (y, name, signal) in [(1, "bytes read", "client_reads"), (2, "bytes written", "client_writes")] {
         canvas.text(row(area, y), 1, name, canvas.theme.text);
-        grid.draw_values(canvas, row(area, y), &readings_of(state, signal), Period::Now);
+        grid.draw_values(canvas, row(area, y), &readings_of(state, signal), Aggregate::Now);
     }
-    for (y, call) in (3..area.height).zip(calls_by_method(&state.shown.readings, state.shown.history())) {
+    for (y, call) in
+        (3..area.height).zip(calls_by_method(&state.shown.readings, &state.shown.view, state.shown.history()))
+    {
         let line = row(area, y);
         canvas.text(line, 1, &canvas.glyphs.fit(call.name, 16), canvas.theme.text);
-        grid.draw_values(canvas, line, &call.readings, Period::Now);
+        grid.draw_values(canvas, line, &call.readings, Aggregate::Now);
         if let Some((code, share)) = call.error {
             canvas.right(row(errors, y), &format!("{} {code} ", percent(share)), canvas.theme.warning);
         }

@@ -2,8 +2,6 @@
 
 mod details;
 
-use std::time::Duration;
-
 use itertools::Itertools;
 use ratatui::layout::Rect;
 
@@ -11,16 +9,20 @@ use crate::dashboard::state::State;
 use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::list::RowKey;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, top, wrap, wrap_to};
-use crate::dashboard::ui::charts::latency_chart::LatencyKind;
-use crate::dashboard::ui::charts::time_chart::{TimeAxis, Values, chart_members, draw_values, peak, peaks};
+use crate::dashboard::ui::charts::latency_chart::signal_values;
+use crate::dashboard::ui::charts::time_chart::{TimeAxis, draw_values, peak};
 use crate::dashboard::ui::widgets::labels;
 use crate::dashboard::ui::widgets::signal_grid::{MIN_COLUMN_WIDTH, SignalGrid, readings_of};
 use crate::dashboard::ui::widgets::table::{NO_MATCH, visible_note, visible_rows};
-use crate::diagnose::signals::{LevelHistory, Period, Signal, counted_series, explain_values};
-use crate::model::MemberView;
+use crate::diagnose::Unit;
+use crate::diagnose::history::WHOLE_CLUSTER;
+use crate::diagnose::readings::{Aggregate, explain_values};
+use crate::diagnose::signals::Signal;
+use crate::diagnose::signals::names;
+use crate::model::{MemberId, MemberView};
 
 const LAYER_WIDTH: u16 = 10;
-const NAME_WIDTH: u16 = 19;
+const NAME_WIDTH: u16 = 23;
 const LIMIT_WIDTH: u16 = 11;
 const MEANING_ROWS: u16 = 2;
 
@@ -59,14 +61,15 @@ fn draw_table(
     grid: &SignalGrid<'_>,
     layer_width: u16,
 ) {
-    let (theme, period) = (canvas.theme, state.signals.period);
-    let title = match period {
-        Period::Now => "NOW",
-        Period::Worst => "WORST IN 1 H",
-        Period::SinceStart => "SINCE START",
+    let (theme, aggregate) = (canvas.theme, state.signals.aggregate);
+    let title = match aggregate {
+        Aggregate::Now => "NOW",
+        Aggregate::Worst => "WORST IN 1 H",
+        Aggregate::SinceStart => "SINCE START",
     };
     grid.draw_heading(state, canvas, area, title);
-    let has_limits = grid.cell(area, grid.members.len()).width >= LIMIT_WIDTH && period != Period::SinceStart;
+    let has_limits =
+        grid.cell(area, grid.members.len()).width >= LIMIT_WIDTH && aggregate != Aggregate::SinceStart;
     if has_limits {
         canvas.right(grid.cell(area, grid.members.len()), "LIMIT ", theme.muted);
     }
@@ -77,8 +80,8 @@ fn draw_table(
         if layer_width > 0 && (y == 1 || list.rows[index - 1].layer != signal.layer) {
             canvas.text(line, 1, signal.layer.into(), theme.muted);
         }
-        canvas.text(line, 1 + layer_width, &signal.label(), theme.text);
-        grid.draw_values(canvas, line, &readings_of(state, signal.name), period);
+        canvas.text(line, 1 + layer_width, &row_title(signal, aggregate), theme.text);
+        grid.draw_values(canvas, line, &readings_of(state, signal.name), aggregate);
         if has_limits && let Some((_, limit)) = signal.limits.levels().next() {
             let limit = format!("{} ", signal.unit.format(limit));
             canvas.right(grid.cell(line, grid.members.len()), &limit, theme.muted);
@@ -106,9 +109,12 @@ fn draw_chart(
     let theme = canvas.theme;
     let names = labels::names_width(state, 4, 16);
     let axis = TimeAxis::with_margins(state, area.width, [names + 2, 13]);
-    axis.draw_titled_heading(state, canvas, area, &signal.label().to_uppercase());
+    axis.draw_titled_heading(state, canvas, area, &signal.title().to_uppercase());
     canvas.text(area, axis.notes_column(), "highest", theme.muted);
-    let series = members.iter().map(|m| series(state, &axis, signal, m)).collect_vec();
+    let owners = members.iter().map(|m| owner_of(signal, m));
+    let series = owners
+        .map(|id| id.map(|id| signal_values(state, &axis, id, signal.name)).unwrap_or_default())
+        .collect_vec();
     let limit = signal.limits.levels().next().map(|(_, limit)| limit);
     let scale = series.iter().filter_map(|values| peak(values)).chain(limit).fold(f64::EPSILON, f64::max);
     for ((m, values), index) in members.iter().zip(&series).zip(0..) {
@@ -122,27 +128,24 @@ fn draw_chart(
         }
         let line = row(chart, rows_each - 1);
         canvas.text(line, 1, &labels::name(state, m, names, canvas.glyphs), theme.text);
-        match highest {
-            Some(value) => canvas.text(line, axis.notes_column(), &signal.unit.format(value), theme.text),
+        match owner_of(signal, m).and_then(|id| axis.peak_of(id, signal.name)) {
+            Some(value) => {
+                canvas.text(line, axis.notes_column(), &signal.unit.format_quantity(value), theme.text)
+            }
             None => canvas.text(axis.plot(line), 0, "nothing was measured in this time", theme.muted),
         };
         axis.draw_cursor(canvas, chart);
     }
 }
 
-fn series(state: &State, axis: &TimeAxis<'_>, signal: &Signal, m: &MemberView) -> Values {
-    // The history has these three for a whole day, and from Prometheus.
-    let kinds = match signal.name {
-        "fsync" => vec![LatencyKind::Fsync],
-        "commit" => vec![LatencyKind::Commit],
-        "round_trip" => chart_members(state).into_iter().map(LatencyKind::RoundTrip).collect(),
-        _ => {
-            let step = (axis.span() / 400).max(Duration::from_secs(1));
-            let mut points =
-                counted_series(signal, m, (&state.shown.view, axis.history), axis.time_at(0), step);
-            points.extend(state.shown.levels.series(signal, m));
-            return axis.highest(points.into_iter(), LevelHistory::STEP + state.shown.interval);
-        }
-    };
-    peaks(kinds.into_iter().filter_map(|kind| Some(kind.values(state, m.id?, axis))))
+fn owner_of(signal: &Signal, m: &MemberView) -> Option<MemberId> {
+    if signal.has_one_series() { Some(WHOLE_CLUSTER) } else { m.id }
+}
+
+fn row_title(signal: &Signal, aggregate: Aggregate) -> String {
+    match (signal.unit, aggregate) {
+        (Unit::Events, Aggregate::Now) => format!("{}, 1 h", signal.label()),
+        _ if signal.name == names::CALLS => "calls of top method".into(),
+        _ => signal.title(),
+    }
 }

@@ -33,7 +33,7 @@ fn advice_that_can_wait_is_one_row_and_absent_in_the_lab() {
 }
 
 #[test]
-fn event_about_an_ended_finding_starts_with_that_finding() {
+fn ended_finding_is_an_event_and_stays_on_screen_for_five_minutes() {
     let mut mixed = cluster_without_findings(3);
     mixed.members[1].status.as_mut().unwrap().version = "3.5.33".into();
     let mut s = state(&[]);
@@ -41,10 +41,10 @@ fn event_about_an_ended_finding_starts_with_that_finding() {
         feed(&mut s, second, if second < 30 { mixed.clone() } else { cluster_without_findings(3) });
     }
     let lines: Vec<_> = s.shown.timeline.iter().map(|event| &event.line).collect();
-    assert!(
-        lines.iter().any(|line| line.starts_with("ended: ") && line.ends_with("1 min ago")),
-        "{lines:#?}"
-    );
+    assert!(lines.iter().any(|line| *line == "ended: members ran different versions"), "{lines:#?}");
+    insta::assert_snapshot!("ended_finding_80x24", text(&mut s, 80, 24));
+    feed(&mut s, 331, cluster_without_findings(3));
+    assert!(!text(&mut s, 80, 24).contains("FINDINGS"));
 }
 
 #[test]

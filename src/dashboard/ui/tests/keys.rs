@@ -296,8 +296,8 @@ fn high_write_rate_leads_to_the_screen_without_a_watch() {
         let mut s = state(&[healthy(3)]);
         for second in 1..60 {
             let mut view = with_time(healthy(3), s.shown.view.at + Duration::from_secs(1));
-            view.members[0].metrics_at = Some(view.at);
-            view.members[0].metrics_mut().proposals_committed = Some(second * rate);
+            view.members[0].status_at = Some(view.at);
+            view.members[0].status.as_mut().unwrap().revision.0 += u64::cast_signed(second * rate);
             update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
         }
         let about_load = s.shown.findings.iter().filter(|f| f.needs_clients());

@@ -1,26 +1,24 @@
 //! Rates as text.
 
-use std::time::Duration;
-
 use crate::dashboard::state::State;
+use crate::diagnose::signals::names;
 use crate::model::MemberView;
 use crate::model::units::thousands;
 
-/// Returns a text such as ` +12/s`, the average of a minute.
+/// Returns a text such as ` +12/s`, the average of 30 s.
 /// It would be wrong for a cluster that accepts no writes.
 pub fn revision_rate(state: &State) -> String {
     let rate =
-        state.shown.history().revision_rate().filter(|r| *r >= 0.5 && state.shown.verdict.kind.is_writable());
+        state.shown.history().write_rate().filter(|r| *r >= 0.5 && state.shown.verdict.kind.is_writable());
     rate.map_or_else(String::new, |r| format!(" +{}/s", rounded(r)))
 }
 
-/// Returns the Raft entries that a member has committed per second, as the average of a minute.
+/// Returns the Raft entries that a member has committed per second, as the average of 30 s.
 pub fn entry_rate(state: &State, m: &MemberView) -> Option<f64> {
     if !m.state.is_responding() {
         return None;
     }
-    let samples = state.shown.history().ring(m.id?)?;
-    samples.rate(Duration::from_secs(60), |s| s.raft_index.map(|i| i128::from(i.0)))
+    state.shown.history().rate(m.id?, names::RAFT_ENTRIES)
 }
 
 /// Returns a text such as `31`. A rate below 0.5 is `0`.

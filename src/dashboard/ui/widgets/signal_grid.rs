@@ -6,7 +6,8 @@ use super::labels;
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, to_u16, width};
 use crate::diagnose::MemberKey;
-use crate::diagnose::signals::{Period, Reading};
+use crate::diagnose::Unit;
+use crate::diagnose::readings::{Aggregate, Reading};
 use crate::model::{MemberView, Role, Severity};
 
 /// A value such as `310 KiB/s`, its mark, and a gap.
@@ -68,26 +69,33 @@ impl<'a> SignalGrid<'a> {
         canvas: &mut ThemedBuffer<'_>,
         line: Rect,
         readings: &[&Reading],
-        period: Period,
+        aggregate: Aggregate,
     ) {
         let (theme, glyphs) = (canvas.theme, canvas.glyphs);
         for (index, m) in self.members.iter().enumerate() {
             let own = readings.iter().filter(|r| r.member == MemberKey::of(m));
-            let values = own.clone().filter_map(|r| r.value(period));
-            let Some((value, unit)) =
-                values.reduce(|(a, unit), (b, _)| (readings[0].signal.combine(a, b), unit))
-            else {
+            let values = own.clone().filter_map(|r| Some((r, r.value(aggregate)?.0.number)));
+            let Some((highest, value)) = values.max_by(|a, b| a.1.total_cmp(&b.1)) else {
                 canvas.right(self.cell(line, index), &format!("{}  ", glyphs.dash), theme.muted);
                 continue;
             };
-            let (mark, style) = match own.clone().filter(|r| r.is_unusual()).map(|r| r.severity).max() {
-                Some(Some(Severity::Critical)) => (glyphs.critical, theme.critical),
+            let signal = highest.signal;
+            // A mark belongs to the value beside it.
+            let severity = match aggregate {
+                _ if signal.stall.is_some_and(|limit| value >= limit) => Some(Severity::Critical),
+                Aggregate::Worst if signal.unit != Unit::Events => {
+                    signal.limits.severity(value).min(Some(Severity::Warning))
+                }
+                Aggregate::Now | Aggregate::Worst => own.filter_map(|r| r.severity()).max(),
+                Aggregate::SinceStart => None,
+            };
+            let (mark, style) = match severity {
+                Some(Severity::Critical) => (glyphs.critical, theme.critical),
                 Some(_) => (glyphs.warning, theme.warning),
                 None if m.state.is_responding() => (" ", theme.text),
                 None => (" ", theme.muted),
             };
-            let is_usual_value = period != Period::SinceStart && own.clone().all(|r| r.is_since_start);
-            let text = format!("{}{} {mark}", if is_usual_value { "~" } else { "" }, unit.format(value));
+            let text = format!("{} {mark}", highest.format(aggregate).unwrap_or_default());
             canvas.right(self.cell(line, index), &text, style);
         }
     }

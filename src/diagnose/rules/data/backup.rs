@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::advice::next_step::{Action, Means, NextStep};
 use crate::diagnose::evidence::{Evidence, LatestSnapshot};
 use crate::diagnose::finding::measurement::{Measurement, Unit};
-use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
+use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::Severity;
 use crate::model::text::{printable, quoted_path};
@@ -19,7 +19,7 @@ pub const RULES: &[Rule] = &[Rule {
         also finds the last snapshot that it saved from this host into another directory. Snapshots of \
         other tools count without a verification.",
     past: Past::Sentence("no recent, tested snapshot was known"),
-    flap_policy: FlapPolicy::Immediate,
+    onset: Onset::Immediate,
     pane: Pane::Snapshots,
     find: no_backup,
 }];

@@ -2,7 +2,7 @@
 
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
+use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::repair::{advise_on_different_data, advise_on_two_clusters, list_members};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_with_id};
 use crate::model::cluster::hashes::HashCheckResult;
@@ -16,7 +16,7 @@ pub const RULES: &[Rule] = &[
             not, a read depends on the member that answers it. etcd does not repair this. The majority \
             can be the side that lacks writes. Without --member, etcdtop saves snapshots from the majority.",
         past: Past::Sentence("members had different data"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: data_differs,
     },
@@ -25,7 +25,7 @@ pub const RULES: &[Rule] = &[
         meaning: "A cluster has one member list, and a term has one leader. A member that reports another \
             one was removed, was restored alone, or is cut off.",
         past: Past::Sentence("members reported different leaders"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: members_disagree,
     },

@@ -7,7 +7,7 @@ use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Action, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::{NamedMember, Part, Statement, statement};
-use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
+use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::repair::{
     Repair, advise, advise_on_emptied_member, advise_on_lone_member, advise_on_old_members,
     advise_on_two_clusters, advise_remote_restore, choose_repair, diagnose_on, host_of, list_members,
@@ -31,7 +31,7 @@ pub const RULES: &[Rule] = &[
             directory is mounted. If the change is intended, run `etcdtop diagnose --accept-change`. A \
             restore by etcdtop does that on its host.",
         past: Past::Sentence("the cluster differed from the one that etcdtop remembered"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: changed,
     },
@@ -40,7 +40,7 @@ pub const RULES: &[Rule] = &[
         meaning: "etcd keeps its files open, so it works for some time. The data is lost when the process \
             ends.",
         past: Past::OfMembers("ran with a deleted db"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: data_deleted,
     },
@@ -51,7 +51,7 @@ pub const RULES: &[Rule] = &[
             clients of each cluster then read and write other data, and the writes of one cluster are lost \
             when the two become one.",
         past: Past::Sentence("there were two separate clusters"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: separate,
     },
@@ -59,7 +59,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::NotRestored,
         meaning: "A restore makes a new cluster. A member with the old data cannot join it.",
         past: Past::OfMembers("did not have the restored data"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: not_restored,
     },
@@ -68,7 +68,7 @@ pub const RULES: &[Rule] = &[
         meaning: "A restore gives the cluster a new id. So this note proves that etcd uses the restored \
             data. It ends when you delete the directory with the old data.",
         past: Past::OfMembers("kept the old data of a restore"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: restored,
     },
@@ -200,7 +200,7 @@ fn separate(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn peer_member(view: &ClusterView, name: &UntrustedText) -> NamedMember {
+fn peer_member(view: &ClusterEvidence, name: &UntrustedText) -> NamedMember {
     let label = name.to_string();
     NamedMember::with_label(view.members.iter().find(|m| m.label() == label), label)
 }
@@ -208,7 +208,7 @@ fn peer_member(view: &ClusterView, name: &UntrustedText) -> NamedMember {
 /// The member list of a restored cluster does not have the old members, so only the old data of this host
 /// leads to them.
 fn old_cluster(
-    view: &ClusterView,
+    view: &ClusterEvidence,
     evidence: &RepairEvidence,
     ours: &Statement,
     found: &mut FindingCollector,

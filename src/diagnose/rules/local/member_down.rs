@@ -12,7 +12,7 @@ use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{FlapPolicy, MemberKey, Pane, RuleId};
+use crate::diagnose::finding::{MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::repair::{
     ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise,
     advise_on_uncompared_member, advise_on_unknown_side, check_new_cluster, choose_repair, copy_first,
@@ -42,7 +42,7 @@ pub const RULES: &[Rule] = &[Rule {
         member with damaged or lost data needs new data: from the other members if they have a quorum, \
         else from the newest copy that this host knows.",
     past: Past::OfMembers("did not run, or could not join"),
-    flap_policy: FlapPolicy::Immediate,
+    onset: Onset::Immediate,
     pane: Pane::Log,
     find: member_down,
 }];

@@ -10,7 +10,7 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
+use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::log::{JudgedLog, is_lost_peer};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::pods::PodReport;
@@ -23,7 +23,7 @@ pub const RULES: &[Rule] = &[Rule {
     meaning: "The member looks healthy between the stops, but its clients lose their connections each \
         time. The finding ends when etcd has run three times as long as before.",
     past: Past::OfMembers("restarted again and again"),
-    flap_policy: FlapPolicy::Immediate,
+    onset: Onset::Immediate,
     pane: Pane::Log,
     find: restart_loops,
 }];

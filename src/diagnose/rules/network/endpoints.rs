@@ -3,7 +3,7 @@
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{FlapPolicy, MemberKey, Pane, RuleId};
+use crate::diagnose::finding::{MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::rules::quorum::pod;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details};
 use crate::diagnose::rules::settings::urls::local_client_urls;
@@ -16,7 +16,7 @@ pub const RULES: &[Rule] = &[
         meaning: "A gRPC proxy or a load balancer leads to any member, so etcdtop cannot show or change \
             each of them through it.",
         past: Past::Sentence("an endpoint was a proxy or a load balancer"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: shared_endpoints,
     },
@@ -25,7 +25,7 @@ pub const RULES: &[Rule] = &[
         meaning: "A member that this host cannot reach may still work: there may be a tunnel, a load \
             balancer or a firewall. Its size, lag and latencies are unknown here.",
         past: Past::OfMembers("could not be reached from this host"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: out_of_reach,
     },
@@ -33,7 +33,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::StrayEndpoint,
         meaning: "The endpoint belongs to no member. etcdtop ignores it, because it never mixes clusters.",
         past: Past::Sentence("an endpoint belonged to no member"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: stray_endpoints,
     },

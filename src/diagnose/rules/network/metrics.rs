@@ -3,7 +3,7 @@
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
+use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::{Quota, Severity};
 
@@ -12,7 +12,7 @@ pub const RULES: &[Rule] = &[Rule {
     meaning: "Only /metrics contain fsync, commit, proposals, round trips, requests, the compact revision, \
         and before 3.6 the quota. The rules that need them find nothing.",
     past: Past::OfMembers("had no /metrics"),
-    flap_policy: FlapPolicy::DelayShow,
+    onset: Onset::Delayed,
     pane: Pane::MemberDetails,
     find: missing,
 }];

@@ -5,7 +5,7 @@ use itertools::Itertools;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::{NamedMember, Part, Statement, statement};
-use crate::diagnose::finding::{Finding, FlapPolicy, MemberKey, Pane, RuleId};
+use crate::diagnose::finding::{Finding, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::endpoint::Address;
 use crate::model::host::local_etcd::CertificateRole;
@@ -21,7 +21,7 @@ pub const RULES: &[Rule] = &[
             copied from another host does not have it. etcd reads the file for each connection, so a new \
             certificate needs no restart.",
         past: Past::OfMembers("had a wrong peer certificate"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: wrong_certificates,
     },
@@ -31,7 +31,7 @@ pub const RULES: &[Rule] = &[
             member that needs a snapshot may not get it. A firewall may shut out all other hosts on \
             purpose, so only the host of a member can be sure.",
         past: Past::OfMembers("could not be reached at the peer port"),
-        flap_policy: FlapPolicy::DelayShow,
+        onset: Onset::Delayed,
         pane: Pane::Explanation,
         find: closed_ports,
     },

@@ -3,7 +3,7 @@
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
+use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_command};
 use crate::model::{Role, Severity};
 
@@ -13,7 +13,7 @@ pub const RULES: &[Rule] = &[
         meaning: "A cluster needs a majority of its voters. So one voter tolerates no failure, and four \
             tolerate one, as three do.",
         past: Past::Sentence("the cluster had one voter, or an even number"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: voter_count,
     },
@@ -23,7 +23,7 @@ pub const RULES: &[Rule] = &[
             It is promoted when it has caught up. etcd accepts the promotion from 90% of the leader's \
             index on, which can be a million entries too early. So check its lag.",
         past: Past::OfMembers("had no vote"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: learners,
     },

@@ -7,7 +7,7 @@ use super::{missing_voters, pod};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{Finding, FlapPolicy, MemberKey, Pane, RuleId};
+use crate::diagnose::finding::{Finding, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::repair::host_of;
 use crate::diagnose::rules::data::split::{self, unhealthy};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details, local_member};
@@ -22,7 +22,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::Unreachable,
         meaning: "This host cannot reach the cluster. The cluster may still work for other clients.",
         past: Past::Sentence("the cluster was unreachable"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Log,
         find: unreachable,
     },
@@ -33,7 +33,7 @@ pub const RULES: &[Rule] = &[
             lost permanently, `etcdtop recover quorum` leads to a new cluster with the data of a member \
             that is left.",
         past: Past::Sentence("the quorum was lost"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Log,
         find: quorum_lost,
     },
@@ -42,7 +42,7 @@ pub const RULES: &[Rule] = &[
         meaning: "An election takes about a second. If it does not end, the voters cannot reach each other \
             on their peer URLs, or their disks are too slow for the election timeout.",
         past: Past::Sentence("the cluster had no leader"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Log,
         find: no_leader,
     },
@@ -51,7 +51,7 @@ pub const RULES: &[Rule] = &[
         meaning: "An unhealthy voter still counts for the quorum. The cluster works only while a majority \
             of the voters is healthy.",
         past: Past::OfMembers("did not serve"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Log,
         find: unhealthy_members,
     },
@@ -60,7 +60,7 @@ pub const RULES: &[Rule] = &[
         meaning: "A member responds to no client while it is being defragmented, but it still votes. Its \
             clients wait or use another member, and the cluster tolerates one failure less until it ends.",
         past: Past::OfMembers("did not respond during a defragmentation by another client"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: defragmented_elsewhere,
     },
@@ -274,7 +274,7 @@ fn name_stall(input: &Evidence<'_>, finding: &mut Finding) {
     let members = finding.members.iter().filter_map(|key| key.find(input.view));
     let mut running = members.filter(|m| matches!(m.state, MemberState::Hung | MemberState::NoLeader));
     let Some((m, stall)) = running.find_map(|m| Some((m, input.stall_of(m)?))) else { return };
-    let peak = stall.describe_peak();
+    let peak = stall.describe_stall();
     let line = match finding.key.rule {
         RuleId::MemberNotServing => {
             statement![m, " ", m.state.label(), format!(": {peak}{}", leadership(input.view, m))]

@@ -4,7 +4,7 @@ use itertools::Itertools;
 
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
+use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::repair::REMOVE_FORCE_FLAG;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, local_member};
 use crate::model::Severity;
@@ -15,7 +15,7 @@ pub const RULES: &[Rule] = &[Rule {
     meaning: "With --force-new-cluster, each start removes all other members, and \
             loses the writes that this member has missed.",
     past: Past::OfMembers("had an unsafe setting"),
-    flap_policy: FlapPolicy::Immediate,
+    onset: Onset::Immediate,
     pane: Pane::Explanation,
     find: unsafe_settings,
 }];

@@ -4,7 +4,7 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
+use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::WAL_SEGMENT;
 use crate::model::host::local_etcd::LocalEtcd;
@@ -16,7 +16,7 @@ pub const RULES: &[Rule] = &[Rule {
     meaning: "The quota does not protect the disk. etcd needs 64 MB for each new segment of its log, and \
         exits when it cannot write. A defragmentation first copies what is in use into a second file.",
     past: Past::OfMembers("had little free disk space"),
-    flap_policy: FlapPolicy::Immediate,
+    onset: Onset::Immediate,
     pane: Pane::Explanation,
     find: disk_space,
 }];

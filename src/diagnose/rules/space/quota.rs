@@ -11,10 +11,10 @@ use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::SizeThreshold::{PercentOfDbSize, PercentOfQuota};
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{FlapPolicy, Pane, RuleId};
-use crate::diagnose::forecast::{AHEAD, forecast};
+use crate::diagnose::finding::{Onset, Pane, RuleId};
+use crate::diagnose::history::forecast::{AHEAD, forecast};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_with_id};
-use crate::diagnose::thresholds::{
+use crate::diagnose::signals::thresholds::{
     self, IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING, to_share,
 };
 use crate::model::cluster::FULL_SHARE;
@@ -33,7 +33,7 @@ pub const RULES: &[Rule] = &[
             disarmed, which does not repair the data. A hash check shows which members differ, but not \
             which are right.",
         past: Past::Sentence("CORRUPT was raised"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: corrupt,
     },
@@ -44,7 +44,7 @@ pub const RULES: &[Rule] = &[
             can neither delete pods nor compact meanwhile, because both write a key first. So compact by \
             hand.",
         past: Past::Sentence("NOSPACE was raised"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Sizes(PercentOfQuota(100)),
         find: no_space,
     },
@@ -55,7 +55,7 @@ pub const RULES: &[Rule] = &[
             removes live keys: then delete keys, or raise the quota (etcd suggests at most 8 GiB). Raise \
             it where your installation keeps its settings, or the next upgrade can revert it.",
         past: Past::OfMembers("had a db near the quota"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Sizes(PercentOfQuota(QUOTA_WARNING)),
         find: quota,
     },
@@ -65,7 +65,7 @@ pub const RULES: &[Rule] = &[
             one member stops all writes. So the smallest quota counts for the cluster. etcd reads the flag \
             at its start. Above 8 GiB, a start, a snapshot and a defragmentation take long.",
         past: Past::Sentence("the quotas differed"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: quota_settings,
     },
@@ -75,7 +75,7 @@ pub const RULES: &[Rule] = &[
             pages back, which does not count as growth. The confidence is low if the growth comes in \
             bursts or was observed for minutes only.",
         past: Past::OfMembers("had a db that grew quickly towards the quota"),
-        flap_policy: FlapPolicy::DelayShowAndHide,
+        onset: Onset::Delayed,
         pane: Pane::Sizes(PercentOfQuota(100)),
         find: quota_soon,
     },
@@ -85,7 +85,7 @@ pub const RULES: &[Rule] = &[
             etcd uses free pages first, so a half empty file does not grow. It costs disk space, memory \
             and time for copies. etcd does not defragment learners.",
         past: Past::OfMembers("had a fragmented db"),
-        flap_policy: FlapPolicy::Immediate,
+        onset: Onset::Immediate,
         pane: Pane::Sizes(PercentOfDbSize(IN_USE_WARNING)),
         find: fragmentation,
     },
@@ -333,11 +333,7 @@ fn quota_soon(input: &Evidence<'_>, found: &mut FindingCollector) {
 /// older values do not count after it.
 fn max_reclaimable(input: &Evidence<'_>, m: &MemberView, size: Bytes) -> Option<Bytes> {
     let now = size.saturating_sub(m.in_use()?);
-    let samples =
-        m.id.and_then(|id| input.history.ring(id)).into_iter().flat_map(|ring| ring.fine().iter().rev());
-    let sizes = samples.map_while(|s| Some((s.db_size.filter(|old| *old <= size)?, s.in_use)));
-
-    sizes.filter_map(|(size, in_use)| Some(size.saturating_sub(in_use?))).chain([now]).max()
+    m.id.and_then(|id| input.history.max_reclaimable(id, size)).max(Some(now))
 }
 
 fn defragment(text: &str) -> NextStep {

@@ -7,8 +7,9 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{FlapPolicy, Pane, RuleId, SizeThreshold};
+use crate::diagnose::finding::{Onset, Pane, RuleId, SizeThreshold};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
+use crate::diagnose::signals::names;
 use crate::model::host::{Retention, is_zero};
 use crate::model::units::{age, time_between};
 use crate::model::{Revision, Severity};
@@ -20,7 +21,7 @@ pub const RULES: &[Rule] = &[Rule {
         log (it cannot compact under a NOSPACE alarm). Otherwise etcd compacts with \
         --auto-compaction-retention. After a start, the first compaction comes after the retention time.",
     past: Past::Sentence("old revisions were not compacted"),
-    flap_policy: FlapPolicy::Immediate,
+    onset: Onset::Immediate,
     pane: Pane::Sizes(SizeThreshold::None),
     find: pile_up,
 }];
@@ -112,12 +113,16 @@ fn time_without_compaction(input: &Evidence<'_>, compact_revision: Revision) -> 
             was_compacted |= time_between(at, scraped) < MAX_COMPACTION_AGE;
             longest = longest.max(time_between(at, scraped));
         }
-        if let Some(seen) =
-            m.id.and_then(|id| input.history.scrapes(id)?.compact_revision())
-                .filter(|f| f.revision == compact_revision)
+        let periods = m.id.map_or(&[][..], |id| input.history.periods(id, names::COMPACT_REVISION));
+        if let Some(last) = periods.last()
+            && metrics.compact_revision == Some(compact_revision)
         {
-            longest = longest.max(time_between(seen.since, scraped));
-            was_compacted |= seen.moved && time_between(seen.since, scraped) < MAX_COMPACTION_AGE;
+            // The compaction was between these two periods, which can be days apart.
+            let before = periods.iter().rfind(|period| period.min < last.last);
+            let reached = periods.iter().find(|period| period.min >= last.last).unwrap_or(last);
+            longest = longest.max(time_between(reached.from, scraped));
+            was_compacted |=
+                before.is_some_and(|period| time_between(period.to, scraped) < MAX_COMPACTION_AGE);
         }
         if metrics.compactions == Some(0)
             && let Some(started) = metrics.started_at

@@ -105,6 +105,18 @@ fn request_with_both_lines_counts_once_and_a_fast_one_does_not_count() {
 }
 
 #[test]
+fn request_without_content_is_listed_by_its_method() {
+    let log = ["KV/Txn", "KV/Txn", "Lease/LeaseGrant", "Maintenance/Defragment"].map(|method| {
+        let fields = json!({"msg": "request stats", "time spent": "7.001s", "remote": "10.0.4.17:5000",
+            "response type": format!("/etcdserverpb.{method}"), "request content": ""});
+        warning(0, fields)
+    });
+    let found = report(&log.concat()).slow_requests;
+    let rows = found.iter().map(|sum| format!("{} {}", sum.label(), sum.count())).collect_vec();
+    assert_eq!(rows, ["request Txn 2", "request LeaseGrant 1"]);
+}
+
+#[test]
 fn flood_of_ranges_is_bounded_and_keeps_the_busiest() {
     let mut log = slow_apply(READ, PODS).repeat(3);
     log.extend((0..500).map(|i| slow_apply(READ, &format!("key:\"/{i}/a\" "))));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::diagnose::thresholds::{QUOTA_WARNING, to_share};
+use crate::diagnose::signals::thresholds::{QUOTA_WARNING, to_share};
 use crate::model::host::TIMED_OUT;
 use crate::model::units::percent;
 use crate::model::{ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState};

@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::diagnose::thresholds::fragmentation;
+use crate::diagnose::signals::thresholds::fragmentation;
 use crate::model::member::DEFAULT_QUOTA;
 use crate::model::{Bytes, MemberView, Quota};
 

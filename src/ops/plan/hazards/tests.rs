@@ -2,7 +2,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
-use crate::diagnose::Sources;
+use crate::diagnose::history::ClusterHistory;
+use crate::diagnose::{Diagnoser, Sources};
 use crate::model::cluster::change::{ClusterChange, ClusterRecord};
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::member::SeparateCluster;
@@ -13,7 +14,6 @@ use crate::ops::operations::member::{MemberRequest, NewMember};
 use crate::ops::operations::perf::{ClusterUsage, PerfLoad, PerfOptions};
 use crate::ops::plan::planner::plan;
 use crate::ops::plan::{CheckResult, DefragOptions, KeepRevisions, Plan, PlanRequest, VerifyLevel};
-use crate::poll::history::ClusterHistory;
 use crate::testing::{delete_request, findings_after, free_disk, healthy, replace_request, with_host};
 
 /// m1 is the leader, and m6 is a learner in a plan that promotes it.
@@ -208,6 +208,31 @@ fn worst_check(plan: &Plan, text: &str) -> Option<CheckResult> {
 
 fn plan_for(request: &PlanRequest, view: &ClusterEvidence) -> Plan {
     plan(request, &PlanInput::new(view, "prod", "k")).unwrap()
+}
+
+#[test]
+fn hazard_that_has_ended_warns_for_five_minutes() {
+    for (hazard, text) in [(Hazard::SlowDisk, "until 2 min ago"), (Hazard::FullDisk, "until 1 min ago")] {
+        let mut diagnoser = Diagnoser::default();
+        let mut results = Vec::new();
+        for seconds in (0..=400).step_by(5) {
+            let mut view = with_host(cluster(Column::MoveLeader), 1, |_| {});
+            view.at += Duration::from_secs(seconds.min(60));
+            if seconds <= 60 || hazard == Hazard::SlowDisk {
+                cause(hazard, &mut view, 1);
+            }
+            view.at += Duration::from_secs(seconds.saturating_sub(60));
+            view.members[1].metrics_at = Some(view.at);
+            let findings = diagnoser.follow(&view, &Sources::default()).just_ended(view.at);
+            let input = PlanInput { findings, ..PlanInput::new(&view, "prod", "k") };
+            let found = find(&input).into_iter().find(|found| found.hazard == hazard);
+            assert!(seconds != 180 || found.as_ref().unwrap().refusal.to_string().contains(text));
+            let column = if hazard == Hazard::SlowDisk { Column::Defrag } else { Column::CheckPerf };
+            results.push(found.map(|found| found.response(column, &[id(&view, 1)])));
+        }
+        results.dedup();
+        assert_eq!(results, [None, Some(Response::Warn), None], "{hazard}");
+    }
 }
 
 #[test]

@@ -6,12 +6,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::dashboard::state::Observation;
+use crate::diagnose::history::maintenance::CATCH_UP_TIME;
 use crate::model::cluster::event::EventKind;
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, ClusterView, Event, MemberId, MemberState, MemberView, Role, Severity};
 use crate::ops::journal::operation::Operation;
 use crate::ops::plan::StepAction;
-use crate::poll::history::maintenance::CATCH_UP_TIME;
 
 /// `Status` and `/metrics` both wait for a commit of the db, which can take this long during a compaction.
 const MAX_COMMIT_TIME: Duration = Duration::from_secs(10);

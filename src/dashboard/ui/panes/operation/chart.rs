@@ -9,9 +9,12 @@ use ratatui::layout::Rect;
 use crate::dashboard::state::State;
 use crate::dashboard::state::queries::operation_progress::{OperationProgress, StepProgress};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, top, width};
-use crate::dashboard::ui::charts::cluster_charts::{draw_rates, rate_note, revisions};
+use crate::dashboard::ui::charts::cluster_charts::{draw_rates, rate_note};
 use crate::dashboard::ui::charts::latency_chart::{self, LatencyKind};
 use crate::dashboard::ui::charts::time_chart::{TimeAxis, newest, peak, peaks};
+use crate::diagnose::history::series::{average, within};
+use crate::diagnose::history::{Period, WHOLE_CLUSTER};
+use crate::diagnose::signals::names;
 use crate::model::units::time_between;
 use crate::ops::journal::operation::StepState;
 
@@ -36,7 +39,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: 
     let has_others = rest.height >= 8 && state.shown.view.member_count() > 1;
     let gap = u16::from(has_others);
     let height = (rest.height / (1 + gap) - gap).min(MAX_CHART_ROWS);
-    writes(state, canvas, top(below(rest, gap), height), &axis, progress.started_at);
+    writes(canvas, top(below(rest, gap), height), &axis, progress.started_at);
     rest = below(rest, gap + height);
     if has_others {
         others(state, canvas, top(below(rest, gap), height), &axis, progress);
@@ -82,15 +85,12 @@ fn draw_silences(
     }
 }
 
-fn writes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis, start: Timestamp) {
-    let from = start.checked_sub(TIME_BEFORE).unwrap_or(start);
-    let points = revisions(state.shown.history(), from.min(axis.time_at(0)));
-    let before: Vec<_> = points.iter().filter(|(at, _)| (from..=start).contains(at)).collect();
-    let before = before.first().zip(before.last()).and_then(|((from, low), (to, high))| {
-        let seconds = time_between(*from, *to).as_secs_f64();
-        (seconds >= 5.0).then(|| (high - low) / seconds)
-    });
-    let values = axis.rate(points.into_iter());
+fn writes(canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis, start: Timestamp) {
+    let periods = within(axis.history.periods(WHOLE_CLUSTER, names::WRITES), TIME_BEFORE, start);
+    let is_known = periods.first().is_some_and(|first| time_between(first.from, start).as_secs() >= 5);
+    let before =
+        if is_known { average(periods.iter().take_while(|period| period.to <= start)) } else { None };
+    let values = axis.values(WHOLE_CLUSTER, names::WRITES, Duration::ZERO);
     let now = newest(&values);
     draw_rates(canvas, axis.plot(area), &values, peak(&[peak(&values), before]));
     axis.draw_labels(canvas, area, "writes/s", &[rate_note(now, "now"), rate_note(before, "before")]);
@@ -107,8 +107,11 @@ fn others(
     let values = peaks(state.shown.view.members.iter().filter_map(|m| m.id).map(|id| {
         let own = progress.defragmentation_of(Some(id)).and_then(|(_, step)| silence(progress, step));
         // An earlier defragmentation would look like an effect of this operation.
-        let samples = axis.samples(id).filter(|s| s.at >= progress.started_at && !is_in_silence(own, s.at));
-        let pings = samples.filter_map(|s| Some((s.at, s.latency?.as_secs_f64())));
+        let pings = axis
+            .history
+            .periods(id, names::RESPONSE_TIME)
+            .iter()
+            .filter(|period| period.from >= progress.started_at && !is_in_silence(own, period));
         axis.highest(pings, state.shown.interval * 2)
     }));
     let now = newest(&values).map(Duration::from_secs_f64);
@@ -118,6 +121,6 @@ fn others(
     axis.draw_labels(canvas, area, if area.width < 100 { "others" } else { "ping of others" }, &notes);
 }
 
-fn is_in_silence(silence: Option<[Timestamp; 2]>, at: Timestamp) -> bool {
-    silence.is_some_and(|[from, to]| from <= at && time_between(to, at) <= POLL_DELAY)
+fn is_in_silence(silence: Option<[Timestamp; 2]>, period: &Period) -> bool {
+    silence.is_some_and(|[from, to]| from <= period.to && time_between(to, period.from) <= POLL_DELAY)
 }

@@ -11,9 +11,9 @@ use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::bar::{self, DbSizeBar};
 use crate::dashboard::ui::widgets::labels;
 use crate::dashboard::ui::widgets::rate::{entry_rate, rounded};
+use crate::diagnose::history::pages::{self, PageChange, PageEvent};
 use crate::model::units::thousands;
 use crate::model::{MemberStatus, MemberView, RaftIndex, Role};
-use crate::poll::pages::{self, PageChange, PageEvent};
 
 /// The most important column comes first. Columns without space are left out.
 const COLUMNS: [(&str, u16); 4] = [("LAG", 7), ("/S", 6), ("APPLIED", 12), ("COMMITTED", 12)];

@@ -14,16 +14,12 @@ fn at(second: u64) -> Timestamp {
 
 /// Each entry has the second, the file size in MiB and the size in use in KiB.
 fn page_events(sizes: &[(u64, u64, u64)]) -> Vec<PageEvent> {
-    let sample = |(second, size, in_use): &(u64, u64, u64)| Sample {
+    let sample = |(second, size, in_use): &(u64, u64, u64)| SizeSample {
         at: at(*second),
-        db_size: Some(Bytes(size * MIB)),
+        db_size: Bytes(size * MIB),
         in_use: Some(Bytes(in_use << 10)),
-        latency: None,
-        raft_index: None,
-        lag: None,
-        revision: None,
     };
-    events(&sizes.iter().map(sample).collect())
+    events(sizes.iter().map(sample))
 }
 
 fn describe_events(sizes: &[(u64, u64, u64)]) -> Vec<String> {
@@ -77,7 +73,7 @@ fn idle_file_keeps_its_events() {
 
 #[test]
 fn unknown_and_impossible_sizes_are_ignored() {
-    assert_eq!(events(&VecDeque::new()), []);
+    assert_eq!(events(std::iter::empty()), []);
     let absurd = [(0, 40, u64::MAX >> 10), (1, 40, 40_960), (2, 40, u64::MAX >> 10)];
     assert_eq!(describe_events(&absurd), [""; 0], "more in use than the file has");
 }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::measure::{measure, measure_between_scrapes};
+use super::meter::{read_between_scrapes, read_signals};
 use super::reading::Reading;
+use crate::diagnose::history::ClusterHistory;
 use crate::model::{ClusterEvidence, MemberId, MemberState};
-use crate::poll::history::ClusterHistory;
 
 /// The windows of the signals move with time, also without a new scrape.
 const MAX_AGE: SignedDuration = SignedDuration::from_secs(5);
@@ -17,8 +17,7 @@ const MAX_AGE: SignedDuration = SignedDuration::from_secs(5);
 struct CacheKey {
     /// Each member with its state, and the time of its last scrape.
     members: Vec<(Option<MemberId>, MemberState, Option<Timestamp>)>,
-    /// It changes with each view during an outage or an alarm.
-    trouble_at: Option<Timestamp>,
+    alarm_count: usize,
     is_in_maintenance: bool,
     has_stored_totals: bool,
 }
@@ -32,19 +31,19 @@ pub struct ReadingCache {
 }
 
 impl ReadingCache {
-    /// Like [`measure`], but the readings of scrapes can be up to [`MAX_AGE`] old.
-    pub fn measure(&mut self, view: &ClusterEvidence, history: &ClusterHistory) -> Vec<Reading> {
+    /// Like [`read_signals`], but the readings of scrapes can be up to [`MAX_AGE`] old.
+    pub fn read(&mut self, view: &ClusterEvidence, history: &ClusterHistory) -> Vec<Reading> {
         let key = CacheKey {
             members: view.members.iter().map(|m| (m.id, m.state, m.metrics_at)).collect(),
-            trouble_at: history.trouble_at(),
+            alarm_count: view.alarms.len(),
             is_in_maintenance: history.is_in_maintenance(),
             has_stored_totals: view.stored_totals.is_some(),
         };
         let age = view.at.duration_since(self.measured_at);
         if key == self.key && age.is_positive() && age < MAX_AGE {
-            return measure_between_scrapes(view, history, &self.readings);
+            return read_between_scrapes(view, history, &self.readings);
         }
-        *self = Self { key, measured_at: view.at, readings: measure(view, history).into() };
+        *self = Self { key, measured_at: view.at, readings: read_signals(view, history).into() };
         self.readings.to_vec()
     }
 }

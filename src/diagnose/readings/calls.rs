@@ -2,13 +2,13 @@
 
 use itertools::Itertools;
 
-use super::measure::NOW;
 use super::reading::Reading;
-use super::signal::{Subject, float};
 use crate::diagnose::finding::MemberKey;
-use crate::model::UntrustedText;
-use crate::model::metrics::GrpcMethod;
-use crate::poll::history::ClusterHistory;
+use crate::diagnose::history::ClusterHistory;
+use crate::diagnose::history::series::{after, increase};
+use crate::diagnose::signals::{Subject, names};
+use crate::model::metrics::NOW;
+use crate::model::{ClusterView, UntrustedText};
 
 /// Rarer calls are left out, unless they fail.
 const MIN_RATE: f64 = 0.05;
@@ -27,18 +27,26 @@ pub struct MethodCalls<'a> {
 }
 
 /// Returns the methods with failures first, and then the busiest.
-pub fn calls_by_method<'a>(all: &'a [Reading], history: &'a ClusterHistory) -> Vec<MethodCalls<'a>> {
-    let calls = all.iter().filter(|r| r.signal.name == "calls").sorted_by_key(|r| &r.subject).collect_vec();
+pub fn calls_by_method<'a>(
+    all: &'a [Reading],
+    view: &ClusterView,
+    history: &'a ClusterHistory,
+) -> Vec<MethodCalls<'a>> {
+    let calls = all
+        .iter()
+        .filter(|r| r.signal.name == names::CALLS && r.now.is_some())
+        .sorted_by_key(|r| &r.subject)
+        .collect_vec();
     let mut methods = Vec::new();
     for readings in calls.chunk_by(|a, b| a.subject == b.subject) {
         let subject = &readings[0].subject;
         let Subject::Method(method) = subject else { continue };
-        let errors = readings.iter().filter_map(|r| commonest_error(history, &r.member, method));
+        let errors = readings.iter().filter_map(|r| commonest_error(r, view, history));
         methods.push(MethodCalls {
             name: method.0.rsplit('/').next().unwrap_or_default(),
             readings: readings.to_vec(),
             error: errors.max_by(|a, b| a.1.total_cmp(&b.1)),
-            rate: readings.iter().map(|r| r.now).fold(0.0, f64::max),
+            rate: readings.iter().map(|r| r.number()).fold(0.0, f64::max),
         });
     }
     methods.retain(|method| method.rate >= MIN_RATE || method.error.is_some());
@@ -48,22 +56,22 @@ pub fn calls_by_method<'a>(all: &'a [Reading], history: &'a ClusterHistory) -> V
 }
 
 fn commonest_error<'a>(
+    calls: &Reading,
+    view: &ClusterView,
     history: &'a ClusterHistory,
-    member: &MemberKey,
-    method: &GrpcMethod,
 ) -> Option<(&'a UntrustedText, f64)> {
-    let MemberKey::Id(id) = member else { return None };
-    let window = history.window(*id, NOW)?;
-    let all = window.increase(|sample| Some(sample.calls(method).map_or(0, |calls| calls.handled)))?;
-    let (mut commonest, mut most) = (None, 0);
-    for (code, _) in &window.newest()?.calls(method)?.errors {
-        let count = window.increase(|sample| {
-            let mut errors = sample.calls(method).into_iter().flat_map(|calls| &calls.errors);
-            Some(errors.find(|(other, _)| other == code).map_or(0, |(_, count)| *count))
-        })?;
-        if count > most {
-            (commonest, most) = (Some(code), count);
+    let (&MemberKey::Id(id), Subject::Method(method)) = (&calls.member, &calls.subject) else { return None };
+    let from = history.scrape_window(view, id, NOW).first()?.from;
+    let all = increase(after(history.periods_of(id, names::CALLS, &calls.subject), from));
+    let mut shares = Vec::new();
+    for subject in history.subjects(id, names::CALL_ERRORS) {
+        let count = increase(after(history.periods_of(id, names::CALL_ERRORS, subject), from));
+        if let Subject::Error(other, code) = subject
+            && other == method
+            && count > 0.0
+        {
+            shares.push((code, count / all.max(count)));
         }
     }
-    Some((commonest?, float(most) / float(all.max(most))))
+    shares.into_iter().max_by(|a, b| a.1.total_cmp(&b.1))
 }

@@ -2,12 +2,13 @@
 //! and falls after a compaction. Only a defragmentation makes the file smaller.
 
 use std::cmp::Ordering;
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::history::{ClusterHistory, Sample};
+use super::cluster_history::{ClusterHistory, SizeSample};
+use super::series::{increase, within};
+use crate::diagnose::signals::names;
 use crate::model::units::{age, bytes, time_between};
 use crate::model::{Bytes, MemberId};
 
@@ -110,12 +111,12 @@ fn extend(extreme: &mut TurningPoint, now: TurningPoint, direction: Ordering) {
 }
 
 /// Returns all changes in these samples, oldest first. The last one may still go on.
-pub fn events(samples: &VecDeque<Sample>) -> Vec<PageEvent> {
+pub fn events(samples: impl Iterator<Item = SizeSample>) -> Vec<PageEvent> {
     let mut events = Vec::new();
     let mut trend: Option<TrendTracker> = None;
     let mut before: Option<TurningPoint> = None;
     for sample in samples {
-        let (Some(size), Some(in_use)) = (sample.db_size, sample.in_use) else { continue };
+        let SizeSample { db_size: size, in_use: Some(in_use), .. } = sample else { continue };
         // More in use than allocated is absurd.
         let now = TurningPoint {
             in_use: i128::from(in_use.min(size).0),
@@ -142,25 +143,15 @@ const MAX_METRICS_DELAY: Duration = Duration::from_secs(20);
 
 /// Returns the changes of the last 15 minutes, oldest first, with what `/metrics` confirm.
 pub fn member_events(history: &ClusterHistory, id: MemberId) -> Vec<PageEvent> {
-    let Some(ring) = history.ring(id) else { return Vec::new() };
-    let mut events = events(ring.fine());
-    let Some(newest) = ring.fine().back().map(|s| s.at) else { return events };
-    let (mut defragmentations, mut compactions) = (0, 0);
-    for event in events.iter_mut().rev() {
-        let back = time_between(event.from, newest) + MAX_METRICS_DELAY;
-        let Some(window) = history.window(id, back) else { continue };
-        // The counter grew as often as changes were found since then, so this one is confirmed.
-        event.is_reported = match event.change {
-            PageChange::Rewritten => {
-                defragmentations += 1;
-                window.increase(|s| s.defragmentations) >= Some(defragmentations)
-            }
-            PageChange::Freed => {
-                compactions += 1;
-                window.increase(|s| s.compactions) >= Some(compactions)
-            }
-            PageChange::Filled | PageChange::Grew => false,
-        };
+    let mut events = events(history.sizes(id));
+    for (change, name) in
+        [(PageChange::Rewritten, names::DEFRAGMENTATIONS), (PageChange::Freed, names::COMPACTIONS)]
+    {
+        for (event, count) in events.iter_mut().rev().filter(|event| event.change == change).zip(1_u32..) {
+            let since = within(history.periods(id, name), MAX_METRICS_DELAY, event.from);
+            // The counter grew as often as changes were found since then, so this one is confirmed.
+            event.is_reported = increase(since.iter().filter(|period| period.is_dated)) >= f64::from(count);
+        }
     }
     events
 }

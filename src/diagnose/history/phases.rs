@@ -1,12 +1,15 @@
 //! What each member was over time: the leader, healthy, or with a problem.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::scrapes::{COARSE_SPAN, shift_time};
-use crate::model::units::time_between;
+use crate::model::units::{shift_time, time_between};
 use crate::model::{ClusterView, MemberId, MemberState, MemberView, Role};
+
+/// Values for charts are kept this long.
+pub const COARSE_SPAN: Duration = Duration::from_secs(24 * 3_600);
 
 /// The phases are ordered by importance, and a problem is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

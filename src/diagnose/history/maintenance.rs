@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::scrapes::{COARSE_SPAN, shift_time};
-use crate::model::units::time_between;
+use super::phases::COARSE_SPAN;
+use crate::model::units::{shift_time, time_between};
 
 /// After an operation, a member answers the calls that have waited, and catches up.
 pub(crate) const CATCH_UP_TIME: Duration = Duration::from_secs(5);

@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::cluster_history::ClusterHistory;
+use super::past::PAST_SPAN;
+use super::series::{Period, within};
+use crate::diagnose::signals::{Subject, names};
+use crate::model::metrics::NOW;
 use crate::model::metrics::linear_fit::LinearFit;
 use crate::model::units::{age, bytes, time_between};
 use crate::model::{Bytes, ClusterView, MemberView};
-use crate::poll::history::past::PAST_SPAN;
-use crate::poll::history::{ClusterHistory, MemberHistory};
 
 /// With less history there is no forecast.
 const MIN_SPAN: Duration = Duration::from_secs(10 * 60);
@@ -17,7 +20,7 @@ const WINDOW: Duration = Duration::from_secs(4 * 3600);
 /// The window is divided into at most this many points, which is more than one for each minute of [`WINDOW`].
 const MAX_POINTS: u32 = 300;
 /// The mixin predicts four hours.
-pub(super) const AHEAD: f64 = 4.0 * 3600.0;
+pub(crate) const AHEAD: f64 = 4.0 * 3600.0;
 
 /// How well the history supports a forecast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
@@ -73,19 +76,26 @@ pub fn time_to_quota(view: &ClusterView, history: &ClusterHistory) -> Option<Dur
 /// Predicts the db size, which etcd compares with the quota.
 pub fn forecast(m: &MemberView, history: &ClusterHistory) -> ForecastResult {
     use ForecastResult::{Grows, Steady};
-    let Some((id, ring)) = m.id.and_then(|id| Some((id, history.ring(id)?))) else {
-        return ForecastResult::Unknown;
-    };
-    let newest = ring.fine().iter().rev().find_map(|s| Some((s.at, s.db_size?)));
-    let Some(((now, size), quota)) = newest.zip(m.quota().bytes()) else { return ForecastResult::Unknown };
-    if let Some(fast) = fast_growth(ring, now, quota.saturating_sub(size)) {
+    let Some(id) = m.id else { return ForecastResult::Unknown };
+    let own = history.periods(id, names::DB_SIZE);
+    let Some((newest, quota)) = own.last().zip(m.quota().bytes()) else { return ForecastResult::Unknown };
+    let now = newest.to;
+    let size = Bytes::from_f64(newest.last);
+    if let Some(fast) = fast_growth(own, now, quota.saturating_sub(size)) {
         return Grows(fast);
     }
-    let past = history.past_samples(id);
-    let samples = past.iter().chain(ring.coarse()).filter_map(|s| Some((s.at, s.db_size?)));
-    let near = fit(points_within(samples.clone(), now, WINDOW), size, quota);
+    let past = history.past_periods(id, names::DB_SIZE, &Subject::None);
+    let samples = past.iter().chain(own).map(|period| (period.from, Bytes::from_f64(period.min)));
+    let mut near = fit(points_within(samples.clone(), now, WINDOW), size, quota);
+    // A burst that has ended tilts the line for hours.
+    if let Grows(growth) = &mut near
+        && growth.confidence == Confidence::Low
+    {
+        let earlier = past.iter().chain(own).rfind(|period| time_between(period.to, now) >= NOW);
+        growth.is_full_soon &= earlier.is_some_and(|period| period.last < newest.last);
+    }
     let is_clear = matches!(near, Grows(f) if f.is_full_soon || f.confidence > Confidence::Low);
-    if is_clear || past.first().is_none_or(|first| time_between(first.at, now) <= WINDOW) {
+    if is_clear || past.first().is_none_or(|first| time_between(first.from, now) <= WINDOW) {
         return near;
     }
     // Slow growth shows only over days.
@@ -116,8 +126,7 @@ fn fit(mut points: Vec<(f64, f64)>, size: Bytes, quota: Bytes) -> ForecastResult
     if let Some(drop) = points.windows(2).rposition(|p| p[1].1 < p[0].1 * 0.9) {
         let before = points[..=drop].iter().map(|p| p.1).fold(0.0, f64::max);
         let Some(regrown) = points[drop + 1..].iter().position(|p| p.1 >= before) else {
-            #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // it was a size
-            return ForecastResult::Regrows(Bytes(before as u64));
+            return ForecastResult::Regrows(Bytes::from_f64(before));
         };
         points.drain(..=drop + regrown);
     }
@@ -149,13 +158,16 @@ fn time_to_fill(left: f64, slope: f64) -> Duration {
 /// A line through hours of history is too flat for a client that has just started to write. So the last
 /// minute counts too, if the size has grown in each third of it and reaches the quota within 10 min.
 /// Kubernetes compacts every 5 min.
-fn fast_growth(ring: &MemberHistory, now: Timestamp, left: Bytes) -> Option<Forecast> {
+fn fast_growth(sizes: &[Period], now: Timestamp, left: Bytes) -> Option<Forecast> {
     const SPAN: Duration = Duration::from_secs(60);
     const MIN_FAST_SPAN: Duration = Duration::from_secs(20);
     const MAX_FULL_IN: Duration = Duration::from_secs(10 * 60);
-    let recent = ring.fine().iter().rev().take_while(|s| time_between(s.at, now) <= SPAN);
     // The newest sample is first.
-    let samples: Vec<_> = recent.filter_map(|s| Some((s.at, s.db_size?))).collect();
+    let samples: Vec<_> = within(sizes, SPAN, now)
+        .iter()
+        .rev()
+        .map(|period| (period.to, Bytes::from_f64(period.last)))
+        .collect();
     let last = samples.len().checked_sub(1)?;
     let [new, later, earlier, old] = [0, 1, 2, 3].map(|third| samples[last * third / 3]);
     let known = time_between(old.0, new.0);
@@ -212,7 +224,7 @@ impl Forecast {
 }
 
 impl ForecastResult {
-    pub(super) const fn growth(self) -> Option<Forecast> {
+    pub(crate) const fn growth(self) -> Option<Forecast> {
         if let Self::Grows(forecast) = self { Some(forecast) } else { None }
     }
 

@@ -1,32 +1,23 @@
 //! The history of a cluster that came from Prometheus.
-//! Only charts and the forecast use it, and it never changes.
+//! Charts, worst values and the forecast use it, and it never changes.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
 
 use super::phases::PhaseHistory;
-use super::sample::Sample;
-use super::scrapes::{LatencyPoint, latency_point};
-use crate::model::{ClusterView, MemberId, MetricsSample};
+use super::store::{Detail, SignalStore};
+use crate::model::{ClusterEvidence, ClusterView, MemberId};
 
 /// The dashboard reads this much from Prometheus. It is the longest time axis.
 pub const PAST_SPAN: Duration = Duration::from_secs(7 * 86_400);
 
-#[derive(Debug, Default)]
-pub(crate) struct PastMember {
-    pub(crate) name: String,
-    pub(crate) samples: Vec<Sample>,
-    pub(crate) points: Vec<LatencyPoint>,
-    last_scrape: Option<Arc<MetricsSample>>,
-}
-
-/// Samples, latencies and phases of all members, removed ones included.
+/// The series and phases of all members, removed ones included.
 #[derive(Debug, Default)]
 pub struct PastHistory {
-    pub(crate) members: BTreeMap<MemberId, PastMember>,
+    pub(super) store: SignalStore,
+    names: BTreeMap<MemberId, String>,
     pub(crate) phases: PhaseHistory,
     /// From each time on, a sample is valid for this long.
     max_ages: Vec<(Timestamp, Duration)>,
@@ -38,11 +29,11 @@ pub struct PastHistory {
 
 impl PastHistory {
     /// Adds the next view. Its samples are valid for `max_age`.
-    pub(crate) fn push(&mut self, view: &ClusterView, max_age: Duration) {
+    pub(crate) fn push(&mut self, view: &ClusterEvidence, max_age: Duration) {
         self.phases.record(view);
         if view.is_gap() {
             self.gap_start.get_or_insert(view.at);
-            self.members.values_mut().for_each(|member| member.last_scrape = None);
+            self.store.interrupt();
             return;
         }
         self.end_gap(view.at);
@@ -50,19 +41,9 @@ impl PastHistory {
             self.max_ages.push((view.at, max_age));
         }
         self.last_members = view.members.iter().filter_map(|m| m.id).collect();
-        for (id, m) in view.members.iter().filter_map(|m| Some((m.id?, m))) {
-            let member = self.members.entry(id).or_default();
-            member.name = m.label();
-            let Some(sample) = Sample::from_member(view, m) else { continue };
-            if member.samples.last().is_some_and(|last| last.at >= sample.at) {
-                continue;
-            }
-            member.samples.push(sample);
-            let before = std::mem::replace(&mut member.last_scrape, m.metrics.clone());
-            if let Some((before, now)) = before.zip(m.metrics.as_ref()) {
-                member.points.push(latency_point(&before, now, sample.at, view));
-            }
-        }
+        self.names.extend(view.members.iter().filter_map(|m| Some((m.id?, m.label()))));
+        self.store.detail = Detail::Archive;
+        self.store.push(view, &[]);
     }
 
     /// Nothing is known after this time.
@@ -99,6 +80,6 @@ impl PastHistory {
 
     /// Returns the last label of a member, even if it was removed.
     pub(crate) fn name_of(&self, id: MemberId) -> Option<&str> {
-        self.members.get(&id).map(|member| member.name.as_str())
+        self.names.get(&id).map(String::as_str)
     }
 }

@@ -1,0 +1,22 @@
+//! The one history of a cluster. Tables, charts, rules and JSON all read it.
+//!
+//! It has a series of periods for each signal. Operations, restarts and outages are times beside the values,
+//! and never change them.
+
+mod cluster_history;
+pub(crate) mod forecast;
+pub(super) mod interval;
+pub(crate) mod maintenance;
+pub(crate) mod pages;
+pub mod past;
+pub(crate) mod phases;
+pub mod series;
+mod store;
+
+pub use cluster_history::{ClusterHistory, FINE_SPAN, SizeSample};
+pub use phases::COARSE_SPAN;
+pub use series::Period;
+pub use store::WHOLE_CLUSTER;
+
+#[cfg(test)]
+mod tests;

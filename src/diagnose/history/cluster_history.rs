@@ -1,0 +1,361 @@
+//! The series of a cluster, with the times of its operations, elections and outages.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use itertools::Itertools;
+use jiff::{SignedDuration, Timestamp};
+
+use super::maintenance::MaintenancePeriods;
+use super::past::PastHistory;
+use super::phases::{MemberPhase, PhaseHistory};
+use super::series::{MAX_CURRENT_LENGTH, Period, average, window, within};
+use super::store::{Detail, SignalStore, WHOLE_CLUSTER};
+use crate::diagnose::signals::{Subject, float, names};
+use crate::model::metrics::linear_fit::LinearFit;
+use crate::model::metrics::{MAX_SCRAPE_AGE, NOW, RECENT};
+use crate::model::units::{shift_time, time_between};
+use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, Revision, Term};
+
+/// The main charts have a value at least every five seconds for this long.
+pub const FINE_SPAN: Duration = Duration::from_secs(15 * 60);
+/// An older scrape does not count as current, unless the scrape interval is long.
+const MIN_SCRAPE_AGE: Duration = Duration::from_secs(20);
+/// The same for a poll.
+const MIN_POLL_AGE: Duration = Duration::from_secs(5);
+/// The rate of an index over less time is too unsteady.
+const MIN_RATE_SPAN: Duration = Duration::from_secs(3);
+
+/// The sizes of a db at one time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SizeSample {
+    pub at: Timestamp,
+    pub db_size: Bytes,
+    pub in_use: Option<Bytes>,
+}
+
+/// What the views of the last day have shown. Removed members are forgotten.
+#[derive(Clone, Debug, Default)]
+pub struct ClusterHistory {
+    store: SignalStore,
+    phases: PhaseHistory,
+    maintenance: MaintenancePeriods,
+    started_at: Option<Timestamp>,
+    latest: Option<Timestamp>,
+    leader: Option<(MemberId, Option<Term>)>,
+    /// Each new leader of the last hour, with its time.
+    leader_changes: Vec<(Timestamp, MemberId)>,
+    /// The unhealthy members of the last view, with [`WHOLE_CLUSTER`] during an outage or an alarm.
+    troubled: Vec<MemberId>,
+    /// When each of these has last become healthy.
+    recovered_at: BTreeMap<MemberId, Timestamp>,
+    /// Each member has the time of the last view in which it did not respond.
+    silent_at: BTreeMap<MemberId, Timestamp>,
+    /// The time before the first view. In a replay, it also has the times after the newest view.
+    pub past: Option<Arc<PastHistory>>,
+}
+
+impl ClusterHistory {
+    /// Returns a history with few periods, for one of hundreds of clusters.
+    pub(crate) fn brief() -> Self {
+        Self { store: SignalStore::new(Detail::Brief), ..Self::default() }
+    }
+
+    /// Adds the new samples of a view. The old values of a member that does not respond are not new.
+    pub fn push(&mut self, view: &ClusterEvidence) {
+        self.latest = Some(view.at);
+        self.started_at.get_or_insert(view.at);
+        self.add_states(view);
+        let elections = self.leader_changes.iter().map(|(at, _)| *at).collect_vec();
+        self.store.push(view, &elections);
+        // Without this, a cluster that replaces members often would use more and more memory.
+        self.store.members.retain(|id, _| *id == WHOLE_CLUSTER || view.member(*id).is_some());
+    }
+
+    fn add_states(&mut self, view: &ClusterView) {
+        let unhealthy = view.members.iter().filter(|m| m.state.has_problem() && !m.state.is_healthy());
+        let mut troubled = unhealthy.filter_map(|m| m.id).collect_vec();
+        if !view.alarms.is_empty() || view.outage().is_some() {
+            troubled.push(WHOLE_CLUSTER);
+        }
+        self.recovered_at
+            .extend(self.troubled.iter().filter(|id| !troubled.contains(id)).map(|id| (*id, view.at)));
+        self.troubled = troubled;
+        if let Some(leader) = view.leader
+            && let Some((before, term)) = self.leader.replace((leader, view.term))
+            && (before != leader || term.is_some() && term < view.term)
+        {
+            self.leader_changes.push((view.at, leader));
+        }
+        // After the clock was set back, changes in the future do not count.
+        self.leader_changes.retain(|(at, _)| *at <= view.at && time_between(*at, view.at) <= RECENT);
+        self.recovered_at.retain(|_, at| *at <= view.at && time_between(*at, view.at) <= RECENT);
+        self.phases.push(view);
+        for m in &view.members {
+            let is_unknown = matches!(m.state, MemberState::Connecting | MemberState::OutOfReach);
+            if !m.state.is_responding() && !is_unknown {
+                self.silent_at.extend(m.id.map(|id| (id, view.at)));
+            }
+        }
+        self.silent_at.retain(|id, _| view.member(*id).is_some());
+    }
+
+    /// The host's clock was set. All samples move with it, so that their age and the rates stay right.
+    pub(crate) fn set_clock(&mut self, by: SignedDuration) {
+        let Some(latest) = self.latest else { return };
+        let times = [&mut self.started_at, &mut self.latest];
+        let times = times
+            .into_iter()
+            .flatten()
+            .chain(self.silent_at.values_mut())
+            .chain(self.recovered_at.values_mut());
+        for at in times.chain(self.leader_changes.iter_mut().map(|(at, _)| at)) {
+            *at = shift_time(*at, by);
+        }
+        self.store.set_clock(by, latest);
+        self.phases.set_clock(by);
+        self.maintenance.set_clock(by);
+    }
+
+    /// Returns the samples before a time, which is on a clock that was set ahead by `clock_ahead` since.
+    #[must_use]
+    pub fn before(&self, at: Timestamp, clock_ahead: SignedDuration) -> Self {
+        let mut before = self.clone();
+        before.set_clock(-clock_ahead);
+        before.store.clock_set = None;
+        before.store.forget_from(at);
+        before.phases.forget_from(at);
+        before.maintenance.forget_from(at);
+        before.leader_changes.retain(|(t, _)| *t < at);
+        before.started_at.take_if(|t| *t >= at);
+        before.recovered_at.retain(|_, t| *t < at);
+        before.silent_at.retain(|_, t| *t < at);
+        Self { latest: None, leader: None, troubled: Vec::new(), ..before }
+    }
+
+    /// Corrects the start of each member's state if it was taken before the clock was set.
+    pub(crate) fn correct_since(&self, evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+        if self.store.clock_set.is_none() {
+            return evidence;
+        }
+        let mut evidence = Arc::unwrap_or_clone(evidence);
+        for m in &mut evidence.view.members {
+            m.since = self.store.on_this_clock(m.since, evidence.view.at);
+        }
+        Arc::new(evidence)
+    }
+
+    /// Returns the periods of a signal that has one value for each member, the oldest first.
+    pub fn periods(&self, id: MemberId, name: &str) -> &[Period] {
+        self.store.periods(id, name, &Subject::None)
+    }
+
+    /// Like [`Self::periods`], for one peer or method.
+    pub fn periods_of(&self, id: MemberId, name: &str, subject: &Subject) -> &[Period] {
+        self.store.periods(id, name, subject)
+    }
+
+    /// Returns the periods from Prometheus that are older than our own, and than the newest view.
+    pub(crate) fn past_periods(&self, id: MemberId, name: &str, subject: &Subject) -> &[Period] {
+        let Some(past) = &self.past else { return &[] };
+        let first = self.periods_of(id, name, subject).iter().find(|own| Some(own.to) >= self.started_at);
+        let end = first.map(|period| period.to).or(self.latest);
+        let periods = past.store.periods(id, name, subject);
+        &periods[..periods.partition_point(|period| Some(period.to) < end)]
+    }
+
+    /// Returns the peers or methods for which a signal has periods.
+    pub(crate) fn subjects(&self, id: MemberId, name: &str) -> BTreeSet<&Subject> {
+        let past = self.past.iter().flat_map(|past| past.store.all_of(id, name));
+        self.store.all_of(id, name).iter().chain(past).map(|(subject, _)| subject).collect()
+    }
+
+    /// Returns the members that have responded. Without one, it returns those that Prometheus knew last.
+    pub(crate) fn member_ids(&self) -> Vec<MemberId> {
+        let mut ids = self.store.members.keys().copied().collect_vec();
+        ids.retain(|id| {
+            [names::DB_SIZE, names::REVISION].iter().any(|name| !self.periods(*id, name).is_empty())
+        });
+        match &self.past {
+            Some(past) if ids.is_empty() => past.last_members.clone(),
+            _ => ids,
+        }
+    }
+
+    /// Returns the most important phase of a member between two times.
+    /// The result is `None` if nothing is known.
+    pub(crate) fn worst_phase(&self, id: MemberId, from: Timestamp, to: Timestamp) -> Option<MemberPhase> {
+        let past = self.past.as_ref().zip(self.latest).filter(|(_, latest)| from <= *latest);
+        past.and_then(|(past, latest)| past.phases.worst(id, from, to.min(latest)))
+            .max(self.phases.worst(id, from, to))
+    }
+
+    /// Returns the time that charts can show: since the first view, or since the first sample from
+    /// Prometheus.
+    pub(crate) fn chart_span(&self) -> Duration {
+        let past = self.past.as_ref().and_then(|past| past.start()).zip(self.latest);
+        past.map_or(Duration::ZERO, |(start, latest)| time_between(start, latest)).max(self.span())
+    }
+
+    /// Returns the time between the last two scrapes of this run. The result is zero with only one.
+    pub(crate) fn scrape_interval(&self, id: MemberId) -> Duration {
+        match self.periods(id, names::SCRAPES).last() {
+            Some(last) if last.length() <= self.span() + MIN_SCRAPE_AGE => last.length(),
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// Returns whether the last scrape of a member is recent enough to describe it at `now`.
+    pub(crate) fn has_current_scrape(&self, m: &MemberView, now: Timestamp) -> bool {
+        let max_age = match m.id {
+            _ if self.store.detail == Detail::Brief => MAX_SCRAPE_AGE,
+            Some(id) => (self.scrape_interval(id) * 3).clamp(MIN_SCRAPE_AGE, MAX_SCRAPE_AGE),
+            None => MIN_SCRAPE_AGE,
+        };
+        m.metrics_at.is_some_and(|at| now.duration_since(at).unsigned_abs() <= max_age)
+    }
+
+    /// Returns the times between the last scrapes of a member, which cover about `span`.
+    /// The result is empty after the first scrape, and after a long pause.
+    pub(crate) fn scrape_window(&self, view: &ClusterView, id: MemberId, span: Duration) -> &[Period] {
+        let scrapes = window(self.periods(id, names::SCRAPES), span);
+        let scraped_at = view.member(id).and_then(|m| m.metrics_at);
+        let Some((last, at)) = scrapes.last().zip(scraped_at) else { return &[] };
+        let is_newest = last.to >= self.store.on_this_clock(at, view.at);
+        if is_newest && (view.is_from_prometheus || last.length() <= MAX_CURRENT_LENGTH) {
+            scrapes
+        } else {
+            &[]
+        }
+    }
+
+    /// Records that an operation of etcdtop, in this process or another, has slowed the cluster down in this
+    /// time.
+    pub(crate) fn add_maintenance(&mut self, from: Timestamp, to: Timestamp) {
+        self.maintenance.add(from, to);
+    }
+
+    /// Returns whether an operation slowed the cluster down at this time, or had ended seconds before.
+    pub(crate) fn has_maintenance_at(&self, at: Timestamp) -> bool {
+        self.maintenance.overlaps(at, at)
+    }
+
+    /// Returns [`Self::has_maintenance_at`] for the newest view.
+    pub(crate) fn is_in_maintenance(&self) -> bool {
+        self.latest.is_some_and(|now| self.has_maintenance_at(now))
+    }
+
+    /// Returns whether an operation slowed the cluster down between two times.
+    pub(crate) fn has_maintenance_between(&self, from: Timestamp, to: Timestamp) -> bool {
+        self.maintenance.overlaps(from, to)
+    }
+
+    /// Returns the starts of the last processes of a member, the oldest first.
+    pub(crate) fn starts(&self, id: MemberId) -> &[Timestamp] {
+        self.store.members.get(&id).map_or(&[], |member| &member.starts)
+    }
+
+    /// Returns whether the member was started or did not respond within `span`.
+    /// Older measurements of its peers are then out of date.
+    pub(crate) fn came_back(&self, m: &MemberView, span: Duration) -> bool {
+        let (Some(began), Some(latest)) = (self.started_at, self.latest) else { return false };
+        // The scrapes of earlier runs are measured too, so a restart between two runs counts.
+        let first_scrapes =
+            self.store.members.keys().filter_map(|id| self.periods(*id, names::SCRAPES).first());
+        let began = first_scrapes.map(|period| period.from).fold(began, Timestamp::min);
+        let silent_at = m.id.and_then(|id| self.silent_at.get(&id).copied());
+        let started_at = m.metrics.as_ref().and_then(|x| x.started_at).filter(|at| *at > began);
+        silent_at.max(started_at).is_some_and(|at| time_between(at, latest) < span)
+    }
+
+    /// Returns the last time at which this member became healthy again, or an outage or an alarm ended.
+    pub(crate) fn recovered_at(&self, id: MemberId) -> Option<Timestamp> {
+        self.recovered_at.get(&id).max(self.recovered_at.get(&WHOLE_CLUSTER)).copied()
+    }
+
+    /// Returns the time of the first view.
+    pub const fn started_at(&self) -> Option<Timestamp> {
+        self.started_at
+    }
+
+    /// Returns the time since the first view.
+    pub fn span(&self) -> Duration {
+        self.started_at.zip(self.latest).map_or(Duration::ZERO, |(a, b)| time_between(a, b))
+    }
+
+    /// Returns the new leaders of the last hour, each with the time of the first view that has shown it.
+    pub(crate) fn leader_changes(&self) -> impl Iterator<Item = (Timestamp, MemberId)> {
+        self.leader_changes.iter().copied()
+    }
+
+    /// Returns the increase of an index per second, over [`NOW`]. `None` without a current poll.
+    pub(crate) fn rate(&self, id: MemberId, name: &str) -> Option<f64> {
+        let periods = window(self.periods(id, name), NOW);
+        let (first, last) = periods.first().zip(periods.last())?;
+        if time_between(last.to, self.latest?) > MIN_POLL_AGE.max(2 * last.length())
+            || time_between(first.from, last.to) < MIN_RATE_SPAN
+        {
+            return None;
+        }
+        average(periods)
+    }
+
+    /// Returns the new revisions of the cluster per second.
+    pub(crate) fn write_rate(&self) -> Option<f64> {
+        self.rate(WHOLE_CLUSTER, names::WRITES)
+    }
+
+    /// Returns the growth of a level per second: the slope of the line that fits the last 15 minutes best.
+    /// The result is `None` if less than five minutes are known.
+    pub(crate) fn trend(&self, id: MemberId, name: &str) -> Option<f64> {
+        let now = self.latest?;
+        let periods = within(self.periods(id, name), FINE_SPAN, now);
+        if time_between(periods.first()?.from, periods.last()?.to) < FINE_SPAN / 3 {
+            return None;
+        }
+        let points = periods.iter().map(|period| (period.to.duration_since(now).as_secs_f64(), period.last));
+        Some(LinearFit::through(&points.collect_vec())?.slope)
+    }
+
+    /// Returns the median of the last response times. One slow response does not change it.
+    pub(crate) fn ping(&self, id: MemberId) -> Option<Duration> {
+        let newest = self.periods(id, names::RESPONSE_TIME).iter().rev().take(9);
+        let times = newest.map(|period| period.last).sorted_by(f64::total_cmp).collect_vec();
+        Duration::try_from_secs_f64(*times.get(times.len() / 2)?).ok()
+    }
+
+    /// Returns the sizes of a db in the last 15 minutes, the oldest first.
+    pub(crate) fn sizes(&self, id: MemberId) -> impl DoubleEndedIterator<Item = SizeSample> {
+        let in_use = self.periods(id, names::IN_USE);
+        let sizes = within(self.periods(id, names::DB_SIZE), FINE_SPAN, self.latest.unwrap_or_default());
+        sizes.iter().map(|size| {
+            let index = in_use.binary_search_by_key(&size.to, |period| period.to).ok();
+            let in_use = index.map(|index| Bytes::from_f64(in_use[index].last));
+            SizeSample { at: size.to, db_size: Bytes::from_f64(size.last), in_use }
+        })
+    }
+
+    /// Returns the largest free part of a db within 15 minutes, since the file was last larger than `size`.
+    pub(crate) fn max_reclaimable(&self, id: MemberId, size: Bytes) -> Option<Bytes> {
+        let sizes = within(self.periods(id, names::DB_SIZE), FINE_SPAN, self.latest?).iter().rev();
+        let pairs = sizes.zip(self.periods(id, names::IN_USE).iter().rev());
+        let same_file = pairs.take_while(|(old, in_use)| old.max <= size.as_f64() && old.to == in_use.to);
+        same_file.map(|(old, in_use)| Bytes::from_f64(old.min - in_use.min)).max()
+    }
+
+    /// Returns how long ago the cluster had this revision, at least, and whether that is exact.
+    pub(crate) fn age_of(&self, revision: Revision) -> Option<(Duration, bool)> {
+        let latest = self.latest?;
+        let revision = float(revision.0.unsigned_abs());
+        let ages = self.store.members.keys().filter_map(|id| {
+            let periods = self.periods(*id, names::REVISION);
+            // The revision was written between two samples.
+            Some(match periods.iter().rfind(|period| period.min < revision) {
+                Some(not_yet) => (time_between(not_yet.to, latest), true),
+                None => (time_between(periods.first()?.from, latest), false),
+            })
+        });
+        ages.max()
+    }
+}

@@ -1,0 +1,20 @@
+//! Readings: the values of each signal on each member, and their severity.
+//!
+//! A value is what has happened. Planned work, restarts and small samples change only its severity.
+
+mod cache;
+mod calls;
+mod compare;
+mod events;
+mod excuses;
+mod judge;
+mod measure;
+mod meter;
+mod reading;
+
+pub(super) use cache::ReadingCache;
+pub use calls::calls_by_method;
+pub(super) use excuses::SETTLE_TIME;
+pub use meter::read_signals;
+pub use reading::{Aggregate, Reading, explain_values};
+pub(super) use reading::{Judgement, SignalProblem};

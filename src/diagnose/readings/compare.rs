@@ -1,0 +1,98 @@
+//! Compares a value with that of the other members, and with its own past.
+
+use std::time::Duration;
+
+use itertools::Itertools;
+use jiff::Timestamp;
+
+use super::measure::SignalSamples;
+use super::reading::{Judgement, Reading, Remark, SignalProblem};
+use crate::diagnose::finding::MemberKey;
+use crate::diagnose::finding::life::{Episode, Life};
+use crate::diagnose::history::Period;
+use crate::diagnose::history::series::{after, within};
+use crate::diagnose::signals::Subject;
+use crate::model::Severity;
+use crate::model::metrics::RECENT;
+use crate::model::units::time_between;
+
+/// See [`Signal::compare_from`](crate::diagnose::signals::Signal::compare_from).
+const FAR_ABOVE: f64 = 3.0;
+/// A value grows fast if it would double in this time.
+const DOUBLING_TIME: Duration = Duration::from_secs(600);
+/// A smaller share of a value is noise.
+const MIN_CHANGE: f64 = 0.05;
+
+/// Returns the lowest value that is worth a comparison, if the reading has reached it and is usual so far.
+fn comparable_from(reading: &Reading) -> Option<f64> {
+    let from = reading.signal.compare_from?;
+    let is_usual = reading.judgement == Judgement::Done && reading.severity().is_none();
+    (is_usual && reading.number() >= from).then_some(from)
+}
+
+fn mark(reading: &mut Reading, remark: Remark, from: Timestamp, to: Timestamp) {
+    let life = Life { episodes: vec![Episode { from, to }], ..Life::default() };
+    reading.problem = Some(SignalProblem { severity: Severity::Note, life, peak: reading.now });
+    reading.remark = Some(remark);
+}
+
+/// Marks a level that is far above the first one of its process, or that grows fast.
+pub(super) fn compare_with_past(reading: &mut Reading, samples: &SignalSamples<'_>) {
+    let Some(min_growth) = comparable_from(reading) else { return };
+    let now = reading.number();
+    let at = samples.view.at;
+    let start = samples.member.id.and_then(|id| samples.history.starts(id).last());
+    let periods = start.map_or(samples.periods, |start| after(samples.periods, *start));
+    // A value that was higher before goes up and down, as with compactions or the time of the day.
+    let was_higher = |period: &Period| period.max * (1.0 - MIN_CHANGE) > now;
+    if within(periods, RECENT, at).iter().any(was_higher) {
+        return;
+    }
+    if let Some(first) = periods.first()
+        && now > FAR_ABOVE * first.min
+        && !periods.iter().any(was_higher)
+    {
+        return mark(
+            reading,
+            Remark::Grown { from: first.min, time: time_between(first.from, at) },
+            first.from,
+            at,
+        );
+    }
+    let newest_first = within(periods, DOUBLING_TIME / 2, at).iter().rev();
+    let Some(lowest) = newest_first.min_by(|a, b| a.last.total_cmp(&b.last)) else { return };
+    let time = time_between(lowest.to, at);
+    let share = time.div_duration_f64(DOUBLING_TIME).max(MIN_CHANGE);
+    if now - lowest.last >= min_growth.max(share * lowest.last) {
+        mark(reading, Remark::Grown { from: lowest.last, time }, lowest.to, at);
+    }
+}
+
+/// Marks the reading of one signal that is far above those of at least two other members.
+pub(super) fn compare_members(readings: &mut [Reading], now: Timestamp) {
+    let known = readings.iter_mut().filter(|r| r.signal.compare_from.is_some() && r.now.is_some());
+    if let Some((highest, second, _)) = known.sorted_by(|a, b| b.number().total_cmp(&a.number())).next_tuple()
+        && comparable_from(highest).is_some()
+        && highest.number() > FAR_ABOVE * second.number()
+    {
+        mark(highest, Remark::OthersAtMost(second.number()), now, now);
+    }
+}
+
+/// Gives each end of a link the severity of the other end, if that is lower.
+pub(super) fn compare_link_ends(readings: &mut [Reading]) {
+    for index in 0..readings.len() {
+        let Reading { member: MemberKey::Id(own), subject: Subject::Peer(peer), .. } = readings[index] else {
+            continue;
+        };
+        let mut known = readings.iter().filter(|r| r.now.is_some());
+        let Some(other) = known.find(|r| r.member == MemberKey::Id(peer) && r.subject == Subject::Peer(own))
+        else {
+            continue;
+        };
+        match (other.problem.as_ref().map(|problem| problem.severity), &mut readings[index].problem) {
+            (Some(severity), Some(problem)) => problem.severity = problem.severity.min(severity),
+            (_, problem) => *problem = None,
+        }
+    }
+}

@@ -1,0 +1,291 @@
+//! The values of one signal on one member, and their text.
+
+use std::time::Duration;
+
+use itertools::Itertools;
+use jiff::Timestamp;
+
+use crate::advice::next_step::NextStep;
+use crate::diagnose::finding::life::{Life, LifeStage};
+use crate::diagnose::finding::measurement::Unit;
+use crate::diagnose::finding::statement::{Part, Statement, statement};
+use crate::diagnose::finding::{Layer, MemberKey};
+use crate::diagnose::signals::{Signal, Subject};
+use crate::model::metrics::quantity::{Accuracy, Quantity};
+use crate::model::units::{age, time_between};
+use crate::model::{ClusterEvidence, ClusterView, MemberView, Severity};
+
+/// One of the values of a reading.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Aggregate {
+    #[default]
+    Now,
+    Worst,
+    SinceStart,
+}
+
+/// Whether a reading without a problem shows that there is none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Judgement {
+    Done,
+    /// Planned work or an outage would explain a high value.
+    Excused,
+    /// The source cannot be read now.
+    Unknown,
+}
+
+/// A signal that is or was unusual.
+#[derive(Clone, Debug)]
+pub(crate) struct SignalProblem {
+    pub severity: Severity,
+    pub life: Life,
+    /// The highest value of the problem, or the number of its events. `None` if it has no times.
+    pub peak: Option<Quantity>,
+}
+
+impl SignalProblem {
+    pub(super) fn undated(severity: Severity) -> Self {
+        Self { severity, life: Life::default(), peak: None }
+    }
+}
+
+/// Why a value within its limits is unusual.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Remark {
+    OthersAtMost(f64),
+    Grown { from: f64, time: Duration },
+    WasHigher { value: f64, age: Duration },
+}
+
+/// The values of one signal on one member, in the unit of the signal. `None` means unknown.
+#[derive(Clone, Debug)]
+pub struct Reading {
+    pub signal: &'static Signal,
+    pub member: MemberKey,
+    pub subject: Subject,
+    /// The newest level, a rate or latency of the last 30 s, or the number of events in the last hour.
+    pub now: Option<Quantity>,
+    /// Whether `now` covers the whole life of the process, because nothing newer is known.
+    pub is_since_start: bool,
+    /// The worst sample of the last hour, with the end of its period. For events, their number.
+    pub worst: Option<(Quantity, Timestamp)>,
+    /// The sum of a counter, or a latency, since the start of the process.
+    pub total: Option<Quantity>,
+    /// A value that is high enough to explain why the member does not respond.
+    pub(crate) stall: Option<Quantity>,
+    pub(crate) judgement: Judgement,
+    pub(crate) problem: Option<SignalProblem>,
+    pub(super) remark: Option<Remark>,
+}
+
+impl Reading {
+    pub(super) fn new(signal: &'static Signal, m: &MemberView, subject: Subject) -> Self {
+        Self {
+            signal,
+            member: MemberKey::of(m),
+            subject,
+            now: None,
+            is_since_start: false,
+            worst: None,
+            total: None,
+            stall: None,
+            judgement: Judgement::Unknown,
+            problem: None,
+            remark: None,
+        }
+    }
+
+    /// Returns the value of now for a comparison. An unknown value is lower than all others.
+    pub(crate) fn number(&self) -> f64 {
+        self.now.map_or(f64::NEG_INFINITY, |now| now.number)
+    }
+
+    /// Returns `None` if the value of now is usual.
+    pub fn severity(&self) -> Option<Severity> {
+        let problem = self.problem.as_ref()?;
+        (problem.life.stage != LifeStage::Ended).then_some(problem.severity)
+    }
+
+    /// Returns a value with its unit.
+    pub fn value(&self, aggregate: Aggregate) -> Option<(Quantity, Unit)> {
+        let unit = self.signal.unit;
+        match (aggregate, unit) {
+            (Aggregate::Now, _) => Some((self.now?, unit)),
+            (Aggregate::Worst, _) => Some((self.worst?.0, unit)),
+            (Aggregate::SinceStart, Unit::Events | Unit::Seconds) => Some((self.total?, unit)),
+            (Aggregate::SinceStart, Unit::PerSecond) => Some((self.total?, Unit::Number)),
+            (Aggregate::SinceStart, Unit::BytesPerSecond) => Some((self.total?, Unit::Bytes)),
+            (Aggregate::SinceStart, _) => None,
+        }
+    }
+
+    /// Returns a value for a table, such as `>8.2 s`. `~` marks a value since the start in place of now.
+    pub fn format(&self, aggregate: Aggregate) -> Option<String> {
+        let (value, unit) = self.value(aggregate)?;
+        let mark = if aggregate == Aggregate::Now && self.is_since_start { "~" } else { "" };
+        Some(format!("{mark}{}", unit.format_quantity(value)))
+    }
+
+    /// Returns whether the value is unusual now, or has been critical.
+    pub fn is_unusual(&self) -> bool {
+        self.severity().is_some() || self.stall.is_some() || self.past_peak().is_some()
+    }
+
+    /// Returns whether only a comparison makes the value unusual.
+    pub(crate) const fn is_compared(&self) -> bool {
+        matches!(self.remark, Some(Remark::OthersAtMost(_) | Remark::Grown { .. }))
+    }
+
+    /// Returns the worst latency if it was critical, which is worth showing after it is over.
+    pub fn past_peak(&self) -> Option<Quantity> {
+        let worst = self.worst.map(|(value, _)| value);
+        match self.signal.stall {
+            Some(limit) if self.signal.is_slowest_call() => {
+                worst.into_iter().chain(self.total).find(|value| value.number >= limit)
+            }
+            _ if self.signal.is_latency() => worst.filter(|value| value.number > self.signal.limits.critical),
+            _ => None,
+        }
+    }
+
+    /// Returns the name of the peer or of the method.
+    pub fn subject_label(&self, view: &ClusterView) -> Option<String> {
+        match &self.subject {
+            Subject::None => None,
+            Subject::Peer(id) => Some(view.name_of(*id)),
+            Subject::Method(method) | Subject::Error(method, _) => Some(method.0.to_string()),
+        }
+    }
+
+    /// Returns a text such as `fsync takes 1.2 s`.
+    pub fn describe(&self, view: &ClusterView) -> String {
+        let subject = self.subject_label(view).unwrap_or_default().into();
+        self.statement(view, &subject).render(&self.signal.unit.format(self.number()))
+    }
+
+    /// Like [`Self::describe`], with the value that explains a stall.
+    pub(crate) fn describe_stall(&self) -> String {
+        let Some(value) = self.stall else { return String::new() };
+        self.fill(self.signal.text, value, "", &"".into()).render(&self.signal.unit.format(value.number))
+    }
+
+    /// Returns a text such as `the leader changed 3 times`.
+    pub(crate) fn describe_events(&self, view: &ClusterView, count: f64) -> String {
+        let subject = self.subject_label(view).unwrap_or_default().into();
+        self.past_statement(Quantity::exact(count), &subject).render(&self.signal.unit.format(count))
+    }
+
+    /// Returns the words about now that follow the name of the member.
+    pub(crate) fn statement(&self, view: &ClusterView, subject: &Statement) -> Statement {
+        let Some(now) = self.now else { return format!("{} is unknown", self.signal.label()).into() };
+        let unit = self.signal.unit;
+        let end = match (self.remark, unit) {
+            (Some(Remark::OthersAtMost(value)), _) => format!(" (others at most {})", unit.format(value)),
+            (Some(Remark::Grown { from, time }), _) => {
+                format!(" (up from {} in {})", unit.format(from), age(time))
+            }
+            (Some(Remark::WasHigher { value, age: time }), _) => {
+                format!(" ({} ago: {})", age(time), unit.format(value))
+            }
+            (None, Unit::Events) if self.is_since_start => {
+                let started_at = self.member.find(view).and_then(|m| m.metrics.as_ref()?.started_at);
+                format!(" since its start {} ago", age(time_between(started_at.unwrap_or(view.at), view.at)))
+            }
+            (None, Unit::Events) => " in the last hour".into(),
+            (None, _) if self.is_since_start => " (measured since its start)".into(),
+            (None, _) => String::new(),
+        };
+        statement![self.fill(self.signal.text, now, "", subject), end]
+    }
+
+    /// Like [`Self::statement`], in the past tense.
+    pub(crate) fn past_statement(&self, peak: Quantity, subject: &Statement) -> Statement {
+        if self.is_compared() {
+            return statement![self.signal.label(), " rose to ", Part::Value];
+        }
+        self.fill(self.signal.past_text, peak, "up to ", subject)
+    }
+
+    /// Replaces the placeholders of a text of the signal. `prefix` stands before an exact value.
+    fn fill(&self, template: &str, value: Quantity, prefix: &str, subject: &Statement) -> Statement {
+        let value = match (self.signal.unit, value.accuracy) {
+            (Unit::Events, _) if (0.5..1.5).contains(&value.number) => "once".into(),
+            (Unit::Events, _) => statement![Part::Value, " times"],
+            (_, Accuracy::Above) => statement!["over ", Part::Value],
+            (_, Accuracy::Below) => statement!["under ", Part::Value],
+            (_, Accuracy::Exact) => statement![prefix, Part::Value],
+        };
+        let mut filled = Statement::default();
+        for (index, piece) in template.split(['{', '}']).enumerate() {
+            filled = match (index % 2, piece) {
+                (0, text) => statement![filled, text],
+                (_, "subject") => statement![filled, subject.clone()],
+                _ => statement![filled, value.clone()],
+            };
+        }
+        filled
+    }
+
+    /// Returns what the user can do about a high value.
+    pub fn next_step(&self, view: &ClusterEvidence) -> NextStep {
+        if let Some(action) = &self.signal.action
+            && let [step] = self.signal.next
+        {
+            return NextStep::with_action(step.text, action.clone());
+        }
+        let host = self.member.find(view).and_then(|m| view.known_host(m));
+        let pid = host.map_or_else(|| "PID".into(), |host| host.pid.to_string());
+        let file_limit = view.installation().row().file_limit;
+        NextStep::from(self.signal.next)
+            .map_texts(|text| text.replace("{pid}", &pid).replace("{file_limit}", file_limit))
+    }
+}
+
+/// Returns sentences about a signal: its most unusual value, why members have no value, and its meaning.
+pub fn explain_values(signal: &Signal, readings: &[Reading], view: &ClusterEvidence) -> String {
+    let own = readings.iter().filter(|r| r.signal.name == signal.name).collect_vec();
+    let mut text = String::new();
+    let unusual = own.iter().filter(|r| r.is_unusual());
+    if let Some(worst) =
+        unusual.max_by(|a, b| a.severity().cmp(&b.severity()).then(a.number().total_cmp(&b.number())))
+    {
+        let name = worst.member.find(view).map(MemberView::label).unwrap_or_default();
+        text = match (worst.severity(), worst.past_peak()) {
+            (None, Some(peak)) => {
+                format!("{name}: the worst value was {}. ", signal.unit.format_quantity(peak))
+            }
+            _ => format!("{name}: {}. ", worst.describe(view)),
+        };
+    } else if own.iter().any(|r| signal.limits.severity(r.number()).is_some()) {
+        text += "Not marked: it has ended, was planned, or has few samples. ";
+    }
+    let mut missing = Vec::new();
+    for m in &view.members {
+        let mut of_member = own.iter().filter(|r| r.member == MemberKey::of(m));
+        if of_member.clone().all(|r| r.now.is_none()) {
+            let is_idle = of_member.any(|r| r.judgement != Judgement::Unknown);
+            missing.push((m, if is_idle { "no calls now" } else { missing_reason(signal, view, m) }));
+        }
+    }
+    for group in missing.chunk_by(|a, b| a.1 == b.1) {
+        text +=
+            &format!("No value for {} ({}). ", group.iter().map(|(m, _)| m.label()).join(", "), group[0].1);
+    }
+    text += signal.meaning;
+    if signal.is_scraped() && matches!(signal.layer, Layer::Cpu | Layer::Memory) {
+        text += &view.process_scope();
+    }
+    text
+}
+
+fn missing_reason(signal: &Signal, view: &ClusterEvidence, m: &MemberView) -> &'static str {
+    if !m.state.is_responding() {
+        m.state.label()
+    } else if signal.is_scraped() && (m.metrics.is_none() || m.metrics_error.is_some()) {
+        "/metrics was not read"
+    } else if signal.needs_host && view.known_host(m).is_none() {
+        "needs etcdtop on that host, as root"
+    } else {
+        "not measured"
+    }
+}

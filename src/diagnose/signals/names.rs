@@ -1,0 +1,21 @@
+//! The names of the signals that other code reads.
+
+pub const CALL_ERRORS: &str = "call_errors";
+pub const CALLS: &str = "calls";
+pub const COMMIT: &str = "commit";
+pub const COMPACT_REVISION: &str = "compact_revision";
+pub const COMPACTIONS: &str = "compactions";
+pub const DB_SIZE: &str = "db_size";
+pub const DEFRAGMENTATIONS: &str = "defragmentations";
+pub const DEFRAGMENTING: &str = "defragmenting";
+pub const FSYNC: &str = "fsync";
+pub const IN_USE: &str = "in_use";
+pub const LEADER_CHANGES: &str = "leader_changes";
+pub const LEADER_MOVES: &str = "leader_moves";
+pub const LOST_CONNECTIONS: &str = "lost_connections";
+pub const RAFT_ENTRIES: &str = "raft_entries";
+pub const RESPONSE_TIME: &str = "response_time";
+pub const REVISION: &str = "revision";
+pub const ROUND_TRIP: &str = "round_trip";
+pub const SCRAPES: &str = "scrapes";
+pub const WRITES: &str = "writes";

@@ -1,0 +1,209 @@
+//! The start, the end and the return of findings, as a dashboard follows them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use itertools::Itertools;
+
+use super::{DAY, fsyncs, m2, observed};
+use crate::diagnose::tests::history::{always, at, ms};
+use crate::diagnose::{Diagnoser, Diagnosis, Finding, LifeStage, Sources};
+use crate::model::host::clients::{ClientLoad, ClientName};
+use crate::model::metrics::totals::ClusterTotals;
+use crate::model::{Bytes, ClusterEvidence, MemberState, Severity, VerdictKind};
+use crate::testing::with_state;
+
+/// Returns the diagnosis of every fifth second.
+fn follow(seconds: i64, mut change: impl FnMut(u64, &mut ClusterEvidence)) -> BTreeMap<u64, Diagnosis> {
+    let mut diagnoser = Diagnoser::default();
+    let mut all = BTreeMap::new();
+    observed(DAY, seconds, |second, view| {
+        change(second, view);
+        all.insert(second, diagnoser.follow(view, &Sources::default()));
+    });
+    all
+}
+
+fn lines(findings: &[Finding]) -> Vec<String> {
+    findings.iter().map(Finding::full_line).collect()
+}
+
+/// Returns each change of the verdict, with its second.
+fn verdicts(all: &BTreeMap<u64, Diagnosis>) -> Vec<(u64, VerdictKind)> {
+    all.iter().map(|(second, d)| (*second, d.verdict.kind)).dedup_by(|a, b| a.1 == b.1).skip(1).collect()
+}
+
+/// Commits of m2 take 1.2 s from 100 to 120 s, and 600 ms until 200 s.
+fn slow_commits(second: u64, view: &mut ClusterEvidence) {
+    let mut all = always(ms(4), 1_000 + second - (second.clamp(100, 200) - 100));
+    all.add(&always(ms(1_190), second.clamp(100, 120) - 100));
+    all.add(&always(ms(590), second.clamp(120, 200) - 120));
+    m2(view).backend_commit = Some(all);
+}
+
+#[test]
+fn finding_has_the_value_of_now_and_ends_with_its_peak_and_its_times() {
+    let all = follow(600, slow_commits);
+    assert_eq!(verdicts(&all), [(115, VerdictKind::Warning), (230, VerdictKind::Healthy)]);
+    assert_eq!(lines(&all[&190].findings), ["m2: a commit of its db takes 600 ms"]);
+    assert_eq!(all[&230].findings, []);
+    let ended = all[&230].ended.iter().exactly_one().unwrap();
+    assert_eq!(ended.line(), "m2: a commit of its db took up to 1.2 s");
+    assert_eq!([ended.since, ended.life.ended_at()], [Some(at(100)), Some(at(200))]);
+    assert_eq!(ended.next.steps(), []);
+    assert_eq!([500, 505].map(|s| all[&s].just_ended(at(s.cast_signed())).len()), [1, 0]);
+}
+
+#[test]
+fn unknown_value_ends_nothing() {
+    for state in [MemberState::Ok, MemberState::Refused] {
+        let all = follow(500, |second, view| {
+            let is_silent = (150..400).contains(&second);
+            slow_commits(if is_silent { 145 } else { second }, view);
+            if is_silent {
+                view.members[1].metrics_at = Some(at(145));
+                view.members[1].state = state;
+            }
+        });
+        let commit = all[&395].findings.iter().find(|f| f.signal.is_some()).unwrap();
+        assert_eq!(commit.line(), "m2: a commit of its db took up to 1.2 s; unknown now");
+        assert_eq!((commit.severity, &all[&395].ended), (Severity::Warning, &vec![]));
+        assert_eq!(all[&440].findings, []);
+    }
+}
+
+#[test]
+fn disk_that_stops_completely_does_not_end_its_finding() {
+    for (state, ended) in [(MemberState::Ok, 1), (MemberState::Hung, 0)] {
+        let all = follow(300, |second, view| {
+            slow_commits(second.min(150), view);
+            if second > 150 {
+                view.members[1].state = state;
+            }
+        });
+        assert_eq!(all[&300].ended.len(), ended, "{state:?}");
+    }
+}
+
+#[test]
+fn follower_in_a_restart_loop_does_not_excuse_the_calls_of_another_member() {
+    let all = follow(100, |second, view| {
+        m2(view).methods = vec![super::method("KV/Put", second * 10, second * 5)];
+        if second % 10 == 5 {
+            *view = with_state(view.clone(), 2, MemberState::Refused, "why");
+        }
+    });
+    assert_eq!(all[&100].findings[0].line(), "m2: 50% of its KV/Put calls fail");
+}
+
+#[test]
+fn recurring_problem_ends_with_the_removal_of_its_member() {
+    let all = follow(220, |second, view| match second {
+        220 => view.members[1].id = Some(crate::model::MemberId(77)),
+        60.. if second % 60 < 10 => *view = with_state(view.clone(), 1, MemberState::Hung, "why"),
+        _ => {}
+    });
+    assert_eq!([215, 220].map(|s| all[&s].verdict.kind), [VerdictKind::Warning, VerdictKind::Healthy]);
+}
+
+#[test]
+fn ended_load_keeps_the_client_of_its_own_time() {
+    let all = follow(300, |second, view| {
+        m2(view).client_sent = Some((second.clamp(100, 160) - 100) << 26);
+        let client = ClientLoad {
+            name: ClientName::Address([10, 0, 0, if second <= 175 { 9 } else { 2 }].into()),
+            member: "m2".into(),
+            connections: 1,
+            reads: Some(Bytes(64 << 20)),
+            writes: None,
+            total: Bytes(0),
+            unsent: Bytes(0),
+        };
+        view.of_mut(1).clients = Some(Arc::new(Ok(vec![client])));
+    });
+    assert_eq!(all[&190].findings, []);
+    assert_eq!(lines(&all[&300].ended), ["m2: its clients read up to 64 MiB/s; top client: 10.0.0.9"]);
+}
+
+#[test]
+fn flapping_link_is_one_warning_from_its_third_episode_until_twice_its_longest_gap() {
+    let episodes = [100, 220, 400, 520, 640];
+    let all = follow(1_100, |second, view| {
+        let peer = view.members[0].id.unwrap();
+        let failed: u64 = episodes.iter().map(|start| second.clamp(*start, start + 20) - start).sum();
+        m2(view).send_failures = vec![(peer, 10 * failed)];
+    });
+    let changes = verdicts(&all).into_iter().map(|(second, _)| second).collect_vec();
+    assert_eq!(changes, [115, 150, 235, 270, 415, 660 + 2 * 160 + 5]);
+    let line = "m2: messages to or from m1 failed (up to 10/s); this keeps coming back (4 episodes in 7 min)";
+    assert_eq!((lines(&all[&600].findings), all[&600].ended.len()), (vec![line.to_owned()], 0));
+    assert_eq!(all[&1_100].ended.iter().map(|f| f.since).collect_vec(), [Some(at(100))]);
+}
+
+#[test]
+fn member_that_fails_again_and_again_is_a_warning_without_the_steps_of_its_failure() {
+    let all = follow(400, |second, view| {
+        if (60..200).contains(&second) && second % 60 < 10 {
+            *view = with_state(view.clone(), 1, MemberState::Hung, "why");
+        }
+    });
+    let kinds = [150, 250, 300].map(|second| all[&second].verdict.kind);
+    assert_eq!(kinds, [VerdictKind::Healthy, VerdictKind::Warning, VerdictKind::Healthy]);
+    let finding = &all[&250].findings[0];
+    assert_eq!(finding.line(), "m2 was hung; this keeps coming back (3 episodes in 2 min)");
+    assert!(!finding.next.to_string().contains("restart"), "{finding:?}");
+}
+
+#[test]
+fn effects_of_a_lost_quorum_end_with_it() {
+    let all = follow(300, |second, view| {
+        // One more read waits, long after the outage.
+        let waited = 50 * (second.clamp(100, 165) - 100) + u64::from(second >= 250);
+        m2(view).slow_reads = Some(waited);
+        m2(view).proposals_failed = Some(waited);
+        if (100..160).contains(&second) {
+            for (index, state) in
+                [MemberState::Hung, MemberState::NoLeader, MemberState::Hung].into_iter().enumerate()
+            {
+                *view = with_state(view.clone(), index, state, "why");
+            }
+        }
+    });
+    assert_eq!(verdicts(&all), [(100, VerdictKind::QuorumLost), (160, VerdictKind::Healthy)]);
+    assert_eq!(all[&160].ended[0].line(), "the quorum was lost");
+}
+
+#[test]
+fn dashboard_and_command_agree_that_a_stall_is_over() {
+    let mut stored = ClusterTotals::default();
+    let mut commands = BTreeMap::new();
+    let all = follow(200, |second, view| {
+        m2(view).wal_fsync = Some(fsyncs(1_000 + second, second.clamp(100, 140) - 100));
+        if second % 20 == 0 {
+            view.add_scrapes_to(&mut stored);
+            let view = ClusterEvidence { stored_totals: Some(Arc::new(stored.clone())), ..view.clone() };
+            commands.insert(second, Diagnoser::once(&view, &Sources::default()));
+        }
+    });
+    for diagnoses in [all, commands] {
+        assert_eq!(
+            [140, 180].map(|s| diagnoses[&s].verdict.kind),
+            [VerdictKind::Critical, VerdictKind::Healthy]
+        );
+        let ended = diagnoses[&180].ended.iter().exactly_one().unwrap();
+        assert_eq!((&*ended.line(), ended.life.stage), ("m2: fsync took over 8.2 s", LifeStage::Ended));
+    }
+}
+
+#[test]
+fn clock_that_is_set_moves_the_times_of_an_ended_finding() {
+    let mut diagnoser = Diagnoser::default();
+    let (mut view, _) = observed(DAY, 240, |second, view| {
+        slow_commits(second, view);
+        diagnoser.follow(view, &Sources::default());
+    });
+    diagnoser.set_clock(jiff::SignedDuration::from_hours(-2));
+    view.at = at(241 - 7_200);
+    let ended = diagnoser.follow(&view, &Sources::default()).ended;
+    assert_eq!(ended[0].life.ended_at(), Some(at(200 - 7_200)));
+}
