@@ -144,7 +144,7 @@ pub enum Pane {
     /// The finding has all of its evidence as text.
     Explanation,
     MemberDetails,
-    /// The row of the signal that [`FindingKey::subject`] starts with.
+    /// The row of [`Finding::signal`].
     Signals,
     /// The clients, in the order that puts the cause on top.
     Clients(ClientOrder),

@@ -220,14 +220,14 @@ impl FindingTracker {
             Some(mut problem) => {
                 match problem.life.episodes.last_mut() {
                     Some(last) if problem.life.stage != LifeStage::Recurring => {
-                        last.to = last.to.max(episode.to)
+                        last.to = last.to.max(episode.to);
                     }
                     _ => add_episode(&mut problem.life, episode, now),
                 }
                 problem.keep_worst(&finding);
                 TrackedProblem { latest: finding, is_hidden: false, is_found: true, ..problem }
             }
-            None => self.start(finding, episode, now),
+            None => self.start(&finding, episode, now),
         };
         problem.life.stage = LifeStage::Lasting;
         if !is_lasting {
@@ -251,10 +251,10 @@ impl FindingTracker {
     }
 
     /// Starts a problem. From its third episode on, it replaces its earlier entries.
-    fn start(&mut self, finding: Finding, episode: Episode, now: Timestamp) -> TrackedProblem {
+    fn start(&mut self, finding: &Finding, episode: Episode, now: Timestamp) -> TrackedProblem {
         let is_earlier = |problem: &TrackedProblem| {
             !problem.is_open()
-                && problem.is_about(&finding)
+                && problem.is_about(finding)
                 && problem.latest.is_problem() == finding.is_problem()
         };
         let mut life = finding.life.clone();
@@ -274,7 +274,7 @@ impl FindingTracker {
         for earlier in self.problems.extract_if(.., |old| is_earlier(old) && old.life.last_at() >= start) {
             problem.keep_worst(&earlier.worst);
         }
-        problem.keep_worst(&finding);
+        problem.keep_worst(finding);
         problem
     }
 

@@ -22,6 +22,7 @@ use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberId, MemberState
 const MAX_MESSAGE_AGE: SignedDuration = SignedDuration::from_secs(2);
 
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
+const HOST_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the members are asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,7 +158,7 @@ impl PollHandle {
     }
 
     async fn follow_host_values(&self, demand: HostDemand) {
-        let interval = Duration::from_secs(if demand == HostDemand::Findings { 30 } else { 5 });
+        let interval = if demand == HostDemand::Findings { 6 * HOST_INTERVAL } else { HOST_INTERVAL };
         // The load of a disk needs a second reading, and the first view may lack members.
         let mut pause = Duration::from_secs(1);
         let (mut views, mut hung) = (self.views.clone(), hung_members(&self.view()));
@@ -181,6 +182,10 @@ impl PollHandle {
             self.host.read(&self.view()).await;
             self.host.read_logs(&self.view(), demand).await;
             pause = interval.min(pause * 4);
+            // Only the log shows the end of such a problem.
+            if self.host.logs.has_new_problem() {
+                pause = pause.min(HOST_INTERVAL);
+            }
         }
     }
 

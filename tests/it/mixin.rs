@@ -7,7 +7,7 @@ use std::io::Read;
 use std::time::Duration;
 
 use etcdtop::diagnose::history::ClusterHistory;
-use etcdtop::diagnose::history::series::{calls, window};
+use etcdtop::diagnose::history::series::calls;
 use etcdtop::diagnose::signals::Subject;
 use etcdtop::diagnose::{Diagnoser, Finding, Sources};
 use etcdtop::etcd::metrics::parse;
@@ -104,7 +104,10 @@ fn quantiles_match_prometheus() {
         let (view, history) = history(name);
         for ((signal, subject), expected) in quantiles {
             let periods = history.periods_of(view.members[member].id.unwrap(), signal, subject);
-            let p99 = calls(window(periods, MIXIN_WINDOW)).estimate(0.99).unwrap().number;
+            let p99 = calls(periods.iter().filter(|period| period.from > view.at - MIXIN_WINDOW))
+                .estimate(0.99)
+                .unwrap()
+                .number;
             // Prometheus extrapolates each bucket to the ends of its window, and etcdtop keeps fewer old scrapes.
             assert!((p99 - expected).abs() <= 0.01 * expected, "{name}: {p99}, expected {expected}");
         }

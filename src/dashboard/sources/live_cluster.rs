@@ -34,7 +34,6 @@ use crate::dashboard::tasks::runtime::join;
 use crate::dashboard::tasks::session_recorder::SessionRecorder;
 use crate::dashboard::tasks::snapshot_tasks::SnapshotTasks;
 use crate::diagnose::Finding;
-use crate::diagnose::RuleId;
 use crate::etcd::ConnectionOptions;
 use crate::keys::{KeyReader, TempDirectories};
 use crate::lab::session::LabSession;
@@ -274,8 +273,6 @@ impl<'a> ClusterSource<'a> {
             (_, Screen::Members) => HostDemand::Screen,
             (Some(Overlay::Plan(_)), _) => HostDemand::Plan,
             _ if self.operations.is_busy() => HostDemand::Plan,
-            // Only the log shows the end of such a problem.
-            _ if has_log_problem(state) => HostDemand::Screen,
             _ => HostDemand::Findings,
         };
         if self.host_task.as_ref().is_none_or(|(current, _)| *current != demand) {
@@ -485,9 +482,4 @@ async fn next_value<T: Clone>(values: &mut Option<watch::Receiver<T>>) -> Option
 
 fn known_cluster(view: &ClusterEvidence) -> Option<ClusterId> {
     view.cluster_id.or_else(|| view.lost_cluster())
-}
-
-fn has_log_problem(state: &State) -> bool {
-    let mut parts = state.newest().findings.iter().flat_map(Finding::parts);
-    parts.any(|f| f.key.rule == RuleId::LogWarning && f.is_problem())
 }

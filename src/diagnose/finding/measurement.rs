@@ -84,6 +84,8 @@ impl Unit {
             // The first bucket has a round bound.
             Accuracy::Below => format!("<{}", number.replace(".0 ", " ")),
             Accuracy::Exact => number,
+            // 128 ms must not become 130 ms.
+            Accuracy::Above if (0.1..1.0).contains(&value.number) => format!(">{:.0} ms", value.number * 1e3),
             Accuracy::Above => format!(">{number}"),
         }
     }

@@ -17,6 +17,9 @@ pub(crate) const MAX_CURRENT_LENGTH: Duration = Duration::from_secs(120);
 /// A shorter time does not show that a problem is gone.
 const MIN_WINDOW: Duration = Duration::from_secs(4);
 
+/// Samples come a little late, so a period can start this long before a window.
+const MAX_OVERLAP: Duration = Duration::from_millis(2_500);
+
 /// The samples between two times.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Period {
@@ -204,13 +207,13 @@ pub fn within(periods: &[Period], span: Duration, now: Timestamp) -> &[Period] {
     after(periods, now.checked_sub(span).unwrap_or(Timestamp::MIN))
 }
 
-/// Returns the newest period, and those that lie mostly within `span` before its end.
+/// Returns the newest period, and those that lie within `span` before its end.
 pub fn window(periods: &[Period], span: Duration) -> &[Period] {
     let Some((newest, older)) = periods.split_last() else { return periods };
     let outside = older.iter().rposition(|period| {
         let age = time_between(period.to, newest.to);
         let is_needed = age < MIN_WINDOW && period.length() <= MAX_CURRENT_LENGTH;
-        !is_needed && age + period.length() / 2 > span
+        !is_needed && age + period.length() > span + MAX_OVERLAP.min(period.length() / 2)
     });
     &periods[outside.map_or(0, |index| index + 1)..]
 }

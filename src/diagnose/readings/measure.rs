@@ -180,13 +180,18 @@ fn worst(samples: &SignalSamples<'_>) -> Option<(Quantity, Timestamp)> {
     }
 }
 
-/// A call is counted only when it ends, so a stall of the last minute explains the one that goes on.
+/// A call is counted only when it ends, so the last calls that have ended explain the one that goes on.
 fn stall(reading: &Reading, samples: &SignalSamples<'_>) -> Option<Quantity> {
     let limit = samples.signal.stall?;
     let value = if !samples.signal.is_latency() {
         reading.now?
     } else if samples.history.has_current_scrape(samples.member, samples.view.at) {
-        samples.window(2 * NOW).iter().map(Period::highest).reduce(Quantity::max)?
+        samples
+            .window(NOW)
+            .iter()
+            .chain(samples.window(2 * NOW).last())
+            .map(Period::highest)
+            .reduce(Quantity::max)?
     } else {
         return None;
     };

@@ -50,15 +50,16 @@ fn add_cause(
     let amount = (tally.count > 1 || tally.worst > Some(Duration::ZERO)).then(|| tally.to_string());
     let details = [log.subject(groups), amount.clone()];
     let details = details.into_iter().flatten().join("; ");
-    let line = if details.is_empty() {
+    let statement = if details.is_empty() {
         log.headline(cause)
     } else {
         statement![log.headline(cause), format!(" ({details})")]
     };
-    let f = found.add_from_log(log, severity, line, log.advise(cause));
+    let f = found.add_from_log(log, severity, statement, log.advise(cause));
     f.key.subject = Some(<&str>::from(cause).into());
     let amount = amount.map(|amount| format!(" ({amount})")).unwrap_or_default();
-    f.past_statement = statement![log.named_member(), " logged: ", cause.row().text.as_str(), amount];
+    f.past_statement =
+        statement![log.named_member(), " warned: ", <&str>::from(cause).replace('_', " "), amount];
     let delay = tally.worst.filter(|worst| !worst.is_zero());
     f.measurement = delay.map(|delay| Measurement::new(delay.as_secs_f64(), None, Unit::Seconds));
     f.cause = Some(cause);

@@ -28,7 +28,7 @@ const BUSY_CLIENTS: &[FixedStep] =
 
 const MORE_MEMORY: &[FixedStep] = &[
     FixedStep::advice(
-        "if clients have written large values, wait: newer writes replace them in the Raft log",
+        "if clients have written large values, wait: they stay in the Raft log for thousands of writes",
     ),
     FixedStep::advice("if it keeps growing, compare the slow watchers and the bytes that clients read"),
 ];

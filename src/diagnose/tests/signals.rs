@@ -334,11 +334,11 @@ fn note_is_evidence_for_a_problem_and_not_its_cause() {
     let causes: [(&str, SetCause); 5] = [
         ("CPU limit", |view, _| {
             change_host(view, 1, |host| {
-                host.cpu_wait = Ok(CpuWait { throttled: Some(0.9), ..CpuWait::default() })
+                host.cpu_wait = Ok(CpuWait { throttled: Some(0.9), ..CpuWait::default() });
             });
         }),
         ("in swap", |view, _| {
-            change_host(view, 1, |host| host.memory.as_mut().unwrap().swapped = Bytes(1 << 30))
+            change_host(view, 1, |host| host.memory.as_mut().unwrap().swapped = Bytes(1 << 30));
         }),
         ("clients read", |view, s| m2(view).client_sent = Some(s << 26)),
         ("clients write", |view, s| m2(view).client_received = Some(s << 26)),
@@ -390,7 +390,7 @@ fn hung_member_gets_its_stall_as_the_cause_but_no_old_one() {
     );
     let stalled = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 195))));
     assert_eq!((&*stalled.line(), stalled.observations.len()), ("m2 hung: fsync takes over 8.2 s", 0));
-    let earlier = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 20))));
+    let earlier = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 155))));
     assert_eq!(earlier.observations, ["cause unknown"]);
 }
 

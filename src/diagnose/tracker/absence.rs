@@ -47,6 +47,11 @@ pub(super) fn explain_absence(finding: &Finding, input: &Evidence<'_>) -> Absenc
         | RuleId::QuorumRecovery
         | RuleId::AlarmNospace
         | RuleId::AlarmCorrupt => false,
+        RuleId::LogWarning
+            if members.iter().any(|m| view.known_log(m).is_some_and(|log| log.read_at < m.since)) =>
+        {
+            true
+        }
         RuleId::ClusterChanged => view.alarming_change().is_some(),
         RuleId::DataDiffers => view.voters().any(|m| !m.state.is_healthy() && !m.is_hidden()),
         RuleId::DiskNearlyFull if input.history.is_in_maintenance() => true,

@@ -240,6 +240,11 @@ fn find(input: &PlanInput) -> Vec<FoundHazard> {
     for f in input.findings.iter().flat_map(Finding::parts) {
         let Some(hazard) = Hazard::of(f) else { continue };
         let is_lasting = f.life.is_lasting();
+        // Several signals can have shown the same hazard.
+        let mut known = found.iter().filter(|other| other.hazard == hazard && other.member.is_some());
+        if !is_lasting && f.peers.is_empty() && known.any(|other| other.member == f.key.member) {
+            continue;
+        }
         let refusal = match f.life.ended_at() {
             Some(at) => Refusal::new(
                 format!("{}, until {} ago", f.line(), age(time_between(at, input.view.at))),

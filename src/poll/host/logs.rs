@@ -16,7 +16,9 @@ use crate::kubectl::{KubectlError, read_log_since, read_recent_runs};
 use crate::model::host::pods::{KubeContext, PodReport};
 use crate::model::host::{HostValue, TIMED_OUT};
 use crate::model::member::MemberLog;
-use crate::model::{ClusterEvidence, ClusterView};
+use crate::model::metrics::NOW;
+use crate::model::units::time_between;
+use crate::model::{ClusterEvidence, ClusterView, Severity};
 
 const MAX_PODS: usize = 7;
 
@@ -34,6 +36,21 @@ pub(crate) struct LogPoller {
 impl LogPoller {
     fn readings(&self) -> MutexGuard<'_, LogReadings> {
         self.readings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether a log has just had a serious warning. A busy cluster logs short delays all day.
+    pub(crate) fn has_new_problem(&self) -> bool {
+        self.readings().values().flat_map(|reading| reading.iter()).any(|log| {
+            let serious = log
+                .report
+                .warnings
+                .iter()
+                .filter(|group| group.cause.is_some_and(|cause| cause.row().severity > Severity::Note));
+            serious.filter_map(|group| group.periods.last()).any(|period| {
+                period.worst.is_none_or(|worst| worst.as_secs() >= 1)
+                    && period.last_at.is_some_and(|at| time_between(at, log.read_at) <= NOW)
+            })
+        })
     }
 
     pub(crate) fn attach(&self, view: &mut ClusterEvidence) {

@@ -139,8 +139,5 @@ impl DiagnosisWatch {
 
 /// Returns the name of the signal, or else that of the rule.
 pub fn name_of(finding: &Finding) -> &str {
-    match &finding.key.subject {
-        Some(subject) if finding.key.rule == RuleId::UnusualSignal => subject.split(' ').next().unwrap(),
-        _ => finding.key.rule.as_str(),
-    }
+    finding.signal.as_ref().map_or(finding.key.rule.as_str(), |(name, _)| name)
 }

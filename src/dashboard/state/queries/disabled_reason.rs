@@ -78,7 +78,11 @@ impl Action {
             ActionId::Zoom if !matches!(state.screen.list(), ListId::Members | ListId::Signals) => {
                 Some("this screen has no time axis")
             }
-            ActionId::ShowEvidence if state.newest().findings.is_empty() => Some("there is no finding"),
+            ActionId::ShowEvidence
+                if state.newest().findings.is_empty() && state.newest().ended_findings.is_empty() =>
+            {
+                Some("there is no finding")
+            }
             _ if self.group == Group::Lab => lab_reason(state, self.id),
             _ if self.group == Group::Change => change_reason(state, self.id),
             ActionId::Faster if state.shown.shorter_interval().is_none() => {

@@ -180,6 +180,11 @@ pub(super) fn show_evidence(state: &mut State) {
         let since = &state.shown.findings_since;
         origin.findings =
             state.shown.findings.iter().map(|f| (f.clone(), since.get(&f.key).copied())).collect();
+        for ended in &state.shown.ended_findings {
+            if origin.findings.iter().all(|(f, _)| f.key != ended.key) {
+                origin.findings.push((ended.clone(), ended.since));
+            }
+        }
     }
     let next =
         origin.findings.iter().position(|(f, _)| Some(&f.key) == shown.as_ref()).map_or(0, |at| at + 1);
@@ -214,7 +219,7 @@ fn open_pane(state: &mut State, finding: &Finding) {
         }
         Pane::Signals => {
             show(state, Screen::Members);
-            let name = finding.key.subject.as_deref().and_then(|subject| subject.split(' ').next());
+            let name = finding.signal.as_ref().map(|(name, _)| *name);
             if let Some(signal) = state.signals.order.iter().find(|signal| Some(signal.name) == name) {
                 state.lists.selected.insert(ListId::Signals, RowKey::Signal(signal.name));
             }

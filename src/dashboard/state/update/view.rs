@@ -191,7 +191,7 @@ fn take_ended_findings(state: &mut State, view: &ClusterView, findings: &[Findin
             }
             Some(now) => state.shown.announced_findings.push(now),
             None if findings.iter().flat_map(Finding::parts).any(|f| f.key == old.key) => {
-                state.shown.announced_findings.push(old)
+                state.shown.announced_findings.push(old);
             }
             None => {}
         }

@@ -146,7 +146,8 @@ fn evidence_key_opens_each_pane_and_esc_returns() {
         let mut s = state(&[view]);
         press(&mut s, "G");
         let finding = &mut s.shown.findings[0];
-        (finding.pane, finding.key.subject) = (pane, Some("round_trip m1".into()));
+        finding.pane = pane;
+        finding.signal = Some(("round_trip", None));
         let place = |s: &State| (s.screen, s.overlay.is_some(), s.details.is_some());
         press(&mut s, "f");
         assert_eq!(place(&s), (screen, pane == Pane::Explanation, pane == Pane::MemberDetails));

@@ -83,6 +83,8 @@ impl<'a> SignalGrid<'a> {
             // A mark belongs to the value beside it.
             let severity = match aggregate {
                 _ if signal.stall.is_some_and(|limit| value >= limit) => Some(Severity::Critical),
+                Aggregate::Worst if signal.is_latency() => signal.limits.severity(value),
+                // One failed call can be 100%.
                 Aggregate::Worst if signal.unit != Unit::Events => {
                     signal.limits.severity(value).min(Some(Severity::Warning))
                 }

@@ -196,6 +196,23 @@ fn dashboard_and_command_agree_that_a_stall_is_over() {
 }
 
 #[test]
+fn command_that_observes_for_some_seconds_ends_a_stall_since_its_last_run() {
+    let mut stored = ClusterTotals::default();
+    let mut diagnoser = Diagnoser::default();
+    let (view, _) = observed(DAY, 45, |second, view| {
+        m2(view).wal_fsync = Some(fsyncs(1_000 + second, second.min(5)));
+        if second == 0 {
+            view.add_scrapes_to(&mut stored);
+        } else if second >= 40 {
+            view.stored_totals = Some(Arc::new(stored.clone()));
+            diagnoser.follow(view, &Sources::default());
+        }
+    });
+    let diagnosis = diagnoser.conclude(&view, &Sources::default());
+    assert_eq!((diagnosis.verdict.kind, diagnosis.ended.len()), (VerdictKind::Healthy, 1));
+}
+
+#[test]
 fn clock_that_is_set_moves_the_times_of_an_ended_finding() {
     let mut diagnoser = Diagnoser::default();
     let (mut view, _) = observed(DAY, 240, |second, view| {

@@ -117,7 +117,7 @@ impl Workload {
             }
             host.cpu_wait = Ok(CpuWait { throttled: share, waiting: share, steal: share, pressure: share });
             let disk = host.disk.as_mut().unwrap();
-            disk.busy = Ok(share.unwrap());
+            disk.busy = Ok(float(level) / 40.0);
             disk.inode_use = share;
             disk.free = Bytes((400 << 30) / level);
             let memory = host.memory.as_mut().unwrap();
@@ -226,10 +226,10 @@ fn spike_leaves_now_and_stays_the_worst_value_for_an_hour() {
         let [usual, high, peak] = [now(&steady, signal), now(&during, signal), worst(&during, signal)];
         match signal.direction {
             Direction::HigherIsWorse => {
-                assert!(usual < high && high <= peak, "{name}: {usual:?} {high:?} {peak:?}")
+                assert!(usual < high && high <= peak, "{name}: {usual:?} {high:?} {peak:?}");
             }
             Direction::LowerIsWorse => {
-                assert!(usual > high && high >= peak, "{name}: {usual:?} {high:?} {peak:?}")
+                assert!(usual > high && high >= peak, "{name}: {usual:?} {high:?} {peak:?}");
             }
         }
         match signal.measure {
