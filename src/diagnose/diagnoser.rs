@@ -35,11 +35,13 @@ pub struct Diagnosis {
 
 impl Diagnosis {
     /// Returns the findings that have ended in the last five minutes: the newest first, and notes last.
+    /// A problem that is back is left out.
     pub fn just_ended(&self, now: Timestamp) -> Vec<Finding> {
         let is_new = |f: &&Finding| f.life.last_at().is_some_and(|at| time_between(at, now) <= JUST_ENDED);
         self.ended
             .iter()
             .filter(is_new)
+            .filter(|old| !self.findings.iter().any(|f| f.key == old.key && f.severity >= old.severity))
             .cloned()
             .sorted_by_key(|f| Reverse((f.is_problem(), f.life.last_at())))
             .collect()

@@ -7,10 +7,10 @@ use itertools::Itertools;
 
 use super::finding::life::LifeStage;
 use super::finding::{Finding, Layer, MemberKey, RuleId};
-use crate::model::ClusterView;
 use crate::model::log::Cause;
 use crate::model::metrics::NOW;
 use crate::model::units::time_between;
+use crate::model::{ClusterView, MemberState};
 
 /// Replaces each effect by its cause, which gets the worse severity of both. The worst finding is first.
 pub(super) fn merge(view: &ClusterView, mut list: Vec<Finding>) -> Vec<Finding> {
@@ -60,6 +60,13 @@ fn is_at_same_time(cause: &Finding, effect: &Finding) -> bool {
 
 fn explains(view: &ClusterView, cause: &Finding, effect: &Finding) -> bool {
     if !is_at_same_time(cause, effect) {
+        return false;
+    }
+    // A member that hangs is not being restarted, and needs other steps.
+    let mut members = effect.members.iter().filter_map(|key| key.find(view));
+    if (cause.key.rule, effect.key.rule) == (RuleId::RestartLoop, RuleId::MemberNotServing)
+        && members.any(|m| m.state == MemberState::Hung && !m.may_wait_for_peers())
+    {
         return false;
     }
     if !matches!(effect.key.rule, RuleId::UnusualSignal | RuleId::LogWarning) {

@@ -116,12 +116,13 @@ fn from_counter(
 ) -> Option<RecentEvent> {
     let m = reading.member.find(view)?;
     let name = reading.signal.name;
+
     let findings = ended.iter().filter(|f| f.signal.as_ref().is_some_and(|(other, _)| *other == name));
     let periods =
         within(history.periods_of(m.id?, name, &reading.subject), RECENT, view.at).iter().filter(|period| {
             period.is_dated
                 && period.sum > 0.0
-                && !(reading.signal.has_separate_events && is_near_start(view, None, period.from))
+                && !(reading.signal.is_of_link() && is_near_start(view, None, period.from))
                 && !findings.clone().any(|f| covers(f, &reading.member, period.to))
         });
     let periods = periods.collect_vec();

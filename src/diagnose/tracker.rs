@@ -10,6 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use self::absence::{AbsenceReason, explain_absence};
 use super::evidence::Evidence;
 use super::finding::life::{Episode, Life, LifeStage};
+use super::finding::statement::{Part, statement};
 use super::finding::{Finding, Onset, RuleId};
 use crate::advice::next_step::{Action, NextStep};
 use crate::model::Severity;
@@ -129,6 +130,13 @@ impl TrackedProblem {
             observations: Vec::new(),
             ..self.worst.clone()
         };
+        // The member may have hung in one episode, and crashed in another.
+        if finding.key.rule == RuleId::MemberNotServing && self.life.current_episodes().len() > 1 {
+            finding.past_statement = statement![
+                Part::Members(finding.statement.members().cloned().collect()),
+                " became unhealthy"
+            ];
+        }
         match self.life.stage {
             LifeStage::Ended => finding.next = NextStep::default(),
             _ if finding.next.action() == Some(&Action::ShowWriters) => {}
@@ -171,7 +179,10 @@ impl FindingTracker {
             let key = (finding.key.rule, finding.key.subject.clone());
             let since = known.get(&key).map_or(now, |since| now.min(*since));
             self.onsets.insert(key, since);
-            time_between(since, now) >= ONSET_DELAY
+            // A level stays unusual for some seconds after a hiccup. That time does not count.
+            let is_high =
+                finding.signal.is_none() || finding.measurement.is_none_or(|m| Some(m.value) > m.limit);
+            is_high && time_between(since, now) >= ONSET_DELAY
                 || time_between(started_at, since) < ONSET_DELAY
                 || self.problems.iter().any(|problem| problem.is_open() && problem.is_about(finding))
         });

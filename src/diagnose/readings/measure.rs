@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::reading::{Judgement, Reading};
-use crate::diagnose::finding::measurement::Direction;
+use super::reading::{Judgement, Reading, Remark};
+use crate::diagnose::finding::measurement::{Direction, Unit};
 use crate::diagnose::history::interval::ScrapeInterval;
 use crate::diagnose::history::series::{after, average, calls, increase, within};
 use crate::diagnose::history::{ClusterHistory, Period, WHOLE_CLUSTER};
@@ -134,7 +134,9 @@ fn measure_counter(reading: &mut Reading, samples: &SignalSamples<'_>) {
             let periods = samples.last_hour().iter();
             let dated = increase(periods.clone().filter(|period| period.is_dated));
             reading.now = reading.total.map(|_| Quantity::exact(events_of_last_hour(samples)));
-            dated == 0.0 && increase(periods) > 0.0
+            let all = increase(periods);
+            // The total lacks the events of an earlier process.
+            dated == 0.0 && all > 0.0 && reading.total.is_some_and(|total| total.number >= all)
         }
         // The slowest call since the start says nothing about now.
         Measure::Latency(quantile, _) => {
@@ -149,6 +151,11 @@ fn measure_counter(reading: &mut Reading, samples: &SignalSamples<'_>) {
     if has_only_total && let Some(period) = whole_life {
         reading.now = Some(period.highest());
         reading.is_since_start = true;
+    } else if let [only] = samples.scrapes(samples.now_span())
+        && only.length() > NOW + NOW / 6
+        && signal.unit != Unit::Events
+    {
+        reading.remark = Some(Remark::Covers(only.length()));
     }
 }
 

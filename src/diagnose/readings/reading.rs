@@ -49,12 +49,20 @@ impl SignalProblem {
     }
 }
 
-/// Why a value within its limits is unusual.
+/// What a sentence says beside the value of now.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Remark {
+    /// The last two scrapes are this far apart, as between two commands.
+    Covers(Duration),
     OthersAtMost(f64),
-    Grown { from: f64, time: Duration },
-    WasHigher { value: f64, age: Duration },
+    Grown {
+        from: f64,
+        time: Duration,
+    },
+    WasHigher {
+        value: f64,
+        age: Duration,
+    },
 }
 
 /// The values of one signal on one member, in the unit of the signal. `None` means unknown.
@@ -180,6 +188,7 @@ impl Reading {
         let Some(now) = self.now else { return format!("{} is unknown", self.signal.label()).into() };
         let unit = self.signal.unit;
         let end = match (self.remark, unit) {
+            (Some(Remark::Covers(time)), _) => format!(" (measured over the last {})", age(time)),
             (Some(Remark::OthersAtMost(value)), _) => format!(" (others at most {})", unit.format(value)),
             (Some(Remark::Grown { from, time }), _) => {
                 format!(" (up from {} in {})", unit.format(from), age(time))

@@ -172,6 +172,16 @@ fn restart_loop_is_one_finding_during_and_between_the_stops() {
 }
 
 #[test]
+fn restart_loop_does_not_hide_a_hang() {
+    let found =
+        judge_in(with_state(healthy(3), 2, MemberState::Hung, "why"), runs(&[190, 130, 70, 10], None));
+    assert_eq!(
+        found.iter().map(|f| f.key.rule).collect::<Vec<_>>(),
+        [RuleId::MemberNotServing, RuleId::RestartLoop]
+    );
+}
+
+#[test]
 fn few_stops_that_no_supervisor_has_counted_are_a_note() {
     let starts = [370, 310, 250, 190, 130, 70, 10];
     assert_eq!(judge(runs(&starts[3..], Some(Stopped)))[0].severity, Note);
@@ -182,6 +192,7 @@ fn few_stops_that_no_supervisor_has_counted_are_a_note() {
 fn two_restarts_and_a_loop_that_has_ended_are_no_loop() {
     assert_eq!(judge(runs(&[130, 70, 10], Some(Stopped))), []);
     assert_eq!(judge(runs(&[400, 340, 280, 220], None)), []);
+    assert_eq!(judge(runs(&[1_400, 260, 240, 220], None)), []);
 }
 
 #[test]

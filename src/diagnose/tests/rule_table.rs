@@ -41,7 +41,7 @@ fn each_rule_finds_its_case() {
 #[test]
 fn each_rule_has_a_short_sentence_in_the_past_tense() {
     const PAST: &str = "was were had did could ran kept made logged failed refused restarted reached \
-                        reported differed belonged";
+                        reported differed belonged warned";
     for rule in all_rules() {
         let found = diagnose_case(rule.id);
         for f in found.iter().flat_map(Finding::parts).filter(|f| f.key.rule == rule.id) {

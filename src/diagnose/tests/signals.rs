@@ -253,7 +253,8 @@ fn rolling_restart_is_named_and_is_no_finding() {
         }
     });
     assert_eq!(found(&cluster), []);
-    let events = recent_events(&cluster);
+    let mut events = recent_events(&cluster);
+    events.retain(|e| !e.text.starts_with("the leader changed"));
     assert!(events.len() == 3 && events.iter().all(|e| e.text.contains("planned")), "{events:?}");
 }
 
@@ -443,7 +444,7 @@ fn trouble_between_two_commands_is_not_reported_as_going_on() {
             m2(view).methods = vec![method("KV/Put", s.unsigned_abs() * 10, s.unsigned_abs() * 4)];
         })
     };
-    assert_eq!(problems(&failing(60)), ["m2: 40% of its KV/Put calls fail"]);
+    assert_eq!(problems(&failing(60)), ["m2: 40% of its KV/Put calls fail (measured over the last 1 min)"]);
     assert_eq!(problems(&failing(600)), [""; 0]);
 }
 

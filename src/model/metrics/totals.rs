@@ -24,7 +24,7 @@ pub struct Scrape {
 }
 
 /// The scrapes of the newest process of each member, the oldest first.
-/// Their distance grows with their age, so a week has about 20.
+/// Their distance grows with their age, so a week has at most about 40.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClusterTotals(Vec<(MemberId, Vec<Scrape>)>);
 
@@ -60,7 +60,7 @@ fn thin_out(scrapes: &mut Vec<Scrape>, now: Timestamp) {
     for i in (1..scrapes.len() - 1).rev() {
         let (before, after) = (scrapes[i - 1].at, scrapes[i + 1].at);
         let age = time_between(after, now);
-        let max_span = if age < HOUR { age.clamp(MIN_INTERVAL, MAX_DATED_SPAN) } else { age };
+        let max_span = if age < HOUR { (age / 3).clamp(MIN_INTERVAL, MAX_DATED_SPAN) } else { age };
         if time_between(before, after) <= max_span {
             scrapes.remove(i);
         }

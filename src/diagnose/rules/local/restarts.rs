@@ -96,7 +96,8 @@ fn runs_of(report: &LogReport, silent_end: RunEnd) -> Vec<EtcdRun> {
 /// A supervisor may double its delay each time.
 fn max_pause(runs: &[EtcdRun]) -> Duration {
     let is_stopped = runs.last().is_some_and(|run| run.end == Some(RunEnd::Stopped));
-    let pauses = runs.iter().tail(4).tuple_windows().map(|(earlier, later)| {
+    // The run before the first of three crashes can be long, and is no gap between them.
+    let pauses = runs.iter().tail(if is_stopped { 4 } else { 3 }).tuple_windows().map(|(earlier, later)| {
         time_between(if is_stopped { earlier.ended_at } else { earlier.started_at }, later.started_at)
     });
     3 * pauses.max().unwrap_or_default() + MIN_BACKOFF

@@ -55,6 +55,28 @@ fn finding_has_the_value_of_now_and_ends_with_its_peak_and_its_times() {
 }
 
 #[test]
+fn note_after_a_warning_has_its_own_peak() {
+    let all = follow(400, |second, view| {
+        slow_commits(second, view);
+        m2(view).backend_commit.as_mut().unwrap().add(&always(ms(90), second.min(300)));
+    });
+    assert_eq!(
+        lines(&all[&400].ended),
+        ["m2: a commit of its db took up to 1.2 s", "m2: a commit of its db took up to 98 ms"]
+    );
+}
+
+#[test]
+fn slow_responses_that_are_over_before_the_delay_are_no_finding() {
+    for (end, changes) in [(110, 0), (115, 2)] {
+        let all = follow(200, |second, view| {
+            view.members[1].latency = Some(ms(if (100..=end).contains(&second) { 900 } else { 2 }));
+        });
+        assert_eq!(verdicts(&all).len(), changes, "until {end}");
+    }
+}
+
+#[test]
 fn unknown_value_ends_nothing() {
     for state in [MemberState::Ok, MemberState::Refused] {
         let all = follow(500, |second, view| {
@@ -150,7 +172,7 @@ fn member_that_fails_again_and_again_is_a_warning_without_the_steps_of_its_failu
     let kinds = [150, 250, 300].map(|second| all[&second].verdict.kind);
     assert_eq!(kinds, [VerdictKind::Healthy, VerdictKind::Warning, VerdictKind::Healthy]);
     let finding = &all[&250].findings[0];
-    assert_eq!(finding.line(), "m2 was hung; this keeps coming back (3 episodes in 2 min)");
+    assert_eq!(finding.line(), "m2 became unhealthy; this keeps coming back (3 episodes in 2 min)");
     assert!(!finding.next.to_string().contains("restart"), "{finding:?}");
 }
 
