@@ -183,13 +183,15 @@ fn host_without_its_link_does_not_declare_the_quorum_lost() {
     let cluster = EtcdHosts::start();
     let [m1, m2, _] = &cluster.hosts;
     expect_no_problem(m1);
+    let address = m1.run("ip -brief link show eth0 | awk '{print $3}'");
     m1.run("ip link set eth0 down");
     wait_until_leaderless(m1);
     wait_until_healthy(&cluster.hosts[1..]);
     put_keys(m2, "key", 10);
     let mut command = String::new();
     // Without a link, a connection fails at once. Without ARP, it times out.
-    for change in ["true", "ip link set eth0 arp off up"] {
+    // The peers still know the old MAC address. With it, one heartbeat could arrive and give m1 a leader.
+    for change in ["true", "ip link set eth0 address 02:00:00:00:00:99 arp off up"] {
         m1.run(change);
         let found = diagnose(m1).expect("m1 is cut off, or m2, m3 are down", "");
         assert!(found.next.starts_with("on another"), "{}", found.next);
@@ -198,7 +200,7 @@ fn host_without_its_link_does_not_declare_the_quorum_lost() {
         assert!(found.find("gone for good").next.starts_with("on m2, m3, look for a quorum"));
     }
     m2.try_run(&format!("{command} --for 0s")).expect_text("DEGRADED");
-    m1.run("ip link set eth0 arp on; ip neighbour flush all");
+    m1.run(&format!("ip link set eth0 address {address} arp on; ip neighbour flush all"));
     expect_keys(&cluster.hosts, 10);
 }
 
