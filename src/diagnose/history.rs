@@ -1,7 +1,7 @@
 //! The one history of a cluster. Tables, charts, rules and JSON all read it.
 //!
-//! It has a series of periods for each signal. Operations, restarts and outages are times beside the values,
-//! and never change them.
+//! Each signal has a series of periods. The times of operations, restarts and outages are stored separately.
+//! They never change a value.
 
 mod cluster_history;
 pub(crate) mod forecast;

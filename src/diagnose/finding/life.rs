@@ -17,7 +17,7 @@ const RETURN_SPAN: Duration = Duration::from_secs(15 * 60);
 pub enum LifeStage {
     #[default]
     Lasting,
-    /// It is absent now, but keeps coming back.
+    /// The problem is absent now, but keeps coming back.
     Recurring,
     /// Its value cannot be measured now.
     Unknown,

@@ -187,7 +187,7 @@ fn worst(samples: &SignalSamples<'_>) -> Option<(Quantity, Timestamp)> {
     }
 }
 
-/// A call is counted only when it ends, so the last calls that have ended explain the one that goes on.
+/// etcd counts a call only when it ends. So the last finished calls are the only sign of a stall.
 fn stall(reading: &Reading, samples: &SignalSamples<'_>) -> Option<Quantity> {
     let limit = samples.signal.stall?;
     let value = if !samples.signal.is_latency() {

@@ -103,7 +103,7 @@ pub(crate) enum CounterStart {
     Zero,
     /// It continues where the last process has stopped.
     RaftIndex,
-    /// It is 0, and lacks the elections while the member was down.
+    /// The counter starts at 0. It misses the elections that happened while the member was down.
     AfterElections,
 }
 

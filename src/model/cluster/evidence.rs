@@ -1,4 +1,4 @@
-//! A cluster view together with what was read from this host, from pods and from earlier runs.
+//! A cluster view with the data from this host, from pods and from earlier runs.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub struct ClusterEvidence {
     pub member_evidence: Vec<(RowIdentity, MemberEvidence)>,
 }
 
-/// What was read about one member, apart from its own responses.
+/// Data about one member from other sources than its responses.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MemberEvidence {
     /// Another member has received a message from it after this time.
