@@ -19,8 +19,8 @@ use crate::ops::plan::conditions::Refusal;
 use crate::snapshot::PruneResult;
 
 pub use self::error_reports::install_error_reports;
-pub use self::lines::{fits_width, indented, prefixed, terminal_width, wrap_note};
-pub use self::table::{MAX_NAME, or_dash, section, table};
+pub use self::lines::{fits_width, fitted_sentence, indented, prefixed, terminal_width, wrap_note};
+pub use self::table::{MAX_NAME, fitted_table, or_dash, section, table};
 pub use self::threads::{
     OutputThread, flush, is_stderr_flushed, keep_signals, start, write_raw_stdout, write_stderr,
     write_stderr_last, write_stdout,

@@ -27,6 +27,16 @@ pub fn wrap_note(text: &str, width: Option<u16>) -> Vec<String> {
     }
 }
 
+/// Returns a sentence that ends with a line feed. On a terminal, it continues in indented lines.
+pub fn fitted_sentence(text: &str, width: Option<u16>) -> String {
+    match width {
+        Some(columns) if !fits_width(text, width) => {
+            wrap(text, columns.saturating_sub(2)).join("\n  ") + "\n"
+        }
+        _ => format!("{text}\n"),
+    }
+}
+
 /// Returns each line after `prefix`, and with a line feed.
 pub fn prefixed(prefix: &str, lines: impl IntoIterator<Item: Display>) -> String {
     lines.into_iter().map(|line| format!("{prefix}{line}\n")).join("")

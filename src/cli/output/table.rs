@@ -5,6 +5,7 @@ use std::fmt::Display;
 use itertools::Itertools;
 use unicode_width::UnicodeWidthStr;
 
+use super::lines::fits_width;
 use crate::model::text::{printable, shortened};
 
 /// The limit is in characters. A key can have a megabyte, and each row of its table would be as wide.
@@ -39,6 +40,29 @@ pub fn table(head: &[&str], rows: impl IntoIterator<Item: AsRef<[String]>>, righ
     out
 }
 
+/// Works like [`table`], but drops the columns with the `optional` titles, in that order, until the table
+/// fits a terminal of `width`. A pipe has no width, and gets all columns.
+pub fn fitted_table(
+    head: &[&str],
+    rows: &[Vec<String>],
+    right: &[usize],
+    optional: &[&str],
+    width: Option<u16>,
+) -> String {
+    let mut out = table(head, rows, right);
+    let mut shown = (0..head.len()).collect_vec();
+    for title in optional {
+        if fits_width(&out, width) {
+            break;
+        }
+        shown.retain(|i| head[*i] != *title);
+        let titles = shown.iter().map(|i| head[*i]).collect_vec();
+        let cells = rows.iter().map(|row| shown.iter().map(|i| row[*i].clone()).collect_vec());
+        out = table(&titles, cells, &shown.iter().positions(|i| right.contains(i)).collect_vec());
+    }
+    out
+}
+
 /// An empty line and a table with numbers after its first column, which is shortened.
 /// Empty if there are no rows.
 pub fn section<const N: usize>(head: [&str; N], rows: impl ExactSizeIterator<Item = [String; N]>) -> String {
@@ -52,6 +76,15 @@ pub fn section<const N: usize>(head: [&str; N], rows: impl ExactSizeIterator<Ite
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_narrow_terminal_loses_columns() {
+        let rows = [vec!["m1".into(), "ab".into(), "7".into()]];
+        let whole = "NAME  ID  LAG\nm1    ab    7\n";
+        for (width, expected) in [(None, whole), (Some(13), whole), (Some(12), "NAME  LAG\nm1      7\n")] {
+            assert_eq!(fitted_table(&["NAME", "ID", "LAG"], &rows, &[2], &["ID", "LAG"], width), expected);
+        }
+    }
 
     #[test]
     fn columns_line_up_for_wide_names() {

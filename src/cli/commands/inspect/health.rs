@@ -10,7 +10,9 @@ use crate::cli::collector::{Collector, Reach};
 use crate::cli::connect::{output_format, settings_and_access, verdict_line};
 use crate::cli::exit::{Exit, PluginStatus};
 use crate::cli::global_args::GlobalArgs;
-use crate::cli::output::{milliseconds, or_dash, print_result, table};
+use crate::cli::output::{
+    fitted_sentence, fitted_table, milliseconds, or_dash, print_result, terminal_width,
+};
 use crate::cli::runtime::run_async;
 use crate::config::Settings;
 use crate::diagnose::Sources;
@@ -38,6 +40,8 @@ pub struct MemberHealth {
     latency_ms: Option<f64>,
     error: Option<String>,
     #[serde(skip)]
+    label: String,
+    #[serde(skip)]
     pub read_time: Option<Duration>,
     #[serde(skip)]
     is_learner: bool,
@@ -54,7 +58,8 @@ pub struct Health {
 pub fn run(global: &GlobalArgs) -> Result<Exit> {
     let (settings, access) = settings_and_access(global)?;
     let health = run_async(fetch(&settings, access, Reach::ClusterAndHost))?;
-    print_result(output_format(&settings), &health.format_table(), &health.json())?;
+    let table = health.format_table(terminal_width(std::io::stdout()));
+    print_result(output_format(&settings), &table, &health.json())?;
     Ok(Exit::Plugin(health.status()))
 }
 
@@ -111,6 +116,7 @@ impl MemberHealth {
             healthy: false,
             latency_ms: None,
             error: m.detail.as_ref().map(ToString::to_string),
+            label: m.label(),
             read_time: None,
             is_learner: m.learner,
             is_exempt: m.state == MemberState::OutOfReach || m.learner && m.state == MemberState::Unstarted,
@@ -135,7 +141,7 @@ impl Health {
         }
     }
 
-    fn format_table(&self) -> String {
+    fn format_table(&self, width: Option<u16>) -> String {
         let rows = self.members.iter().map(|m| {
             let health = match m {
                 MemberHealth { healthy: true, .. } => "healthy",
@@ -151,7 +157,17 @@ impl Health {
             ]
         });
         let head = ["NAME", "ENDPOINT", "HEALTH", "READ", "ERROR"];
-        format!("{}\n\n{}", self.status_line(), table(&head, rows, &[3]))
+        let table = fitted_table(&head, &rows.collect::<Vec<_>>(), &[3], &["ERROR", "ENDPOINT"], width);
+        let status = self.status_line();
+        let mut out = format!("{}\n{table}", fitted_sentence(&status, width));
+        // A narrow table has no errors. Those that the status lacks follow it.
+        for m in &self.members {
+            let error = printable(m.error.as_deref().unwrap_or_default());
+            if !status.contains(&*error) && !table.contains(&*error) {
+                out.push_str(&fitted_sentence(&format!("{}: {error}", m.label), width));
+            }
+        }
+        out
     }
 
     /// The first line, which monitoring systems show as the status.
@@ -180,6 +196,16 @@ mod tests {
     }
 
     #[test]
+    fn narrow_terminal_has_each_error_once() {
+        for kind in [VerdictKind::Healthy, VerdictKind::Degraded] {
+            let verdict = Verdict { kind, headline: String::new(), reason: String::new() };
+            let text = Health { verdict, members: vec![member(false)] }.format_table(Some(50));
+            assert!(text.lines().all(|line| line.len() <= 50), "{text}");
+            assert_eq!(text.matches("denied").count(), 1, "{text}");
+        }
+    }
+
+    #[test]
     fn first_line_is_the_status() {
         let verdict = |kind: VerdictKind, reason: &str| Verdict {
             kind,
@@ -201,7 +227,7 @@ mod tests {
             ),
         ] {
             let members = members.map(member).into();
-            let text = Health { verdict, members }.format_table();
+            let text = Health { verdict, members }.format_table(None);
             assert_eq!(text.lines().next(), Some(first), "{text}");
             assert!(text.contains("NAME  ENDPOINT"), "{text}");
         }

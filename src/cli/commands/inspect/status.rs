@@ -10,7 +10,9 @@ use crate::cli::collector::{Collector, Reach};
 use crate::cli::connect::{is_reachable, output_format, settings_and_access, verdict_line};
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
-use crate::cli::output::{fits_width, milliseconds, or_dash, print_result, table, terminal_width};
+use crate::cli::output::{
+    fitted_sentence, fitted_table, milliseconds, or_dash, print_result, terminal_width,
+};
 use crate::cli::runtime::run_async;
 use crate::config::Settings;
 use crate::diagnose::Sources;
@@ -152,7 +154,8 @@ const COLUMNS: [&str; 13] = [
 
 const LEFT_COLUMNS: [&str; 6] = ["NAME", "ID", "ENDPOINT", "ROLE", "STATE", "VERSION"];
 /// A narrow terminal loses these columns, in this order. A pipe gets all of them.
-const OPTIONAL_COLUMNS: [&str; 6] = ["TERM", "ID", "ENDPOINT", "PING", "VERSION", "OF QUOTA"];
+const OPTIONAL_COLUMNS: [&str; 8] =
+    ["TERM", "ID", "ENDPOINT", "PING", "VERSION", "OF QUOTA", "LAG", "IN USE"];
 
 /// Returns a text such as `NOSPACE (m1, m2)`.
 fn describe_alarms(view: &ClusterView) -> String {
@@ -182,27 +185,16 @@ fn member_row(m: &MemberView) -> Vec<String> {
     ]
 }
 
-fn table_without(rows: &[Vec<String>], hidden: &[&str]) -> String {
-    let shown = (0..COLUMNS.len()).filter(|i| !hidden.contains(&COLUMNS[*i])).collect_vec();
-    let head = shown.iter().map(|i| COLUMNS[*i]).collect_vec();
-    let right = head.iter().positions(|title| !LEFT_COLUMNS.contains(title)).collect_vec();
-    table(&head, rows.iter().map(|row| shown.iter().map(|i| row[*i].clone()).collect_vec()), &right)
-}
-
 fn format_table(name: &str, view: &ClusterView, verdict: &Verdict, width: Option<u16>) -> String {
     let rows: Vec<_> = view.members.iter().map(member_row).collect();
-    let mut out = String::new();
-    for hidden_count in 0..=OPTIONAL_COLUMNS.len() {
-        out = table_without(&rows, &OPTIONAL_COLUMNS[..hidden_count]);
-        if fits_width(&out, width) {
-            break;
-        }
-    }
+    let right = COLUMNS.iter().positions(|title| !LEFT_COLUMNS.contains(title)).collect_vec();
+    let mut out = fitted_table(&COLUMNS, &rows, &right, &OPTIONAL_COLUMNS, width);
     out.push('\n');
     if let Some(id) = view.cluster_id {
-        out.push_str(&format!("cluster: {} (id {id})\n", printable(name)));
+        out.push_str(&fitted_sentence(&format!("cluster: {} (id {id})", printable(name)), width));
     }
-    out.push_str(&format!("alarms: {}\n{}\n", describe_alarms(view), verdict_line(verdict)));
+    out.push_str(&fitted_sentence(&format!("alarms: {}", describe_alarms(view)), width));
+    out.push_str(&fitted_sentence(&verdict_line(verdict), width));
     if let (Some(n), VerdictKind::Healthy) = (view.tolerated_failures(), verdict.kind) {
         let healthy = view.healthy_count();
         let total = view.member_count();
@@ -222,8 +214,13 @@ mod tests {
 
     #[test]
     fn table_fits_a_narrow_terminal() {
-        let view = healthy(3);
-        let table = format_table("prod", &view, &first_verdict(&view), Some(80));
+        let mut view = with_state(healthy(3), 2, MemberState::Unreachable, "no route to 10.0.143.217:2379");
+        for (i, m) in view.members.iter_mut().enumerate() {
+            m.name = format!("k8scontrolplanenode{i}").into();
+        }
+        let verdict = first_verdict(&view);
+        assert!(format_table("prod", &view, &verdict, None).contains(&verdict.reason));
+        let table = format_table("prod", &view, &verdict, Some(80));
         assert!(table.lines().all(|line| line.width() <= 80) && table.contains("RAFT INDEX"), "{table}");
     }
 
