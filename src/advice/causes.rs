@@ -9,8 +9,8 @@ use super::installation::Procedure;
 use super::next_step::NextStep;
 use crate::model::Severity;
 use crate::model::installation::Installation;
-use crate::model::log::Cause;
 use crate::model::log::entry::LogEntry;
+use crate::model::log::{Cause, WarningGroup};
 
 #[expect(clippy::expect_used, reason = "the file is part of the program, and a test reads it")]
 static ROWS: LazyLock<BTreeMap<Cause, CauseRow>> = LazyLock::new(|| {
@@ -142,6 +142,18 @@ impl LogEntry {
     }
 }
 
+impl WarningGroup {
+    /// Returns its message. A pattern with `*` is not for the user, so its cause stands for it.
+    pub fn describe_message(&self) -> String {
+        match self.cause {
+            Some(cause) if cause != Cause::Internal && self.message.raw().contains('*') => {
+                cause.row().text.clone()
+            }
+            _ => self.message.to_string().replace('*', "..."),
+        }
+    }
+}
+
 /// Returns the next step for a member that ran out of memory.
 pub fn more_memory_advice() -> NextStep {
     Cause::OutOfMemory.advice(&Installation::default()).unwrap_or_default()
@@ -152,6 +164,15 @@ mod tests {
     use strum::IntoEnumIterator;
 
     use super::*;
+
+    #[test]
+    fn pattern_of_a_message_is_not_shown() {
+        let mut group =
+            WarningGroup { message: "raft.node: * lost leader *".into(), ..WarningGroup::default() };
+        assert_eq!(group.describe_message(), "raft.node: ... lost leader ...");
+        group.cause = Some(Cause::LeaderChanges);
+        assert_eq!(group.describe_message(), Cause::LeaderChanges.row().text);
+    }
 
     #[test]
     fn each_cause_has_a_row() {

@@ -115,7 +115,12 @@ fn add_unknown_cause(input: &Evidence<'_>, findings: &mut [Finding]) {
     for log in members.into_iter().filter_map(|m| JudgedLog::from_member(input, m)) {
         // These messages have no text that a client has chosen.
         for recent in log.recent_groups().iter().take(MAX_LINES) {
-            observations.push(format!("log of {}: {} ({})", log.name, recent.group.message, recent.tally()));
+            observations.push(format!(
+                "log of {}: {} ({})",
+                log.name,
+                recent.group.describe_message(),
+                recent.tally()
+            ));
         }
     }
     finding.observations.splice(..0, observations);

@@ -97,8 +97,8 @@ fn lost_quorum_is_first_and_responding_member_has_no_finding() {
         lines,
         [
             "quorum lost: 1 of 3 voters responds, 2 are needed",
-            "m2 refused: why",
-            "m3 refused: why",
+            "m2 refuses connections: why",
+            "m3 refuses connections: why",
             "if the other voters are gone for good, the quorum cannot return"
         ]
     );

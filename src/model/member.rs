@@ -106,6 +106,20 @@ impl MemberState {
         }
     }
 
+    /// Returns the words after the names of `count` members, such as `is hung` or `refuse connections`.
+    pub(crate) fn predicate(self, count: usize) -> String {
+        let (singular, plural, rest) = match self {
+            Self::Refused => ("refuses", "refuse", "connections"),
+            Self::Tls => ("fails", "fail", "the TLS handshake"),
+            Self::Auth => ("does", "do", "not accept the user"),
+            Self::NoLeader => ("has", "have", "no leader"),
+            Self::Unstarted => ("was", "were", "never started"),
+            Self::Failing => ("responds", "respond", "with errors"),
+            other => ("is", "are", other.label()),
+        };
+        format!("{} {rest}", if count == 1 { singular } else { plural })
+    }
+
     /// Returns whether something is known to be wrong. A slow member has a problem, although it is healthy.
     pub(crate) const fn has_problem(self) -> bool {
         !matches!(self, Self::Ok | Self::Defragmenting | Self::Connecting | Self::OutOfReach)
@@ -423,16 +437,7 @@ impl MemberView {
 
     /// Returns its name and state as a clause, such as `m2 is hung`.
     pub(crate) fn describe_state(&self) -> String {
-        let label = self.label();
-        match self.state {
-            MemberState::Refused => format!("the connection to {label} is refused"),
-            MemberState::Tls => format!("the TLS connection to {label} fails"),
-            MemberState::Auth => format!("{label} does not accept the user"),
-            MemberState::NoLeader => format!("{label} has no leader"),
-            MemberState::Unstarted => format!("{label} was never started"),
-            MemberState::Failing => format!("{label} responds with errors"),
-            other => format!("{label} is {}", other.label()),
-        }
+        format!("{} {}", self.label(), self.state.predicate(1))
     }
 
     /// Returns whether it may be healthy although it does not respond here: it was not polled yet, or this

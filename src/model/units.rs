@@ -70,6 +70,11 @@ pub fn age(d: Duration) -> String {
     }
 }
 
+/// Returns a text such as `4 s ago`, or `just now`.
+pub fn ago(d: Duration) -> String {
+    if d.as_secs() == 0 { "just now".into() } else { format!("{} ago", age(d)) }
+}
+
 /// Formats a finished period. Minutes have seconds, as in `1 min 43 s`.
 pub fn span(d: Duration) -> String {
     match (d.as_secs() / 60, d.as_secs() % 60) {

@@ -96,7 +96,8 @@ fn member_with_a_new_address_stays_the_same_member() {
 
 #[test]
 fn target_that_disappears_is_down_unless_it_was_removed() {
-    let down = ["6 HEALTHY", "63 DEGRADED", "63 m3 unreachable (was ok): Prometheus has no samples of it"];
+    let down =
+        ["6 HEALTHY", "63 DEGRADED", "63 m3 is unreachable (before: ok): Prometheus has no samples of it"];
     let removed = ["6 HEALTHY", "63 member m3 (a3) was removed"];
     // NOW stands for a counter that grows.
     for (report, expected) in [
@@ -132,10 +133,12 @@ fn member_without_metrics_is_down_unless_its_peers_hear_from_it() {
         })
     };
     // The member hangs, and its connections stay open.
-    let down = ["6 HEALTHY", "46 DEGRADED", "46 m3 unreachable (was ok): Prometheus cannot scrape it"];
+    let down = ["6 HEALTHY", "46 DEGRADED", "46 m3 is unreachable (before: ok): Prometheus cannot scrape it"];
     assert_eq!(heard_until(45), down);
-    let running =
-        ["60 HEALTHY", "60 m3 not visible (was unreachable): it runs, but Prometheus has no metrics of it"];
+    let running = [
+        "60 HEALTHY",
+        "60 m3 is not visible (before: unreachable): it runs, but Prometheus has no metrics of it",
+    ];
     assert_eq!(heard_until(100), [&down[..], &running].concat());
 }
 

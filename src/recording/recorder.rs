@@ -18,6 +18,7 @@ use super::entry::RecordingEntry;
 use super::frame;
 use crate::model::Bytes;
 use crate::model::text::shell_quoted;
+use crate::model::units::quantity;
 use crate::os::files;
 
 /// Number of entries that can wait for the disk: the views of about a quarter of an hour.
@@ -49,7 +50,7 @@ impl RecordedSize {
             return format!("the recording was empty: {} was removed", path.display());
         }
         let file = shell_quoted(&path.display().to_string());
-        format!("recorded {} polls, {}: etcdtop replay {file}", self.views, Bytes(self.bytes))
+        format!("recorded {}, {}: etcdtop replay {file}", quantity(self.views, "poll"), Bytes(self.bytes))
     }
 }
 

@@ -26,7 +26,7 @@ async fn suspended_member_is_hung_until_it_is_resumed() {
     let view = watch.wait_for_verdict(VerdictKind::Degraded).await;
     let verdict = assess_cluster(&view);
     assert_eq!(view.tolerated_failures(), Some(0), "{verdict:?}");
-    assert!(verdict.reason.contains("m2 hung: accepts TCP, no response for"), "{}", verdict.reason);
+    assert!(verdict.reason.contains("m2 is hung: accepts TCP, no response for"), "{}", verdict.reason);
     let m2 = view.members.iter().find(|m| m.label() == "m2").unwrap();
     assert!(m2.status.is_some() && m2.latency.is_none(), "the last status is kept, but the latency is not");
     cluster.resume(1).unwrap();
@@ -47,7 +47,8 @@ async fn quorum_is_lost_with_two_dead_members_and_returns() {
     assert_eq!(verdict.headline, "QUORUM LOST");
     assert!(verdict.reason.starts_with("1 of 3 voters responds"), "{verdict:?}");
     assert!(
-        verdict.reason.contains("m2 refused") && verdict.reason.contains("m3 refused"),
+        verdict.reason.contains("m2 refuses connections")
+            && verdict.reason.contains("m3 refuses connections"),
         "{}",
         verdict.reason
     );

@@ -50,8 +50,8 @@ fn lab_shows_a_cluster_and_removes_it_on_quit() {
     p.keys("4VV");
     let timeline =
         p.wait_until("the timeline", |s| s.contains("only etcdtop") && s.contains("QUORUM LOST: 1 of 3"));
-    let was_hung = timeline.contains("hung (was ok)") || timeline.contains("hung (was slow)");
-    assert!(was_hung && timeline.contains("refused"), "{timeline}");
+    let was_hung = timeline.contains("hung (before: ok)") || timeline.contains("hung (before: slow)");
+    assert!(was_hung && timeline.contains("refuses connections"), "{timeline}");
     let pid = p.pid();
     p.keys("q");
     assert!(p.exit().success());
@@ -325,7 +325,7 @@ fn earlier_time_of_a_live_cluster_can_be_shown() {
     // On the host, the evidence is the log. An event in it leads to its time.
     p.keys("f");
     p.wait("LOG   warnings and events");
-    p.keys("/hung (was\r\r");
+    p.keys("/hung (before\r\r");
     p.wait_until("the member when it began to hang", |s| s.contains("DEGRADED") && is_earlier(s));
     // On a busy machine, the previous event can be about a slow member.
     p.repeat_until("[1", "the time before", |s| s.contains("HEALTHY") && is_earlier(s));

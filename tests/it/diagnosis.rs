@@ -38,7 +38,7 @@ async fn hung_and_dead_members_are_found_until_the_quorum_is_lost() {
     let [stopped, killed] = [first, other].map(|i| cluster.members()[i].name.clone());
     cluster.suspend(first).unwrap();
     let hung = diagnosis_watch
-        .wait_for_finding("member_not_serving", |f| f.line().contains(&format!("{stopped} hung")))
+        .wait_for_finding("member_not_serving", |f| f.line().contains(&format!("{stopped} is hung")))
         .await;
     assert_eq!(hung.severity, Severity::Critical);
     // One poll is enough for this finding.
@@ -57,7 +57,9 @@ async fn hung_and_dead_members_are_found_until_the_quorum_is_lost() {
 
     cluster.kill(other);
     diagnosis_watch
-        .wait_for_finding("member_not_serving", |f| f.line().contains(&format!("{killed} refused")))
+        .wait_for_finding("member_not_serving", |f| {
+            f.line().contains(&format!("{killed} refuses connections"))
+        })
         .await;
     cluster.kill(first);
     let lost = diagnosis_watch.wait_for_finding("quorum_lost", |_| true).await;

@@ -143,8 +143,7 @@ async fn blocked_plan_exits_3_and_changes_nothing() {
     assert!(ran.err.contains("in the future"), "{}", ran.all());
     // One member of three is down.
     let down = cluster.follower();
-    let words =
-        format!("the connection to {} is refused (2 of 3 voters healthy)", cluster.members()[down].name);
+    let words = format!("{} refuses connections (2 of 3 voters healthy)", cluster.members()[down].name);
     cluster.kill(down);
     let metrics = job.directory().join("etcdtop.prom").display().to_string();
     let commands = [

@@ -61,7 +61,7 @@ async fn retention_goes_on_after_a_restore() {
             }
             host.put(&[&night.to_string()]);
             let save = format!("etcdtop snapshot save {night}.db --context=prod --keep-last=2");
-            host.expect(&save, i32::from(night == 4), "verified full");
+            host.expect(&save, i32::from(night == 4), "every byte verified");
             if night == 5 {
                 host.expect(
                     "etcdtop --context=prod diagnose --for=0s --accept-change >out 2>&1 || true",

@@ -178,7 +178,7 @@ fn scenario_can_be_solved_in_the_dashboard() {
     p.wait("Coach: The leader has crashed");
     // The scenario is ready for the user. With seed 0, m1 is the leader that crashes.
     p.wait("3 hints left");
-    p.wait_words("not solved yet: the connection to m1 is refused");
+    p.wait_words("not solved yet: m1 refuses connections");
     let pid = p.pid();
     assert_eq!(members(pid).len(), 2);
     p.keys("i");

@@ -86,7 +86,7 @@ fn open_load(args: &[&str]) -> Pty {
 }
 
 fn top_client(screen: &str) -> &str {
-    screen.lines().skip_while(|line| !line.contains("READS/S")).nth(1).unwrap_or_default()
+    screen.lines().skip_while(|line| !line.contains("CLIENTS")).nth(1).unwrap_or_default()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -55,7 +55,7 @@ async fn stopped_leader_has_its_last_lines_and_the_election_has_member_names() {
     p.keys("\x1b");
     p.wait("warnings and events");
     p.keys("\x1b");
-    p.wait(&format!("{} refused", old.name));
+    p.wait(&format!("{} refuses connections", old.name));
     // etcd writes this line right before it exits.
     p.keys("4V/closed etcd\r");
     wait_for_row(&p, &old.name, "closed etcd server");
@@ -113,5 +113,6 @@ fn lab_has_the_log_of_a_member_that_does_not_start() {
     let mut p = etcd.pty(160, 40, &["lab", "no-start", "--seed", "0"], &[]);
     p.wait("2 hints left");
     p.keys("4/wal\r");
-    wait_for_row(&p, "m3", "crc mismatch");
+    // The error can continue in a second row.
+    p.wait_words("LOG m3 crc mismatch");
 }

@@ -98,7 +98,7 @@ async fn play(seed: u64) {
         let save = format!(
             "etcdtop snapshot save b/{name} --endpoints=$URL --keep-last=2 {any_code} # seed {seed}, night {night}"
         );
-        let output = host.expect(&save, i32::from(is_drop), "verified full");
+        let output = host.expect(&save, i32::from(is_drop), "every byte verified");
         if is_repair {
             let previous = since_drop.remove(0);
             if output.contains("is held") {

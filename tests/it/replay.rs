@@ -114,7 +114,7 @@ fn killed_record_command_loses_no_view() {
         }
         let (code, stderr) = wait_for_exit(child);
         assert_eq!(code, Some(0), "{stderr}");
-        assert!(stderr.contains("polls, ") && stderr.contains("etcdtop replay"), "{stderr}");
+        assert!(stderr.contains(" poll") && stderr.contains("etcdtop replay"), "{stderr}");
         let recording = Recording::open(&file).unwrap();
         assert!(recording.is_complete() && recording.notices().is_empty(), "{:?}", recording.notices());
     }

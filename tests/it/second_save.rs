@@ -133,7 +133,7 @@ async fn disk_is_spared_only_where_etcd_may_run() {
     let save = "mkdir -p small; mount -t tmpfs -o size=20m none small; etcdtop snapshot save small/ --endpoints=$URL";
     for (start, code, text) in [
         ("-pf --mount-proc sh", 3, "128 MiB must stay free"),
-        ("-pf --mount-proc timeout 1h ./kthreadd", 0, "verified full"),
+        ("-pf --mount-proc timeout 1h ./kthreadd", 0, "every byte verified"),
     ] {
         host.expect(&format!("unshare -Urm {start} -ec '{save}; true'"), code, text);
     }

@@ -82,7 +82,7 @@ fn wait_for_top_client(run: &Run, name: &str) -> Result<()> {
         let output = run.output();
         terminal.process(&output[known..]);
         known = output.len();
-        let mut table = terminal.screen().rows(0, COLUMNS).skip_while(|row| !row.contains("READS/S"));
+        let mut table = terminal.screen().rows(0, COLUMNS).skip_while(|row| !row.contains("CLIENTS"));
         if table.nth(1).is_some_and(|row| row.contains(name)) {
             return Ok(());
         }

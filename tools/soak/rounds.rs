@@ -69,7 +69,7 @@ pub static ROUNDS: [Round; 4] = [
             // This is correct until the new process listens. While it loads its data, the member is "starting", which is a note.
             Allowed {
                 rule: "member_not_serving",
-                text: "m3 refused",
+                text: "m3 refuses connections",
                 max_severity: Severity::Critical,
                 max_duration: Duration::MAX,
             },

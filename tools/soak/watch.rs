@@ -56,7 +56,8 @@ impl Report {
     }
 }
 
-/// The text of a finding without its numbers, to detect a change. For example, "m3 refused" and "m3 hung" are different.
+/// The text of a finding without its numbers, to detect a change.
+/// For example, "m3 refuses connections" and "m3 is hung" are different.
 fn summary(finding: &Finding) -> (Severity, String) {
     let line = finding.line();
     let headline = if finding.severity > Severity::Note { line.split(':').next() } else { None };

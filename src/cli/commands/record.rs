@@ -24,6 +24,7 @@ use crate::keys::{KeyReader, REPORT_SPAN, WriteTally, WriteWatcher};
 use crate::model::Bytes;
 use crate::model::cluster::verdict::assess_cluster;
 use crate::model::keys::KeyReport;
+use crate::model::units::quantity;
 use crate::os::signals::Signals;
 use crate::poll::{ClusterPoller, PollOptions};
 use crate::recording::{Recorder, RecordingEntry, RecordingMeta};
@@ -116,7 +117,12 @@ async fn record_views(
             status_printed_at = Instant::now();
             let written = recorder.written();
             let verdict = assess_cluster(&view);
-            stderr_line!("etcdtop: {} polls, {}: {}", written.views, Bytes(written.bytes), verdict.headline);
+            stderr_line!(
+                "etcdtop: {}, {}: {}",
+                quantity(written.views, "poll"),
+                Bytes(written.bytes),
+                verdict.headline
+            );
         }
         if let Some(by) = clock.was_set() {
             recorder.adjust_clock(by);

@@ -5,4 +5,5 @@ pub(crate) mod fields;
 pub(crate) mod labels;
 pub(crate) mod rate;
 pub(crate) mod signal_grid;
+pub(crate) mod space;
 pub(crate) mod table;

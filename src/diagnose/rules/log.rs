@@ -97,7 +97,7 @@ fn add_unknown(log: &JudgedLog<'_>, found: &mut FindingCollector) {
     groups.retain(|recent| recent.cause == Cause::Internal);
     let Some(commonest) = groups.first() else { return };
     let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
-    let message: String = commonest.group.message.to_string().chars().take(70).collect();
+    let message: String = commonest.group.describe_message().chars().take(70).collect();
     let line = statement![
         log.named_member(),
         format!(" logs warnings without a known cause ({tally}), such as: {message}")

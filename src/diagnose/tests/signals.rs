@@ -385,12 +385,12 @@ fn hung_member_gets_its_stall_as_the_cause_but_no_old_one() {
     };
     let suspended = hung(|view, _| change_host(view, 1, |host| host.state = ProcessState::Suspended));
     assert!(
-        suspended.line() == "m2 hung: its process is suspended"
+        suspended.line() == "m2 is hung: its process is suspended"
             && suspended.next.to_string().contains("kill -CONT "),
         "{suspended:?}"
     );
     let stalled = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 195))));
-    assert_eq!((&*stalled.line(), stalled.observations.len()), ("m2 hung: fsync takes over 8.2 s", 0));
+    assert_eq!((&*stalled.line(), stalled.observations.len()), ("m2 is hung: fsync takes over 8.2 s", 0));
     let earlier = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 155))));
     assert_eq!(earlier.observations, ["cause unknown"]);
 }

@@ -126,7 +126,7 @@ fn changes_are_listed_after_the_fault_is_injected() {
     assert!(coach.current_view().changed.is_empty());
     coach.observe(&healthy_view(2), LabObservation::default());
     let lines: Vec<_> = coach.current_view().changed.into_iter().map(|c| c.line).collect();
-    assert!(lines.iter().any(|l| l.starts_with("m1 ok (was refused)")), "{lines:?}");
+    assert!(lines.iter().any(|l| l.starts_with("m1 is ok (before: refused)")), "{lines:?}");
 }
 
 #[test]

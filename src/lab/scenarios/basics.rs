@@ -20,7 +20,7 @@ use crate::lab::view::diagram::{
     Diagram, LeaseDiagram, MemberLog, MemberReads, ReadAnswer, WriteDiagram, WriteProgress,
 };
 use crate::model::units::{tenths_of_seconds, thousands};
-use crate::model::{Bytes, MemberState};
+use crate::model::{Bytes, MemberState, MemberView};
 
 pub(super) static PART: CoursePart = CoursePart {
     title: "How etcd works",
@@ -317,7 +317,7 @@ static SLOW_MEMBER: Scenario = Scenario {
 
 fn check_no_slow_member(lab: &GoalContext<'_>) -> GoalResult {
     let slow = lab.now.members.iter().filter(|m| m.state != MemberState::Ok);
-    let slow: Vec<_> = slow.map(|m| format!("{} is {}", m.label(), m.state.label())).collect();
+    let slow: Vec<_> = slow.map(MemberView::describe_state).collect();
     require(slow.is_empty(), &slow.join(", "))?;
     check_healthy_and_writable(lab)
 }

@@ -177,7 +177,7 @@ const fn state_severity(state: MemberState) -> Severity {
 
 fn state_line(old: &MemberView, now: &MemberView) -> String {
     let detail = now.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
-    format!("{} {} (was {}){detail}", now.label(), now.state.label(), old.state.label())
+    format!("{} (before: {}){detail}", now.describe_state(), old.state.label())
 }
 
 #[cfg(test)]

@@ -190,15 +190,7 @@ fn problems(view: &ClusterView) -> Vec<String> {
 
 fn describe_group(group: &[&MemberView]) -> String {
     let Some(m) = group.first() else { return String::new() };
-    let many = group.len() > 1;
-    let what = match m.state {
-        MemberState::NoLeader if many => "have no leader",
-        MemberState::NoLeader => "has no leader",
-        MemberState::Unstarted if many => "were never started",
-        MemberState::Unstarted => "was never started",
-        MemberState::Tls => "TLS",
-        other => other.as_str(),
-    };
+    let what = m.state.predicate(group.len());
     let names = join_labels(group.iter().copied());
     // The reason of one member may not hold for the others.
     let detail = m.detail.as_ref().filter(|d| group.iter().all(|other| other.detail.as_ref() == Some(*d)));
@@ -252,8 +244,8 @@ mod tests {
     use crate::testing::{healthy, with_state};
 
     #[test]
-    fn members_with_different_errors_are_called_failing() {
+    fn members_with_different_errors_share_one_phrase() {
         let fail = |view, i| with_state(view, i, MemberState::Failing, &format!("error {i}"));
-        assert_eq!(assess_cluster(&(0..3).fold(healthy(3), fail)).reason, "m1, m2, m3 failing");
+        assert_eq!(assess_cluster(&(0..3).fold(healthy(3), fail)).reason, "m1, m2, m3 respond with errors");
     }
 }

@@ -449,6 +449,6 @@ fn run_without_a_member_that_was_asked_for_is_done_in_part() {
     let members = view.members[3..].iter().filter_map(|m| m.id).collect();
     let request = PlanRequest::Defragment(DefragOptions { members, ..DefragOptions::default() });
     let (end, log, _) = run_plan(&request, view, Vec::new());
-    assert!(end.to_string().contains("done in part: the connection to m5 is refused"), "{end}");
+    assert!(end.to_string().contains("done in part: m5 refuses connections"), "{end}");
     assert_eq!(log.calls, [3]);
 }

@@ -350,6 +350,6 @@ mod tests {
         let warned =
             |text| plan.checks.iter().any(|c| c.result == CheckResult::Warn && c.line.contains(text));
         assert!(warned("no response from m5, so its db is assumed"));
-        assert!(warned("the connection to m5 is refused (4 of 5 voters healthy)"));
+        assert!(warned("m5 refuses connections (4 of 5 voters healthy)"));
     }
 }

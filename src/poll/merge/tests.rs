@@ -217,7 +217,7 @@ fn quorum_is_not_lost_while_a_member_has_a_leader() {
     let verdict = assess_cluster(&w.view());
     assert_eq!((verdict.kind, verdict.headline.as_str()), (VerdictKind::QuorumLost, "QUORUM LOST"));
     assert!(verdict.reason.starts_with("1 of 3 voters responds"), "{verdict:?}");
-    assert!(verdict.reason.contains("m2 refused"), "{}", verdict.reason);
+    assert!(verdict.reason.contains("m2 refuses connections"), "{}", verdict.reason);
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn report(host: &Host, flags: &str) -> Value {
 fn expect_finding(host: &Host, distribution: Distribution, texts: &[&str]) {
     let report = report(host, "");
     assert_eq!(report["installation"], distribution.name());
-    assert!(!report["reason"].to_string().contains("m3 refused"), "{report:#}");
+    assert!(!report["reason"].to_string().contains("m3 refuses connections"), "{report:#}");
     let findings = report["findings"].to_string();
     assert!(texts.iter().all(|text| findings.contains(text)), "{texts:?}: {report:#}");
     assert!(!findings.contains("on that host"), "{report:#}");

@@ -136,7 +136,7 @@ fn running_member_that_cannot_join_has_its_cause_named() {
     m3.run("systemctl stop etcd");
     diagnose(m3).expect("m3 was stopped", "systemctl start etcd");
     diagnose(m1).expect(
-        "m3 refused",
+        "m3 refuses connections",
         "on that host, check the data (etcdtop diagnose); start etcd there if its data is good; if the host was reset, see how to remove it (etcdtop member remove --help)",
     );
 

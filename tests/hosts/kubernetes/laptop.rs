@@ -46,7 +46,7 @@ pub(super) fn check_outages(nodes: &[Host], laptop: &Host) {
     let terminal = open_dashboard(laptop);
 
     cp3.run("mv /etc/kubernetes/manifests/etcd.yaml .");
-    terminal.wait("cp3 refused");
+    terminal.wait("cp3 refuses connections");
     cp3.run("mv etcd.yaml /etc/kubernetes/manifests/");
     terminal.wait("3 of 3 members healthy");
 
@@ -138,7 +138,7 @@ pub(super) fn check_stateful_set(nodes: &[Host], laptop: &Host) {
     terminal.wait(&format!("{CONTEXT}/db/store"));
     terminal.wait("3 of 3 members healthy");
     laptop.run("kubectl -n db scale statefulset/store --replicas 2");
-    terminal.wait("refused: its pod is not running");
+    terminal.wait("refuses connections: its pod is not running");
     laptop.run("kubectl -n db scale statefulset/store --replicas 3");
     terminal.wait("3 of 3 members healthy");
     quit(&terminal, laptop);

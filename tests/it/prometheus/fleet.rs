@@ -98,7 +98,7 @@ async fn fleet_and_replay_give_each_cluster_its_verdict() {
         ("quorum-lost", "quorum_lost", "1 of 3 voters responds"),
         ("full", "read_only", "puts fail"),
         ("one-down", "degraded", ".2:2381 unreachable: Prometheus cannot scrape it; tolerates 0 failures"),
-        ("one-gone", "degraded", "a3 unreachable: Prometheus has no samples of it; tolerates 0 failures"),
+        ("one-gone", "degraded", "a3 is unreachable: Prometheus has no samples of it; tolerates 0 failures"),
         ("nearly-full", "warning", "88% of its quota"),
         ("scrape-fails", "warning", "running, but without metrics in Prometheus"),
         ("vanished", "connecting", "no current samples"),

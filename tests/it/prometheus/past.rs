@@ -71,9 +71,9 @@ async fn short_incident_and_gap_of_days_ago_have_their_times() {
         let expected = [
             format!("{} HEALTHY", time(end - 144 * HOUR)),
             format!("{down} DEGRADED"),
-            format!("{down} m2 unreachable (was ok): Prometheus cannot scrape it"),
+            format!("{down} m2 is unreachable (before: ok): Prometheus cannot scrape it"),
             format!("{up} HEALTHY"),
-            format!("{up} m2 ok (was unreachable)"),
+            format!("{up} m2 is ok (before: unreachable)"),
             format!(
                 "{} NO DATA: Prometheus has no current samples of this cluster",
                 time(end - GAP[0] + 150)
@@ -113,7 +113,7 @@ async fn short_incident_and_gap_of_days_ago_have_their_times() {
         assert!(writes[gap] == ' ' && writes[gap - 4] != ' ', "{kind:?}: {screen}");
         dashboard.keys(&format!(":{}\r", time(end - INCIDENT).replace('T', " ").replace('Z', "")));
         let screen = dashboard.wait("DEGRADED   2 of 3");
-        assert!(screen.contains("3 d") && screen.contains("m2 unreachable"), "{screen}");
+        assert!(screen.contains("3 d") && screen.contains("m2 is unreachable"), "{screen}");
         dashboard.keys(":+27h\r");
         dashboard.wait_until("the gap", |screen| screen.lines().next().unwrap().contains("NO DATA"));
     }

@@ -111,7 +111,7 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
     });
     agree("READ-ONLY", now);
 
-    let down = format!("{} unreachable (was ok)", targets[follower]);
+    let down = format!("{} is unreachable (before: ok)", targets[follower]);
     for server in &servers {
         let mut dashboard = Pty::etcdtop(120, 40, &["--endpoints", &endpoints, "--prometheus", server.url()]);
         dashboard.wait("of history from Prometheus");

@@ -101,10 +101,9 @@ fn members_of_endpoints(view: &ClusterView, typed: &[Endpoint]) -> Result<Vec<Me
         }
         let Some(id) = m.id else {
             return Err(usage_error!(
-                "--cluster=false: {} is {}, so it is unknown which member it leads to: start the member, or \
+                "--cluster=false: {}, so it is unknown which member it leads to: start the member, or \
                  remove the endpoint",
-                m.label(),
-                m.state.label()
+                m.describe_state()
             ));
         };
         ids.push(id);

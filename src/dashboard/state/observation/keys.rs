@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use itertools::Itertools;
 use jiff::Timestamp;
-use unicode_width::UnicodeWidthStr;
 
 use crate::kubernetes::KeyDetails;
 use crate::model::keys::{
@@ -56,7 +55,6 @@ pub enum KeysEvent {
 pub struct KeyTable {
     pub parent: Option<KeyGroup>,
     pub title: &'static str,
-    pub longest_label: usize,
     pub rows: Vec<KeyRow>,
 }
 
@@ -155,8 +153,7 @@ impl KeyData {
             ..row
         });
         let rows = rows.sorted_by_key(|row| std::cmp::Reverse(row.rank())).collect_vec();
-        let longest_label = rows.iter().map(|row| row.label.width()).max().unwrap_or_default();
-        KeyTable { parent: Some(parent.clone()), title, longest_label, rows }
+        KeyTable { parent: Some(parent.clone()), title, rows }
     }
 }
 

@@ -10,9 +10,9 @@ use crate::dashboard::state::observation::keys::KeyRow;
 use crate::dashboard::state::observation::snapshot_directory::name_of;
 use crate::dashboard::state::panes::log::{LogRow, LogSubject};
 use crate::dashboard::state::screen::Screen;
-use crate::diagnose::MemberKey;
 use crate::diagnose::signals::Signal;
 use crate::diagnose::signals::names;
+use crate::diagnose::{MemberKey, Unit};
 use crate::model::cluster::fleet::ContextRow;
 use crate::model::host::clients::ClientLoad;
 use crate::model::keys::KeyGroup;
@@ -103,7 +103,17 @@ impl State {
     }
 
     pub(crate) fn signal_rows(&self) -> ShownRows<'_, Signal> {
-        ShownRows::new(self, ListId::Signals, self.signals.order.iter().copied())
+        let signals = self.signals.order.iter().copied().filter(|signal| self.has_row_for(signal));
+        ShownRows::new(self, ListId::Signals, signals)
+    }
+
+    /// A row such as "suspended: no" says nothing.
+    fn has_row_for(&self, signal: &Signal) -> bool {
+        if signal.unit != Unit::Boolean {
+            return true;
+        }
+        let own = self.shown.readings.iter().filter(|r| r.signal.name == signal.name);
+        own.filter_map(|r| r.value(self.signals.aggregate)).any(|(value, _)| value.number > 0.0)
     }
 
     /// Returns the clients of all members on this host, the busiest first.

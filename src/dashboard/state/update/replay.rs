@@ -16,7 +16,7 @@ use crate::dashboard::state::{ActionId, Effect, Keymap, Observation, State};
 use crate::diagnose::{Finding, RuleId};
 use crate::model::cluster::event::EventKind;
 use crate::model::keys::{KeyGroup, KeyReport};
-use crate::model::units::time_between;
+use crate::model::units::{quantity, time_between};
 use crate::model::{ClusterEvidence, Severity};
 use crate::ops::journal::history::OperationHistory;
 use crate::recording::playback::SeekTarget;
@@ -378,7 +378,7 @@ pub(super) fn on_recording_event(state: &mut State, event: RecordingEvent) {
             let path = path.display();
             match views {
                 0 => state.show_message(format!("the recording was empty: {path} was removed")),
-                _ => state.show_message(format!("recorded {views} polls, {size}: {path}")),
+                _ => state.show_message(format!("recorded {}, {size}: {path}", quantity(views, "poll"))),
             }
         }
         RecordingEvent::Failed(path, reason) => {

@@ -123,13 +123,16 @@ fn paused_display_does_not_change_and_events_are_still_collected() {
     assert_eq!(s.new_event_count(), 2, "the verdict and the member");
     assert_eq!(s.shown.view.members[1].state, MemberState::Ok);
     let known = s.newest().timeline.clone();
-    assert!(known.iter().any(|e| e.line.contains("m2 refused")), "{known:?}");
+    assert!(known.iter().any(|e| e.line.contains("m2 refuses connections")), "{known:?}");
     press(&mut s, "4");
     assert!(s.log_rows().total > 0);
-    assert!(!s.log_rows().rows.iter().any(|e| e.text.contains("m2 refused")), "one moment on screen");
+    assert!(
+        !s.log_rows().rows.iter().any(|e| e.text.contains("m2 refuses connections")),
+        "one moment on screen"
+    );
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(down))));
     let known = &s.newest().timeline;
-    assert_eq!(known.iter().filter(|e| e.line.contains("m2 refused")).count(), 1);
+    assert_eq!(known.iter().filter(|e| e.line.contains("m2 refuses connections")).count(), 1);
     press(&mut s, "p");
     assert_eq!(s.shown.view.members[1].state, MemberState::Refused);
 }
@@ -157,8 +160,8 @@ fn each_change_is_in_the_timeline_once() {
     );
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(3)))));
     let lines: Vec<_> = s.shown.timeline.iter().map(|e| e.line.as_str()).collect();
-    assert_eq!(lines.iter().filter(|l| l.contains("m3 hung")).count(), 1, "{lines:?}");
-    assert!(lines.iter().any(|l| l.contains("m3 ok (was hung)")), "{lines:?}");
+    assert_eq!(lines.iter().filter(|l| l.contains("m3 is hung")).count(), 1, "{lines:?}");
+    assert!(lines.iter().any(|l| l.contains("m3 is ok (before: hung)")), "{lines:?}");
 }
 
 #[test]

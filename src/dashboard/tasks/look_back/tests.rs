@@ -357,8 +357,8 @@ fn log_at_an_earlier_time_has_the_events_until_then() {
     let mut d = after_incident();
     d.go_to(350);
     d.press("4");
-    assert!(d.row_with("hung (was ok)").is_some());
-    assert!(d.row_with("was hung").is_none());
+    assert!(d.row_with("hung (before: ok)").is_some());
+    assert!(d.row_with("before: hung").is_none());
     d.press("space");
-    assert!(d.row_with("was hung").is_some());
+    assert!(d.row_with("before: hung").is_some());
 }

@@ -4,13 +4,16 @@
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::{Screen, State};
-use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width};
+use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, to_u16, width};
+use crate::dashboard::ui::widgets::space::{share_by_need, stack_panes};
 use crate::model::keys::{KeyGroup, UNKNOWN_WRITER, WriteCounts, WriteReport};
 use crate::model::units::thousands;
 
 /// A list needs a heading and three rows.
 pub const MIN_LIST_ROWS: u16 = 4;
 const MAX_ROWS: usize = 12;
+/// If rows are scarce, keys are cut to a list of this width. Two of them fit into 80 columns.
+const MIN_KEYS_WIDTH: u16 = 38;
 const RATES: &str = "writes/s  bytes/s";
 
 struct TopList {
@@ -21,19 +24,70 @@ struct TopList {
     rows: Vec<(String, String)>,
 }
 
-/// Draws the lists that fit, for the keys below `parent`.
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, columns: &[Rect], parent: &KeyGroup) {
-    let lists = lists(state, parent);
-    for (i, column) in columns.iter().enumerate() {
-        // The last list also gets the columns that no list needs.
-        let column = if i + 1 == lists.len() { &column.union(columns[columns.len() - 1]) } else { column };
-        let fitting =
-            usize::from((column.height + 1) / (MIN_LIST_ROWS + 1)).max(usize::from(column.height > 1));
-        let lists: Vec<_> = lists.iter().skip(i).step_by(columns.len()).take(fitting).collect();
-        let height = (column.height + 1) / to_u16(lists.len()).max(1);
-        for (position, list) in (0..).zip(lists) {
-            list.draw(canvas, Rect { height: height - 1, ..below(*column, position * height) });
+/// The lists for the keys below one prefix, the most important first.
+pub struct TopLists(Vec<TopList>);
+
+impl TopLists {
+    pub fn new(state: &State, parent: &KeyGroup) -> Self {
+        Self(lists(state, parent))
+    }
+
+    /// Returns the rows that all lists need without a cut text.
+    pub fn height(&self, columns: u16) -> u16 {
+        let bands = self.bands(columns, TopList::whole_width);
+        bands.into_iter().map(|band| band_height(band) + 1).sum::<u16>().saturating_sub(1)
+    }
+
+    /// Draws the lists that fit.
+    pub fn draw(&self, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+        let mut bands = self.bands(area.width, TopList::whole_width);
+        if min_height(&bands) > area.height {
+            bands = self.bands(area.width, TopList::min_width);
         }
+        while bands.len() > usize::from(area.height > 1) && min_height(&bands) > area.height {
+            bands.pop();
+        }
+        let needs: Vec<_> = bands.iter().copied().map(band_height).collect();
+        for (band, area) in bands.into_iter().zip(stack_panes(area, &needs)) {
+            draw_band(canvas, area, band);
+        }
+    }
+
+    /// Returns groups of lists that fit side by side.
+    fn bands(&self, columns: u16, measure: fn(&TopList) -> u16) -> Vec<&[TopList]> {
+        let mut bands = Vec::new();
+        let mut rest = self.0.as_slice();
+        while !rest.is_empty() {
+            let count =
+                (2..=rest.len()).rfind(|count| band_width(&rest[..*count], measure) <= columns).unwrap_or(1);
+            bands.push(&rest[..count]);
+            rest = &rest[count..];
+        }
+        bands
+    }
+}
+
+fn band_width(band: &[TopList], measure: fn(&TopList) -> u16) -> u16 {
+    band.iter().map(measure).fold(to_u16(band.len() - 1), u16::saturating_add)
+}
+
+fn band_height(band: &[TopList]) -> u16 {
+    band.iter().map(|list| to_u16(list.rows.len() + 1)).max().unwrap_or_default()
+}
+
+fn min_height(bands: &[&[TopList]]) -> u16 {
+    bands.iter().map(|band| band_height(band).min(MIN_LIST_ROWS)).sum()
+}
+
+fn draw_band(canvas: &mut ThemedBuffer<'_>, area: Rect, band: &[TopList]) {
+    let needs: Vec<_> = band.iter().map(|list| list.whole_width() - list.min_width()).collect();
+    let shares = share_by_need(area.width.saturating_sub(band_width(band, TopList::min_width)), &needs);
+    let padding = area.width.saturating_sub(band_width(band, TopList::whole_width)) / to_u16(band.len());
+    let mut x = 0;
+    for (list, more) in band.iter().zip(shares) {
+        let column = columns_of(area, x, (list.min_width() + more + padding).min(area.width));
+        list.draw(canvas, column);
+        x += column.width + 1;
     }
 }
 
@@ -78,7 +132,7 @@ fn lists(state: &State, parent: &KeyGroup) -> Vec<TopList> {
 }
 
 fn format_rates(report: &WriteReport, c: &WriteCounts) -> String {
-    format!("{} {:>8}", report.format_rate(c.writes()), report.byte_rate(c).to_string())
+    format!("{:>3} {:>8}", report.format_rate(c.writes()), report.byte_rate(c).to_string())
 }
 
 fn writers(report: &WriteReport, format: impl Fn(&WriteCounts) -> String) -> Vec<(String, String)> {
@@ -111,6 +165,15 @@ fn key_label(parent: &KeyGroup, key: &KeyGroup) -> String {
 }
 
 impl TopList {
+    fn whole_width(&self) -> u16 {
+        let rows = self.rows.iter().map(|(name, value)| width(name).saturating_add(width(value).max(3)));
+        rows.fold(width(self.title) + width(self.unit), u16::max).saturating_add(4)
+    }
+
+    fn min_width(&self) -> u16 {
+        if self.has_keys { self.whole_width().min(MIN_KEYS_WIDTH) } else { self.whole_width() }
+    }
+
     fn draw(&self, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         let rows = canvas.section(area, self.title);
         canvas.right(area, &format!("{} ", self.unit), canvas.theme.muted);

@@ -9,21 +9,23 @@ use crate::dashboard::state::observation::keys::{KeyQuery, KeyRow};
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width, wrap_to};
 use crate::dashboard::ui::panes::findings::{connection, explained_finding, first_step};
-use crate::dashboard::ui::panes::top_lists::{self, MIN_LIST_ROWS};
+use crate::dashboard::ui::panes::top_lists::{MIN_LIST_ROWS, TopLists};
+use crate::dashboard::ui::theme::Glyphs;
 use crate::dashboard::ui::widgets::bar;
-use crate::dashboard::ui::widgets::fields::{self, FieldGroup};
+use crate::dashboard::ui::widgets::fields::FieldGroup;
 use crate::dashboard::ui::widgets::labels::possible_key;
+use crate::dashboard::ui::widgets::space::stack_panes;
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
 use crate::model::keys::{KeyGroup, WriteCounts, WriteReport, share};
-use crate::model::units::{age, percent, thousands};
+use crate::model::units::{age, ago, percent, thousands};
 use crate::model::{Bytes, MemberView};
 use crate::ops::Progress;
 
 const NAME: Column<KeyRow> = sortable(
     SortColumn::Name,
-    Column::fitted("", name_width, 0, |r| {
+    Column::flexible("", 24, 2, Glyphs::fit_middle, |r| {
         let style = if r.row.group.is_some() { r.theme.strong } else { r.theme.muted };
-        (r.glyphs.fit_middle(&r.row.label, name_width(r.state)), style)
+        (r.row.label.clone(), style)
     }),
 );
 const KEYS: Column<KeyRow> =
@@ -36,23 +38,23 @@ const WRITES: Column<KeyRow> = sortable(
 );
 const BYTES: Column<KeyRow> = sortable(
     SortColumn::WrittenBytes,
-    Column::right("BYTES/S", 8, 3, |r| {
+    Column::right("BYTES/S", 8, 4, |r| {
         let counts = if r.row.missed == 0 { r.row.writes.as_ref() } else { None };
         r.value(writes(r.state).zip(counts).map(|(w, counts)| w.byte_rate(counts)))
     }),
 );
-const WRITER: Column<KeyRow> = Column::drawn("MAIN WRITER", [14, 40], 5, |r, canvas, area| {
+const WRITER: Column<KeyRow> = Column::flexible("MAIN WRITER", 14, 5, Glyphs::fit, |r| {
     let names = r.row.writes.as_ref().and_then(WriteCounts::describe_writers);
-    canvas.text(area, 0, &names.unwrap_or_default(), r.theme.text);
+    (names.unwrap_or_default(), r.theme.text)
 });
 
-const WITHOUT_SIZES: &[Column<KeyRow>] = &[NAME, KEYS, WRITES, BYTES, WRITER];
+const WITHOUT_SIZES: &[Column<KeyRow>] = &[NAME, KEYS, WRITES, BYTES, WRITER.with_rank(2)];
 const WITH_SIZES: &[Column<KeyRow>] = &[
     NAME,
     KEYS,
-    sortable(SortColumn::Live, Column::right("LIVE", 8, 2, |r| r.value(r.row.sizes.map(|s| s.live)))),
+    sortable(SortColumn::Live, Column::right("LIVE", 8, 3, |r| r.value(r.row.sizes.map(|s| s.live)))),
     sortable(SortColumn::Size, Column::right("ALL", 8, 1, |r| r.value(r.row.sizes.map(|s| s.all())))),
-    Column::drawn("", [6, 18], 4, draw_bar),
+    Column::drawn("", [6, 18], 2, draw_bar),
     WRITES,
     BYTES,
     WRITER,
@@ -64,50 +66,44 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     if !location.is_prefix {
         return draw_key(state, canvas, area, &location);
     }
-    let (main, side) = fields::main_and_side(area);
     let list = state.key_rows();
-    let notes = notes(state, canvas, list.selected());
-    let reserved =
-        to_u16(notes.len()) + if area.height < 12 { 0 } else { (area.height / 3).max(MIN_LIST_ROWS + 1) };
-    let height = (to_u16(list.rows.len()).max(1) + 1)
-        .min(area.height.saturating_sub(reserved).max(2))
-        .min(area.height);
+    let notes = notes(state, canvas, list.selected(), area.width);
+    let columns = if state.shown.keys.sizes.is_some() { WITH_SIZES } else { WITHOUT_SIZES };
+    let table = Table::from_list(columns, list, empty_text(state, &location));
+    let table_rows = table.height().saturating_add(to_u16(notes.len()));
+    let lists = TopLists::new(state, &location);
+    // The table is the main pane, so a long one leaves only a third of the rows.
+    let reserved = if area.height < 12 { 0 } else { area.height / 3 };
+    let list_rows = lists.height(area.width).min(area.height.saturating_sub(table_rows).max(reserved));
+    let [main, list_area] = stack_panes(area, &[table_rows, list_rows])[..] else { return };
+
+    let height = main.height.saturating_sub(to_u16(notes.len())).max(2).min(main.height);
     for (y, note) in (height..).zip(&notes) {
         canvas.styled(row(main, y), 1, note);
     }
-    let rest = below(main, height + to_u16(notes.len()) + 1);
-    let columns = if state.shown.keys.sizes.is_some() { WITH_SIZES } else { WITHOUT_SIZES };
-    if let Some(side) = side {
-        top_lists::draw(state, canvas, &[side], &location);
-        if let Some(selected) = state.selected_key_group().filter(|group| group.is_prefix) {
-            let mut parts = state.shown.keys.table(selected, state.shown.display_time);
-            // These rows are not counted now, so the title names their source.
-            let title =
-                if state.shown.keys.sizes.is_some() { "INSIDE (SNAPSHOT)" } else { "INSIDE (WRITTEN NOW)" };
-            parts.rows.truncate(rest.height.saturating_sub(1).into());
-            if !parts.rows.is_empty() && rest.height >= MIN_LIST_ROWS {
-                Table { title: Some(title), ..Table::new(columns, &parts.rows, "") }
-                    .draw(state, canvas, rest);
-            }
-        }
-    } else {
-        top_lists::draw(state, canvas, &fields::columns(rest), &location);
-    }
+    lists.draw(canvas, list_area);
+    draw_inside(state, canvas, below(area, list_area.bottom() - area.y + 1), columns);
     // This table is drawn last, because the frame keeps the scroll position of the last table.
-    let table = Table::from_list(columns, list, empty_text(state, &location));
     Table { title: Some(state.keys.table.title), ..table }.draw(state, canvas, Rect { height, ..main });
+}
+
+/// Draws the parts of the selected row. They get only free rows, so that nothing moves with the cursor.
+fn draw_inside(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, columns: &[Column<KeyRow>]) {
+    let Some(selected) = state.selected_key_group() else { return };
+    if !selected.is_prefix || area.height < MIN_LIST_ROWS {
+        return;
+    }
+    let mut parts = state.shown.keys.table(selected, state.shown.display_time);
+    // These rows are not counted now, so the title names their source.
+    let title = if state.shown.keys.sizes.is_some() { "INSIDE (SNAPSHOT)" } else { "INSIDE (WRITTEN NOW)" };
+    parts.rows.truncate(usize::from(area.height - 1));
+    if !parts.rows.is_empty() {
+        Table { title: Some(title), ..Table::new(columns, &parts.rows, "") }.draw(state, canvas, area);
+    }
 }
 
 fn writes(state: &State) -> Option<&WriteReport> {
     state.shown.keys.current_writes(state.shown.display_time)
-}
-
-fn name_width(state: &State) -> u16 {
-    let longest = to_u16(state.keys.table.longest_label);
-    // The other columns need the rest of the main part.
-    let others = if state.shown.keys.sizes.is_some() { 60 } else { 48 };
-    let (main, _) = fields::main_and_side(Rect::new(0, 0, state.display.size.0, 1));
-    longest.min(main.width.saturating_sub(others)).max(20)
 }
 
 fn draw_bar(r: &TableRow<'_, KeyRow>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
@@ -134,7 +130,8 @@ fn empty_text(state: &State, location: &KeyGroup) -> &'static str {
 fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, location: &KeyGroup) -> Rect {
     let theme = canvas.theme;
     let data = &state.shown.keys;
-    let counts = data.counts_of(location).map(|c| format!("keys: {} old", age(state.shown.time_since(c.at))));
+    let counts =
+        data.counts_of(location).map(|c| format!("keys: counted {}", ago(state.shown.time_since(c.at))));
     let watch = writes(state).map(|w| {
         let part = if w.is_sample { "sample of" } else { "last" };
         format!("writes: {part} {} on {}", age(w.span), state.shown.view.name_of(w.member))
@@ -199,10 +196,12 @@ fn draw_busiest(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, x: u16
     let busiest = written.max_by_key(|(_, counts)| counts.writes());
     let Some(((row, counts), report)) = busiest.zip(writes(state)) else { return };
     let theme = canvas.theme;
-    let name = canvas.glyphs.fit_middle(&row.label, 36);
     let writers = counts.describe_writers().map(|names| format!("  {names}")).unwrap_or_default();
     let rate = format!("  {}/s{writers}", report.format_rate(counts.writes()));
-    canvas.spans(line, x, &[("most writes: ", theme.muted), (&name, theme.strong), (&rate, theme.text)]);
+    let label = "most writes: ";
+    let room = line.width.saturating_sub(x).saturating_sub(width(label)).saturating_sub(width(&rate));
+    let name = canvas.glyphs.fit_middle(&row.label, room.max(36));
+    canvas.spans(line, x, &[(label, theme.muted), (&name, theme.strong), (&rate, theme.text)]);
 }
 
 /// Returns the age or the progress of the sizes, and how much their key would read.
@@ -222,9 +221,9 @@ fn describe_sizes(state: &State) -> Option<String> {
             format!("sizes: {step}{}", key.map(|key| format!(" ({key} cancels)")).unwrap_or_default())
         }
         (None, Some(sizes), Some((key, cost))) => {
-            format!("sizes: {} old ({key} reads {cost})", age(state.shown.time_since(sizes.at)))
+            format!("sizes: read {} ({key} reads {cost})", ago(state.shown.time_since(sizes.at)))
         }
-        (None, Some(sizes), None) => format!("sizes: {} old", age(state.shown.time_since(sizes.at))),
+        (None, Some(sizes), None) => format!("sizes: read {}", ago(state.shown.time_since(sizes.at))),
         (None, None, Some((key, cost))) => format!("sizes: press {key} (reads {cost})"),
         (None, None, None) => return None,
     })
@@ -232,7 +231,14 @@ fn describe_sizes(state: &State) -> Option<String> {
 
 /// Returns the legend of the bars, and details of the selected row.
 /// Their number does not depend on the selection, so nothing moves.
-fn notes(state: &State, canvas: &ThemedBuffer<'_>, selected: Option<&KeyRow>) -> Vec<Vec<StyledText>> {
+fn notes(
+    state: &State,
+    canvas: &ThemedBuffer<'_>,
+    selected: Option<&KeyRow>,
+    columns: u16,
+) -> Vec<Vec<StyledText>> {
+    // The rest of each sentence has up to 54 columns.
+    let name_width = columns.saturating_sub(54).max(24);
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
     let mut notes = Vec::new();
     if state.shown.keys.sizes.is_some() {
@@ -246,7 +252,7 @@ fn notes(state: &State, canvas: &ThemedBuffer<'_>, selected: Option<&KeyRow>) ->
         let cost = cost.filter(|(_, sizes)| sizes.live >= Bytes(1 << 20)).map(|(name, sizes)| {
             format!(
                 "Listing all {} costs the API server at least {}.",
-                glyphs.fit_middle(&name, 24),
+                glyphs.fit_middle(&name, name_width),
                 sizes.live
             )
         });
@@ -256,7 +262,7 @@ fn notes(state: &State, canvas: &ThemedBuffer<'_>, selected: Option<&KeyRow>) ->
         let rates = selected.and_then(|row| {
             Some(format!(
                 "{}: {}",
-                glyphs.fit_middle(&row.label, 24),
+                glyphs.fit_middle(&row.label, name_width),
                 describe_writes(report, row.writes.as_ref()?)
             ))
         });
@@ -287,6 +293,10 @@ fn draw_key(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, key: &KeyG
             values.push(("candidates", counts.main_candidates().join(", ")));
         }
     }
-    values.push(("prints the value", connection(state).etcdtop("get KEY --value")));
+    // Such a key would be read as a flag.
+    if !key.path.starts_with(b"-") {
+        let command = connection(state).etcdtop(&format!("get {} --value", key.shell_quoted()));
+        values.push(("prints the value", command));
+    }
     FieldGroup::plain("KEY", theme, values).draw_page(state, canvas, area);
 }

@@ -9,11 +9,13 @@ use crate::dashboard::state::list::ListId;
 use crate::dashboard::state::panes::log::{LogRow, LogSubject};
 use crate::dashboard::state::queries::list_rows::ListRow;
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap_to};
+use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, top, width, wrap, wrap_to};
 use crate::dashboard::ui::charts::time_chart::{TimeAxis, members_with_phases};
 use crate::dashboard::ui::panes::operation;
+use crate::dashboard::ui::theme::Glyphs;
 use crate::dashboard::ui::widgets::fields::FieldGroup;
 use crate::dashboard::ui::widgets::labels;
+use crate::dashboard::ui::widgets::space::share_by_need;
 use crate::dashboard::ui::widgets::table::{nothing_shown, visible_rows};
 use crate::diagnose::list_not_read;
 use crate::model::log::entry::LogEntry;
@@ -21,6 +23,8 @@ use crate::ops::journal::StepOutcome;
 use crate::ops::journal::history::PastOperation;
 
 const MEANING_ROWS: u16 = 2;
+/// The mark of a row, and the spaces around its parts.
+const MARGINS: u16 = 8;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     if let Some(DetailsPage::LogRow(opened)) = &state.details {
@@ -38,18 +42,33 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         "following ".into()
     };
     canvas.right(area, &position, theme.accent);
-    rest = canvas.lines(rest, 1, &describe_unread_logs(state), theme.muted);
+    for text in describe_unread_logs(state) {
+        let lines = wrap_to(&text, area.width - 2, if rest.height > 12 { 2 } else { 1 });
+        rest = canvas.lines(rest, 1, &lines, theme.muted);
+    }
     let Some(selected) = list.selected() else {
         canvas.text(rest, 1, nothing_shown(state, "no lines yet"), theme.muted);
         return;
     };
     let text_rows = MEANING_ROWS + u16::from(rest.height > 12);
     let height = rest.height.saturating_sub(text_rows);
-    for (y, index) in (0..).zip(visible_rows(state, canvas, &list, height)) {
-        draw_row(state, canvas, row(rest, y), list.rows[index]);
+    let visible = visible_rows(state, canvas, &list, height);
+    let rows = &list.rows[visible.clone()];
+    // Long texts continue in the rows that a short log leaves free.
+    let needs = if rows.len() < height.into() {
+        rows.iter()
+            .map(|row| to_u16(wrap(&row.text, text_width(state, row, area.width)).len().max(1)))
+            .collect()
+    } else {
+        vec![1; rows.len()]
+    };
+    let mut free = rest;
+    for (index, lines) in visible.zip(share_by_need(height, &needs)) {
+        draw_row(state, canvas, top(free, lines), list.rows[index]);
         if index == list.position {
-            canvas.mark_selected(row(rest, y));
+            canvas.mark_selected(top(free, lines));
         }
+        free = below(free, lines);
     }
     let text = match &selected.subject {
         LogSubject::Line(entry) if entry.cause.is_some() => {
@@ -81,27 +100,44 @@ fn describe_unread_logs(state: &State) -> Vec<String> {
     unread.map(|unread| format!("no log of {}: {}", unread.members.join(", "), unread.reason)).collect()
 }
 
+fn source_width(state: &State, columns: u16) -> u16 {
+    labels::names_width(state, 7, (columns / 4).max(7))
+}
+
+fn describe_counts(row: &LogRow) -> String {
+    match &row.subject {
+        LogSubject::Line(entry) => entry.describe_counts(),
+        _ => String::new(),
+    }
+}
+
+fn text_width(state: &State, row: &LogRow, columns: u16) -> u16 {
+    let others =
+        width(&state.format_event_time(row.at)) + source_width(state, columns) + width(&describe_counts(row));
+    columns.saturating_sub(others + MARGINS).max(1)
+}
+
 fn draw_row(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, row: &LogRow) {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let names = labels::names_width(state, 7, line.width / 8 + 3);
+    let names = source_width(state, line.width);
     let member = state.shown.view.members.iter().find(|m| m.label() == row.source);
     let source =
         glyphs.pad(&member.map_or(row.source.clone(), |m| labels::name(state, m, names, glyphs)), names + 1);
-    let mut counts = String::new();
-    let mut source_style = theme.accent;
-    if let LogSubject::Line(entry) = &row.subject {
-        counts = entry.describe_counts();
-        source_style = theme.strong;
-    }
+    let is_from_etcd = matches!(row.subject, LogSubject::Line(_));
+    let source_style = if is_from_etcd { theme.strong } else { theme.accent };
     let x = canvas.text(line, 1, &state.format_event_time(row.at), theme.muted);
     let x = canvas.text(line, x + 2, &source, source_style);
     let x = canvas.text(line, x, glyphs.severity(row.severity), theme.severity(row.severity));
-    let room = Rect { width: line.width.saturating_sub(width(&counts) + 2), ..line };
+    let columns = text_width(state, row, line.width);
+    let texts = if line.height > 1 {
+        wrap_to(&row.text, columns, line.height.into())
+    } else {
+        vec![row.text.clone()]
+    };
     // Go puts the cause of an error at the end.
-    let has_error = matches!(row.subject, LogSubject::Line(_)) && row.text.contains(": ");
-    let columns = if has_error { room.width.saturating_sub(x + 1) } else { u16::MAX };
-    canvas.text(room, x + 1, &glyphs.fit_middle(&row.text, columns), theme.text);
-    canvas.right(line, &format!("{counts} "), theme.accent);
+    let cut = if is_from_etcd && row.text.contains(": ") { Glyphs::fit_middle } else { Glyphs::fit };
+    canvas.lines(line, x + 1, &texts.iter().map(|text| cut(glyphs, text, columns)).collect_vec(), theme.text);
+    canvas.right(line, &format!("{} ", describe_counts(row)), theme.accent);
     if let Some(key) = row.key() {
         canvas.add_click_target(line, ClickTarget::Row(key));
     }

@@ -12,7 +12,7 @@ use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, top, wrap, 
 use crate::dashboard::ui::charts::latency_chart::signal_values;
 use crate::dashboard::ui::charts::time_chart::{TimeAxis, draw_values, peak};
 use crate::dashboard::ui::widgets::labels;
-use crate::dashboard::ui::widgets::signal_grid::{MIN_COLUMN_WIDTH, SignalGrid, readings_of};
+use crate::dashboard::ui::widgets::signal_grid::{SignalGrid, readings_of};
 use crate::dashboard::ui::widgets::table::{NO_MATCH, visible_note, visible_rows};
 use crate::diagnose::Unit;
 use crate::diagnose::history::WHOLE_CLUSTER;
@@ -21,7 +21,7 @@ use crate::diagnose::signals::Signal;
 use crate::diagnose::signals::names;
 use crate::model::{MemberId, MemberView};
 
-const LAYER_WIDTH: u16 = 10;
+const GROUP_WIDTH: u16 = 10;
 const NAME_WIDTH: u16 = 23;
 const LIMIT_WIDTH: u16 = 11;
 const MEANING_ROWS: u16 = 2;
@@ -30,15 +30,14 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     if state.details.is_some() {
         return details::draw(state, canvas, area);
     }
-    let needed =
-        NAME_WIDTH + MIN_COLUMN_WIDTH.saturating_mul(to_u16(state.members().rows.len())).min(area.width);
-    let layer_width = if needed + LAYER_WIDTH + LIMIT_WIDTH <= area.width { LAYER_WIDTH } else { 0 };
+    let needed = NAME_WIDTH + SignalGrid::needed_width(state, usize::MAX).min(area.width);
+    let group_width = if needed + GROUP_WIDTH + LIMIT_WIDTH <= area.width { GROUP_WIDTH } else { 0 };
     let limit_width = if needed + LIMIT_WIDTH <= area.width { LIMIT_WIDTH } else { 0 };
-    let grid = SignalGrid::new(state, layer_width + NAME_WIDTH, area.width - limit_width);
+    let grid = SignalGrid::new(state, group_width + NAME_WIDTH, area.width - limit_width);
     let count = to_u16(grid.members.len());
     let rows_each = if area.height < count + 9 { 0 } else { (area.height / 4 / count).clamp(1, 5) };
     let table = top(area, area.height.saturating_sub(rows_each * count + rows_each.min(1) + MEANING_ROWS));
-    draw_table(state, canvas, table, &grid, layer_width);
+    draw_table(state, canvas, table, &grid, group_width);
 
     let Some(signal) = state.signal_rows().selected() else {
         canvas.text(row(area, 1), 1, NO_MATCH, canvas.theme.muted);
@@ -59,7 +58,7 @@ fn draw_table(
     canvas: &mut ThemedBuffer<'_>,
     area: Rect,
     grid: &SignalGrid<'_>,
-    layer_width: u16,
+    group_width: u16,
 ) {
     let (theme, aggregate) = (canvas.theme, state.signals.aggregate);
     let title = match aggregate {
@@ -73,14 +72,16 @@ fn draw_table(
     if has_limits {
         canvas.right(grid.cell(area, grid.members.len()), "LIMIT ", theme.muted);
     }
+    let area = below(area, grid.heading_rows - 1);
     let list = state.signal_rows();
     let visible = visible_rows(state, canvas, &list, area.height.saturating_sub(2));
     for (y, index) in (1..).zip(visible.clone()) {
         let (line, signal) = (row(area, y), list.rows[index]);
-        if layer_width > 0 && (y == 1 || list.rows[index - 1].layer != signal.layer) {
-            canvas.text(line, 1, signal.layer.into(), theme.muted);
+        let group = state.signals.group_title(signal);
+        if group_width > 0 && (y == 1 || state.signals.group_title(list.rows[index - 1]) != group) {
+            canvas.text(line, 1, group, theme.muted);
         }
-        canvas.text(line, 1 + layer_width, &row_title(signal, aggregate), theme.text);
+        canvas.text(line, 1 + group_width, &row_title(signal, aggregate), theme.text);
         grid.draw_values(canvas, line, &readings_of(state, signal.name), aggregate);
         if has_limits && let Some((_, limit)) = signal.limits.levels().next() {
             let limit = format!("{} ", signal.unit.format(limit));
@@ -107,7 +108,7 @@ fn draw_chart(
     rows_each: u16,
 ) {
     let theme = canvas.theme;
-    let names = labels::names_width(state, 4, 16);
+    let names = labels::names_width(state, 4, (area.width / 4).max(16));
     let axis = TimeAxis::with_margins(state, area.width, [names + 2, 13]);
     axis.draw_titled_heading(state, canvas, area, &signal.title().to_uppercase());
     canvas.text(area, axis.notes_column(), "highest", theme.muted);

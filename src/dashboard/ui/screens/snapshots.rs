@@ -7,13 +7,13 @@ use ratatui::layout::Rect;
 use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::observation::snapshot_directory::name_of;
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, wrap};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, wrap};
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::fields::{Field, FieldGroup};
 use crate::dashboard::ui::widgets::labels::{possible_key, scroll_keys};
 use crate::dashboard::ui::widgets::table::{Column, Table, sortable};
 use crate::model::text::{printable, shell_quoted};
-use crate::model::units::{age, thousands, time_between};
+use crate::model::units::{age, ago, thousands, time_between};
 use crate::snapshot::{SavedSnapshot, SnapshotContents, Verification};
 
 const COLUMNS: &[Column<SavedSnapshot>] = &[
@@ -28,21 +28,21 @@ const COLUMNS: &[Column<SavedSnapshot>] = &[
         r.value(r.row.metadata.as_ref().and_then(|m| m.status.as_ref()).map(|s| thousands(s.total_key)))
     }),
     sortable(SortColumn::Size, Column::right("SIZE", 9, 1, |r| r.value(Some(r.row.size)))),
-    Column::left("VERIFIED", 16, 2, |r| verification(r.state, r.row, r.theme, r.glyphs)),
+    Column::flexible("VERIFIED", 16, 2, Glyphs::fit, |r| verification(r.state, r.row, r.theme, r.glyphs)),
+    // The end of a file name contains the revision.
     sortable(
         SortColumn::Name,
-        Column::drawn("FILE", [22, 200], 2, |r, canvas, area| {
-            let end = if r.row.hold.is_some() {
-                canvas.right(area, "  held", r.theme.warning)
-            } else if r.state.is_of_other_cluster(r.row) {
-                canvas.right(area, "  other cluster", r.style())
-            } else {
-                area.width
-            };
-            // The end of a file name contains the revision.
-            canvas.text(area, 0, &r.glyphs.fit_middle(&name_of(&r.row.path), end), r.style());
-        }),
+        Column::flexible("FILE", 22, 2, Glyphs::fit_middle, |r| r.value(Some(name_of(&r.row.path)))),
     ),
+    Column::flexible("", 13, 2, Glyphs::fit, |r| {
+        if r.row.hold.is_some() {
+            ("held".into(), r.theme.warning)
+        } else if r.state.is_of_other_cluster(r.row) {
+            ("other cluster".into(), r.style())
+        } else {
+            StyledText::default()
+        }
+    }),
 ];
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
@@ -71,7 +71,9 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         return;
     }
     let details = state.selected_snapshot().map(|saved| details(state, canvas, saved));
-    let list = details.map_or(area, |details| details.draw_at_bottom(canvas, area));
+    // The list also has the directory, a heading, and a row for a partial file.
+    let list_rows = to_u16(state.snapshots().rows.len() + 3);
+    let list = details.map_or(area, |details| details.draw_at_bottom(canvas, area, list_rows));
     draw_list(state, canvas, list);
 }
 
@@ -140,13 +142,9 @@ fn details(state: &State, canvas: &ThemedBuffer<'_>, saved: &SavedSnapshot) -> F
         fields.push(Field::new("held", format!("after it, {}", hold.drop), theme.warning));
     }
     if let Some(result) = result {
-        let ago = time_between(result.at, state.shown.data_time);
+        let elapsed = time_between(result.at, state.shown.data_time);
         if !has_damages {
-            fields.push(Field::new(
-                "verified",
-                format!("{} ago: every byte was verified", age(ago)),
-                theme.ok,
-            ));
+            fields.push(Field::new("verified", format!("every byte, {}", ago(elapsed)), theme.ok));
         }
         fields.extend(result.damages.iter().take(3).map(|text| Field::new("damaged", text, theme.critical)));
     }
@@ -160,8 +158,8 @@ fn details(state: &State, canvas: &ThemedBuffer<'_>, saved: &SavedSnapshot) -> F
             let version = metadata.etcd_version.as_ref().map_or_else(String::new, |v| format!(", etcd {v}"));
             fields.push(Field::new("taken", format!("{time} from {from}{version}"), theme.text));
             let how = match metadata.verified {
-                Verification::Fast => "fast, when it was saved; next: etcdtop snapshot drill",
-                Verification::Full => "full, when it was saved: every byte; next: etcdtop snapshot drill",
+                Verification::Fast => "the checksum, when it was saved; next: etcdtop snapshot drill",
+                Verification::Full => "every byte, when it was saved; next: etcdtop snapshot drill",
                 Verification::Drill => "restore drill: a real etcd started from it",
                 other => other.into(),
             };

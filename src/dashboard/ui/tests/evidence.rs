@@ -267,3 +267,48 @@ fn load_shows_the_code_of_recent_errors() {
     let shown = text(&mut s, 80, 24);
     assert!(shown.contains("50% InvalidArgument") && !shown.contains("Unavailable"), "{shown}");
 }
+
+fn loaded_with_names(start: &str) -> State {
+    latency::measured(3, |view| {
+        for (i, m) in (1..).zip(&mut view.members) {
+            m.name = format!("{start}{i}").into();
+        }
+        add_load(view);
+    })
+}
+
+#[test]
+fn three_long_names_are_not_cut_at_80_columns() {
+    for (start, key) in iproduct!(["plane-7xk2", "ip-10-10-143-21", "k8scontrolplanenode"], ["2", "3"]) {
+        let mut s = loaded_with_names(start);
+        press(&mut s, key);
+        let shown = text(&mut s, 80, 24);
+        let panes = shown.lines().skip(4).take(16).join("\n");
+        assert!(!panes.contains('…') && !panes.contains(" more"), "{shown}");
+        if key == "3" {
+            let own = panes.lines().find(|line| line.contains("this etcdtop")).unwrap();
+            assert!(own.contains(start) && panes.contains("50% InvalidArgument"), "{shown}");
+        }
+    }
+}
+
+#[test]
+fn long_rows_of_the_log_continue_in_free_rows() {
+    let mut view = healthy(3);
+    view.members[0].name = "ip-10-10-143-217".into();
+    add_load(&mut view);
+    let mut s = state(&[view]);
+    press(&mut s, "4");
+    let shown = text(&mut s, 80, 40);
+    assert!(shown.lines().skip(4).all(|line| !line.contains('…')), "{shown}");
+}
+
+#[test]
+fn members_has_each_group_once_and_no_row_that_says_no() {
+    let mut s = latency::measured(3, add_load);
+    press(&mut s, "2");
+    let rows = s.signal_rows().rows;
+    let groups = rows.iter().map(|signal| s.signals.group_title(signal)).dedup().collect_vec();
+    assert!(groups.starts_with(&["unusual", "main"]) && groups.iter().all_unique(), "{groups:?}");
+    assert!(rows.iter().all(|signal| signal.name != "suspended"));
+}

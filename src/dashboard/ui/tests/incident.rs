@@ -81,7 +81,7 @@ fn table_says_for_how_long_and_header_says_that_it_was_the_leader() {
     feed(&mut s, 130, view);
     let shown = text(&mut s, 80, 24);
     assert!(
-        shown.contains("✖ refused 2 min") && shown.contains("m1 refused: why; it was the leader"),
+        shown.contains("✖ refused 2 min") && shown.contains("m1 refuses connections: why; it was the leader"),
         "{shown}"
     );
 }

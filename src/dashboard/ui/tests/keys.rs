@@ -322,3 +322,13 @@ fn load_with_writers_matches_stored_screen() {
     press(&mut s, "3");
     insta::assert_snapshot!("writers_80x24", text(&mut s, 80, 24));
 }
+
+#[test]
+fn long_resource_and_its_writer_are_whole_at_80_columns() {
+    let mut s = with_keys(&HOT_LOOP, 0);
+    let shown = text(&mut s, 80, 24);
+    assert!(shown.contains("\n certificaterequests.cert-manager.io  "), "{shown}");
+    press(&mut s, "3");
+    let shown = text(&mut s, 80, 24);
+    assert!(shown.contains("cert-manager: certificaterequests.cert-manager.io"), "{shown}");
+}

@@ -82,7 +82,7 @@ fn chart_of_a_full_quota_shows_the_fullest_member() {
 fn sort_key_marks_each_column_in_turn() {
     for (key, headings) in [
         ("1", "STATE,PING,LAG,FSYNC,IN USE,DB SIZE,OF QUOTA 2 GiB,MEMBER"),
-        ("3", "CONNECTIONS,READS/S,WRITES/S,TOTAL,UNSENT"),
+        ("3", "CONNECTIONS,READS,WRITES,TOTAL,UNSENT"),
         ("6", "REVISION,SIZE,FILE"),
         ("", "CLUSTER,QUOTA,DB SIZE"),
     ] {

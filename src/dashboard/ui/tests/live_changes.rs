@@ -185,7 +185,7 @@ fn cause_of_an_outage_comes_before_the_operation_of_another_process() {
     let mut s = state(&[with_state(healthy(5), 4, MemberState::Hung, "accepts TCP, no response for 4 s")]);
     update(&mut s, held_lock());
     let shown = text(&mut s, 80, 24);
-    assert!(shown.lines().nth(1).unwrap().contains("m5 hung"), "{shown}");
+    assert!(shown.lines().nth(1).unwrap().contains("m5 is hung"), "{shown}");
     assert!(shown.contains("another etcdtop") && shown.contains("ALARMS"), "{shown}");
 }
 

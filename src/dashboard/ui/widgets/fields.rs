@@ -4,6 +4,7 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 
 use super::labels::scroll_keys;
+use super::space::share_by_need;
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, fit_columns, to_u16, width, wrap};
 use crate::dashboard::ui::theme::Theme;
@@ -31,7 +32,7 @@ const WIDE: u16 = 118;
 const NARROW: u16 = 70;
 
 /// Returns the columns of a page. The first two are its main part.
-pub fn columns(area: Rect) -> Vec<Rect> {
+fn columns(area: Rect) -> Vec<Rect> {
     let side = if area.width < WIDE { 0 } else { area.width / 3 };
     let main = area.width - side;
     if area.width < NARROW {
@@ -46,14 +47,6 @@ pub fn columns(area: Rect) -> Vec<Rect> {
         columns.push(Rect { x: area.x + main, width: side, ..area });
     }
     columns
-}
-
-/// Returns the first two columns together, and the third one.
-pub fn main_and_side(area: Rect) -> (Rect, Option<Rect>) {
-    match columns(area).get(2) {
-        Some(side) => (Rect { width: side.x - area.x - 1, ..area }, Some(*side)),
-        None => (area, None),
-    }
 }
 
 impl FieldGroup {
@@ -83,9 +76,9 @@ impl FieldGroup {
         to_u16(1 + self.fields.iter().map(|f| wrap_all(&f.value, room).len()).sum::<usize>())
     }
 
-    /// Uses at most half of `area`. Returns the area above.
-    pub fn draw_at_bottom(&self, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect {
-        let height = area.height - self.height(area.width).min(area.height / 2);
+    /// Shares `area` with a list that needs `list_rows`. Returns the area of the list.
+    pub fn draw_at_bottom(&self, canvas: &mut ThemedBuffer<'_>, area: Rect, list_rows: u16) -> Rect {
+        let height = area.height - share_by_need(area.height, &[list_rows, self.height(area.width)])[1];
         self.draw(canvas, below(area, height));
         Rect { height, ..area }
     }

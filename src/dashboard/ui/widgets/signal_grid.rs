@@ -4,14 +4,20 @@ use ratatui::layout::Rect;
 
 use super::labels;
 use crate::dashboard::state::State;
-use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, to_u16, width};
+use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, fit_columns, row, to_u16, top, width};
 use crate::diagnose::MemberKey;
 use crate::diagnose::Unit;
 use crate::diagnose::readings::{Aggregate, Reading};
 use crate::model::{MemberView, Role, Severity};
 
 /// A value such as `310 KiB/s`, its mark, and a gap.
-pub const MIN_COLUMN_WIDTH: u16 = 12;
+const MIN_COLUMN_WIDTH: u16 = 12;
+/// The cursor before a name, and the mark after it.
+const NAME_MARGINS: u16 = 3;
+/// Names take two rows before fewer members than this are shown.
+pub const MIN_MEMBERS: usize = 3;
+/// The usual glyph of a note is a dot, which is easy to miss beside a number.
+const NOTE_MARK: &str = "*";
 
 /// The members that fit. They include the selected one.
 pub struct SignalGrid<'a> {
@@ -19,18 +25,26 @@ pub struct SignalGrid<'a> {
     /// The first column starts here.
     start: u16,
     column_width: u16,
+    pub heading_rows: u16,
 }
 
 impl<'a> SignalGrid<'a> {
     pub fn new(state: &'a State, start: u16, end: u16) -> Self {
         let all = state.members();
         let room = end.saturating_sub(start);
-        let count = usize::from(room / MIN_COLUMN_WIDTH).min(all.rows.len()).max(1);
+        let whole = Self::needed_width(state, 1);
+        let narrowest = whole.min(room / to_u16(all.rows.len().clamp(1, MIN_MEMBERS))).max(MIN_COLUMN_WIDTH);
+        let count = usize::from(room / narrowest).min(all.rows.len()).max(1);
         let members =
             all.rows.into_iter().skip((all.position + 1).saturating_sub(count)).take(count).collect();
-        let column_width =
-            (room / to_u16(count)).min(labels::names_width(state, 11, 22) + 4).max(MIN_COLUMN_WIDTH);
-        Self { members, start, column_width }
+        let column_width = (room / to_u16(count)).clamp(MIN_COLUMN_WIDTH, whole + 3);
+        Self { members, start, column_width, heading_rows: if column_width < whole { 2 } else { 1 } }
+    }
+
+    /// Returns the columns for up to `max_members` members, with each name in one row.
+    pub fn needed_width(state: &State, max_members: usize) -> u16 {
+        let column = labels::names_width(state, MIN_COLUMN_WIDTH - NAME_MARGINS, 30) + NAME_MARGINS;
+        column.saturating_mul(to_u16(state.shown.view.members.len().clamp(1, max_members)))
     }
 
     /// Returns the cell of a member, or the one after the last member.
@@ -42,6 +56,7 @@ impl<'a> SignalGrid<'a> {
     pub fn draw_heading(&self, state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, title: &str) {
         let all = state.members();
         canvas.section(area, title);
+        canvas.shade(top(area, self.heading_rows), canvas.theme.band);
         if self.members.len() < all.total {
             let note = format!("+{} more", all.total - self.members.len());
             canvas.text(area, width(title) + 2, &note, canvas.theme.accent);
@@ -53,13 +68,18 @@ impl<'a> SignalGrid<'a> {
             } else {
                 ("", canvas.theme.strong)
             };
-            let name = labels::name(state, m, self.column_width - 4, canvas.glyphs);
+            let room = self.column_width - NAME_MARGINS;
+            let name = labels::name(state, m, room * self.heading_rows, canvas.glyphs);
+            let (first, second) = split_name(&name, room);
             let mark = match m.role {
                 _ if m.state.has_problem() && !m.state.is_responding() => canvas.glyphs.critical,
                 Role::Leader => canvas.glyphs.leader,
                 _ => " ",
             };
-            canvas.right(self.cell(row(area, 0), index), &format!("{cursor}{name} {mark}"), style);
+            canvas.right(self.cell(row(area, 0), index), &format!("{cursor}{first} {mark}"), style);
+            if !second.is_empty() {
+                canvas.right(self.cell(row(area, 1), index), &format!("{second}  "), style);
+            }
         }
     }
 
@@ -93,13 +113,23 @@ impl<'a> SignalGrid<'a> {
             };
             let (mark, style) = match severity {
                 Some(Severity::Critical) => (glyphs.critical, theme.critical),
-                Some(_) => (glyphs.warning, theme.warning),
+                Some(Severity::Warning) => (glyphs.warning, theme.warning),
+                Some(Severity::Note) => (NOTE_MARK, theme.accent),
                 None if m.state.is_responding() => (" ", theme.text),
                 None => (" ", theme.muted),
             };
             let text = format!("{} {mark}", highest.format(aggregate).unwrap_or_default());
             canvas.right(self.cell(line, index), &text, style);
         }
+    }
+}
+
+/// Breaks a name that is wider than `room`, if possible after a hyphen.
+fn split_name(name: &str, room: u16) -> (&str, &str) {
+    let end = fit_columns(name.chars(), room.into()).len();
+    match name[..end].rfind('-') {
+        Some(at) if end < name.len() && width(&name[at + 1..]) <= room => name.split_at(at + 1),
+        _ => name.split_at(end),
     }
 }
 

@@ -5,17 +5,20 @@ use std::ops::Range;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
+use super::space::share_by_need;
 use crate::dashboard::state::State;
 use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::list::{RowKey, SortColumn};
 use crate::dashboard::state::queries::list_rows::{ListRow, ShownRows};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, columns_of, row, width};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, columns_of, row, to_u16, width};
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::model::units::percent;
 
 const LEAD: u16 = 1;
 /// With one space between two columns, their titles would read as one.
 const GAP: u16 = 2;
+/// A longer text takes no more room from other columns. A key can have a megabyte.
+const MAX_CLAIM: u16 = 60;
 pub const NO_MATCH: &str = "nothing matches the filter: esc clears it";
 
 pub struct TableRow<'a, R> {
@@ -53,9 +56,12 @@ impl<R> TableRow<'_, R> {
 
 type CellText<R> = fn(&TableRow<'_, R>) -> StyledText;
 type DrawCell<R> = fn(&TableRow<'_, R>, &mut ThemedBuffer<'_>, Rect);
+type CutText = fn(&Glyphs, &str, u16) -> String;
 
 enum Content<R> {
     Text(CellText<R>),
+    /// The column is as wide as its longest text, if there is room.
+    Flexible(CellText<R>, CutText),
     /// The cell is a bar or a chart. It gets the remaining space, up to a maximum.
     Drawn(DrawCell<R>, u16),
 }
@@ -97,6 +103,12 @@ impl<R> Column<R> {
         Self { measure: Some(measure), ..Self::left(title, 0, rank, cell) }
     }
 
+    /// Creates a column for texts of any length. It takes free room, and then that of columns with a higher
+    /// rank. Only then `cut` shortens a text, but not below `min` columns.
+    pub const fn flexible(title: &'static str, min: u16, rank: u8, cut: CutText, cell: CellText<R>) -> Self {
+        Self::new(title, min, rank, Content::Flexible(cell, cut))
+    }
+
     pub const fn drawn(title: &'static str, [min, max]: [u16; 2], rank: u8, draw: DrawCell<R>) -> Self {
         Self::new(title, min, rank, Content::Drawn(draw, max))
     }
@@ -116,6 +128,10 @@ impl<R> Column<R> {
 
     pub const fn with_title(self, make_title: fn(&State, &Glyphs, u16) -> String) -> Self {
         Self { make_title: Some(make_title), ..self }
+    }
+
+    fn is_sorted(&self, state: &State) -> bool {
+        self.sort.is_some() && self.sort == state.sort_column()
     }
 }
 
@@ -148,12 +164,17 @@ impl<'a, R> Table<'a, R> {
         Self { list, key: R::key, ..Self::new(columns, &[], if_empty) }
     }
 
+    /// Returns the rows that the whole table needs.
+    pub fn height(&self) -> u16 {
+        to_u16(self.list.rows.len().max(1) + 1)
+    }
+
     /// Draws the heading and the rows that fit. Returns the area below them.
     pub fn draw(&self, state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect {
         let theme = canvas.theme;
         let glyphs = canvas.glyphs;
         let list = &self.list;
-        let columns = self.fitting_columns(state, area.width);
+        let columns = self.fitting_columns(state, canvas, area.width);
         let visible = visible_rows(state, canvas, list, area.height.saturating_sub(1));
         let note = visible_note(&visible, list);
         draw_heading(state, canvas, row(area, 0), &columns, if self.title.is_some() { "" } else { &note });
@@ -182,14 +203,55 @@ impl<'a, R> Table<'a, R> {
         rest
     }
 
-    fn fitting_columns(&self, state: &State, room: u16) -> Vec<(&Column<R>, u16)> {
-        let mut chosen: Vec<_> =
-            self.columns.iter().map(|c| (c, c.measure.map_or(c.width, |measure| measure(state)))).collect();
-        while total_width(&chosen) > room && chosen.len() > 2 {
-            let worst = chosen.iter().enumerate().max_by_key(|(_, (c, _))| c.rank).map_or(0, |(i, _)| i);
-            chosen.remove(worst);
+    /// Measures all rows, so that the columns stay in place while the list scrolls.
+    fn measure_columns(&self, state: &State, canvas: &ThemedBuffer<'_>) -> Vec<MeasuredColumn<'a, R>> {
+        let mut measured = Vec::new();
+        for column in self.columns {
+            let min = column.measure.map_or(column.width, |measure| measure(state));
+            let mut whole = min;
+            if let Content::Flexible(cell, _) = column.content {
+                // The first column keeps room for the title of the table.
+                if !measured.is_empty() {
+                    whole = width(column.title);
+                }
+                for &row in &self.list.rows {
+                    let cells =
+                        TableRow { state, theme: canvas.theme, glyphs: canvas.glyphs, row, is_old: false };
+                    whole = whole.max(width(&cell(&cells).0));
+                }
+            }
+            measured.push(MeasuredColumn { column, min: min.min(whole), whole });
         }
-        let mut left = room.saturating_sub(total_width(&chosen) + 1);
+        measured
+    }
+
+    fn fitting_columns(&self, state: &State, canvas: &ThemedBuffer<'_>, room: u16) -> Vec<(&Column<R>, u16)> {
+        let mut measured = self.measure_columns(state, canvas);
+        while measured.len() > 2
+            && let Some((index, least)) =
+                measured.iter().enumerate().skip(1).max_by_key(|(_, m)| m.column.rank)
+        {
+            // No text takes the room of the column that the user sorts by.
+            let rank = if least.column.is_sorted(state) { 0 } else { least.column.rank };
+            if total_width(measured.iter().map(|m| m.claim(rank))) <= room {
+                break;
+            }
+            measured.remove(index);
+        }
+        let free = room.saturating_sub(total_width(measured.iter().map(|m| m.min)));
+        // The texts of the least important columns get only what the others leave.
+        let last_rank = measured.iter().map(|m| m.column.rank).max().unwrap_or_default();
+        let claims: Vec<_> = measured.iter().map(|m| m.claim(last_rank) - m.min).collect();
+        let shares = share_by_need(free, &claims);
+        let mut chosen: Vec<_> =
+            measured.iter().zip(&shares).map(|(m, more)| (m.column, m.min + more)).collect();
+        let needs: Vec<_> = measured.iter().zip(&chosen).map(|(m, (_, width))| m.whole - width).collect();
+        for ((_, width), more) in
+            chosen.iter_mut().zip(share_by_need(free - shares.iter().sum::<u16>(), &needs))
+        {
+            *width += more;
+        }
+        let mut left = room.saturating_sub(total_width(chosen.iter().map(|(_, width)| *width)) + 1);
         for (column, width) in &mut chosen {
             if let Content::Drawn(_, max) = column.content {
                 let more = max.saturating_sub(*width).min(left);
@@ -201,8 +263,22 @@ impl<'a, R> Table<'a, R> {
     }
 }
 
-fn total_width<R>(columns: &[(&Column<R>, u16)]) -> u16 {
-    LEAD + columns.iter().map(|(_, width)| width + GAP).sum::<u16>() - GAP
+struct MeasuredColumn<'a, R> {
+    column: &'a Column<R>,
+    min: u16,
+    /// With this width, no text is cut.
+    whole: u16,
+}
+
+impl<R> MeasuredColumn<'_, R> {
+    /// Returns the width that it must have before a column of `rank` is shown.
+    fn claim(&self, rank: u8) -> u16 {
+        if self.column.rank < rank { self.whole.min(MAX_CLAIM).max(self.min) } else { self.min }
+    }
+}
+
+fn total_width(widths: impl Iterator<Item = u16>) -> u16 {
+    LEAD + widths.map(|width| width + GAP).sum::<u16>() - GAP
 }
 
 fn draw_heading<R>(
@@ -216,7 +292,7 @@ fn draw_heading<R>(
     let note_start =
         if note.is_empty() { u16::MAX } else { line.width.saturating_sub(width(note) + 1 + GAP) };
     for (column, room) in columns {
-        let is_sorted = column.sort.is_some() && column.sort == state.sort_column();
+        let is_sorted = column.is_sorted(state);
         let style = if x == LEAD || is_sorted { canvas.theme.strong } else { canvas.theme.muted };
         let space = if column.make_title.is_some() { note_start.saturating_sub(x).min(*room) } else { *room };
         let title =
@@ -254,6 +330,10 @@ fn draw_row<R>(
                 let (text, style) = cell(row);
                 let align = if column.is_right { Glyphs::align_right } else { Glyphs::pad };
                 canvas.text(line, x, &align(row.glyphs, &text, *width), style);
+            }
+            Content::Flexible(cell, cut) => {
+                let (text, style) = cell(row);
+                canvas.text(line, x, &cut(row.glyphs, &text, *width), style);
             }
             Content::Drawn(draw, _) => draw(row, canvas, columns_of(line, x, *width)),
         }

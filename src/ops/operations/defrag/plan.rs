@@ -472,7 +472,7 @@ mod tests {
         };
         let named = plan(vec![id(3), id(4)], Vec::new());
         assert_eq!((named.steps.len(), named.blocking_checks().count()), (1, 0), "{:?}", named.checks);
-        assert_eq!(named.skipped, ["the connection to m5 is refused: it cannot be defragmented now"]);
+        assert_eq!(named.skipped, ["m5 refuses connections: it cannot be defragmented now"]);
         assert!(named.missing[0].starts_with(&named.skipped[0]), "{:?}", named.missing);
         for left_out in [plan(vec![id(3), id(4)], vec![id(4)]), plan(Vec::new(), Vec::new())] {
             assert!(left_out.missing.is_empty(), "{:?}", left_out.missing);

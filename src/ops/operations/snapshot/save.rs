@@ -265,13 +265,13 @@ fn finalize(
         rename_part(&part.directory, &part.path, &new).map_err(|e| disk_error("cannot name", file, &e))?;
     let keys =
         metadata.status.as_ref().map_or_else(String::new, |s| format!(", {}", quantity(s.total_key, "key")));
+    let verified = if metadata.verified == Verification::Fast { "checksum" } else { "every byte" };
     let note = format!(
-        "{} in {}, revision {}{keys}, etcd hash {}, verified {}",
+        "{} in {}, revision {}{keys}, etcd hash {}, {verified} verified",
         metadata.size,
         file.display(),
         format_revision(metadata.revision),
-        &metadata.sha256[..12],
-        metadata.verified
+        &metadata.sha256[..12]
     );
     let note = [vec![note], report.warnings].concat().join("; warning: ");
     Ok(StepStats {

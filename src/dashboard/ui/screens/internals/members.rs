@@ -10,7 +10,7 @@ use crate::dashboard::ui::canvas::{ThemedBuffer, row, width};
 use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::bar::{self, DbSizeBar};
 use crate::dashboard::ui::widgets::labels;
-use crate::dashboard::ui::widgets::rate::{entry_rate, rounded};
+use crate::dashboard::ui::widgets::rate::{entry_rate, per_second};
 use crate::diagnose::history::pages::{self, PageChange, PageEvent};
 use crate::model::units::thousands;
 use crate::model::{MemberStatus, MemberView, RaftIndex, Role};
@@ -118,7 +118,7 @@ pub fn draw_log(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: 
         parts[0].1 = if m.state.is_responding() { theme.accent } else { theme.muted };
         canvas.styled(at, 0, &parts);
         let lag = m.lag.unwrap_or_else(|| status.raft_applied_index.behind(head));
-        let rate = entry_rate(state, m).map(|r| if r < 0.05 { "0".to_owned() } else { rounded(r) });
+        let rate = entry_rate(state, m).map(per_second);
         let values = [
             // An old index shows what the member may have missed, but not that it is up to date.
             if lag == 0 && !m.state.is_responding() { glyphs.dash.to_owned() } else { thousands(lag) },

@@ -189,5 +189,5 @@ fn keys(canvas: &ThemedBuffer<'_>, columns: u16, title: &str, keys: &[KeyStats])
 }
 
 fn describe_key(k: &KeyStats) -> String {
-    format!("{:>9}  {} changes", k.bytes.to_string(), thousands(k.changes))
+    format!("{:>9}  {}", k.bytes.to_string(), quantity(k.changes, "change"))
 }
