@@ -353,7 +353,8 @@ fn signal_right_after_confirmation_keeps_the_plan() {
     let follower = test.cluster.follower();
     // The operation waits for this member, so it cannot finish before the signal.
     p.key_after_fault("\r", || test.cluster.suspend(follower).unwrap());
-    p.wait_until("the closed dialog", |s| !s.contains("f1 details"));
+    // The screen is empty for a moment after SIGCONT, so a missing dialog does not prove the confirmation.
+    p.wait("x stop");
     send(p.pid(), Signal::TERM);
     p.exit();
     let journal = test.journal();
