@@ -330,6 +330,34 @@ impl NextStep {
         self
     }
 
+    /// Says which members the steps are for, where they stand among other steps.
+    #[must_use]
+    pub(crate) fn for_members(mut self, names: &str) -> Self {
+        let mut is_named = false;
+        for step in &mut self.steps {
+            match &mut step.host {
+                Some(host) => names.clone_into(host),
+                None if !is_named => step.text = format!("for {names}: {}", step.text),
+                None => {}
+            }
+            // The Log screen may have only the log of another member.
+            step.is_about_log = false;
+            is_named = true;
+        }
+        self
+    }
+
+    /// Returns whether the steps differ only in their hosts.
+    pub(crate) fn is_same_work(&self, other: &Self) -> bool {
+        let own = self.steps.iter().map(|step| (&step.text, &step.means));
+        own.eq(other.steps.iter().map(|step| (&step.text, &step.means)))
+    }
+
+    /// Replaces a step, and all steps after it, by one sentence.
+    pub(crate) fn replace_from(&mut self, index: usize, text: String) {
+        self.steps.splice(index.., Self::from(text).steps);
+    }
+
     /// Returns the first action that has a key on the dashboard.
     pub fn action(&self) -> Option<&Action> {
         self.steps.iter().find_map(Instruction::action)

@@ -9,8 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::evidence::{Evidence, Sources};
 use super::finding::Finding;
 use super::history::ClusterHistory;
-use super::merge::merge;
-use super::observations::add_observations;
+use super::incident::{combine, fold_ended_outages, merge};
 use super::readings::{Reading, ReadingCache, read_signals};
 use super::rules::all_rules;
 use super::tracker::FindingTracker;
@@ -38,13 +37,12 @@ impl Diagnosis {
     /// A problem that is back is left out.
     pub fn just_ended(&self, now: Timestamp) -> Vec<Finding> {
         let is_new = |f: &&Finding| f.life.last_at().is_some_and(|at| time_between(at, now) <= JUST_ENDED);
-        self.ended
-            .iter()
-            .filter(is_new)
+        let mut ended = self.ended.iter().filter(|f| is_new(f) && !f.can_wait)
             .filter(|old| !self.findings.iter().any(|f| f.key == old.key && f.severity >= old.severity))
             .cloned()
-            .sorted_by_key(|f| Reverse((f.is_problem(), f.life.last_at())))
-            .collect()
+            .sorted_by_key(|f| Reverse((f.is_problem(), f.life.last_at()))).collect();
+fold_ended_outages(&mut ended);
+ended
     }
 }
 
@@ -131,8 +129,7 @@ fn run_rules(input: &Evidence<'_>) -> Vec<Finding> {
 }
 
 fn track(tracker: &mut FindingTracker, found: Vec<Finding>, input: &Evidence<'_>) -> Vec<Finding> {
-    let mut findings = merge(input.view, tracker.update(found, input));
-    add_observations(input, &mut findings);
+    let findings = combine(input, tracker.update(found, input));
     tracker.keep_top_load(&findings, input.view.at);
     findings
 }

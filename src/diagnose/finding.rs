@@ -5,12 +5,13 @@ pub mod measurement;
 mod member_key;
 pub mod statement;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 
 use self::life::{Life, LifeStage};
 use self::measurement::Measurement;
 pub use self::member_key::MemberKey;
-use self::statement::Statement;
+use self::statement::{MemberGroup, Statement};
 use crate::advice::next_step::NextStep;
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::Cause;
@@ -86,6 +87,14 @@ impl RuleId {
     /// Returns the name in JSON, such as `alarm_nospace`.
     pub fn as_str(self) -> &'static str {
         self.into()
+    }
+
+    /// Returns whether its notes are about how the cluster is set up, and not about its state now.
+    const fn is_about_setup(self) -> bool {
+        matches!(
+            self,
+            Self::ApiServerSetting | Self::NoBackup | Self::QuotaSetting | Self::SettingUnfit | Self::TlsSetting | Self::VoterCount
+        )
     }
 
     /// Returns the first layer that such a problem disturbs.
@@ -185,7 +194,7 @@ pub struct Finding {
     /// The problem has lasted since this time, or longer.
     pub since: Option<Timestamp>,
     pub onset: Onset,
-    /// Whether it is advice about how the cluster is set up, and not about its state now.
+    /// Whether it is advice that needs no action today. Screens only count it.
     pub can_wait: bool,
     pub life: Life,
     /// The name of the signal that is unusual, and its method.
@@ -233,7 +242,7 @@ impl Finding {
             explains_up_to: Some(if severity > Severity::Note { Severity::Critical } else { severity }),
             since: None,
             onset: Onset::Immediate,
-            can_wait: false,
+            can_wait: severity == Severity::Note && rule.is_about_setup(),
             life: Life::default(),
             signal: None,
             members: member.map(MemberKey::Id).into_iter().collect(),
@@ -248,6 +257,35 @@ impl Finding {
     /// Returns this finding and those that it explains, as their rules have found them. Decisions read these.
     pub fn parts(&self) -> &[Self] {
         if self.merged.is_empty() { std::slice::from_ref(self) } else { &self.merged }
+    }
+
+    /// Makes another finding a part of this one, and a line of its evidence.
+    pub(crate) fn add_effect(&mut self, effect: &Self) {
+        let lines = effect.parts().iter().map(|f| format!("explains: {}", f.line()));
+        self.evidence = self.evidence.drain(..).chain(lines).unique().collect();
+        self.add_part(effect);
+    }
+
+    /// Like [`Self::add_effect`], but the line of `effect` is always printed, and its evidence stays.
+    pub(crate) fn add_observed_effect(&mut self, effect: &Self) {
+        self.observations.push(effect.line());
+        self.evidence = self.evidence.iter().chain(&effect.evidence).unique().cloned().collect();
+        self.add_part(effect);
+    }
+
+    fn add_part(&mut self, part: &Self) {
+        if self.merged.is_empty() {
+            self.merged.push(self.clone());
+        }
+        self.severity = self.severity.max(part.severity);
+        self.can_wait &= part.can_wait;
+        self.observations = self.observations.iter().chain(&part.observations).unique().cloned().collect();
+        self.merged.extend_from_slice(part.parts());
+    }
+
+    /// Returns whether it is another way out of the incident of an earlier finding.
+    pub fn is_alternative(&self) -> bool {
+        self.key.rule == RuleId::QuorumRecovery
     }
 
     /// Returns whether it is more than a note.
@@ -283,6 +321,17 @@ impl Finding {
             line += &format!(" ({} episodes in {})", episodes.len(), age(time_between(first.from, last.to)));
         }
         line
+    }
+
+    /// Returns the sentence without its place and its times, and that place. A table has columns for those.
+    pub fn table_cells(&self) -> (String, Option<&MemberGroup>) {
+        let (statement, value) = if self.life.is_lasting() {
+            (&self.statement, self.measurement.map(|m| m.unit.format(m.value)))
+        } else {
+            (&self.past_statement, self.measurement.map(|m| m.unit.format(m.peak)))
+        };
+        let text = statement.render_without_place(&value.unwrap_or_default());
+        ([&text].into_iter().chain(&self.top_load).join("; "), statement.place())
     }
 
     /// Returns the past statement with the worst value.

@@ -122,9 +122,14 @@ impl<'a> JudgedLog<'a> {
         if is_lost_peer(cause) && !self.is_healthy() && self.report.has_leader == Some(false) {
             return statement![member, " has no leader: ", text];
         }
-        match text.strip_prefix("it ") {
-            Some(rest) => statement![member, " ", rest],
-            None => statement![member, ": ", text],
+        // The table calls the member "it".
+        let mut words = text.split_inclusive(' ');
+        let start: String = words.take_while_ref(|word| !matches!(word.trim_end(), "it" | "its")).collect();
+        match words.next() {
+            Some("its ") => statement![start, member, "'s ", words.join("")],
+            Some("it ") => statement![start, member, " ", words.join("")],
+            Some(_) => statement![start, member],
+            None => statement![member, " reports that ", text],
         }
     }
 
@@ -287,9 +292,11 @@ impl<'a> JudgedLog<'a> {
         let is_frequent = tally.count >= u64::from(row.min_lines);
         if is_delay(cause) && !self.has_harmful_delays(groups) {
             let is_constant = count_periods(periods_of(groups)) >= 10 * MIN_PERIODS;
-            let severity =
-                if is_constant && cause == Cause::LateHeartbeats { row.severity } else { Severity::Note };
-            return (is_frequent && (self.member.is_none() || tally.span() >= MIN_SPAN)).then_some(severity);
+            if is_frequent && is_constant && cause == Cause::LateHeartbeats {
+                return Some(row.severity);
+            }
+            // Short delays of a member need no action. The Log screen has them.
+            return (is_frequent && self.member.is_none()).then_some(Severity::Note);
         }
         let is_stall = cause == Cause::SlowDisk && tally.worst >= Some(STALL);
 

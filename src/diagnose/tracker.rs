@@ -133,7 +133,7 @@ impl TrackedProblem {
         // The member may have hung in one episode, and crashed in another.
         if finding.key.rule == RuleId::MemberNotServing && self.life.current_episodes().len() > 1 {
             finding.past_statement = statement![
-                Part::Members(finding.statement.members().cloned().collect()),
+                Part::Members(finding.statement.members().cloned().collect::<Vec<_>>().into()),
                 " became unhealthy"
             ];
         }

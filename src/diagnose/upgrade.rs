@@ -55,7 +55,7 @@ pub fn check_upgrade(
     }
     for f in Diagnoser::once(view, sources).findings {
         match f.key.rule {
-            RuleId::NoBackup if !f.can_wait => {
+            RuleId::NoBackup if f.key.subject.is_none() => {
                 let next = NextStep::with_action("save a snapshot", Action::SaveSnapshot);
                 add_finding(&mut backup, view, Finding { severity: Severity::Warning, next, ..f });
             }

@@ -82,6 +82,11 @@ impl Life {
         if self.stage == LifeStage::Ended { self.last_at() } else { None }
     }
 
+    /// Returns whether two problems have existed at the same time.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.extent().zip(other.extent()).is_some_and(|(a, b)| a.from <= b.to && b.from <= a.to)
+    }
+
     pub fn is_lasting(&self) -> bool {
         self.stage == LifeStage::Lasting
     }

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::finding::life::{Life, LifeStage};
 use crate::diagnose::finding::measurement::Unit;
-use crate::diagnose::finding::statement::{Part, Statement, statement};
+use crate::diagnose::finding::statement::{MemberGroup, NamedMember, Part, Statement, statement};
 use crate::diagnose::finding::{Layer, MemberKey};
 use crate::diagnose::signals::{Signal, Subject};
 use crate::model::metrics::quantity::{Accuracy, Quantity};
@@ -168,7 +168,14 @@ impl Reading {
     /// Returns a text such as `fsync takes 1.2 s`.
     pub fn describe(&self, view: &ClusterView) -> String {
         let subject = self.subject_label(view).unwrap_or_default().into();
-        self.statement(view, &subject).render(&self.signal.unit.format(self.number()))
+        self.statement(view, &subject, None).render(&self.signal.unit.format(self.number()))
+    }
+
+    /// Returns a text such as `fsync takes 1.2 s on m1`.
+    pub fn describe_with_member(&self, view: &ClusterView) -> String {
+        let subject = self.subject_label(view).unwrap_or_default().into();
+        let place = self.member.find(view).map(|m| vec![NamedMember::of(m)].into());
+        self.statement(view, &subject, place).render(&self.signal.unit.format(self.number()))
     }
 
     /// Like [`Self::describe`], with the value that explains a stall.
@@ -183,8 +190,8 @@ impl Reading {
         self.past_statement(Quantity::exact(count), &subject).render(&self.signal.unit.format(count))
     }
 
-    /// Returns the words about now that follow the name of the member.
-    pub(crate) fn statement(&self, view: &ClusterView, subject: &Statement) -> Statement {
+    /// Returns the sentence about now. No member of `place` may have a higher value than this one.
+    pub(crate) fn statement(&self, view: &ClusterView, subject: &Statement, place: Option<MemberGroup>) -> Statement {
         let Some(now) = self.now else { return format!("{} is unknown", self.signal.label()).into() };
         let unit = self.signal.unit;
         let end = match (self.remark, unit) {
@@ -204,7 +211,9 @@ impl Reading {
             (None, _) if self.is_since_start => " (measured since its start)".into(),
             (None, _) => String::new(),
         };
-        statement![self.fill(self.signal.text, now, "", subject), end]
+        let Some(place) = place else { return self.fill(self.signal.text, now, "", subject).with(end) };
+let prefix = if place.members.len() > 1 { "up to " } else { "" };
+statement![self.fill(self.signal.text, now, prefix, subject), Part::Place(place), end]
     }
 
     /// Like [`Self::statement`], in the past tense.
@@ -261,9 +270,9 @@ pub fn explain_values(signal: &Signal, readings: &[Reading], view: &ClusterEvide
         let name = worst.member.find(view).map(MemberView::label).unwrap_or_default();
         text = match (worst.severity(), worst.past_peak()) {
             (None, Some(peak)) => {
-                format!("{name}: the worst value was {}. ", signal.unit.format_quantity(peak))
+                format!("The worst value of {name} was {}. ", signal.unit.format_quantity(peak))
             }
-            _ => format!("{name}: {}. ", worst.describe(view)),
+            _ => format!("Unusual: {}. ", worst.describe_with_member(view)),
         };
     } else if own.iter().any(|r| signal.limits.severity(r.number()).is_some()) {
         text += "Not marked: it has ended, was planned, or has few samples. ";

@@ -9,7 +9,7 @@ use crate::advice::causes::CauseKind;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
-use crate::diagnose::finding::statement::statement;
+use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{Layer, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::log::{JudgedLog, RecentGroup};
 use crate::model::Severity;
@@ -59,7 +59,7 @@ fn add_cause(
     f.key.subject = Some(<&str>::from(cause).into());
     let amount = amount.map(|amount| format!(" ({amount})")).unwrap_or_default();
     f.past_statement =
-        statement![log.named_member(), " warned: ", <&str>::from(cause).replace('_', " "), amount];
+        statement!["the log", Part::Place(vec![log.named_member()].into()), " warned: ", <&str>::from(cause).replace('_', " "), amount];
     let delay = tally.worst.filter(|worst| !worst.is_zero());
     f.measurement = delay.map(|delay| Measurement::new(delay.as_secs_f64(), None, Unit::Seconds));
     f.cause = Some(cause);
@@ -104,5 +104,7 @@ fn add_unknown(log: &JudgedLog<'_>, found: &mut FindingCollector) {
     ];
     let next = NextStep::etcdtop("if something fails, list them", "diagnose --explain")
         .then("search etcd's issues for them");
-    found.add_from_log(log, Severity::Note, line, next).evidence.extend(log.describe(&groups));
+    let f = found.add_from_log(log, Severity::Note, line, next);
+f.can_wait = log.member.is_some_and(|m| m.state.is_healthy());
+f.evidence.extend(log.describe(&groups));
 }

@@ -5,7 +5,7 @@ use itertools::Itertools;
 use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::Measurement;
-use crate::diagnose::finding::statement::{NamedMember, Part, Statement, statement};
+use crate::diagnose::finding::statement::{MemberGroup, NamedMember, Part, Statement, statement};
 use crate::diagnose::finding::{Finding, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::log::JudgedLog;
 use crate::model::host::local_etcd::LocalEtcd;
@@ -14,6 +14,7 @@ use crate::model::{ClusterView, MemberId, MemberView, Severity};
 /// What a finding says after it has ended. A rule that knows more sets [`Finding::past_statement`].
 #[derive(Clone, Copy, Debug)]
 pub enum Past {
+    /// The place of the statement follows it.
     Sentence(&'static str),
     /// The words after the members of the statement. They fit one member and several.
     OfMembers(&'static str),
@@ -23,9 +24,12 @@ impl Past {
     fn to_statement(self, present: &Statement) -> Statement {
         let members = present.members().cloned().collect_vec();
         match self {
-            Self::Sentence(text) => text.into(),
+            Self::Sentence(text) => match present.place() {
+Some(place) => statement![text, Part::Place(place.clone())],
+None => text.into(),
+},
             Self::OfMembers(text) if members.is_empty() => statement!["a member ", text],
-            Self::OfMembers(text) => statement![Part::Members(members), " ", text],
+            Self::OfMembers(text) => statement![Part::Members(members.into()), " ", text],
         }
     }
 }
@@ -97,7 +101,7 @@ impl FindingCollector {
             if all.iter().all(|key| same.iter().any(|at| self.list[*at].members.contains(key))) {
                 let mut group = same.iter().rev().map(|at| self.list.remove(*at)).collect_vec();
                 group.reverse();
-                self.list.insert(index, join(group));
+                self.list.insert(index, join(view, group));
             }
             index += 1;
         }
@@ -119,13 +123,13 @@ fn rank(finding: &Finding) -> f64 {
 }
 
 /// The statement is that of the worst member. The lines of the others become evidence.
-fn join(mut group: Vec<Finding>) -> Finding {
+fn join(view: &ClusterView, mut group: Vec<Finding>) -> Finding {
     group.sort_by(|a, b| rank(b).total_cmp(&rank(a)));
+    let all = MemberGroup::new(view, view.members.iter().filter(|m| m.listed).map(NamedMember::of));
     let mut joined = group.remove(0);
-    let others = Part::Others(group.iter().filter_map(|f| f.statement.members().next().cloned()).collect());
     joined.key.member = None;
-    joined.statement.push(others.clone());
-    joined.past_statement.push(others);
+    joined.statement.extend_to(all.clone());
+    joined.past_statement.extend_to(all);
     for f in group {
         joined.evidence.push(f.line());
         joined.evidence.extend(f.evidence);

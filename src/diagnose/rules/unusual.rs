@@ -7,11 +7,10 @@ use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::life::LifeStage;
 use crate::diagnose::finding::measurement::Measurement;
-use crate::diagnose::finding::statement::{Part, Statement, statement};
+use crate::diagnose::finding::statement::{MemberGroup, NamedMember, Part, Statement};
 use crate::diagnose::finding::{Finding, Layer, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::readings::{Reading, SignalProblem};
-use crate::diagnose::signals::Subject;
-use crate::diagnose::signals::names;
+use crate::diagnose::signals::{Signal, Subject, names};
 use crate::model::{ClusterView, MemberView, Severity};
 
 pub const RULES: &[Rule] = &[Rule {
@@ -29,7 +28,7 @@ const MAX_CALLS: usize = 3;
 fn unusual_signals(input: &Evidence<'_>, found: &mut FindingCollector) {
     for readings in input.signals.chunk_by(|a, b| a.signal.name == b.signal.name) {
         let unusual = readings.iter().filter_map(|reading| Some((reading, reading.problem.as_ref()?)));
-        let groups = unusual.into_group_map_by(|(reading, problem)| {
+        let groups = unusual.filter(|(reading, problem)| needs_action(reading, problem)).into_group_map_by(|(reading, problem)| {
             (problem.life.stage == LifeStage::Ended, method_of(reading))
         });
         for (_, group) in groups.into_iter().sorted_by_key(|(key, _)| *key) {
@@ -42,6 +41,14 @@ fn unusual_signals(input: &Evidence<'_>, found: &mut FindingCollector) {
             add(input, &worst, found);
         }
     }
+}
+
+/// Below its warning, a value is only a mark on the Members screen.
+/// Without a warning, a note is the highest that a signal gets.
+fn needs_action(reading: &Reading, problem: &SignalProblem) -> bool {
+    let signal = reading.signal;
+    let has_own_step = signal.action != Some(Action::ShowSignals);
+    problem.severity > Severity::Note || signal.limits.warning.is_infinite() && has_own_step
 }
 
 fn method_of(reading: &Reading) -> Option<&str> {
@@ -84,10 +91,12 @@ impl Blame {
         Self { members, peers: ends, subject }
     }
 
-    /// Puts the members around the words of a signal.
-    fn around(&self, view: &ClusterView, role: &str, words: Statement) -> Statement {
-        let mut members = self.members.iter().filter_map(|key| key.find(view));
-        statement![Part::members(members.next()), role, ": ", words, Part::others(members)]
+    /// Returns `None` for a signal of the whole cluster.
+    fn place(&self, view: &ClusterView, signal: &Signal) -> Option<MemberGroup> {
+        if signal.is_of_cluster() {
+            return None;
+        }
+        Some(MemberGroup::new(view, self.members.iter().filter_map(|key| key.find(view)).map(NamedMember::of)))
     }
 }
 
@@ -108,19 +117,17 @@ fn add(
         && signal.layer == Layer::Disk
         && first.id == view.leader
         && view.voter_count() > 1;
-    let mut line = worst.statement(view, &blame.subject);
-    if !signal.is_of_cluster() {
-        line = blame.around(view, if is_slow_leader { ", the leader" } else { "" }, line);
+    let mut line = worst.statement(view, &blame.subject, blame.place(view, signal));
+    if is_slow_leader && blame.members.len() == 1 {
+        line.push("; it is the leader");
     }
-    // Below its warning, a signal is only worth knowing. Without one, its note is the highest that it gets.
-    let is_high = severity > Severity::Note || signal.limits.warning.is_infinite() && !worst.is_compared();
+    let is_high = severity > Severity::Note || !worst.is_compared();
     let next = match faster_voter(input) {
         Some(other) if is_slow_leader => {
             let text = format!("move the leader to {}: its disk is faster", other.label());
             NextStep::with_action(text, Action::MoveLeader(other.argument())).then(worst.next_step(view))
         }
-        _ if is_high || worst.is_compared() => worst.next_step(view),
-        _ => worst.next_step(view).after("do nothing unless it gets worse or comes back"),
+        _ => worst.next_step(view),
     };
     let is_of_one_member = blame.members.len() == 1 && !signal.is_of_cluster() && severity > Severity::Note;
     let f = found.add(severity, if is_of_one_member { first.id } else { None }, line, next);
@@ -132,6 +139,8 @@ fn add(
     f.pane = signal.pane;
     f.cause = signal.cause;
     f.layer = Some(signal.layer);
+    // Memory stays high for hours after large writes. It is a warning when it gets near its limit.
+    f.can_wait = severity == Severity::Note && signal.layer == Layer::Memory;
     let limit = (!worst.is_compared()).then(|| signal.limits.of(severity));
     f.measurement = Some(Measurement::new(worst.number(), limit, signal.unit));
     add_past(view, group, f);
@@ -139,7 +148,7 @@ fn add(
     let explains_up_to = if severity > Severity::Note { Severity::Critical } else { Severity::Note };
     f.explains_up_to = (is_high && signal.can_delay).then_some(explains_up_to);
     f.evidence =
-        readings.iter().map(|r| format!("{}: {}", label(view, &r.member), r.describe(view))).collect();
+        readings.iter().map(|r| r.describe_with_member(view)).collect();
     f.evidence.push(format!("{}: {}", signal.source, signal.describe_limits()));
     if is_high && matches!(signal.layer, Layer::Cpu | Layer::Load) {
         add_busiest_calls(input, f);
@@ -154,9 +163,10 @@ fn add_past(view: &ClusterView, group: &[(&Reading, &SignalProblem)], finding: &
         peaks.sorted_by(|a, b| b.1.number.total_cmp(&a.1.number)).unzip();
     let (highest, peak) = readings.first().zip(peaks.first())?;
     let blame = Blame::new(view, &readings);
-    let words = highest.past_statement(*peak, &blame.subject);
-    finding.past_statement =
-        if highest.signal.is_of_cluster() { words } else { blame.around(view, "", words) };
+    finding.past_statement = highest.past_statement(*peak, &blame.subject);
+if let Some(place) = blame.place(view, highest.signal) {
+finding.past_statement.push(Part::Place(place));
+}
     finding.measurement.as_mut()?.peak = peak.number;
     finding.life = group.iter().map(|(_, problem)| &problem.life).max_by_key(|life| life.last_at())?.clone();
     Some(())
@@ -166,9 +176,7 @@ fn is_common_end(readings: &[&Reading], key: &MemberKey) -> bool {
     readings.iter().all(|r| r.member == *key || peer_of(r).as_ref() == Some(key))
 }
 
-fn label(view: &ClusterView, key: &MemberKey) -> String {
-    key.find(view).map(MemberView::label).unwrap_or_default()
-}
+
 
 fn add_busiest_calls(input: &Evidence<'_>, finding: &mut Finding) {
     let calls = input

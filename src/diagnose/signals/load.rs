@@ -38,8 +38,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         // A few watchers are slow for a moment whenever they start at an old revision.
         is_harmless: |m| m.metrics.as_ref().is_none_or(|s| s.slow_watchers <= Some(100)),
         limits: Limits::warning(0.25, 0.25),
-        text: "{} of its watchers are slow",
-        past_text: "{} of its watchers were slow",
+        text: "{} of the watchers are slow",
+        past_text: "{} of the watchers were slow",
         meaning: "etcd reads the events of a slow watcher from the db again and again, and writes wait \
             meanwhile.",
         next: SLOW_READER,
@@ -53,8 +53,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "etcd_network_client_grpc_received_bytes_total",
         measure: Rate(|s, _| s.client_received, ONE),
         limits: Limits::note(10.0 * MIB),
-        text: "its clients write {}",
-        past_text: "its clients wrote {}",
+        text: "clients write {}",
+        past_text: "clients wrote {}",
         meaning: "Each member receives and stores every write.",
         next: &[FixedStep::advice("see who writes, and slow that client down")],
         action: Some(Action::ShowWriters),
@@ -68,8 +68,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "etcd_network_client_grpc_sent_bytes_total",
         measure: Rate(|s, _| s.client_sent, ONE),
         limits: Limits::note(10.0 * MIB),
-        text: "its clients read {}",
-        past_text: "its clients read {}",
+        text: "clients read {}",
+        past_text: "clients read {}",
         meaning: "Large responses cost CPU, memory and network.",
         next: &[FixedStep::advice(
             "unless a backup runs, make the clients read less: in pages, or less often",
@@ -84,8 +84,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "etcd_network_client_grpc_received_bytes_total, grpc_server_handled_total",
         measure: Ratio(|s, _| s.client_received, all_calls),
         limits: Limits::note(32.0 * 1024.0),
-        text: "its clients send {} per request",
-        past_text: "its clients sent {} per request",
+        text: "clients send {} per request",
+        past_text: "clients sent {} per request",
         meaning: "Other requests wait behind a large write, and its old values fill the db.",
         next: &[FixedStep::advice("see who writes, and slow that client down")],
         action: Some(Action::ShowWriters),
@@ -136,7 +136,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "etcd_debugging_mvcc_watcher_total",
         measure: Gauge(|s| s.watchers.map(float)),
         compare_from: Some(1_000.0),
-        text: "it has {} watchers",
+        text: "etcd has {} watchers",
         meaning: "Each watcher needs memory, and work for each write to its keys.",
         next: &[FixedStep::advice(
             "if the number keeps growing, restart one client at a time until it falls",
@@ -163,8 +163,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         compare_from: Some(1_000.0),
         limits: Limits::note(10_000.0),
         can_delay: false,
-        text: "it has {} more leases than at its start",
-        past_text: "it had {} more leases than at its start",
+        text: "etcd has {} more leases than at its start",
+        past_text: "etcd had {} more leases than at its start",
         meaning: "Granted minus revoked leases since its start. etcd has no metric for their number. The \
             Internals screen counts them.",
         next: &[FixedStep::advice(
@@ -193,7 +193,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "process_open_fds",
         measure: Gauge(|s| s.open_fds.map(float)),
         compare_from: Some(1_000.0),
-        text: "it has {} open files",
+        text: "etcd has {} open files",
         meaning: "Most open files are connections of clients.",
         next: &[
             FixedStep::shell("look for a client that never closes its connections", "ss -tn").on("its host")
@@ -207,7 +207,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "go_goroutines",
         measure: Gauge(|s| s.goroutines.map(float)),
         compare_from: Some(5_000.0),
-        text: "it has {} goroutines",
+        text: "etcd has {} goroutines",
         meaning: "Each open request and each stream has one or more.",
         next: &[FixedStep::advice("look for a client that never closes its streams")],
         ..ROW
@@ -220,8 +220,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         needs_host: true,
         measure: Level(stream_use),
         limits: Limits::note(0.8),
-        text: "its open streams are {} of the limit for one connection",
-        past_text: "its open streams were {} of the limit for one connection",
+        text: "the open streams are {} of the limit for one connection",
+        past_text: "the open streams were {} of the limit for one connection",
         meaning: "Requests wait without a free stream. The limit is for one connection, and etcd reports \
             only the sum.",
         next: &[FixedStep::advice("if requests hang, raise or remove --max-concurrent-streams")],
@@ -234,8 +234,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "etcd_server_heartbeat_send_failures_total",
         measure: Events(|s, _| s.heartbeat_failures, 10.0),
         limits: Limits::warning(20.0, 100.0),
-        text: "it has sent a heartbeat late {}",
-        past_text: "it sent a heartbeat late {}",
+        text: "etcd has sent a heartbeat late {}",
+        past_text: "etcd sent a heartbeat late {}",
         meaning: "The leader waited for its disk or a CPU. Its followers can then start an election.",
         cause: Some(Cause::LateHeartbeats),
         ..EFFECT
@@ -283,8 +283,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Poll(|m| m.lag.map(float)),
         is_harmless: |m| m.learner,
         limits: LAG,
-        text: "it has a lag of {} entries",
-        past_text: "it had a lag of {} entries",
+        text: "etcd has a lag of {} entries",
+        past_text: "etcd had a lag of {} entries",
         meaning: "The entries that the leader has committed and the member has not applied. Its reads are \
             old, or wait.",
         ..EFFECT
@@ -297,8 +297,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Events(|s, _| s.received_snapshots.or(Some(0)), 1.0),
         has_separate_events: true,
         limits: Limits::warning(1.0, 4.0),
-        text: "it has needed the whole db of the leader {}",
-        past_text: "it needed the whole db of the leader {}",
+        text: "etcd has needed the whole db of the leader {}",
+        past_text: "etcd needed the whole db of the leader {}",
         meaning: "The leader sends its whole db if a member is too far behind.",
         next: &[FixedStep::advice("check its disk, and its link to the leader")],
         ..ROW
@@ -309,8 +309,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "etcd_server_proposals_pending",
         measure: Gauge(|s| s.proposals_pending.map(float)),
         limits: Limits::note(100.0),
-        text: "{} of its proposals are pending",
-        past_text: "{} of its proposals were pending",
+        text: "{} of the proposals are pending",
+        past_text: "{} of the proposals were pending",
         meaning: "These writes wait until a majority has them on disk.",
         can_delay: false,
         ..EFFECT
@@ -322,8 +322,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "etcd_server_proposals_failed_total",
         measure: Rate(|s, _| s.proposals_failed, ONE),
         limits: Limits::warning(5.0, 5.0),
-        text: "its proposals fail at {}",
-        past_text: "its proposals failed at {}",
+        text: "the proposals fail at {}",
+        past_text: "the proposals failed at {}",
         meaning: "The client gets an error, and cannot know whether its write was applied.",
         cause: Some(Cause::RequestsTimeOut),
         ..EFFECT
@@ -336,8 +336,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Poll(|m| Some(m.latency?.as_secs_f64())),
         is_detailed: true,
         limits: Limits::warning(SLOW_AFTER.as_secs_f64(), SLOW_AFTER.as_secs_f64()),
-        text: "it is slow: Status takes {}",
-        past_text: "it was slow: Status took {}",
+        text: "responses are slow: Status takes {}",
+        past_text: "responses were slow: Status took {}",
         meaning: "The time of a Status call from this host, which needs no other member.",
         ..EFFECT
     },
@@ -362,8 +362,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Ratio(|s, _| s.slow_applies, applied_requests),
         counter_start: CounterStart::RaftIndex,
         limits: Limits::warning(0.01, 0.1),
-        text: "{} of its requests take over 100 ms to apply",
-        past_text: "{} of its requests took over 100 ms to apply",
+        text: "{} of the requests take over 100 ms to apply",
+        past_text: "{} of the requests took over 100 ms to apply",
         meaning: "Reads and writes that take over 100 ms in the db. For a write, this leaves out the wait \
             for the WAL and for the other members.",
         cause: Some(Cause::SlowRequests),
@@ -401,8 +401,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Ratio(failed_calls, calls),
         scope: Scope::Method,
         limits: Limits { note: 0.01, warning: 0.01, critical: 0.05 },
-        text: "{} of its {subject} calls fail",
-        past_text: "{} of its {subject} calls failed",
+        text: "{} of the {subject} calls fail",
+        past_text: "{} of the {subject} calls failed",
         meaning: "Calls that end with an error of the server, such as Unavailable, DeadlineExceeded or \
             ResourceExhausted.",
         next: &[FixedStep::advice("read the error in a client")],
@@ -416,8 +416,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "grpc_server_handled_total",
         measure: Events(|s, _| s.invalid_writes.or(Some(0)), 0.0),
         limits: Limits::note(2.0),
-        text: "it has rejected a write as invalid {}",
-        past_text: "it rejected a write as invalid {}",
+        text: "etcd has rejected a write as invalid {}",
+        past_text: "etcd rejected a write as invalid {}",
         meaning: "A write is invalid if it is too large, or has too many operations, a wrong key or no user.",
         next: &[
             FixedStep::advice("read the error in the client"),

@@ -38,7 +38,7 @@ pub struct Signal {
     pub compare_from: Option<f64>,
     /// From this value on, it explains why the member does not respond.
     pub stall: Option<f64>,
-    /// The words after the name of the member. `{}` is the value, and `{subject}` the peer or the method.
+    /// A sentence without its member. `{}` is the value, and `{subject}` the peer or the method.
     pub text: &'static str,
     /// The same after the problem has ended. `{}` is the peak, as in `up to 1.2 s`.
     pub past_text: &'static str,

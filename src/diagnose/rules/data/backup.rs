@@ -76,5 +76,5 @@ fn never_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
     let drill = Means::Offline(format!("snapshot drill{}", file.unwrap_or_default()));
     let f = found.add(Severity::Note, None, line, NextStep::new("test one", drill));
     f.measurement = drill_age.map(|age| measure_age(age, MAX_DRILL_AGE));
-    (f.key.subject, f.can_wait) = (Some("drill".into()), true);
+    f.key.subject = Some("drill".into());
 }

@@ -30,7 +30,7 @@ pub const RULES: &[Rule] = &[
             then lose their objects, and new snapshots are empty. First check that the disk with the data \
             directory is mounted. If the change is intended, run `etcdtop diagnose --accept-change`. A \
             restore by etcdtop does that on its host.",
-        past: Past::Sentence("the cluster differed from the one that etcdtop remembered"),
+        past: Past::Sentence("the cluster had lost data, or was replaced"),
         onset: Onset::Immediate,
         pane: Pane::Explanation,
         find: changed,
@@ -222,7 +222,7 @@ fn old_cluster(
             "two clusters accept writes: ",
             ours.clone(),
             ", and ",
-            Part::Members(others),
+            Part::Members(Vec::into(others)),
             format!(" at revision {revision}")
         ];
         let common =
@@ -233,7 +233,7 @@ fn old_cluster(
         found.add(Severity::Critical, None, line, advise(evidence, &choice)).evidence.extend(common);
     } else if evidence.own.is_restored() && !old.is_empty() {
         let peers =
-            Part::Members(old_members(evidence).iter().map(|peer| peer_member(view, peer.label())).collect());
+            Part::Members(old_members(evidence).iter().map(|peer| peer_member(view, peer.label())).collect::<Vec<_>>().into());
         let line = statement!["etcd on ", peers.clone(), " runs with the data from before the restore"];
         let f = found.add(Severity::Warning, None, line, advise_on_old_members(&old));
         f.past_statement = statement!["etcd on ", peers, " ran with the data from before the restore"];

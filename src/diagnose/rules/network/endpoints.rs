@@ -88,7 +88,7 @@ fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
     if remedy.is_some() && !input.view.has_responses() {
         return;
     }
-    let mut report = |has_peers, severity, problem: &str, next: &str| {
+    let mut report = |has_peers, severity, [start, end]: [&str; 2], next: &str| {
         let next = remedy.clone().unwrap_or_else(|| next.into());
         let hidden = input.view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
         let members = hidden.filter(|m| {
@@ -96,23 +96,23 @@ fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
         });
         if members.clone().next().is_some() {
             let names = Part::members(members.clone());
-            let f = found.add(severity, None, statement![names.clone(), ": ", problem], next);
+            let f = found.add(severity, None, statement![start, names.clone(), end], next);
             if input.view.is_from_prometheus {
-                f.past_statement = statement![names, " had no metrics in Prometheus"];
+                f.past_statement = statement!["Prometheus had no metrics of ", names];
             }
-            f.key.subject = Some(problem.to_owned());
+            f.key.subject = Some(if has_peers.is_some() { "running" } else { "unknown" }.into());
             f.evidence = details(members);
         }
     };
     if input.view.is_from_prometheus {
-        let problem = "running, but without metrics in Prometheus";
+        let problem = ["Prometheus has no metrics of ", ", although etcd runs there"];
         return report(Some(true), Severity::Warning, problem, "check its target in Prometheus");
     }
-    let problem = "running, but not reachable from this host";
+    let problem = ["this host cannot reach ", ", although etcd runs there"];
     if input.view.installation().row().hidden_members.is_none() {
         report(Some(true), Severity::Note, problem, "use --endpoints with a tunnel or another URL for each");
     }
-    let problem = "not reachable from this host, and no member reports a connection to it";
+    let problem = ["this host cannot reach ", ", and no member reports a connection"];
     report(None, Severity::Warning, problem, "start it, or use --endpoints with its tunnel");
 }
 

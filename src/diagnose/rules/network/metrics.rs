@@ -11,7 +11,7 @@ pub const RULES: &[Rule] = &[Rule {
     id: RuleId::MetricsMissing,
     meaning: "Only /metrics contain fsync, commit, proposals, round trips, requests, the compact revision, \
         and before 3.6 the quota. The rules that need them find nothing.",
-    past: Past::OfMembers("had no /metrics"),
+    past: Past::Sentence("/metrics could not be read"),
     onset: Onset::Delayed,
     pane: Pane::MemberDetails,
     find: missing,
@@ -26,9 +26,9 @@ fn missing(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(m) = without.first() else { return };
     let reason = m.metrics_error.as_ref().map(ToString::to_string).unwrap_or_default();
     let quota =
-        if without.iter().any(|m| m.quota() == Quota::Unknown) { "; its quota is unknown" } else { "" };
-    let others = Part::others(without[1..].iter().copied());
-    let line = statement![*m, format!(": no /metrics: {reason}"), others, quota];
+        if without.iter().any(|m| m.quota() == Quota::Unknown) { "; the quota is unknown" } else { "" };
+    let place = Part::place(input.view, without.iter().copied());
+let line = statement!["no /metrics", place, format!(": {reason}"), quota];
     let next = if m.serves_only_grpc() {
         NextStep::from("set --metrics-url to etcd's --listen-client-http-urls, with * for the host")
     } else {

@@ -4,7 +4,7 @@ use itertools::Itertools;
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::{NamedMember, Part, Statement, statement};
+use crate::diagnose::finding::statement::{MemberGroup, NamedMember, Part, Statement, statement};
 use crate::diagnose::finding::{Finding, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::endpoint::Address;
@@ -92,11 +92,12 @@ fn wrong_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
             next.then(installation.diagnose_advice("its host").only_if("if that is not enough")),
         ),
     };
-    let others = Part::Others(faulty[1..].iter().map(name).collect());
-    let line = statement!["the peer certificate ", subject, " ", problem, others.clone()];
+    let affected = MemberGroup::new(view, faulty.iter().map(name));
+    let mut line = statement!["the peer certificate ", subject, " ", problem];
+line.extend_to(affected.clone());
     let f = add(found, view, &faulty, line, next);
-    let verb = if probe.is_guessed { " probably had" } else { " had" };
-    f.past_statement = statement![name(first), verb, " a wrong peer certificate", others];
+    let verb = if probe.is_guessed { "was probably" } else { "was" };
+    f.past_statement = statement![format!("the peer certificate {verb} wrong"), Part::Place(affected)];
 }
 
 fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -133,7 +134,7 @@ fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
 /// Returns the line and the next step for probes that have failed in the same way.
 fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_>]) -> (Statement, NextStep) {
     let ports = group.iter().filter_map(port_of).unique().join(", ");
-    let names = Part::Members(group.iter().map(name).sorted_by(|a, b| a.label.cmp(&b.label)).collect());
+    let names = Part::Members(group.iter().map(name).sorted_by(|a, b| a.label.cmp(&b.label)).collect_vec().into());
     let hosts = group.iter().map(|(_, probe)| printable(probe.url.host())).sorted().dedup().join(", ");
     // If the client port answers at the same address, the address and its route are good.
     let is_host_reached = group.iter().all(|(_, probe)| probe.url.host() == probe.endpoint.host());

@@ -30,13 +30,16 @@ pub const RULES: &[Rule] = &[
 ];
 
 fn voter_count(input: &Evidence<'_>, found: &mut FindingCollector) {
+    // No member should be added or removed before the others work again.
+    if input.view.voters().any(|m| m.state.has_problem() && !m.state.is_healthy()) {
+        return;
+    }
     let voters = input.view.voter_count();
     let even =
         format!("{voters} voters tolerate no more failures than a cluster of {}", voters.saturating_sub(1));
     let (line, next) = match voters {
         1 => ("one voter: the cluster tolerates no failure".into(), "add two voters to tolerate one failure"),
-        // Without a quorum no member can be added or removed.
-        _ if voters == 0 || !voters.is_multiple_of(2) || input.view.outage().is_some() => return,
+        _ if voters == 0 || !voters.is_multiple_of(2) => return,
         2 => (even, "add a third voter"),
         _ => (even, "add or remove one voter"),
     };
@@ -44,11 +47,15 @@ fn voter_count(input: &Evidence<'_>, found: &mut FindingCollector) {
         Some(m) => format!("finish adding {}, which is still a learner", m.label()),
         None => next.to_owned(),
     };
-    found.add(Severity::Note, None, line, next).can_wait = true;
+    found.add(Severity::Note, None, line, next);
 }
 
 fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in input.view.members.iter().filter(|m| m.role == Role::Learner) {
+        // Its own finding says how to repair it.
+        if m.state.has_problem() && !m.state.is_healthy() && input.view.outage().is_none() {
+            continue;
+        }
         let line = match m.lag {
             Some(lag) if lag > 0 => statement![m, format!(" is a learner with a lag of {lag} entries")],
             _ => statement![m, " is a learner and has no vote"],

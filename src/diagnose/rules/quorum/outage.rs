@@ -137,7 +137,7 @@ fn advise_on_unreachable(view: &ClusterEvidence, failing: &[&MemberView]) -> Nex
     if failing.iter().all(|m| m.is_in_pod()) {
         read_log
     } else if failing.iter().all(|m| m.state == Refused) {
-        "nothing listens there: start etcd, or correct --endpoints".into()
+        "nothing listens there: if etcd runs, correct --endpoints".into()
     } else if failing.iter().all(|m| m.state == Restarting) {
         advise_on_restarts(view, first)
     } else if failing.iter().all(|m| matches!(m.state, Hung | Starting | Restarting)) {
@@ -146,7 +146,7 @@ fn advise_on_unreachable(view: &ClusterEvidence, failing: &[&MemberView]) -> Nex
         }
         read_log.after("check the disk: etcd runs and has stopped responding, as with a disk that hangs")
     } else if failing.iter().all(|m| matches!(m.state, Refused | Hung | Starting | Restarting)) {
-        "start the refused members: the others may wait for a quorum".into()
+        "first repair the members that refuse connections: the others may wait for a quorum".into()
     } else if failing.iter().all(|m| m.state == Failing) {
         "use the members' client URLs with --endpoints, usually port 2379".into()
     } else if failing.iter().all(|m| advice::is_closed_on_loopback(m)) {
@@ -249,11 +249,24 @@ fn unhealthy_members(input: &Evidence<'_>, found: &mut FindingCollector) {
             }
             continue;
         }
-        let line = statement![Part::members(group.iter().copied()), " ", m.state.label()];
+        let line = statement!["etcd ", present_state(m.state), Part::place(input.view, group.iter().copied())];
         let f = found.add(severity, None, line, next);
+        f.past_statement = statement!["etcd ", past_state(m.state), Part::place(input.view, group.iter().copied())];
         f.key.subject = Some(m.state.label().to_owned());
         set_members(f, input.view, &group);
         f.evidence = details(group);
+    }
+}
+
+fn present_state(state: MemberState) -> String {
+    match state {
+        MemberState::Refused => "refuses connections".into(),
+        MemberState::NoLeader => "has no leader".into(),
+        MemberState::Tls => "fails the TLS handshake".into(),
+        MemberState::Auth => "does not accept the user".into(),
+        MemberState::Unstarted => "was never started".into(),
+        MemberState::Failing => "responds with errors".into(),
+        _ => format!("is {}", state.label()),
     }
 }
 
@@ -277,9 +290,9 @@ fn name_stall(input: &Evidence<'_>, finding: &mut Finding) {
     let peak = stall.describe_stall();
     let line = match finding.key.rule {
         RuleId::MemberNotServing => {
-            statement![m, " ", m.state.label(), format!(": {peak}{}", leadership(input.view, m))]
+            statement![m, " ", present_state(m.state), format!(": {peak}{}", leadership(input.view, m))]
         }
-        _ => statement![finding.statement.clone(), "; ", m, format!(": {peak}")],
+        _ => statement![finding.statement.clone(), format!("; {peak} on "), m],
     };
     finding.evidence.retain(|line| line != HUNG_AFTER_START);
     finding.evidence.extend(m.detail.as_ref().map(ToString::to_string));
@@ -297,10 +310,11 @@ fn set_members(finding: &mut Finding, view: &ClusterEvidence, members: &[&Member
 
 /// Returns the state of a member and its next step. A cause that its pod shows replaces the general words.
 fn describe_with_pod(view: &ClusterEvidence, m: &MemberView, general: NextStep) -> (String, NextStep) {
-    match pod::find_cause(view, m) {
-        Some((cause, next)) => (format!("{}: {cause}", m.state.label()), next),
-        None if m.state == MemberState::NoLeader => (format!("has {}", m.state_with_detail()), general),
-        None => (m.state_with_detail(), general),
+    let state = present_state(m.state);
+    match (pod::find_cause(view, m), &m.detail) {
+        (Some((cause, next)), _) => (format!("{state}: {cause}"), next),
+        (None, Some(detail)) => (format!("{state}: {detail}"), general),
+        (None, None) => (state, general),
     }
 }
 

@@ -154,13 +154,12 @@ fn check_local_urls(view: &ClusterEvidence, found: &mut FindingCollector) {
     if members.is_empty() {
         return;
     }
-    let names = Part::members(members.iter().map(|(m, _)| *m));
-    let verb = if members.len() == 1 { "advertises" } else { "advertise" };
+    let place = Part::place(view, members.iter().map(|(m, _)| *m));
     let urls = members.iter().map(|(_, url)| url.to_string()).unique().join(", ");
     let next = NextStep::from("put only addresses of its host into --advertise-client-urls of each member")
         .then("check that --listen-client-urls covers them")
         .then("restart one member at a time");
-    let line = statement![names, format!(" {verb} {urls}, which other hosts cannot use")];
+    let line = statement!["etcd", place, format!(" advertises {urls}, which other hosts cannot use")];
     found.add(Severity::Note, None, line, next).key.subject = Some("advertise-client-urls".into());
 }
 

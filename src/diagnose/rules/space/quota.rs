@@ -10,7 +10,7 @@ use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::SizeThreshold::{PercentOfDbSize, PercentOfQuota};
 use crate::diagnose::finding::measurement::{Measurement, Unit};
-use crate::diagnose::finding::statement::{Part, statement};
+use crate::diagnose::finding::statement::{MemberGroup, Part, statement};
 use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::history::forecast::{AHEAD, forecast};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_with_id};
@@ -54,7 +54,7 @@ pub const RULES: &[Rule] = &[
             and frees pages inside the file. A defragmentation then makes the file smaller. Neither \
             removes live keys: then delete keys, or raise the quota (etcd suggests at most 8 GiB). Raise \
             it where your installation keeps its settings, or the next upgrade can revert it.",
-        past: Past::OfMembers("had a db near the quota"),
+        past: Past::Sentence("the db was near its quota"),
         onset: Onset::Immediate,
         pane: Pane::Sizes(PercentOfQuota(QUOTA_WARNING)),
         find: quota,
@@ -74,7 +74,7 @@ pub const RULES: &[Rule] = &[
         meaning: "A linear forecast with one size per minute. After a defragmentation the file takes some \
             pages back, which does not count as growth. The confidence is low if the growth comes in \
             bursts or was observed for minutes only.",
-        past: Past::OfMembers("had a db that grew quickly towards the quota"),
+        past: Past::Sentence("the db grew quickly"),
         onset: Onset::Delayed,
         pane: Pane::Sizes(PercentOfQuota(100)),
         find: quota_soon,
@@ -84,7 +84,7 @@ pub const RULES: &[Rule] = &[
         meaning: "A compaction frees pages inside the file. Only a defragmentation makes the file smaller. \
             etcd uses free pages first, so a half empty file does not grow. It costs disk space, memory \
             and time for copies. etcd does not defragment learners.",
-        past: Past::OfMembers("had a fragmented db"),
+        past: Past::Sentence("the db was fragmented"),
         onset: Onset::Immediate,
         pane: Pane::Sizes(PercentOfDbSize(IN_USE_WARNING)),
         find: fragmentation,
@@ -97,9 +97,8 @@ fn name_raisers(input: &Evidence<'_>, kind: AlarmKind) -> Option<Part> {
     if view.alarm_member_ids(kind).any(|id| id == Alarm::WHOLE_CLUSTER) {
         return Some(Part::Text(view.alarm_members(kind)));
     }
-    let mut members = view.alarm_member_ids(kind).map(|id| member_with_id(view, id)).collect_vec();
-    members.sort_by(|a, b| a.label.cmp(&b.label));
-    (!members.is_empty()).then_some(Part::Members(members))
+    let group = MemberGroup::new(view, view.alarm_member_ids(kind).map(|id| member_with_id(view, id)));
+(!group.members.is_empty()).then_some(Part::Members(group))
 }
 
 fn corrupt(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -228,26 +227,17 @@ fn quota(input: &Evidence<'_>, found: &mut FindingCollector) {
     let mut over = quota_use(input);
     over.retain(|u| u.share > to_share(QUOTA_WARNING));
     let Some(worst) = over.first() else { return };
-    let others = Part::others(over[1..].iter().map(|u| u.member));
+    let place = Part::place(input.view, over.iter().map(|u| u.member));
     let QuotaUse { size, quota, .. } = worst;
-    let line = statement![
-        worst.member,
-        format!(": db {size} is "),
-        Part::Value,
-        format!(" of its quota {quota}"),
-        others.clone()
-    ];
+    let start = if over.len() > 1 { "the db fills up to " } else { "the db fills " };
+    let line = statement![start, Part::Value, " of its quota", place.clone(), format!(" ({size} of {quota})")];
     let severity =
         if worst.share > to_share(QUOTA_CRITICAL) { Severity::Critical } else { Severity::Warning };
-    let next = match input.view.outage() {
-        Some(_) => "wait for a leader, then reclaim space".into(),
-        None => advise_on_space(input, worst),
-    };
-    let f = found.add(severity, None, line, next);
+    let f = found.add(severity, None, line, advise_on_space(input, worst));
     let limit = if severity == Severity::Critical { QUOTA_CRITICAL } else { QUOTA_WARNING };
     f.pane = Pane::Sizes(PercentOfQuota(limit));
     f.measurement = Some(Measurement::new(worst.share, to_share(limit), Unit::Share));
-    f.past_statement = statement![worst.member, ": db was up to ", Part::Value, " of its quota", others];
+    f.past_statement = statement!["the db filled up to ", Part::Value, " of its quota", place];
     for u in &over {
         f.evidence.push(describe_sizes(u.member, u.size));
     }
@@ -289,35 +279,32 @@ fn quota_large(input: &Evidence<'_>, found: &mut FindingCollector) {
     const SUGGESTED: Bytes = Bytes(8 << 30);
     let mut large = quotas(input);
     large.retain(|(_, quota)| quota.is_none_or(|q| q > SUGGESTED));
-    let Some((m, quota)) = large.first() else { return };
-    let others = Part::others(large[1..].iter().map(|(m, _)| *m));
+    let Some((_, quota)) = large.first() else { return };
+    let place = Part::place(input.view, large.iter().filter(|(_, own)| own == quota).map(|(m, _)| *m));
     let (line, next) = match quota {
         Some(quota) => (
             statement![
-                *m,
-                format!(": quota {quota} is above {SUGGESTED}, the maximum that etcd suggests"),
-                others.clone()
+                format!("the quota is {quota}"), place, format!(", and etcd suggests at most {SUGGESTED}")
             ],
             "lower it if possible, or test how long a restart and a restore take",
         ),
         None => (
-            statement![*m, ": no quota, so the db may grow until the disk is full", others.clone()],
+            statement!["there is no quota", place, ", so the db may grow until the disk is full"],
             "set --quota-backend-bytes, and watch the free disk space until then",
         ),
     };
     let f = found.add(Severity::Note, None, line, input.view.quota_advice(next));
     f.measurement = quota.map(|quota| Measurement::from_count(quota.0, SUGGESTED.0, Unit::Bytes));
-    f.past_statement = statement![*m, format!(": db could grow beyond {SUGGESTED}"), others];
-    (f.key.subject, f.can_wait) = (Some("large".into()), true);
+    f.key.subject = Some("large".into());
 }
 
 fn quota_soon(input: &Evidence<'_>, found: &mut FindingCollector) {
     let growing = input.view.responding().filter_map(|m| Some((m, forecast(m, input.history).growth()?)));
     let soon = growing.filter(|(_, f)| f.is_full_soon).sorted_by_key(|(_, f)| f.full_in).collect_vec();
-    let Some((m, f)) = soon.first() else { return };
-    let others = Part::others(soon[1..].iter().map(|(m, _)| *m));
-    let rate = format!(" at {} ({} confidence)", f.describe_rate(), f.confidence);
-    let line = statement![*m, ": db reaches its quota in about ", Part::Value, rate, others];
+    let Some((_, f)) = soon.first() else { return };
+    let place = Part::place(input.view, soon.iter().map(|(m, _)| *m));
+    let rate = format!(": it grows by {}", f.describe_rate());
+    let line = statement!["the db will be full in about ", Part::Value, place, rate];
     let next = NextStep::with_action("see who writes so much", Action::ShowWriters)
         .then("compact if no other client does");
     let finding = found.add(Severity::Warning, None, line, next);
@@ -376,17 +363,12 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     over.sort_by(|a, b| a.0.total_cmp(&b.0));
     let Some((in_use, m, free)) = over.first() else { return };
-    let others = Part::others(over[1..].iter().map(|(_, m, _)| *m));
+    let place = Part::place(view, over.iter().map(|(_, m, _)| *m));
     // Between two compactions, the bars show less free space than this peak.
     let free_now = m.status.as_ref().and_then(|s| Some(m.db_size()?.saturating_sub(s.db_size_in_use?)));
-    let limit = if free_now.is_some_and(|now| now.share_of(*free) < 0.98) { "up to " } else { "" };
-    let line = statement![
-        *m,
-        format!(": {limit}"),
-        Part::Value,
-        format!(" of the db size is reclaimable ({free})"),
-        others.clone()
-    ];
+    let is_peak = over.len() > 1 || free_now.is_some_and(|now| now.share_of(*free) < 0.98);
+    let start = if is_peak { "up to " } else { "" };
+    let line = statement![start, Part::Value, " of the db size is reclaimable", place.clone(), format!(" ({free})")];
     let all_healthy = view.healthy_voter_count() == view.voter_count();
     let next = match over.len() {
         _ if m.learner => {
@@ -408,7 +390,7 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
     // Near the quota, a smaller share is enough for a finding.
     let max_share = (*in_use < to_share(min_in_use)).then(|| to_share(100 - min_in_use));
     f.measurement = Some(Measurement::new(1.0 - in_use, max_share, Unit::Share));
-    f.past_statement = statement![*m, ": up to ", Part::Value, " of the db size was reclaimable", others];
+    f.past_statement = statement!["up to ", Part::Value, " of the db size was reclaimable", place];
     f.evidence.extend(over.iter().filter_map(|(_, m, _)| Some(describe_sizes(m, m.db_size()?))));
     // etcd maps the whole file into its memory.
     if view.installation().row().embedded_in.is_none()

@@ -3,42 +3,33 @@
 
 use std::cmp::Reverse;
 
-use itertools::Itertools;
-
-use super::finding::life::LifeStage;
-use super::finding::{Finding, Layer, MemberKey, RuleId};
+use crate::model::host::clients::ClientOrder;
+use crate::diagnose::finding::life::LifeStage;
+use crate::diagnose::finding::{Finding, Layer, MemberKey, Pane, RuleId};
 use crate::model::log::Cause;
 use crate::model::metrics::NOW;
 use crate::model::units::time_between;
 use crate::model::{ClusterView, MemberState};
 
 /// Replaces each effect by its cause, which gets the worse severity of both. The worst finding is first.
-pub(super) fn merge(view: &ClusterView, mut list: Vec<Finding>) -> Vec<Finding> {
+pub(in crate::diagnose) fn merge(view: &ClusterView, mut list: Vec<Finding>) -> Vec<Finding> {
     list.sort_by_key(|f| Reverse(f.severity));
     for index in (0..list.len()).rev() {
         let effect = list.remove(index);
         match list.iter_mut().find(|f| f.parts().iter().any(|cause| explains(view, cause, &effect))) {
-            Some(cause) => add_effect(cause, &effect),
+            Some(cause) => cause.add_effect(&effect),
             None => list.insert(index, effect),
         }
     }
     // An outage stays if its cause covers only some of its members, and follows that cause.
     list.sort_by_key(|f| {
         let is_logged_cause = f.key.rule == RuleId::LogWarning && f.layer == Some(Layer::Process);
-        (Reverse(f.severity), !is_logged_cause, f.can_wait || f.key.rule == RuleId::NoBackup)
+        (Reverse(f.severity), !is_logged_cause, f.can_wait)
     });
     list
 }
 
-fn add_effect(cause: &mut Finding, effect: &Finding) {
-    if cause.merged.is_empty() {
-        cause.merged.push(cause.clone());
-    }
-    cause.severity = cause.severity.max(effect.severity);
-    cause.evidence.extend(effect.parts().iter().map(|f| format!("explains: {}", f.line())));
-    cause.observations = cause.observations.iter().chain(&effect.observations).unique().cloned().collect();
-    cause.merged.extend_from_slice(effect.parts());
-}
+
 
 fn has_all(cause: &Finding, members: &[MemberKey]) -> bool {
     !members.is_empty() && members.iter().all(|m| cause.members.contains(m))
@@ -72,6 +63,9 @@ fn explains(view: &ClusterView, cause: &Finding, effect: &Finding) -> bool {
     if !matches!(effect.key.rule, RuleId::UnusualSignal | RuleId::LogWarning) {
         return (cause.is_problem() || !effect.is_problem()) && explains_state(cause, effect);
     }
+    if matches!(cause.key.rule, RuleId::QuotaSoon | RuleId::AlarmNospace) && is_write_load(effect) {
+        return true;
+    }
     // The metrics of all members give a better next step than the log of one.
     if cause.key.rule == RuleId::LogWarning
         && effect.key.rule == RuleId::UnusualSignal
@@ -99,6 +93,10 @@ fn explains(view: &ClusterView, cause: &Finding, effect: &Finding) -> bool {
     Some(effect.severity) <= cause.explains_up_to && (can_follow && is_near || is_about_cause)
 }
 
+fn is_write_load(finding: &Finding) -> bool {
+    finding.layer == Some(Layer::Load) && finding.pane == Pane::Clients(ClientOrder::Writes)
+}
+
 /// Returns whether `cause` says why the state of `effect` holds.
 #[allow(clippy::enum_glob_use)]
 fn explains_state(cause: &Finding, effect: &Finding) -> bool {
@@ -106,7 +104,7 @@ fn explains_state(cause: &Finding, effect: &Finding) -> bool {
     let is_covered = has_all(cause, &effect.members);
     let is_outage = matches!(effect.key.rule, MemberNotServing | NoLeader | QuorumLost | Unreachable);
     match (cause.key.rule, effect.key.rule) {
-        (AlarmNospace, QuotaSoon)
+        (AlarmNospace, QuotaSoon | Fragmented | RevisionsPileUp)
         | (QuorumLost | Unreachable, NoLeader)
         | (SharedEndpoint, MemberOutOfReach | MetricsMissing)
         | (StartedAlone, PeerUrlDiffers | SeparateCluster | VoterCount) => true,

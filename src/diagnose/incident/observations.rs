@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use itertools::Itertools;
 
-use super::evidence::Evidence;
-use super::finding::{Finding, Layer, MemberKey, Pane, RuleId};
-use super::log::JudgedLog;
-use super::readings::Reading;
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::{Finding, Layer, MemberKey, Pane, RuleId};
+use crate::diagnose::log::JudgedLog;
+use crate::diagnose::readings::Reading;
 use crate::model::host::clients::{ClientLoad, ClientOrder};
 use crate::model::log::Cause;
 use crate::model::log::entry::{RequestKind, SlowRequests};
@@ -108,9 +108,7 @@ fn add_unknown_cause(input: &Evidence<'_>, findings: &mut [Finding]) {
     for reading in
         unusual.sorted_by_key(|r| Reverse(r.severity())).unique_by(|r| r.signal.name).take(MAX_LINES)
     {
-        if let Some(m) = reading.member.find(input.view) {
-            observations.push(format!("{}: {}", m.label(), reading.describe(input.view)));
-        }
+        observations.push(reading.describe_with_member(input.view));
     }
     for log in members.into_iter().filter_map(|m| JudgedLog::from_member(input, m)) {
         // These messages have no text that a client has chosen.

@@ -1,0 +1,23 @@
+//! Makes one finding of each incident. Rules do not read each other, so only this module sees all findings.
+
+mod merge;
+mod observations;
+mod outage;
+mod postpone;
+
+use super::evidence::Evidence;
+use super::finding::Finding;
+
+pub(super) use self::merge::merge;
+pub(super) use self::outage::fold_ended_outages;
+
+/// Returns the findings to show. The worst is first, and no later step works against its steps.
+pub(super) fn combine(input: &Evidence<'_>, found: Vec<Finding>) -> Vec<Finding> {
+    let mut findings = merge(input.view, found);
+    observations::add_observations(input, &mut findings);
+    outage::fold_outage(input.view, &mut findings);
+    for finding in &mut findings {
+        postpone::postpone_steps(input.view, finding);
+    }
+    findings
+}

@@ -1,0 +1,99 @@
+//! Makes one finding of an outage and of the members that are missing in it.
+
+use itertools::Itertools;
+
+use crate::advice::next_step::NextStep;
+use crate::diagnose::finding::{Finding, Layer, RuleId};
+use crate::model::member::join_labels;
+use crate::model::{ClusterEvidence, MemberState, MemberView, Severity};
+
+fn is_outage(finding: &Finding) -> bool {
+    let mut rules = finding.parts().iter().map(|part| part.key.rule);
+    rules.any(|rule| matches!(rule, RuleId::Unreachable | RuleId::QuorumLost | RuleId::NoLeader))
+}
+
+/// Leaves one finding of an outage: its known cause, or else the outage with the steps for its members.
+pub(super) fn fold_outage(view: &ClusterEvidence, findings: &mut Vec<Finding>) {
+    let Some(mut index) = findings.iter().position(|f| is_outage(f) && f.life.is_lasting()) else { return };
+    let mut outage = findings.remove(index);
+    let missing = findings.extract_if(index.., |f| f.key.rule == RuleId::MemberNotServing).collect_vec();
+    outage.next = outage.next.clone().then(advise_on_members(view, &outage, &missing));
+    for member in &missing {
+        outage.add_observed_effect(member);
+    }
+    if let Some(position) = findings[..index].iter().position(|f| is_cause_of(f, &outage)) {
+        index = position;
+        let mut cause = findings.remove(index);
+        if !knows_all_copies(&cause) {
+            cause.next = cause.next.then(outage.next.clone());
+        }
+        cause.add_observed_effect(&outage);
+        outage = cause;
+    }
+    // A new cluster is the last resort in this outage, and no second problem.
+    for last_resort in findings.iter_mut().filter(|f| f.is_alternative()) {
+        last_resort.severity = Severity::Note;
+    }
+    findings.insert(index, outage);
+    findings.sort_by_key(|f| !f.is_problem());
+}
+
+fn is_cause_of(finding: &Finding, outage: &Finding) -> bool {
+    finding.layer == Some(Layer::Process)
+        && finding.life.is_lasting()
+        && finding.members.iter().any(|key| outage.members.contains(key))
+}
+
+/// The repair of the member of this host is chosen from all copies of the data. General steps could undo it.
+fn knows_all_copies(finding: &Finding) -> bool {
+    finding.key.rule == RuleId::LocalMemberDown || !finding.next.copies().is_empty()
+}
+
+/// Members with the same steps share them.
+fn advise_on_members(view: &ClusterEvidence, outage: &Finding, missing: &[Finding]) -> NextStep {
+    let mut groups = Vec::<(&NextStep, Vec<&MemberView>)>::new();
+    for finding in missing.iter().filter(|f| f.life.is_lasting() && f.next != outage.next) {
+        for m in finding.members.iter().filter_map(|key| key.find(view)) {
+            if !needs_own_steps(view, outage, m) {
+                continue;
+            }
+            match groups.iter_mut().find(|(next, _)| next.is_same_work(&finding.next)) {
+                Some((_, members)) => members.push(m),
+                None => groups.push((&finding.next, vec![m])),
+            }
+        }
+    }
+    let mut all = NextStep::default();
+    for (next, members) in groups {
+        if view.members.len() == 1 {
+            return next.clone();
+        }
+        all = all.then(next.clone().for_members(&join_labels(members)));
+    }
+    all
+}
+
+fn needs_own_steps(view: &ClusterEvidence, outage: &Finding, m: &MemberView) -> bool {
+    match outage.key.rule {
+        _ if knows_all_copies(outage) => false,
+        // Its steps already come from the states of all members, but do not say how to start one safely.
+        RuleId::Unreachable => {
+            outage.cause.is_none() && m.state == MemberState::Refused || view.pod_report_of(m).is_some()
+        }
+        _ => true,
+    }
+}
+
+/// Removes the members that were missing in an outage that has ended.
+pub(in crate::diagnose) fn fold_ended_outages(ended: &mut Vec<Finding>) {
+    for index in (0..ended.len()).rev() {
+        if ended[index].key.rule != RuleId::MemberNotServing {
+            continue;
+        }
+        let member = ended.remove(index);
+        match ended.iter_mut().find(|f| is_outage(f) && f.life.overlaps(&member.life)) {
+            Some(outage) => outage.add_observed_effect(&member),
+            None => ended.insert(index, member),
+        }
+    }
+}

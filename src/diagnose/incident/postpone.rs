@@ -1,0 +1,64 @@
+//! Keeps a finding from advising a step that an incident blocks, or makes dangerous.
+
+use crate::advice::next_step::Action;
+use crate::diagnose::finding::{Finding, MemberKey, RuleId};
+use crate::model::member::join_labels;
+use crate::model::{AlarmKind, ClusterView, MemberView, Severity};
+
+pub(super) fn postpone_steps(view: &ClusterView, finding: &mut Finding) {
+    let mut steps = finding.next.steps().iter().enumerate();
+    if let Some((index, later)) = steps.find_map(|(i, step)| Some((i, postpone(view, step.action()?)?))) {
+        finding.next.replace_from(index, later);
+    }
+    let failed: Vec<_> = view.voters().filter(|m| has_failed(m)).collect();
+    // A wrong setting can be the reason why its member has failed.
+    let may_be_cause = !finding.can_wait && failed.iter().any(|m| finding.members.contains(&MemberKey::of(m)));
+    if restarts_members(finding) && !failed.is_empty() && !may_be_cause {
+        let subject = if view.outage().is_some() { "the cluster".into() } else { join_labels(failed) };
+        let wait = format!("first repair {subject}, and restart no other member until then");
+        finding.next = finding.next.clone().after(wait);
+    }
+}
+
+fn has_failed(m: &MemberView) -> bool {
+    m.state.has_problem() && !m.state.is_healthy()
+}
+
+/// Returns the step in place of an action whose plan is blocked now.
+fn postpone(view: &ClusterView, action: &Action) -> Option<String> {
+    let verb = match action {
+        Action::Compact(_) => "compact",
+        Action::Defragment => "defragment",
+        Action::Recover => "reclaim space",
+        Action::Disarm => "disarm the alarm",
+        Action::MoveLeader(_) => "move the leader",
+        Action::HashCheck if view.voter_count() > 1 && view.responding_voter_count() < 2 => {
+            return Some("compare the data when two voters respond to this host".into());
+        }
+        Action::SaveSnapshot if !view.has_responses() && !view.members.is_empty() => {
+            return Some("save a snapshot when a member responds again".into());
+        }
+        _ => return None,
+    };
+    let frees_space = matches!(action, Action::Compact(_) | Action::Defragment | Action::Recover);
+    let needs_all_others = view.voters().any(has_failed) && view.tolerated_failures().is_none_or(|n| n == 0);
+    let condition = if view.outage().is_some() {
+        "the cluster has a leader again"
+    } else if frees_space && view.alarm_member_ids(AlarmKind::Corrupt).next().is_some() {
+        "CORRUPT is disarmed"
+    } else if *action == Action::Defragment && needs_all_others {
+        "all members are healthy again"
+    } else {
+        return None;
+    };
+    Some(format!("{verb} when {condition}"))
+}
+
+fn restarts_members(finding: &Finding) -> bool {
+    use RuleId::{
+        CertificateExpires, QuotaSetting, SettingUnfit, SettingUnused, TlsSetting, UrlUnusable, VersionKnownBad,
+    };
+    let rules =
+        [CertificateExpires, QuotaSetting, SettingUnfit, SettingUnused, TlsSetting, UrlUnusable, VersionKnownBad];
+    finding.severity < Severity::Critical && rules.contains(&finding.key.rule)
+}
