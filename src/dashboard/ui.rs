@@ -41,17 +41,15 @@ pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> FrameLayout {
     }
     let header = match &state.fleet {
         Some(fleet) => screens::fleet::header_height(fleet, area.width),
-        None => panes::header::HEIGHT,
+        None => panes::header::height(state, area.width),
     };
     let footer = footer::HEIGHT + panes::replay::height(state);
     let heights = [Constraint::Length(header), Constraint::Fill(1), Constraint::Length(footer)];
-    let [top, whole_body, bottom] = Layout::vertical(heights).areas(area);
-    let body = if let Some(fleet) = &state.fleet {
-        screens::fleet::header(state, fleet, &mut canvas, top);
-        whole_body
-    } else {
-        panes::header::draw(state, &mut canvas, top, whole_body)
-    };
+    let [top, body, bottom] = Layout::vertical(heights).areas(area);
+    match &state.fleet {
+        Some(fleet) => screens::fleet::header(state, fleet, &mut canvas, top),
+        None => panes::header::draw(state, &mut canvas, top),
+    }
     let (view, coach) = panes::coach::split(state, &canvas, body);
     let view = panes::demo::draw(state, &mut canvas, view);
     screens::draw(state, &mut canvas, view);
@@ -62,7 +60,7 @@ pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> FrameLayout {
     footer::draw(state, &mut canvas, canvas::below(bottom, panes::replay::height(state)));
     if let Some(overlay) = &state.overlay {
         canvas.layout.max_scroll = 0;
-        overlays::draw(state, &mut canvas, whole_body, overlay);
+        overlays::draw(state, &mut canvas, body, overlay);
     }
     let layout = canvas.layout;
     buffer.content.iter_mut().for_each(|cell| theme.complete_colors(cell));

@@ -37,12 +37,16 @@ impl Diagnosis {
     /// A problem that is back is left out.
     pub fn just_ended(&self, now: Timestamp) -> Vec<Finding> {
         let is_new = |f: &&Finding| f.life.last_at().is_some_and(|at| time_between(at, now) <= JUST_ENDED);
-        let mut ended = self.ended.iter().filter(|f| is_new(f) && !f.can_wait)
+        let mut ended = self
+            .ended
+            .iter()
+            .filter(|f| is_new(f) && !f.can_wait)
             .filter(|old| !self.findings.iter().any(|f| f.key == old.key && f.severity >= old.severity))
             .cloned()
-            .sorted_by_key(|f| Reverse((f.is_problem(), f.life.last_at()))).collect();
-fold_ended_outages(&mut ended);
-ended
+            .sorted_by_key(|f| Reverse((f.is_problem(), f.life.last_at())))
+            .collect();
+        fold_ended_outages(&mut ended);
+        ended
     }
 }
 

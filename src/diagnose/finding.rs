@@ -93,7 +93,12 @@ impl RuleId {
     const fn is_about_setup(self) -> bool {
         matches!(
             self,
-            Self::ApiServerSetting | Self::NoBackup | Self::QuotaSetting | Self::SettingUnfit | Self::TlsSetting | Self::VoterCount
+            Self::ApiServerSetting
+                | Self::NoBackup
+                | Self::QuotaSetting
+                | Self::SettingUnfit
+                | Self::TlsSetting
+                | Self::VoterCount
         )
     }
 

@@ -170,7 +170,6 @@ impl FindingTracker {
     /// Those of the first seconds of a run may be old, so they have no delay.
     pub(super) fn delay(&mut self, found: &mut Vec<Finding>, input: &Evidence<'_>) {
         let now = input.view.at;
-        let started_at = input.history.started_at().unwrap_or(now);
         let known = std::mem::take(&mut self.onsets);
         found.retain(|finding| {
             if finding.onset == Onset::Immediate || !finding.life.is_lasting() {
@@ -183,7 +182,7 @@ impl FindingTracker {
             let is_high =
                 finding.signal.is_none() || finding.measurement.is_none_or(|m| Some(m.value) > m.limit);
             is_high && time_between(since, now) >= ONSET_DELAY
-                || time_between(started_at, since) < ONSET_DELAY
+                || input.history.is_at_start(since)
                 || self.problems.iter().any(|problem| problem.is_open() && problem.is_about(finding))
         });
     }

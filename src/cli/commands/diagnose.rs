@@ -6,6 +6,7 @@ mod hash_check;
 mod hosts;
 mod json;
 mod known_snapshot;
+mod layout;
 mod report;
 mod text;
 mod watch;
@@ -66,7 +67,7 @@ pub fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
     let mut first = None;
     let report = run_async(observe(&settings, access, args, &keys, Reach::ClusterAndHost, |report| {
         if format == OutputFormat::Table && std::io::stdout().is_terminal() {
-            print(&text::fit_to_terminal(&report.format_first(args.explain)))?;
+            print(&layout::fit_to_terminal(&report.format_first(args.explain)))?;
             first = Some(report);
         } else if format == OutputFormat::Table {
             // A monitoring system takes the first line of the output for the result.
@@ -80,7 +81,7 @@ pub fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
         None => report.format(args.explain),
     };
     let details = if args.explain { report.format_details() } else { String::new() };
-    print_result(format, &(text::fit_to_terminal(&text) + &details), &report.json())?;
+    print_result(format, &layout::fit_to_terminal(&(text + &details)), &report.json())?;
     Ok(report.exit())
 }
 

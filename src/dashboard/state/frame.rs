@@ -5,6 +5,7 @@ use ratatui::layout::Rect;
 
 use super::keymap::ActionId;
 use super::list::{RowKey, SortColumn};
+use crate::diagnose::FindingKey;
 
 #[derive(Clone, Debug, Default)]
 pub struct FrameLayout {
@@ -12,6 +13,8 @@ pub struct FrameLayout {
     pub max_scroll: u16,
     /// The list starts at this row. It changes only when the selection leaves the visible rows.
     pub first_row: usize,
+    /// The scroll position of the explanation selects this finding.
+    pub selected_finding: Option<FindingKey>,
     pub targets: Vec<(Rect, ClickTarget)>,
 }
 

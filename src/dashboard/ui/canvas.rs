@@ -268,7 +268,7 @@ impl Glyphs {
 
     /// Shortens a summary to the clauses that fit. If the first clause is too long, the text is cut.
     pub fn fit_clauses(&self, text: &str, columns: u16) -> String {
-        let ends = [": ", "; ", ", ", ". "].into_iter().flat_map(|end| text.match_indices(end));
+        let ends = [": ", "; ", ", ", ". ", " ("].into_iter().flat_map(|end| text.match_indices(end));
         let starts = ends.map(|(at, _)| &text[..at]).filter(|start| ends_with_clause(start)).chain([text]);
         let longest = starts.filter(|start| width(start) <= columns).max_by_key(|start| start.len());
         self.fit(longest.unwrap_or(text), columns)

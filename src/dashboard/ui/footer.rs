@@ -4,7 +4,7 @@ use itertools::Itertools;
 use ratatui::layout::Rect;
 
 use super::canvas::{ThemedBuffer, columns_of, row, width, wrap_to};
-use super::panes::{findings, operation};
+use super::panes::{operation, worst_finding};
 use super::screens;
 use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::keymap::{ACTIONS, Action, Group, action};
@@ -71,13 +71,13 @@ fn filter(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) -> u16 {
 /// Returns the keys that help now, the most important first: stop the operation, the next step of the worst
 /// finding, the keys of a replay, and those of the screen. Keys that do nothing now are only in the help.
 fn helpful_actions(state: &State) -> Vec<&'static Action> {
-    let finding = findings::explained_finding(state);
+    let finding = worst_finding::explained_finding(state);
     let is_incident = state.shown.verdict.kind.is_incident();
     let keys = screen_keys(state);
     let (main_keys, other_keys) = keys.split_at(keys.len().min(MAIN_KEYS));
     // The keys for the daily work keep their places.
     let next = finding
-        .and_then(|f| action_of(&findings::current_steps(state, f).0))
+        .and_then(|f| action_of(&worst_finding::current_steps(state, f).0))
         .filter(|id| is_incident || !main_keys.contains(id));
     let of_finding = next.into_iter().chain(is_incident.then_some(ActionId::Explain)).filter_map(action);
     let of_replay = ACTIONS.iter().filter(|a| a.group == Group::Replay && state.replay.is_some());

@@ -11,3 +11,4 @@ pub(crate) mod recovery_plan;
 pub(crate) mod replay;
 pub(crate) mod sizes;
 pub(crate) mod top_lists;
+pub(crate) mod worst_finding;

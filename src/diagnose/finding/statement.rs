@@ -46,7 +46,8 @@ impl MemberGroup {
         let mut members = members.into_iter().unique_by(|m| m.key.clone()).collect_vec();
         members.sort_by_key(|named| view.members.iter().position(|m| MemberKey::of(m) == named.key));
         let mut listed = view.members.iter().filter(|m| m.listed).map(MemberKey::of);
-        let is_whole_cluster = view.member_count() > 1 && listed.all(|key| members.iter().any(|m| m.key == key));
+        let is_whole_cluster =
+            view.member_count() > 1 && listed.all(|key| members.iter().any(|m| m.key == key));
         Self { members, is_whole_cluster }
     }
 }
@@ -200,7 +201,8 @@ mod tests {
     fn place_names_some_members_in_a_fixed_order_and_has_one_word_for_all() {
         for (size, count, place) in [(3, 1, "m1"), (3, 2, "m1, m2"), (3, 3, "all members"), (1, 1, "m1")] {
             let view = healthy(size);
-            let line = statement!["lag is ", Part::Value, Part::place(&view, view.members[..count].iter().rev())];
+            let line =
+                statement!["lag is ", Part::Value, Part::place(&view, view.members[..count].iter().rev())];
             assert_eq!(line.render("7"), format!("lag is 7 on {place}"));
             assert_eq!(line.render_without_place("7"), "lag is 7");
             assert_eq!(line.members().count(), count);

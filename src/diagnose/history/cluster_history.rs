@@ -274,6 +274,11 @@ impl ClusterHistory {
         self.recovered_at.get(&id).max(self.recovered_at.get(&WHOLE_CLUSTER)).copied()
     }
 
+    /// Returns whether a time is within the first two scrapes of this run.
+    pub(crate) fn is_at_start(&self, at: Timestamp) -> bool {
+        self.started_at().is_none_or(|start| time_between(start, at).as_secs() < 10)
+    }
+
     /// Returns the time of the first view.
     pub const fn started_at(&self) -> Option<Timestamp> {
         self.started_at

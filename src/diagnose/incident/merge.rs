@@ -3,9 +3,9 @@
 
 use std::cmp::Reverse;
 
-use crate::model::host::clients::ClientOrder;
 use crate::diagnose::finding::life::LifeStage;
 use crate::diagnose::finding::{Finding, Layer, MemberKey, Pane, RuleId};
+use crate::model::host::clients::ClientOrder;
 use crate::model::log::Cause;
 use crate::model::metrics::NOW;
 use crate::model::units::time_between;
@@ -28,8 +28,6 @@ pub(in crate::diagnose) fn merge(view: &ClusterView, mut list: Vec<Finding>) -> 
     });
     list
 }
-
-
 
 fn has_all(cause: &Finding, members: &[MemberKey]) -> bool {
     !members.is_empty() && members.iter().all(|m| cause.members.contains(m))

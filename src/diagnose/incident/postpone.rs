@@ -12,7 +12,8 @@ pub(super) fn postpone_steps(view: &ClusterView, finding: &mut Finding) {
     }
     let failed: Vec<_> = view.voters().filter(|m| has_failed(m)).collect();
     // A wrong setting can be the reason why its member has failed.
-    let may_be_cause = !finding.can_wait && failed.iter().any(|m| finding.members.contains(&MemberKey::of(m)));
+    let may_be_cause =
+        !finding.can_wait && failed.iter().any(|m| finding.members.contains(&MemberKey::of(m)));
     if restarts_members(finding) && !failed.is_empty() && !may_be_cause {
         let subject = if view.outage().is_some() { "the cluster".into() } else { join_labels(failed) };
         let wait = format!("first repair {subject}, and restart no other member until then");
@@ -56,9 +57,17 @@ fn postpone(view: &ClusterView, action: &Action) -> Option<String> {
 
 fn restarts_members(finding: &Finding) -> bool {
     use RuleId::{
-        CertificateExpires, QuotaSetting, SettingUnfit, SettingUnused, TlsSetting, UrlUnusable, VersionKnownBad,
+        CertificateExpires, QuotaSetting, SettingUnfit, SettingUnused, TlsSetting, UrlUnusable,
+        VersionKnownBad,
     };
-    let rules =
-        [CertificateExpires, QuotaSetting, SettingUnfit, SettingUnused, TlsSetting, UrlUnusable, VersionKnownBad];
+    let rules = [
+        CertificateExpires,
+        QuotaSetting,
+        SettingUnfit,
+        SettingUnused,
+        TlsSetting,
+        UrlUnusable,
+        VersionKnownBad,
+    ];
     finding.severity < Severity::Critical && rules.contains(&finding.key.rule)
 }

@@ -191,7 +191,12 @@ impl Reading {
     }
 
     /// Returns the sentence about now. No member of `place` may have a higher value than this one.
-    pub(crate) fn statement(&self, view: &ClusterView, subject: &Statement, place: Option<MemberGroup>) -> Statement {
+    pub(crate) fn statement(
+        &self,
+        view: &ClusterView,
+        subject: &Statement,
+        place: Option<MemberGroup>,
+    ) -> Statement {
         let Some(now) = self.now else { return format!("{} is unknown", self.signal.label()).into() };
         let unit = self.signal.unit;
         let end = match (self.remark, unit) {
@@ -212,8 +217,8 @@ impl Reading {
             (None, _) => String::new(),
         };
         let Some(place) = place else { return self.fill(self.signal.text, now, "", subject).with(end) };
-let prefix = if place.members.len() > 1 { "up to " } else { "" };
-statement![self.fill(self.signal.text, now, prefix, subject), Part::Place(place), end]
+        let prefix = if place.members.len() > 1 { "up to " } else { "" };
+        statement![self.fill(self.signal.text, now, prefix, subject), Part::Place(place), end]
     }
 
     /// Like [`Self::statement`], in the past tense.

@@ -256,7 +256,7 @@ fn many_events(input: &Evidence<'_>, found: &mut FindingCollector) {
     let parts: Vec<_> = of_writes.into_iter().chain(of_data).collect();
     if !parts.is_empty() {
         let line = format!("events are {}", parts.join(" and "));
-        let next = NextStep::shell("find what fails", "kubectl events -n NAMESPACE");
+        let next = NextStep::shell("find what fails", "kubectl events --all-namespaces");
         found.add(Severity::Note, None, line, next);
     }
 }

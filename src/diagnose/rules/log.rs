@@ -58,8 +58,13 @@ fn add_cause(
     let f = found.add_from_log(log, severity, statement, log.advise(cause));
     f.key.subject = Some(<&str>::from(cause).into());
     let amount = amount.map(|amount| format!(" ({amount})")).unwrap_or_default();
-    f.past_statement =
-        statement!["the log", Part::Place(vec![log.named_member()].into()), " warned: ", <&str>::from(cause).replace('_', " "), amount];
+    f.past_statement = statement![
+        "the log",
+        Part::Place(vec![log.named_member()].into()),
+        " warned: ",
+        <&str>::from(cause).replace('_', " "),
+        amount
+    ];
     let delay = tally.worst.filter(|worst| !worst.is_zero());
     f.measurement = delay.map(|delay| Measurement::new(delay.as_secs_f64(), None, Unit::Seconds));
     f.cause = Some(cause);
@@ -105,6 +110,6 @@ fn add_unknown(log: &JudgedLog<'_>, found: &mut FindingCollector) {
     let next = NextStep::etcdtop("if something fails, list them", "diagnose --explain")
         .then("search etcd's issues for them");
     let f = found.add_from_log(log, Severity::Note, line, next);
-f.can_wait = log.member.is_some_and(|m| m.state.is_healthy());
-f.evidence.extend(log.describe(&groups));
+    f.can_wait = log.member.is_some_and(|m| m.state.is_healthy());
+    f.evidence.extend(log.describe(&groups));
 }

@@ -25,9 +25,9 @@ impl Past {
         let members = present.members().cloned().collect_vec();
         match self {
             Self::Sentence(text) => match present.place() {
-Some(place) => statement![text, Part::Place(place.clone())],
-None => text.into(),
-},
+                Some(place) => statement![text, Part::Place(place.clone())],
+                None => text.into(),
+            },
             Self::OfMembers(text) if members.is_empty() => statement!["a member ", text],
             Self::OfMembers(text) => statement![Part::Members(members.into()), " ", text],
         }

@@ -28,9 +28,9 @@ const MAX_CALLS: usize = 3;
 fn unusual_signals(input: &Evidence<'_>, found: &mut FindingCollector) {
     for readings in input.signals.chunk_by(|a, b| a.signal.name == b.signal.name) {
         let unusual = readings.iter().filter_map(|reading| Some((reading, reading.problem.as_ref()?)));
-        let groups = unusual.filter(|(reading, problem)| needs_action(reading, problem)).into_group_map_by(|(reading, problem)| {
-            (problem.life.stage == LifeStage::Ended, method_of(reading))
-        });
+        let groups = unusual.filter(|(reading, problem)| needs_action(reading, problem)).into_group_map_by(
+            |(reading, problem)| (problem.life.stage == LifeStage::Ended, method_of(reading)),
+        );
         for (_, group) in groups.into_iter().sorted_by_key(|(key, _)| *key) {
             // The line has only the worst value, so a member with 14 ms must not stand beside one with a
             // stall.
@@ -96,7 +96,10 @@ impl Blame {
         if signal.is_of_cluster() {
             return None;
         }
-        Some(MemberGroup::new(view, self.members.iter().filter_map(|key| key.find(view)).map(NamedMember::of)))
+        Some(MemberGroup::new(
+            view,
+            self.members.iter().filter_map(|key| key.find(view)).map(NamedMember::of),
+        ))
     }
 }
 
@@ -147,8 +150,7 @@ fn add(
     // A value that is only worth a note proves no cause of a problem.
     let explains_up_to = if severity > Severity::Note { Severity::Critical } else { Severity::Note };
     f.explains_up_to = (is_high && signal.can_delay).then_some(explains_up_to);
-    f.evidence =
-        readings.iter().map(|r| r.describe_with_member(view)).collect();
+    f.evidence = readings.iter().map(|r| r.describe_with_member(view)).collect();
     f.evidence.push(format!("{}: {}", signal.source, signal.describe_limits()));
     if is_high && matches!(signal.layer, Layer::Cpu | Layer::Load) {
         add_busiest_calls(input, f);
@@ -164,9 +166,9 @@ fn add_past(view: &ClusterView, group: &[(&Reading, &SignalProblem)], finding: &
     let (highest, peak) = readings.first().zip(peaks.first())?;
     let blame = Blame::new(view, &readings);
     finding.past_statement = highest.past_statement(*peak, &blame.subject);
-if let Some(place) = blame.place(view, highest.signal) {
-finding.past_statement.push(Part::Place(place));
-}
+    if let Some(place) = blame.place(view, highest.signal) {
+        finding.past_statement.push(Part::Place(place));
+    }
     finding.measurement.as_mut()?.peak = peak.number;
     finding.life = group.iter().map(|(_, problem)| &problem.life).max_by_key(|life| life.last_at())?.clone();
     Some(())
@@ -175,8 +177,6 @@ finding.past_statement.push(Part::Place(place));
 fn is_common_end(readings: &[&Reading], key: &MemberKey) -> bool {
     readings.iter().all(|r| r.member == *key || peer_of(r).as_ref() == Some(key))
 }
-
-
 
 fn add_busiest_calls(input: &Evidence<'_>, finding: &mut Finding) {
     let calls = input

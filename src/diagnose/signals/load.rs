@@ -309,8 +309,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "etcd_server_proposals_pending",
         measure: Gauge(|s| s.proposals_pending.map(float)),
         limits: Limits::note(100.0),
-        text: "{} of the proposals are pending",
-        past_text: "{} of the proposals were pending",
+        text: "{} proposals are pending",
+        past_text: "{} proposals were pending",
         meaning: "These writes wait until a majority has them on disk.",
         can_delay: false,
         ..EFFECT
@@ -322,8 +322,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "etcd_server_proposals_failed_total",
         measure: Rate(|s, _| s.proposals_failed, ONE),
         limits: Limits::warning(5.0, 5.0),
-        text: "the proposals fail at {}",
-        past_text: "the proposals failed at {}",
+        text: "proposals fail at {}",
+        past_text: "proposals failed at {}",
         meaning: "The client gets an error, and cannot know whether its write was applied.",
         cause: Some(Cause::RequestsTimeOut),
         ..EFFECT

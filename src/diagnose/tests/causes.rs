@@ -5,7 +5,7 @@ use jiff::SignedDuration;
 use super::{changed, clean, diagnosed, findings_after, quota, size};
 use crate::advice::next_step::Action;
 use crate::diagnose::history::ClusterHistory;
-use crate::diagnose::merge::merge;
+use crate::diagnose::incident::merge;
 use crate::diagnose::{Diagnoser, Finding, Layer, MemberKey, RuleId, Sources};
 use crate::model::MemberState::{Hung, NoLeader, Refused};
 use crate::model::Severity::{Critical, Note, Warning};

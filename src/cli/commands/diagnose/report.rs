@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::hosts::{self, HostJson};
 use super::json::{FindingJson, SignalJson};
+use super::layout::output_width;
 use super::text::{format_findings, format_not_read, format_recent, format_signals};
 use crate::cli::collector::Collector;
 use crate::cli::connect::verdict_line;
@@ -158,16 +159,17 @@ impl<'k> DiagnosisReport<'k> {
     fn format_verdict(&self) -> String {
         let view = &self.view;
         let is_serving = matches!(self.verdict.kind, VerdictKind::Healthy | VerdictKind::Warning);
+        // A monitoring system shows only the first line, so in a pipe that line has the cause.
+        let is_cause_below = output_width().is_some() && self.findings.iter().any(Finding::is_problem);
+        let start = format!("{}  {}", self.verdict.headline, self.name);
+        let health = format!("{} of {} members healthy", view.healthy_count(), view.member_count());
+        let has_members = view.member_count() > 0 && view.has_responses();
         let mut out = match view.leader {
-            Some(leader) if view.member_count() > 0 && is_serving => {
-                let health = format!("{} of {} members healthy", view.healthy_count(), view.member_count());
-                format!(
-                    "{}  {}: {health}, leader {}\n",
-                    self.verdict.headline,
-                    self.name,
-                    view.name_of(leader)
-                )
+            Some(leader) if has_members && (is_serving || is_cause_below) => {
+                format!("{start}: {health}, leader {}\n", view.name_of(leader))
             }
+            None if has_members && is_cause_below => format!("{start}: {health}, no leader\n"),
+            _ if is_cause_below => start + "\n",
             _ => verdict_line(&self.verdict) + "\n",
         };
         match &self.hashes {

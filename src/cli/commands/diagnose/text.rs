@@ -3,48 +3,20 @@
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use crate::advice::commands::has_connection_flags;
+use super::layout::{member_tables, output_width};
 use crate::advice::copy_table::format_copies;
 use crate::advice::next_step::NextStep;
-use crate::cli::output::{indented, or_dash, table, terminal_width};
+use crate::cli::output::{fits_width, indented, or_dash, prefixed, table};
 use crate::dashboard::state::Keymap;
 use crate::diagnose::Unit;
 use crate::diagnose::readings::{Aggregate, Reading};
 use crate::diagnose::signals::Subject;
 use crate::diagnose::{Finding, MemberKey, NotRead, RecentEvent};
 use crate::model::metrics::RECENT;
-use crate::model::text::wrap;
-use crate::model::units::time_between;
+use crate::model::units::{quantity, time_between};
 use crate::model::{ClusterEvidence, ClusterView, MemberView, Severity};
 
 const MAX_EVENTS: usize = 10;
-
-/// Breaks long sentences between their words if the output is a terminal.
-pub(super) fn fit_to_terminal(text: &str) -> String {
-    match terminal_width(std::io::stdout()) {
-        Some(width) => wrap_sentences(text, width),
-        None => text.to_owned(),
-    }
-}
-
-fn wrap_sentences(text: &str, width: u16) -> String {
-    text.split('\n').map(|line| wrap_line(line, width.into())).join("\n")
-}
-
-/// A command stays in one line, so that it can be copied. A row of a table does too.
-fn wrap_line(line: &str, width: usize) -> String {
-    let indent = match line.split(' ').next() {
-        Some("critical" | "warning" | "note") => 10,
-        Some("") => 5,
-        _ => 2,
-    };
-    let Some((start, rest)) = line.split_at_checked(indent) else { return line.to_owned() };
-    if line.len() <= width || start == "     " || rest.contains("  ") || has_connection_flags(line) {
-        return line.to_owned();
-    }
-    let lines = wrap(rest, width.saturating_sub(indent).max(20));
-    start.to_owned() + &lines.join(&format!("\n{:indent$}", ""))
-}
 
 fn format_time(view: &ClusterView, at: Timestamp) -> String {
     at.strftime(if time_between(at, view.at) <= RECENT { "%T UTC" } else { "%F %R UTC" }).to_string()
@@ -58,21 +30,34 @@ pub(super) fn format_findings(
 ) -> String {
     let mut out = String::new();
     let mut tables = Vec::new();
-    for f in findings {
+    let (advice, urgent): (Vec<_>, Vec<_>) = findings.iter().partition(|f| f.can_wait && !explain);
+    for f in urgent {
         let since = f.since.map(|at| format!(" (since {})", format_time(view, at))).unwrap_or_default();
         out.push_str(&format!("\n{:<8}  {}{since}\n", f.severity.as_str(), f.line()));
+        out += &prefixed(&" ".repeat(10), &f.observations);
         if !f.next.copies().is_empty() && !tables.contains(&f.next.copies()) {
             tables.push(f.next.copies());
             out += &format!("\n{}\n\n", format_copies(f.next.copies(), explain).join("\n"));
         }
         out += &format_steps(view, &f.next, keys);
-        out += &indented(&f.observations);
         if explain {
             out += &indented(f.evidence.iter().map(String::as_str).chain([f.meaning]));
             out.push_str(&format!("  name: {}\n", f.key.rule.as_str()));
         }
     }
-    out
+    out + &format_advice(&advice)
+}
+
+/// Returns one line for all advice that can wait. A terminal gets only its number if the line is too long.
+fn format_advice(advice: &[&Finding]) -> String {
+    if advice.is_empty() {
+        return String::new();
+    }
+    let whole = format!("\ncan wait  {} (steps: --explain)\n", advice.iter().map(|f| f.line()).join("; "));
+    if fits_width(&whole, output_width()) {
+        return whole;
+    }
+    format!("\ncan wait  {} (see --explain)\n", quantity(advice.len() as u64, "note"))
 }
 
 pub(super) fn format_steps(view: &ClusterEvidence, next: &NextStep, keys: &Keymap) -> String {
@@ -80,7 +65,12 @@ pub(super) fn format_steps(view: &ClusterEvidence, next: &NextStep, keys: &Keyma
     let with_key = next.steps().iter().find(|step| step.action().is_some());
     match (with_key.and_then(|step| step.command(&view.connection)), keys.of_step(next)) {
         (Some(command), Some(key)) => {
-            text.replace(&format!("{command}\n"), &format!("{command}  # key {key} in the dashboard\n"))
+            let with_key = format!("       {command}  # key {key} in the dashboard\n");
+            if fits_width(&with_key, output_width()) {
+                text.replace(&format!("       {command}\n"), &with_key)
+            } else {
+                text
+            }
         }
         _ => text,
     }
@@ -107,17 +97,24 @@ pub(super) fn format_signals(view: &ClusterView, signals: &[Reading], explain: b
     }
     let names = members
         .iter()
-        .map(|m| if m.id == view.leader { format!("{} (leader)", m.label()) } else { m.label() })
+        .map(|m| if is_leader(view, m) { format!("{} *", m.label()) } else { m.label() })
         .collect_vec();
     let mut head = vec![if explain { "SIGNALS" } else { "UNUSUAL" }];
     head.extend(names.iter().map(String::as_str));
     head.push("limit");
     let has_totals = rows.iter().flat_map(|row| &row[1..]).any(|cell| cell.starts_with('~'));
-    let legend = if has_totals { "   ~ since the start of etcd" } else { "" };
-    format!(
-        "\n{}! unusual (no mark for planned work, few samples, or the past){legend}\n",
-        table(&head, rows, &[])
-    )
+    let mut legend = "! unusual (no mark for planned work, few samples, or the past)".to_owned();
+    if members.iter().any(|m| is_leader(view, m)) {
+        legend += ", * leader";
+    }
+    if has_totals {
+        legend += "\n~ since the start of etcd";
+    }
+    format!("\n{}{legend}\n", member_tables(&head, &rows, output_width()))
+}
+
+fn is_leader(view: &ClusterView, m: &MemberView) -> bool {
+    m.id.is_some() && m.id == view.leader
 }
 
 fn signal_row(
@@ -186,22 +183,4 @@ pub(super) fn format_not_read(list: &[NotRead]) -> String {
         format!("not read: {sources} of {members} ({})\n", entry.reason)
     });
     lines.collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::wrap_sentences;
-
-    #[test]
-    fn sentences_are_wrapped_and_commands_and_tables_are_not() {
-        let whole = "       tail --lines 100 /var/log/etcd/etcd.log\nfsync, worst  1.0 ms  1.0 ms  8.2 s !\n";
-        let text = format!(
-            "critical  m3 refused: nothing listens there\n  1. Start etcd there if its data is good.\n{whole}"
-        );
-        let wrapped = "critical  m3 refused: nothing\n          \
-            listens there\n  \
-            1. Start etcd there if its\n     \
-            data is good.\n";
-        assert_eq!(wrap_sentences(&text, 30), format!("{wrapped}{whole}"));
-    }
 }

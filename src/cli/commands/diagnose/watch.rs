@@ -11,11 +11,12 @@ use tokio::time::Instant;
 
 use super::json::FindingJson;
 use super::known_snapshot::latest_snapshot;
+use super::layout::fit_to_terminal;
 use super::text::format_steps;
 use crate::cli::collector::{Collector, Reach};
 use crate::cli::connect::{output_format, verdict_line};
 use crate::cli::exit::Exit;
-use crate::cli::output::{print, print_result};
+use crate::cli::output::{indented, print, print_result};
 use crate::config::{OutputFormat, Settings};
 use crate::dashboard::state::Keymap;
 use crate::diagnose::{Diagnoser, Diagnosis, Finding, LifeStage};
@@ -70,12 +71,12 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
         let sources = collector.complete(snapshot.sources());
         let Diagnosis { verdict, findings, .. } = collector.diagnoser.follow(&view, &sources);
         if shown_verdict.replace(verdict.kind) != Some(verdict.kind) && format == OutputFormat::Table {
-            print(&format!("{time}  {}\n", verdict_line(&verdict)))?;
+            print(&fit_to_terminal(&format!("{time}  {}\n", verdict_line(&verdict))))?;
         }
         for (event, finding) in update_shown(&mut shown, findings, &collector.diagnoser) {
             let next = match event {
                 FindingChange::Over => String::new(),
-                _ => format_steps(&view, &finding.next, keys),
+                _ => format_steps(&view, &finding.next, keys) + &indented(&finding.observations),
             };
             let text = format!(
                 "{time}  {event:<7}  {:<8}  {}\n{next}",
@@ -83,7 +84,7 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
                 finding.full_line()
             );
             let finding = FindingJson::new(&view, &finding, keys);
-            print_result(format, &text, &ChangeJson { at: view.at, event, finding })?;
+            print_result(format, &fit_to_terminal(&text), &ChangeJson { at: view.at, event, finding })?;
         }
         collector.follow_clients();
         if views.changed().await.is_err() {

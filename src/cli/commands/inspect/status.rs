@@ -193,7 +193,12 @@ fn format_table(name: &str, view: &ClusterView, verdict: &Verdict, width: Option
     if let Some(id) = view.cluster_id {
         out.push_str(&fitted_sentence(&format!("cluster: {} (id {id})", printable(name)), width));
     }
-    out.push_str(&fitted_sentence(&format!("alarms: {}", describe_alarms(view)), width));
+    // The verdict names a single alarm. Scripts look for this line.
+    let is_repeated = matches!(verdict.kind, VerdictKind::ReadOnly | VerdictKind::Corrupt)
+        && view.alarms.iter().map(|alarm| alarm.kind).all_equal();
+    if width.is_none() || !is_repeated {
+        out.push_str(&fitted_sentence(&format!("alarms: {}", describe_alarms(view)), width));
+    }
     out.push_str(&fitted_sentence(&verdict_line(verdict), width));
     if let (Some(n), VerdictKind::Healthy) = (view.tolerated_failures(), verdict.kind) {
         let healthy = view.healthy_count();

@@ -36,6 +36,10 @@ pub(super) fn on_key(state: &mut State, key: Key) {
         if action == Some(ActionId::Quit) {
             perform(state, ActionId::Quit);
         }
+    } else if action == Some(ActionId::Open)
+        && matches!(state.overlay, Some(Overlay::Explain { under: None, .. }))
+    {
+        navigation::open_selected_finding(state);
     } else if is_explained(state) {
         on_explanation_key(state, key);
     } else if state.overlay.is_some() {

@@ -14,7 +14,7 @@ use crate::dashboard::state::panes::log::{LogScope, LogSubject};
 use crate::dashboard::state::queries::list_rows::ListRow;
 use crate::dashboard::state::{Effect, Screen, State};
 use crate::diagnose::readings::Aggregate;
-use crate::diagnose::{Finding, Pane, SizeThreshold};
+use crate::diagnose::{Finding, FindingKey, Pane, SizeThreshold};
 use crate::model::{MemberView, Revision, Severity};
 
 const PAGE_ROWS: i16 = 10;
@@ -165,6 +165,18 @@ pub(super) fn explain(state: &mut State) {
 
 /// Shows the worst finding, or the one after that on screen.
 pub(super) fn show_evidence(state: &mut State) {
+    show_evidence_of(state, None);
+}
+
+/// Closes the explanation, and shows the evidence of its selected finding.
+pub(super) fn open_selected_finding(state: &mut State) {
+    if let Some(key) = state.display.frame.selected_finding.take() {
+        state.overlay = None;
+        show_evidence_of(state, Some(&key));
+    }
+}
+
+fn show_evidence_of(state: &mut State, selected: Option<&FindingKey>) {
     let before = state.charts.evidence.take();
     replay::back_to_live(state);
     let shown = before.as_ref().map(|e| e.finding.key.clone());
@@ -186,8 +198,11 @@ pub(super) fn show_evidence(state: &mut State) {
             }
         }
     }
-    let next =
-        origin.findings.iter().position(|(f, _)| Some(&f.key) == shown.as_ref()).map_or(0, |at| at + 1);
+    let mut keys = origin.findings.iter().map(|(f, _)| &f.key);
+    let next = match selected {
+        Some(selected) => keys.position(|key| key == selected).unwrap_or(0),
+        None => keys.position(|key| Some(key) == shown.as_ref()).map_or(0, |at| at + 1),
+    };
     let Some((finding, since)) = origin.findings.iter().cycle().nth(next).cloned() else { return };
     open_pane(state, &finding);
     let first = finding.members.first().and_then(|key| key.find(&state.shown.view));

@@ -122,6 +122,18 @@ pub(super) fn recovery_plan(state: &State) -> Option<Plan> {
     PlanDialog::open(recovery_request(state), evidence(state), None).ok().map(|dialog| dialog.plan)
 }
 
+/// Returns why the rest of an interrupted operation cannot start now.
+pub(super) fn resume_obstacle(
+    state: &State,
+    request: PlanRequest,
+    interrupted: &PastOperation,
+) -> Option<String> {
+    match PlanDialog::open(request, evidence(state), Some(interrupted.clone())) {
+        Ok(dialog) => dialog.plan.blocking_checks().next().map(str::to_owned),
+        Err(error) => Some(error.to_string()),
+    }
+}
+
 /// A plan is made from the newest observation, never from an earlier time on screen.
 fn evidence(state: &State) -> PlanInput {
     let Observation { view, operations, snapshots, hashes, findings, ended_findings, diagnoser, .. } =

@@ -25,14 +25,27 @@ const MAX_CHART_ROWS: u16 = 5;
 /// The heading needs one row, the writes need two, and fsync needs one.
 pub const MIN_HEIGHT: u16 = 4;
 
+/// The heading, and one row each for writes and fsync.
+pub const FLAT_HEIGHT: u16 = 3;
+/// With these rows for values, the db size gets a chart too.
+const ROWS_FOR_THREE: u16 = 6;
+
+/// Returns the fewest rows that show the same charts as `rows` do.
+pub fn needed_height(state: &State, rows: u16) -> u16 {
+    let members = to_u16(state.shown.view.members.len().min(ALWAYS_VISIBLE_MEMBERS));
+    let levels = [1 + members + ROWS_FOR_THREE, MIN_HEIGHT + members, FLAT_HEIGHT];
+    levels.into_iter().find(|level| *level <= rows).unwrap_or(0)
+}
+
 /// Draws as many charts as fit. Returns the number of used rows.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
-    if area.width < 50 || area.height < 3 || state.shown.history().member_ids().is_empty() {
+    if area.width < 50 || area.height < FLAT_HEIGHT || state.shown.history().member_ids().is_empty() {
         return 0;
     }
     let axis = TimeAxis::new(state, area.width);
     axis.draw_heading(state, canvas, area);
-    let mut members = members_with_phases(state, &axis, (area.height - 3).min(area.height / 2).into());
+    let mut members =
+        members_with_phases(state, &axis, (area.height - FLAT_HEIGHT).min(area.height / 2).into());
     if area.height
         < MIN_HEIGHT + to_u16(state.shown.view.members.len().max(members.len()).min(ALWAYS_VISIBLE_MEMBERS))
     {
@@ -43,7 +56,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
         axis.draw_phases(state, canvas, row(rest, 0), member);
         rest = below(rest, 1);
     }
-    let count = if rest.height >= 6 { 3 } else { 2 };
+    let count = if rest.height >= ROWS_FOR_THREE { 3 } else { 2 };
     // An empty row separates larger charts.
     let gap = u16::from(rest.height / count >= 3);
     for (chart, left) in [writes, fsync, db_size].into_iter().zip((1..=count).rev()) {

@@ -29,7 +29,14 @@ pub fn sections<const N: usize>(parts: [(&str, Vec<StyledText>); N], theme: &The
     all
 }
 
-pub fn draw_lines(canvas: &mut ThemedBuffer<'_>, area: Rect, title: &str, lines: &[StyledText], scroll: u16) {
+/// Returns the inside of the window.
+pub fn draw_lines(
+    canvas: &mut ThemedBuffer<'_>,
+    area: Rect,
+    title: &str,
+    lines: &[StyledText],
+    scroll: u16,
+) -> Rect {
     let inner = canvas.popup(area, text_columns(area) + 4, to_u16(lines.len() + 2), title);
     let first = canvas.scroll(scroll, lines.len(), inner.height);
     canvas.styled_lines(inner, 0, &lines[first..]);
@@ -37,6 +44,7 @@ pub fn draw_lines(canvas: &mut ThemedBuffer<'_>, area: Rect, title: &str, lines:
         let border = Rect { y: inner.bottom(), height: 1, ..inner };
         canvas.text(border, 0, " more below ", canvas.theme.key);
     }
+    inner
 }
 
 pub type Row = Vec<StyledText>;

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use ratatui::layout::Rect;
 
-use super::findings::{self, NEXT, explained_finding};
 use super::operation;
+use super::worst_finding::{self, INDENT, explained_finding, worst_problem};
 use crate::dashboard::state::queries::operation_progress::OperationProgress;
 use crate::dashboard::state::update::AGE_STEP;
 use crate::dashboard::state::{Observation, Screen, State};
-use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, top, width, wrap_to};
+use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, top, width, wrap_to};
 use crate::dashboard::ui::widgets::rate::per_second;
 use crate::model::cluster::verdict::tolerated_failures_text;
 use crate::model::units::{age, percent, time_between};
@@ -17,69 +17,21 @@ use crate::model::{MemberState, VerdictKind};
 use crate::ops::journal::operation::{Operation, StepState};
 use crate::ops::journal::other_operation::OtherOperation;
 
-/// A cause or a next step gets up to two rows.
+/// A reason gets up to two rows.
 const MAX_LINES: usize = 2;
-const INDENT: u16 = 3;
 
 const FROM_PROMETHEUS: &str = "from Prometheus: ping, lag and term are unknown; alarms are estimated";
-/// An endpoint that is cut to fewer columns says nothing.
-const MIN_ENDPOINT_WIDTH: u16 = 15;
 
-/// The header never changes its height, so the rows below it stay in their places.
-pub const HEIGHT: u16 = 4;
+/// Findings and running operations never change the height, so the panes stay in their places.
+const HEIGHT: u16 = 4;
 
-enum HeaderPart {
-    Cause { text: Vec<String>, next: Vec<String> },
-    Facts,
-    OwnOperation,
-    OtherOperation(Box<OtherOperation>),
-}
-
-impl HeaderPart {
-    fn height(&self, state: &State, columns: u16) -> u16 {
-        match self {
-            Self::Cause { text, next } => to_u16(text.len() + next.len()),
-            Self::Facts if state.shown.verdict.reason.is_empty() => 2,
-            Self::Facts => 1,
-            Self::OwnOperation => operation::header_height(state, columns),
-            Self::OtherOperation(_) => 3,
-        }
+/// Returns more than the usual rows only for the long result of an operation, until it was read.
+pub fn height(state: &State, columns: u16) -> u16 {
+    if explained_finding(state).is_some() {
+        HEIGHT
+    } else {
+        HEIGHT.max(1 + operation::header_height(state, columns))
     }
-}
-
-/// Returns the parts, the most important first.
-fn parts(state: &State, columns: u16) -> Vec<HeaderPart> {
-    let (operations, verdict) = (&state.shown.operations, &state.shown.verdict);
-    let has_operation = operations.on_screen(state.screen).is_some();
-    let room = columns.saturating_sub(INDENT + 1);
-    let mut parts = Vec::new();
-    if let Some(finding) = explained_finding(state) {
-        let (text, mut next) = findings::header_rows(state, finding, columns);
-        if finding.next.action().is_some() && has_unpolled_operation(state) {
-            next.clear();
-        }
-        parts.push(HeaderPart::Cause { text, next });
-    } else if is_reason_hidden(state) || !has_operation && !verdict.reason.is_empty() {
-        let text = wrap_to(&verdict.reason, room, if has_operation { 1 } else { MAX_LINES });
-        parts.push(HeaderPart::Cause { text, next: Vec::new() });
-    }
-    if has_operation {
-        let is_cause_first = operations.running().is_none() && verdict.kind.is_incident();
-        parts.insert(if is_cause_first { parts.len() } else { 0 }, HeaderPart::OwnOperation);
-    }
-    if let Some(other) = operations.elsewhere() {
-        parts.push(HeaderPart::OtherOperation(Box::new(other)));
-    } else if verdict.kind == VerdictKind::Healthy && !has_operation {
-        parts.push(HeaderPart::Facts);
-    }
-    parts
-}
-
-/// Returns whether the findings do not know the result of the operation on screen.
-/// It may be doing their next step.
-fn has_unpolled_operation(state: &State) -> bool {
-    let operation = state.shown.operations.on_screen(state.screen);
-    operation.is_some_and(|operation| operation.end.as_ref().is_none_or(|(_, at)| state.shown.view.at <= *at))
 }
 
 /// Draws badges and the clock at the right end, and returns the remaining area.
@@ -116,8 +68,7 @@ fn earlier_time(state: &State, live: &Observation) -> String {
     }
 }
 
-/// Parts that do not fit into `area` get the last rows of `body`. Returns the rest of `body`.
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, mut body: Rect) -> Rect {
+pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let theme = canvas.theme;
     let first = row(area, 0);
     let v = &state.shown.verdict;
@@ -139,57 +90,51 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, mut body: 
     if let Some(note) = notes.iter().find(|note| x + 2 + width(note) <= room.width) {
         canvas.text(room, x + 2, note, theme.text);
     }
-    let mut rest = below(area, 1);
-    for part in parts(state, area.width) {
-        let height = part.height(state, area.width);
-        if height <= rest.height {
-            draw_part(state, canvas, top(rest, height), &part);
-            rest = below(rest, height);
-        } else {
-            let bottom = below(body, body.height.saturating_sub(height + 1));
-            body.height -= bottom.height;
-            let inside = canvas.section(
-                bottom,
-                if matches!(part, HeaderPart::Cause { .. }) { "WORST FINDING" } else { "OPERATION" },
-            );
-            draw_part(state, canvas, inside, &part);
-        }
+    draw_subject(state, canvas, below(area, 1));
+    // The source of the values has the free end of the last row.
+    let last = row(area, HEIGHT - 1);
+    let source = if state.shown.view.is_from_prometheus { FROM_PROMETHEUS } else { &state.session.endpoints };
+    let free = canvas.free_columns(last).saturating_sub(3);
+    if source != name && (free >= width(source) || free >= last.width / 2) {
+        canvas.right(last, &format!("{} ", canvas.glyphs.fit_middle(source, free)), theme.muted);
     }
-    let endpoints = &state.session.endpoints;
-    if state.shown.view.is_from_prometheus {
-        canvas.right(rest, &format!("{FROM_PROMETHEUS} "), theme.muted);
-    } else if *endpoints != name {
-        // On a small terminal, they only use the free end of another row.
-        let rows = if area.width < 100 { area.height - rest.height } else { area.height };
-        let lines =
-            (1..rows).map(|y| row(area, y)).chain([room]).map(|line| (line, canvas.free_columns(line)));
-        if let Some((line, free)) = lines
-            .filter(|(_, free)| *free >= MIN_ENDPOINT_WIDTH + 3)
-            .max_by_key(|(_, free)| (*free).min(width(endpoints).saturating_add(3)))
-        {
-            canvas.right(line, &format!("{} ", canvas.glyphs.fit_middle(endpoints, free - 3)), theme.muted);
-        }
-    }
-    body
 }
 
-fn draw_part(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: &HeaderPart) {
-    let (theme, verdict) = (canvas.theme, state.shown.verdict.kind);
-    match part {
-        HeaderPart::Cause { text, next } => {
-            let (glyph, style) = match explained_finding(state) {
-                Some(f) => (canvas.glyphs.severity(f.severity), theme.severity(f.severity)),
-                None => (canvas.glyphs.verdict(verdict), theme.verdict(verdict)),
-            };
-            canvas.text(area, 1, glyph, style);
-            let rest = canvas.lines(area, INDENT, text, style);
-            let x = canvas.text(rest, INDENT, NEXT, theme.muted);
-            canvas.lines(rest, x, next, theme.accent);
+/// Draws an operation, or else the worst finding, or else the values of a healthy cluster.
+/// The one that has lost its place keeps a line in the last row, unless the screen shows it.
+fn draw_subject(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+    let operations = &state.shown.operations;
+    let own = operations.on_screen(state.screen);
+    if let Some(finding) = explained_finding(state) {
+        let used = worst_finding::draw(state, canvas, area, finding);
+        if let Some(ended) = own {
+            operation::draw_result_line(state, canvas, below(area, used), ended);
         }
-        HeaderPart::Facts => facts(state, canvas, area),
-        HeaderPart::OwnOperation => _ = operation::draw_header(state, canvas, area),
-        HeaderPart::OtherOperation(other) => draw_other_operation(state, canvas, area, other),
+    } else if let Some(other) = operations.elsewhere().filter(|_| operations.running().is_none()) {
+        draw_other_operation(state, canvas, area, &other);
+    } else if own.is_some() {
+        let used = operation::draw_header(state, canvas, area);
+        let has_findings_pane = state.screen == Screen::Overview && operation::of_members(state).is_none();
+        if !has_findings_pane && let Some(finding) = worst_problem(state) {
+            worst_finding::draw_line(canvas, below(area, used), finding);
+        }
+    } else {
+        let rest = draw_reason(state, canvas, area);
+        if state.shown.verdict.kind == VerdictKind::Healthy {
+            facts(state, canvas, top(rest, if rest == area { 2 } else { 1 }));
+        }
     }
+}
+
+/// Draws the reason of a verdict that no finding explains. Returns the area below it.
+fn draw_reason(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect {
+    let verdict = &state.shown.verdict;
+    if verdict.reason.is_empty() {
+        return area;
+    }
+    let style = canvas.theme.verdict(verdict.kind);
+    canvas.text(area, 1, canvas.glyphs.verdict(verdict.kind), style);
+    canvas.lines(area, INDENT, &wrap_to(&verdict.reason, area.width - INDENT - 1, MAX_LINES), style)
 }
 
 fn draw_other_operation(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, other: &OtherOperation) {
@@ -220,16 +165,6 @@ fn draw_other_operation(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect
         &[details.join("; "), format!("runs in another etcdtop, by {}", other.by)],
         theme.text,
     );
-}
-
-/// Returns whether an operation has taken the place of the finding that explains the verdict.
-fn is_reason_hidden(state: &State) -> bool {
-    let lists_findings = state.screen == Screen::Overview && !operation::fills_overview(state);
-    state.shown.operations.on_screen(state.screen).is_some()
-        && findings::needs_reason(state.shown.verdict.kind)
-        && explained_finding(state).is_none()
-        && !lists_findings
-        && !state.shown.findings.first().is_some_and(|worst| findings::is_being_repaired(state, worst))
 }
 
 /// Returns what the verdict means for clients, or the number of healthy members.

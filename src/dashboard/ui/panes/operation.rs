@@ -15,7 +15,8 @@ use crate::model::units::{latency, time_between};
 use crate::ops::journal::operation::Operation;
 
 pub use header::{
-    draw as draw_header, draw_position, height as header_height, reclaimed, stop_point, without_cluster,
+    draw as draw_header, draw_position, draw_result_line, height as header_height, reclaimed, stop_point,
+    without_cluster,
 };
 
 /// The log keeps a heading and its newest lines.
@@ -32,7 +33,7 @@ pub fn of_members(state: &State) -> Option<&Operation> {
     })
 }
 
-/// Returns whether an operation takes the place of findings and charts on the Overview.
+/// Returns whether an operation takes the place of the charts on the Overview.
 pub fn fills_overview(state: &State) -> bool {
     of_members(state).is_some() || shown_defragmentations(state).is_some()
 }

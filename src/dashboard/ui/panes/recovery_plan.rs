@@ -5,6 +5,7 @@ use ratatui::layout::Rect;
 use crate::dashboard::state::{ActionId, Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap};
 use crate::dashboard::ui::widgets::labels::possible_key;
+use crate::diagnose::RuleId;
 use crate::model::units::{percent, thousands};
 use crate::model::{Bytes, ClusterView, Revision};
 use crate::ops::Plan;
@@ -19,7 +20,10 @@ fn shown_plan(state: &State) -> Option<&Plan> {
     if operations.running().is_some() {
         return None;
     }
-    operations.follow_up.recovery_plan.as_deref()
+    let plan = operations.follow_up.recovery_plan.as_deref()?;
+    // A worse problem has the first step then.
+    let is_first = state.shown.findings.first().is_some_and(|f| f.key.rule == RuleId::AlarmNospace);
+    (is_first || plan.refusal().is_none()).then_some(plan)
 }
 
 /// Returns the rows of the heading, the steps and the hint below them. It is 0 without a plan.

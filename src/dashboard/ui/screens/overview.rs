@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use crate::dashboard::state::State;
 use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, columns_of, top};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, columns_of, to_u16, top};
 use crate::dashboard::ui::charts::cluster_charts;
 use crate::dashboard::ui::panes::members::{self, MemberRow};
 use crate::dashboard::ui::panes::operation::{self, instructions};
@@ -22,6 +22,10 @@ const WIDE: u16 = 170;
 const CHARTS_WIDTH: u16 = 120;
 /// The events need a heading and one row.
 const MIN_EVENT_ROWS: u16 = 2;
+
+/// Two findings with their heading, and the smallest charts. They count also while there is no finding,
+/// so that the panes above them keep their rows.
+const ROWS_BELOW_PANES: u16 = 3 + cluster_charts::FLAT_HEIGHT;
 
 /// Members and storage share one table if there are too few rows for two.
 const COMBINED: [Column<MemberView>; 8] = [
@@ -39,33 +43,55 @@ const COMBINED: [Column<MemberView>; 8] = [
 ];
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+    if let Some(operation) = operation::of_members(state) {
+        let rows = operation::preferred_height(state, area.width, operation);
+        let rest = draw_panes(state, canvas, area, rows);
+        return operation::draw(state, canvas, after_gap(rest, rows), operation);
+    }
+    let rest = draw_panes(state, canvas, area, ROWS_BELOW_PANES);
     if let Some(progress) = shown_defragmentations(state) {
-        let rest = draw_panes(state, canvas, area, operation::MIN_DEFRAGMENTATION_ROWS);
+        let rows = findings::min_height(state)
+            .min(rest.height.saturating_sub(operation::MIN_DEFRAGMENTATION_ROWS).max(2));
+        let rest = draw_findings(state, canvas, rest, rows, operation::MIN_DEFRAGMENTATION_ROWS);
         return operation::draw_defragmentations(state, canvas, rest, &progress);
     }
-    if let Some(operation) = operation::of_members(state) {
-        let rest = draw_panes(state, canvas, area, operation::preferred_height(state, area.width, operation));
-        return operation::draw(state, canvas, rest, operation);
-    }
-    let max_finding_rows = findings::preferred_height(state, area.width);
-    // A heading needs at least one finding below it.
-    let min_finding_rows = findings::min_height(state, area.width).max(2).min(max_finding_rows);
-    let other_rows = recovery_plan::min_height(state) + cluster_charts::MIN_HEIGHT;
-    let rest = draw_panes(state, canvas, area, other_rows + max_finding_rows);
-    let gap = u16::from(rest.height > other_rows + max_finding_rows + MIN_EVENT_ROWS);
-    // The findings keep their heading, which counts them.
-    let plan_area = top(rest, rest.height.saturating_sub(max_finding_rows.min(1)));
-    let rest = below_pane(rest, gap, recovery_plan::draw(state, canvas, plan_area));
-    let finding_rows = rest.height.saturating_sub(cluster_charts::MIN_HEIGHT + gap).max(min_finding_rows);
-    let rest = below_pane(rest, gap, findings::draw(state, canvas, top(rest, finding_rows)));
+    let plan_rows = recovery_plan::min_height(state);
+    let chart_rows = cluster_charts::needed_height(
+        state,
+        rest.height.saturating_sub(plan_rows + MIN_EVENT_ROWS + 1).max(cluster_charts::FLAT_HEIGHT),
+    );
+    // Notes and ended findings get only the rows that the plan and the charts leave.
+    let spare = rest.height.saturating_sub(plan_rows + chart_rows);
+    let rows = findings::preferred_height(state).min(spare).max(findings::min_height(state));
+    let rest = draw_findings(state, canvas, rest, rows, plan_rows + chart_rows);
+    let used = recovery_plan::draw(state, canvas, rest);
+    let rest = if used > 0 { after_gap(below(rest, used), chart_rows + MIN_EVENT_ROWS) } else { rest };
     if rest.width >= WIDE {
         cluster_charts::draw(state, canvas, columns_of(rest, 0, CHARTS_WIDTH));
         return draw_events(state, canvas, columns_of(rest, CHARTS_WIDTH + 2, rest.width));
     }
-    let events = gap + (rest.height / 5).max(MIN_EVENT_ROWS);
-    let charts = rest.height.checked_sub(events).filter(|rows| *rows >= cluster_charts::MIN_HEIGHT);
-    let used = cluster_charts::draw(state, canvas, top(rest, charts.unwrap_or(rest.height)));
-    draw_events(state, canvas, below_pane(rest, gap, used));
+    // The events get half of the rows that the charts do not need.
+    let spare = rest.height.saturating_sub(chart_rows);
+    let wanted = to_u16(state.shown.timeline.len().max(1)).saturating_add(2);
+    let events = if spare < MIN_EVENT_ROWS { 0 } else { wanted.min(spare / 2 + 1) };
+    let used = cluster_charts::draw(state, canvas, top(rest, rest.height - events));
+    draw_events(state, canvas, if used > 0 { after_gap(below(rest, used), MIN_EVENT_ROWS) } else { rest });
+}
+
+/// Draws the findings into `rows` rows. Returns the area below, which should keep `rows_below`.
+fn draw_findings(
+    state: &State,
+    canvas: &mut ThemedBuffer<'_>,
+    area: Rect,
+    rows: u16,
+    rows_below: u16,
+) -> Rect {
+    let area = after_gap(area, rows + rows_below);
+    if rows == 0 {
+        return area;
+    }
+    findings::draw(state, canvas, top(area, rows));
+    after_gap(below(area, rows), rows_below + MIN_EVENT_ROWS)
 }
 
 fn draw_events(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
@@ -83,9 +109,9 @@ fn draw_events(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     }
 }
 
-/// Returns the area below a pane and its gap. A pane without rows has no gap.
-fn below_pane(area: Rect, gap: u16, rows: u16) -> Rect {
-    if rows > 0 { below(area, rows + gap) } else { area }
+/// Leaves the first row empty if `needed` rows still fit.
+fn after_gap(area: Rect, needed: u16) -> Rect {
+    below(area, u16::from(area.height > needed))
 }
 
 /// Draws members, storage and alarms, and returns the area below.
@@ -114,7 +140,7 @@ fn draw_panes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, rows_bel
     }
     let rest = below(area, tables * (table + gap));
     alarms::draw(state, canvas, rest);
-    below(rest, alarms + gap)
+    below(rest, alarms)
 }
 
 /// Returns the width that the values of the combined table leave for the names.

@@ -217,12 +217,12 @@ fn old_cluster(
     let choice = choose_repair(evidence);
     if let Repair::KeepOneCluster { others, revision } = &choice.repair {
         let revision = revision.map_or_else(|| "unknown".into(), format_revision);
-        let others = others.iter().map(|name| peer_member(view, name)).collect();
+        let others = others.iter().map(|name| peer_member(view, name)).collect_vec();
         let line = statement![
             "two clusters accept writes: ",
             ours.clone(),
             ", and ",
-            Part::Members(Vec::into(others)),
+            Part::Members(others.into()),
             format!(" at revision {revision}")
         ];
         let common =
@@ -232,8 +232,13 @@ fn old_cluster(
         });
         found.add(Severity::Critical, None, line, advise(evidence, &choice)).evidence.extend(common);
     } else if evidence.own.is_restored() && !old.is_empty() {
-        let peers =
-            Part::Members(old_members(evidence).iter().map(|peer| peer_member(view, peer.label())).collect::<Vec<_>>().into());
+        let peers = Part::Members(
+            old_members(evidence)
+                .iter()
+                .map(|peer| peer_member(view, peer.label()))
+                .collect::<Vec<_>>()
+                .into(),
+        );
         let line = statement!["etcd on ", peers.clone(), " runs with the data from before the restore"];
         let f = found.add(Severity::Warning, None, line, advise_on_old_members(&old));
         f.past_statement = statement!["etcd on ", peers, " ran with the data from before the restore"];

@@ -28,11 +28,11 @@ fn missing(input: &Evidence<'_>, found: &mut FindingCollector) {
     let quota =
         if without.iter().any(|m| m.quota() == Quota::Unknown) { "; the quota is unknown" } else { "" };
     let place = Part::place(input.view, without.iter().copied());
-let line = statement!["no /metrics", place, format!(": {reason}"), quota];
+    let line = statement!["no /metrics", place, format!(": {reason}"), quota];
     let next = if m.serves_only_grpc() {
         NextStep::from("set --metrics-url to etcd's --listen-client-http-urls, with * for the host")
     } else {
-        NextStep::shell("try to read them", "curl URL/metrics")
+        NextStep::from("check that this host may read /metrics at the client URL")
             .then("for another port, use --metrics-url http://*:PORT")
     };
     let f = found.add(Severity::Note, None, line, next);

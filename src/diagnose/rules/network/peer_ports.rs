@@ -94,7 +94,7 @@ fn wrong_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
     };
     let affected = MemberGroup::new(view, faulty.iter().map(name));
     let mut line = statement!["the peer certificate ", subject, " ", problem];
-line.extend_to(affected.clone());
+    line.extend_to(affected.clone());
     let f = add(found, view, &faulty, line, next);
     let verb = if probe.is_guessed { "was probably" } else { "was" };
     f.past_statement = statement![format!("the peer certificate {verb} wrong"), Part::Place(affected)];
@@ -134,7 +134,8 @@ fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
 /// Returns the line and the next step for probes that have failed in the same way.
 fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_>]) -> (Statement, NextStep) {
     let ports = group.iter().filter_map(port_of).unique().join(", ");
-    let names = Part::Members(group.iter().map(name).sorted_by(|a, b| a.label.cmp(&b.label)).collect_vec().into());
+    let names =
+        Part::Members(group.iter().map(name).sorted_by(|a, b| a.label.cmp(&b.label)).collect_vec().into());
     let hosts = group.iter().map(|(_, probe)| printable(probe.url.host())).sorted().dedup().join(", ");
     // If the client port answers at the same address, the address and its route are good.
     let is_host_reached = group.iter().all(|(_, probe)| probe.url.host() == probe.endpoint.host());

@@ -249,24 +249,13 @@ fn unhealthy_members(input: &Evidence<'_>, found: &mut FindingCollector) {
             }
             continue;
         }
-        let line = statement!["etcd ", present_state(m.state), Part::place(input.view, group.iter().copied())];
+        let line = statement!["etcd ", m.state.predicate(1), Part::place(input.view, group.iter().copied())];
         let f = found.add(severity, None, line, next);
-        f.past_statement = statement!["etcd ", past_state(m.state), Part::place(input.view, group.iter().copied())];
+        f.past_statement =
+            statement!["etcd ", past_state(m.state), Part::place(input.view, group.iter().copied())];
         f.key.subject = Some(m.state.label().to_owned());
         set_members(f, input.view, &group);
         f.evidence = details(group);
-    }
-}
-
-fn present_state(state: MemberState) -> String {
-    match state {
-        MemberState::Refused => "refuses connections".into(),
-        MemberState::NoLeader => "has no leader".into(),
-        MemberState::Tls => "fails the TLS handshake".into(),
-        MemberState::Auth => "does not accept the user".into(),
-        MemberState::Unstarted => "was never started".into(),
-        MemberState::Failing => "responds with errors".into(),
-        _ => format!("is {}", state.label()),
     }
 }
 
@@ -290,7 +279,7 @@ fn name_stall(input: &Evidence<'_>, finding: &mut Finding) {
     let peak = stall.describe_stall();
     let line = match finding.key.rule {
         RuleId::MemberNotServing => {
-            statement![m, " ", present_state(m.state), format!(": {peak}{}", leadership(input.view, m))]
+            statement![m, " ", m.state.predicate(1), format!(": {peak}{}", leadership(input.view, m))]
         }
         _ => statement![finding.statement.clone(), format!("; {peak} on "), m],
     };
@@ -310,7 +299,7 @@ fn set_members(finding: &mut Finding, view: &ClusterEvidence, members: &[&Member
 
 /// Returns the state of a member and its next step. A cause that its pod shows replaces the general words.
 fn describe_with_pod(view: &ClusterEvidence, m: &MemberView, general: NextStep) -> (String, NextStep) {
-    let state = present_state(m.state);
+    let state = m.state.predicate(1);
     match (pod::find_cause(view, m), &m.detail) {
         (Some((cause, next)), _) => (format!("{state}: {cause}"), next),
         (None, Some(detail)) => (format!("{state}: {detail}"), general),

@@ -98,7 +98,7 @@ fn name_raisers(input: &Evidence<'_>, kind: AlarmKind) -> Option<Part> {
         return Some(Part::Text(view.alarm_members(kind)));
     }
     let group = MemberGroup::new(view, view.alarm_member_ids(kind).map(|id| member_with_id(view, id)));
-(!group.members.is_empty()).then_some(Part::Members(group))
+    (!group.members.is_empty()).then_some(Part::Members(group))
 }
 
 fn corrupt(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -230,7 +230,8 @@ fn quota(input: &Evidence<'_>, found: &mut FindingCollector) {
     let place = Part::place(input.view, over.iter().map(|u| u.member));
     let QuotaUse { size, quota, .. } = worst;
     let start = if over.len() > 1 { "the db fills up to " } else { "the db fills " };
-    let line = statement![start, Part::Value, " of its quota", place.clone(), format!(" ({size} of {quota})")];
+    let line =
+        statement![start, Part::Value, " of its quota", place.clone(), format!(" ({size} of {quota})")];
     let severity =
         if worst.share > to_share(QUOTA_CRITICAL) { Severity::Critical } else { Severity::Warning };
     let f = found.add(severity, None, line, advise_on_space(input, worst));
@@ -284,7 +285,9 @@ fn quota_large(input: &Evidence<'_>, found: &mut FindingCollector) {
     let (line, next) = match quota {
         Some(quota) => (
             statement![
-                format!("the quota is {quota}"), place, format!(", and etcd suggests at most {SUGGESTED}")
+                format!("the quota is {quota}"),
+                place,
+                format!(", and etcd suggests at most {SUGGESTED}")
             ],
             "lower it if possible, or test how long a restart and a restore take",
         ),
@@ -368,7 +371,8 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
     let free_now = m.status.as_ref().and_then(|s| Some(m.db_size()?.saturating_sub(s.db_size_in_use?)));
     let is_peak = over.len() > 1 || free_now.is_some_and(|now| now.share_of(*free) < 0.98);
     let start = if is_peak { "up to " } else { "" };
-    let line = statement![start, Part::Value, " of the db size is reclaimable", place.clone(), format!(" ({free})")];
+    let line =
+        statement![start, Part::Value, " of the db size is reclaimable", place.clone(), format!(" ({free})")];
     let all_healthy = view.healthy_voter_count() == view.voter_count();
     let next = match over.len() {
         _ if m.learner => {

@@ -2,6 +2,7 @@
 
 use crate::advice::next_step::{Action, NextStep};
 use crate::dashboard::state::State;
+use crate::dashboard::state::update::plan_dialog::resume_obstacle;
 use crate::diagnose::{Finding, RuleId};
 use crate::model::Severity;
 use crate::model::cluster::event::EventKind;
@@ -33,19 +34,25 @@ fn finding(state: &State) -> Option<Finding> {
         return None;
     }
     let open = history.resumable_operation()?;
-    let (severity, left, next) = match history.remaining_request(open, &state.shown.view) {
+    let request = history.remaining_request(open, &state.shown.view);
+    let obstacle = request.as_ref().ok().and_then(|request| resume_obstacle(state, request.clone(), open));
+    let (severity, left, mut next) = match request {
         Ok(_) if open.is_record_missing => (
             Severity::Warning,
             ", here or on another cluster with the same id".to_owned(),
             NextStep::with_action("resume it, if it was this cluster", Action::Resume),
         ),
         Ok(_) => (Severity::Warning, String::new(), NextStep::with_action("resume it", Action::Resume)),
-        Err(reason) => (Severity::Note, format!("; nothing left to resume: {reason}"), "nothing".into()),
+        Err(reason) => (Severity::Note, format!("; nothing left to resume: {reason}"), NextStep::default()),
     };
+    if obstacle.is_some() {
+        next = "resume it later: a preflight check blocks its plan now".into();
+    }
     let line = format!("{} was interrupted {}{left}", open.title, open.describe_position());
     let meaning = "The journal has the start of a step and no end: etcdtop was killed, or the host went \
         down. etcd finishes a call that was sent, and the dashboard shows the current state of the \
         members. Nothing resumes by itself: etcdtop makes a new plan for the remaining steps, and you \
         confirm it.";
-    Some(Finding::new(RULE, None, severity, line, next, meaning).with_subject(open.plan.to_string()))
+    let finding = Finding::new(RULE, None, severity, line, next, meaning).with_subject(open.plan.to_string());
+    Some(Finding { observations: Vec::from_iter(obstacle), ..finding })
 }

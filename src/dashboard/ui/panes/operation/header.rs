@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use ratatui::layout::Rect;
+use ratatui::style::Style;
 
 use super::instructions;
 use crate::dashboard::state::observation::snapshot_directory::name_of;
 use crate::dashboard::state::queries::operation_progress::{OperationProgress, StepProgress};
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width, wrap, wrap_to};
+use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::bar;
 use crate::model::text::printable;
 use crate::model::units::{age, latency, short_duration};
@@ -58,10 +60,7 @@ pub fn draw_summary(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, op
             canvas.text(row(area, 1), 1, &text, style);
             return ROWS;
         }
-        Some((OperationOutcome::Done, _)) if operation.held_snapshot().is_some() => theme.warning,
-        Some((OperationOutcome::Done, _)) => theme.ok,
-        Some((OperationOutcome::StoppedByUser(_), _)) => theme.warning,
-        Some(_) => theme.critical,
+        Some((end, _)) => result_style(theme, end, operation),
     };
     let x = canvas.text(area, 1, &name, theme.strong) + 2;
     let lines = result_lines(state, operation, area.width);
@@ -74,6 +73,23 @@ pub fn draw_summary(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, op
         theme.muted,
     );
     to_u16(lines.len()).max(ROWS)
+}
+
+fn result_style(theme: &Theme, end: &OperationOutcome, operation: &Operation) -> Style {
+    match end {
+        OperationOutcome::Done if operation.held_snapshot().is_none() => theme.ok,
+        OperationOutcome::Done | OperationOutcome::StoppedByUser(_) => theme.warning,
+        _ => theme.critical,
+    }
+}
+
+/// Draws the start of a result in one row, below the critical finding that has replaced it.
+pub fn draw_result_line(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, operation: &Operation) {
+    let Some((end, _)) = &operation.end else { return };
+    let x = canvas.text(line, 1, &short_title(operation), canvas.theme.strong) + 2;
+    let text =
+        canvas.glyphs.fit_clauses(&result(state, end, operation).join(", "), line.width.saturating_sub(x));
+    canvas.text(line, x, &text, result_style(canvas.theme, end, operation));
 }
 
 /// Draws the name of a running operation, its progress bar, and a text such as `2 of 3, about 20 s left`.
