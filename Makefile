@@ -18,7 +18,7 @@ BUILD_BENCH := $(CARGO) build --profile $(BENCH_PROFILE) --locked --bin etcdtop 
 BENCH := $(TARGET)/$(BENCH_PROFILE)/examples/tools bench
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run build test test-rest test-faults test-recoveries test-kubernetes test-dist lint lint-release check bench bench-fleet bench-defrag bench-size soak incident screenshots fuzz dist fetch rust clean
+.PHONY: help demo staging run build test test-rest test-faults test-recoveries test-kubernetes test-dist lint lint-release check bench bench-fleet bench-defrag bench-size soak incident screenshots fuzz dist fetch rust clean
 
 help: ## list all targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -33,6 +33,11 @@ endef
 demo: rust ## start a real, fragmented cluster of 3 members with Kubernetes-like load on this machine, and open the dashboard
 	@$(call fetch-during,demo,$(CARGO) build --locked --config profile.dev.package.etcdtop.debug-assertions=false)
 	@$(TARGET)/debug/etcdtop lab --members 3 --load kubernetes --fragmented
+
+# With setpriv, staging also stops if make gets SIGKILL.
+staging: $(if $(STAGING_PROGRAM),,rust) ## start three test hosts with etcd and Kubernetes, and open a shell on the first; needs Debian, root and micromamba
+	@$(if $(STAGING_PROGRAM),,$(CARGO) build --locked)
+	@exec setpriv --pdeathsig TERM tools/staging/start
 
 run: build ## open the dashboard; set its flags with ARGS="--endpoints ..."
 	@$(TARGET)/release/etcdtop $(ARGS)
