@@ -23,12 +23,18 @@ inject_fault() {
   done
 }
 
-# write_configmaps NAMESPACE FIELD_MANAGER MIB
+# call_configmaps NAMESPACE QUERY [CURL_FLAG]...: kubectl is several times slower with large objects.
+call_configmaps() {
+  local pki=/etc/kubernetes/pki
+  curl --silent --show-error --fail --fail-early --cacert $pki/ca.crt \
+    --cert $pki/apiserver-kubelet-client.crt --key $pki/apiserver-kubelet-client.key \
+    --header 'Accept: application/vnd.kubernetes.protobuf' "${@:3}" \
+    "https://${addresses[1]}:6443/api/v1/namespaces/$1/configmaps?$2" >/dev/null
+}
+
+# write_configmaps NAMESPACE FIELD_MANAGER MIB: each has 512 KiB. curl makes one call for each number of the range.
 write_configmaps() {
-  local data number
-  data=$(head -c $((384 * 1024)) /dev/urandom | base64 --wrap=0)
-  for number in $(seq $(($3 * 2))); do
-    printf '{"apiVersion":"v1","kind":"ConfigMap","metadata":{"generateName":"report-%s-","labels":{"app":"%s"}},"data":{"report":"%s"}}\n' \
-      "$number" "$2" "$data"
-  done | kubectl create --namespace="$1" --field-manager="$2" --validate=false --filename=- >/dev/null
+  printf '{"metadata":{"generateName":"report-","labels":{"app":"%s"}},"data":{"report":"%s"}}' \
+    "$2" "$(head -c 384K /dev/urandom | base64 --wrap=0)" |
+    call_configmaps "$1" "fieldManager=$2&number=[1-$(($3 * 2))]" --header 'Content-Type: application/json' --data-binary @-
 }
