@@ -59,7 +59,9 @@ impl<'a> JudgedLog<'a> {
         let followed = input.view.known_log(m).map(|log| (&log.report, log.read_at));
         let (report, read_at) = inspected.or(followed)?;
         let name = match &input.view.local_etcd {
-            Some(etcd) if inspected.is_some() && m.name.is_empty() => etcd.name.to_string(),
+            Some(etcd) if inspected.is_some() && m.name.is_empty() => {
+                input.view.label_of_name(etcd.name.raw())
+            }
             _ => m.label(),
         };
         Some(Self { input, member: Some(m), name, report, read_at })

@@ -41,6 +41,7 @@ pub fn repair_evidence(view: &ClusterEvidence) -> Option<RepairEvidence> {
     let etcd = view.local_etcd.as_deref()?;
     let mut evidence = etcd.repair.clone()?;
     evidence.merge_view(view, etcd);
+    evidence.set_labels(view);
     Some(evidence)
 }
 

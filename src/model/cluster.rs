@@ -7,6 +7,7 @@ pub(super) mod evidence;
 pub mod fleet;
 pub mod hashes;
 mod logs;
+mod names;
 mod repair;
 pub mod upgrade;
 pub mod verdict;
@@ -337,6 +338,11 @@ impl ClusterView {
             return if self.is_from_prometheus { "a member" } else { "the whole cluster" }.into();
         }
         self.member(id).map_or_else(|| id.to_string(), MemberView::label)
+    }
+
+    /// Returns the name that a file stores for a member, or its id if the view lacks it.
+    pub fn full_name_of(&self, id: MemberId) -> String {
+        self.member(id).map_or_else(|| id.to_string(), MemberView::full_label)
     }
 
     /// Returns the leader's commit index. The lag of each member is measured against it.

@@ -273,6 +273,9 @@ pub struct MemberView {
     /// Without a member list, it is the name in the settings of this host. Otherwise it is `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub distinct_name: Option<UntrustedText>,
+    /// Set by `ClusterView::shorten_names`, if it differs from the full label. No file stores it.
+    #[serde(skip)]
+    pub short_name: Option<String>,
     /// `None` for a member that was never started, because it has no client URL.
     pub endpoint: Option<Endpoint>,
     /// Further endpoints from the command line that lead to the same member.
@@ -390,8 +393,14 @@ impl MemberView {
         }
     }
 
-    /// Returns its name if no other member has the same name. Otherwise its endpoint, its host or its id.
+    /// Returns the name for sentences and tables: the short one in a view that a person reads.
+    /// It can change with the other members, so it is no identity.
     pub fn label(&self) -> String {
+        self.short_name.clone().unwrap_or_else(|| self.full_label())
+    }
+
+    /// Returns its name if no other member has the same name. Otherwise its endpoint, its host or its id.
+    pub fn full_label(&self) -> String {
         if let Some(name) = &self.distinct_name {
             name.to_string()
         } else if !self.name.is_empty() {

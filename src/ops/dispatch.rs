@@ -5,12 +5,14 @@
 use super::call::{CallContext, LostCall};
 use super::journal::history::PastOperation;
 use super::operations::defrag::{self, DefragOptions};
+use super::operations::member::MemberRequest;
 use super::operations::snapshot::save::SaveOptions;
 use super::operations::{compact, delete, disarm, hash_check, member, move_leader, perf, recovery, snapshot};
 use super::outcome::{StepOutcome, StepStats};
-use super::plan::builder::{PlanBuilder, PlanError};
+use super::plan::builder::{PlanBuilder, PlanError, name_to_type};
 use super::plan::conditions::{Condition, has_leader, is_back, is_raised};
 use super::plan::{Plan, PlanRequest, StepAction};
+use super::table::StepKind;
 use crate::etcd::{Dialer, EtcdError};
 use crate::model::units::span;
 use crate::model::{ClusterEvidence, ClusterId, ClusterView};
@@ -64,7 +66,7 @@ pub fn dialog_title(plan: &Plan) -> String {
     let cluster = &plan.cluster_name;
     match &plan.request {
         PlanRequest::Defragment(DefragOptions { members, .. }) if members.len() == 1 => {
-            format!("Defragment {}", plan.member_name.as_deref().unwrap_or("one member"))
+            format!("Defragment {} of {cluster}", plan.member_name.as_deref().unwrap_or("one member"))
         }
         PlanRequest::Defragment(options) if options.members.is_empty() => {
             format!("Defragment all members of {cluster}")
@@ -79,8 +81,32 @@ pub fn dialog_title(plan: &Plan) -> String {
         PlanRequest::HashCheck => format!("Compare the data of all members of {cluster}"),
         PlanRequest::Disarm => format!("Disarm the alarms of {cluster}"),
         PlanRequest::MoveLeader { .. } => {
-            format!("Move the leader to {}", plan.member_name.as_deref().unwrap_or("another member"))
+            format!(
+                "Move the leader of {cluster} to {}",
+                plan.member_name.as_deref().unwrap_or("another member")
+            )
         }
+    }
+}
+
+/// Returns the names that confirm a plan in a dialog. The dialog asks for the first one.
+pub fn dialog_names(plan: &Plan, view: &ClusterEvidence) -> Vec<String> {
+    // A replacement needs the id, because the new member can have the same name.
+    let id = match &plan.request {
+        PlanRequest::Defragment(options)
+            if options.members.len() == 1 && plan.has_step(StepKind::Defragment) =>
+        {
+            Some(options.members[0])
+        }
+        PlanRequest::Member(MemberRequest::Remove { member, .. } | MemberRequest::Update { member, .. }) => {
+            Some(*member)
+        }
+        _ => None,
+    };
+    let name = plan.confirm_name.clone();
+    match id.and_then(|id| view.member(id)) {
+        Some(m) => vec![name_to_type(&m.label(), &name), m.full_label(), name],
+        None => vec![name],
     }
 }
 

@@ -11,6 +11,7 @@ pub mod hazards;
 pub mod planner;
 pub mod run_options;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -147,6 +148,9 @@ pub struct Plan {
     /// The member that the plan defragments alone, or makes the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member_name: Option<String>,
+    /// The full name for each short name in the texts of the plan and of its outcomes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub full_names: BTreeMap<String, String>,
     /// What it does to the cluster, one sentence each.
     pub consequences: Vec<String>,
     pub steps: Vec<Step>,

@@ -65,6 +65,8 @@ pub struct LocalOptions {
     remembered_kind: Option<RememberedInstallation>,
     memory: Option<MemoryFile>,
     survey: Box<SurveyOptions>,
+    /// Names are shortened last, because the settings of this host can add some.
+    pub(super) has_short_names: bool,
 }
 
 impl LocalOptions {
@@ -84,6 +86,7 @@ impl LocalOptions {
             remembered_kind: remembered_installation(settings),
             memory: MemoryFile::new(settings),
             survey: Box::new(SurveyOptions::new(settings)),
+            has_short_names: settings.has_short_names(),
         }
     }
 
@@ -169,6 +172,9 @@ impl LocalPoller {
         view.local_etcd.clone_from(&evidence.etcd);
         if let Some(etcd) = &evidence.etcd {
             name_rows(view, etcd);
+        }
+        if self.options.has_short_names {
+            view.shorten_names();
         }
         view.pod_reports.clone_from(&evidence.pod_reports);
         view.change.clone_from(&evidence.change);

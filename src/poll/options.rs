@@ -47,6 +47,12 @@ impl PollOptions {
         Ok(Self::with_dialer(settings, Dialer::new(access, &endpoints)?, endpoints))
     }
 
+    /// Shortens the names in all views, whatever `--output` says.
+    pub(crate) const fn with_short_names(mut self) -> Self {
+        self.local.has_short_names = true;
+        self
+    }
+
     pub(crate) fn with_dialer(settings: &Settings, dialer: Dialer, endpoints: Vec<Endpoint>) -> Self {
         Self {
             dialer,

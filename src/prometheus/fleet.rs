@@ -29,6 +29,8 @@ pub const PARALLEL_QUERIES: usize = 2;
 /// State of all clusters at one time.
 #[derive(Debug)]
 pub struct ScrapedFleet {
+    /// Whether the diagnoses have short member names.
+    pub has_short_names: bool,
     at: Timestamp,
     settings: PrometheusSettings,
     clusters: Vec<(ScrapedCluster, ClusterAnswers)>,
@@ -80,7 +82,15 @@ impl ScrapedFleet {
         let notice = has_replicas
             .then(|| "Prometheus has duplicate series: etcdtop counts each member once".to_owned());
         let problem = client.warning().or(no_instance);
-        Ok(Self { at: Timestamp::now(), settings: settings.clone(), clusters, positions, notice, problem })
+        Ok(Self {
+            has_short_names: false,
+            at: Timestamp::now(),
+            settings: settings.clone(),
+            clusters,
+            positions,
+            notice,
+            problem,
+        })
     }
 
     /// Returns the position of the cluster that a live view shows.
@@ -102,7 +112,10 @@ impl ScrapedFleet {
         let failed_at = answers.members.iter().filter_map(|(_, member)| member.failed_at).min();
         let has_good_scrape = answers.members.iter().any(|(_, member)| member.failed_at.is_none());
         let scraped_at = if has_good_scrape { answers.scraped_at.or(failed_at) } else { failed_at };
-        let (view, label_problem) = answers.view(self.at, scraped_at.unwrap_or(self.at));
+        let (mut view, label_problem) = answers.view(self.at, scraped_at.unwrap_or(self.at));
+        if self.has_short_names {
+            view.shorten_names();
+        }
         let mut findings = Diagnoser::once(&view, &Sources::default()).findings;
         if let Some(line) = label_problem {
             let meaning =

@@ -43,6 +43,7 @@ mod log_files;
 mod log_screen;
 mod matrix;
 mod member;
+mod member_names;
 mod messages;
 mod metric_table;
 mod misleading_states;

@@ -5,16 +5,21 @@ use itertools::Itertools;
 
 use crate::model::{ClusterView, Endpoint, MemberId, MemberView};
 
-/// The member with this name, id or endpoint.
+/// The member with this name, short name, id or endpoint. A full name wins.
 pub fn find_member(view: &ClusterView, text: &str) -> Result<MemberId> {
-    let named: Vec<_> = view.members.iter().filter(|m| m.name.raw() == text).collect();
-    if named.len() > 1 {
-        let labels = named.iter().map(|m| m.label()).join(" or ");
+    let mut found = view.members.iter().filter(|m| m.name.raw() == text).collect_vec();
+    if found.is_empty() {
+        found.extend(view.members.iter().find(|m| has_id_or_address(m, text)));
+        let position = view.find_short_names().iter().position(|name| name.as_deref() == Some(text));
+        found.extend(position.map(|at| &view.members[at]));
+        found.dedup_by_key(|m| m.id);
+    }
+    if found.len() > 1 {
+        let labels = found.iter().map(|m| m.full_label()).join(" or ");
         return Err(usage_error!("several members have the name {text:?}: use {labels}"));
     }
-    let found = named.first().copied().or_else(|| view.members.iter().find(|m| has_id_or_address(m, text)));
     let known = view.members.iter().map(MemberView::label).join(", ");
-    found.and_then(|m| m.id).ok_or_else(|| usage_error!("no member {text:?}: there are {known}"))
+    found.first().and_then(|m| m.id).ok_or_else(|| usage_error!("no member {text:?}: there are {known}"))
 }
 
 fn has_id_or_address(m: &MemberView, text: &str) -> bool {
@@ -22,7 +27,7 @@ fn has_id_or_address(m: &MemberView, text: &str) -> bool {
     let hex = text.strip_prefix("0x").unwrap_or(text);
     let ids = [u64::from_str_radix(hex, 16).ok(), text.parse().ok()];
     m.id.is_some_and(|id| ids.contains(&Some(id.0)))
-        || m.label() == text
+        || m.full_label() == text
         || m.endpoint.as_ref().is_some_and(|e| Endpoint::parse(text).is_ok_and(|t| t.same_address(e)))
         || m.client_urls.iter().any(|url| url.raw() == text)
 }
@@ -31,6 +36,22 @@ fn has_id_or_address(m: &MemberView, text: &str) -> bool {
 mod tests {
     use super::*;
     use crate::testing::healthy;
+
+    #[test]
+    fn short_name_is_accepted_unless_it_is_ambiguous() {
+        let mut view = healthy(3);
+        for (m, name) in view.members.iter_mut().zip(["cp1.example.com", "etcd.a.com", "etcd.b.com"]) {
+            m.name = name.into();
+        }
+        for (text, at) in [("cp1", 0), ("cp1.example.com", 0), ("etcd.b", 2)] {
+            assert_eq!(find_member(&view, text).ok(), view.members[at].id, "{text}");
+        }
+        assert!(find_member(&view, "etcd").is_err());
+        view.members[1].endpoint = Endpoint::parse("cp1:2379").ok();
+        assert!(find_member(&view, "cp1").is_err());
+        view.members[2].name = "cp1".into();
+        assert_eq!(find_member(&view, "cp1").ok(), view.members[2].id);
+    }
 
     #[test]
     fn member_is_found_by_any_form_of_its_id() {

@@ -125,9 +125,11 @@ impl<'a> ClusterOptions<'a> {
             PollTarget::Discover(_) => &[],
         };
         let settings = self.settings;
-        let view = Arc::new(merge::Merger::new(endpoints).view(Timestamp::now()));
+        let mut view = merge::Merger::new(endpoints).view(Timestamp::now());
+        view.shorten_names();
         let session = self.session.clone();
-        let mut state = State::new(view, session, display.style, display.keymap, settings.interval.value);
+        let mut state =
+            State::new(Arc::new(view), session, display.style, display.keymap, settings.interval.value);
         for warning in &settings.warnings {
             state.add_notice(warning);
         }
@@ -247,7 +249,7 @@ impl<'a> ClusterSource<'a> {
 
     fn start_polling(&mut self, options: PollOptions) {
         let dialer = options.dialer.clone();
-        let poller = ClusterPoller::start(options);
+        let poller = ClusterPoller::start(options.with_short_names());
         self.keys.reader = Some(KeyReader { poll: poller.handle(), dialer: dialer.clone() });
         self.operations.connection = Some((poller.handle(), dialer));
         let lister = Arc::new(SnapshotLister::new(poller.handle()));

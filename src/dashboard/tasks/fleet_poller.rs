@@ -144,7 +144,7 @@ async fn follow(name: &str, settings: &Settings, updates: &RowUpdates, mut rate:
         options.metrics_interval = options.metrics_interval.and(Some(METRICS_INTERVAL));
         let mut last = *rate.borrow_and_update();
         options.interval = last.interval(own);
-        let poll = ClusterPoller::start(options);
+        let poll = ClusterPoller::start(options.with_short_names());
         let mut views = poll.views();
         let mut diagnoser = Diagnoser::brief();
         loop {

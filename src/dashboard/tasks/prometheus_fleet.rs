@@ -100,7 +100,8 @@ impl PrometheusFleet {
     fn start_reading(&mut self) {
         let settings = self.settings.clone();
         self.reading = Some(start_prometheus_thread(async move |answers| {
-            let answer = ScrapedFleet::read(&settings).await.map(|fleet| {
+            let answer = ScrapedFleet::read(&settings).await.map(|mut fleet| {
+                fleet.has_short_names = true;
                 let rows = fleet
                     .diagnoses()
                     .map(|d| ContextRow { context: d.cluster.name.clone(), summary: Ok(d.summary) });

@@ -11,7 +11,7 @@ pub enum MemberKey {
 
 impl MemberKey {
     pub fn of(m: &MemberView) -> Self {
-        m.id.map_or_else(|| Self::Label(m.label()), Self::Id)
+        m.id.map_or_else(|| Self::Label(m.full_label()), Self::Id)
     }
 
     /// Returns the row of the member.

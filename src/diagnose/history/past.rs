@@ -41,7 +41,7 @@ impl PastHistory {
             self.max_ages.push((view.at, max_age));
         }
         self.last_members = view.members.iter().filter_map(|m| m.id).collect();
-        self.names.extend(view.members.iter().filter_map(|m| Some((m.id?, m.label()))));
+        self.names.extend(view.members.iter().filter_map(|m| Some((m.id?, m.full_label()))));
         self.store.detail = Detail::Archive;
         self.store.push(view, &[]);
     }

@@ -101,7 +101,7 @@ pub fn alternatives(evidence: &RepairEvidence, choice: &RepairChoice) -> Vec<Alt
         Repair::ChooseData { others, keep_own, keep_theirs } => {
             add(KEEP_OWN, advise_new_cluster(&after_stop, keep_own));
             if let Some(repair) = keep_theirs.as_deref().cloned() {
-                let condition = format!("to keep the data of {}, replace {}", labels(others), own.name);
+                let condition = format!("to keep the data of {}, replace {}", labels(others), own.label());
                 add(&condition, advise(&after_stop, &RepairChoice { repair, ..*choice }));
             }
         }
@@ -215,7 +215,7 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
             .then("if its data is wrong, stop etcd there instead"),
         Repair::Disable => disable.then("keep its data until the other members are healthy"),
         Repair::RestoreHere(name) => {
-            diagnose_on(name, &format!("get the command that restores {}{loss}", own.name))
+            diagnose_on(name, &format!("get the command that restores {}{loss}", own.label()))
         }
         Repair::RestoreOthers(names) => {
             let text = format!("get the commands to restore and start {} too", list(names));

@@ -152,7 +152,7 @@ pub fn details<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> Vec<Str
 
 /// Returns the member of this host, with the name that its settings have.
 pub fn local_member(view: &ClusterView, etcd: &LocalEtcd) -> NamedMember {
-    NamedMember::with_label(view.row_of(etcd), etcd.name.to_string())
+    NamedMember::with_label(view.row_of(etcd), view.label_of_name(etcd.name.raw()))
 }
 
 /// Also names a member that the cluster no longer has.

@@ -295,6 +295,7 @@ fn read_own_member(files: MemberFiles<'_>, db: Option<&Snapshot>, members: &[Mem
     let stored_name = named.map(|m| m.name.clone()).filter(|name| !name.is_empty());
     OwnMember {
         name: stored_name.or(name.map(Into::into)).unwrap_or_default(),
+        short_name: None,
         // etcdutl stores `localhost` if it gets no peer URL.
         peer_urls: named
             .filter(|m| urls.iter().all(is_loopback_url) || !m.peer_urls.iter().all(is_loopback_url))

@@ -1,10 +1,32 @@
 //! Completes the evidence for a repair with a cluster view.
 
+use itertools::Itertools;
+
 use crate::model::host::local_etcd::LocalEtcd;
-use crate::model::host::repair::{OwnData, OwnRole, PeerState, RepairEvidence, RunningEtcd};
-use crate::model::{ClusterView, MemberView};
+use crate::model::host::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence, RunningEtcd};
+use crate::model::{ClusterView, MemberView, UntrustedText};
+
+fn short_name(view: &ClusterView, name: &UntrustedText) -> Option<UntrustedText> {
+    let label = view.label_of_name(name.raw());
+    (label != name.printable()).then(|| label.into())
+}
 
 impl RepairEvidence {
+    /// Gives the members the same form of their names as `view` has.
+    pub(crate) fn set_labels(&mut self, view: &ClusterView) {
+        self.own.short_name = short_name(view, &self.own.name);
+        for peer in &mut self.peers {
+            peer.short_name = short_name(view, &peer.record.name);
+        }
+        // Members that the view lacks can get the same short name.
+        if !self.peers.iter().map(Peer::label).chain([self.own.label()]).all_unique() {
+            self.own.short_name = None;
+            for peer in &mut self.peers {
+                peer.short_name = None;
+            }
+        }
+    }
+
     /// Adds what the poller knows, which is newer than the files.
     pub fn merge_view(&mut self, view: &ClusterView, etcd: &LocalEtcd) {
         let own_row = view.row_of(etcd);

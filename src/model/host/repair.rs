@@ -65,6 +65,8 @@ pub struct UnusedData {
 pub struct OwnMember {
     /// Empty if neither the settings nor the data have it.
     pub name: UntrustedText,
+    /// Its name in sentences, if that differs from `name`.
+    pub short_name: Option<UntrustedText>,
     pub peer_urls: Vec<UntrustedText>,
     pub client_urls: Vec<UntrustedText>,
     pub id: Option<MemberId>,
@@ -103,6 +105,11 @@ pub enum DataOrigin {
 }
 
 impl OwnMember {
+    /// Returns the name for sentences.
+    pub fn label(&self) -> &UntrustedText {
+        self.short_name.as_ref().unwrap_or(&self.name)
+    }
+
     /// Returns whether etcdtop has made its data, by a restore or by `recover quorum`.
     pub fn is_restored(&self) -> bool {
         self.origin == DataOrigin::Restore
@@ -195,6 +202,8 @@ pub struct Peer {
     /// Otherwise it is from the settings, an earlier run, or the data before a restore.
     pub is_listed: bool,
     pub state: PeerState,
+    /// Its name in sentences, if that differs from the name in the record.
+    pub short_name: Option<UntrustedText>,
 }
 
 /// What this host finds at the URLs of another member.
@@ -271,7 +280,7 @@ impl Peer {
         let MemberRecord { name, peer_urls, .. } = &self.record;
         match peer_urls.first() {
             Some(url) if name.is_empty() => url,
-            _ => name,
+            _ => self.short_name.as_ref().unwrap_or(name),
         }
     }
 }
@@ -333,7 +342,7 @@ impl RepairEvidence {
             }
             return Some(at);
         }
-        self.peers.push(Peer { record, is_listed, state: PeerState::Unreachable });
+        self.peers.push(Peer { record, is_listed, state: PeerState::Unreachable, short_name: None });
         Some(self.peers.len() - 1)
     }
 

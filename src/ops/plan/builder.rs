@@ -111,6 +111,11 @@ pub fn name_to_type(name: &str, id: &str) -> String {
     if can_be_typed { name.to_owned() } else { id.to_owned() }
 }
 
+/// Returns the value of `--confirm` for a change of one member. It is the same on a terminal and in a pipe.
+pub fn member_confirmation_name(id: MemberId, m: &MemberView) -> String {
+    name_to_type(&m.full_label(), &id.to_string())
+}
+
 /// Returns the name that the user types to confirm a change of the whole cluster.
 pub(crate) fn confirmation_name(view: &ClusterEvidence, cluster: ClusterId, name: &str) -> String {
     // A name that many clusters have would also confirm a plan for the wrong one.
@@ -138,6 +143,12 @@ impl<'a> PlanBuilder<'a> {
             endpoints: input.endpoints.clone(),
             title: String::new(),
             member_name: None,
+            full_names: input
+                .view
+                .members
+                .iter()
+                .filter_map(|m| Some((m.short_name.clone()?, m.full_label())))
+                .collect(),
             consequences: Vec::new(),
             steps: Vec::new(),
             instructions: Vec::new(),

@@ -231,8 +231,11 @@ fn run_for_all(
         }
         // Last, so that a slow Prometheus delays no line of a context.
         if let Some((settings, keys)) = prometheus {
-            let others =
-                prometheus_results(ScrapedFleet::read(settings).await, settings, &results, format, keys);
+            let mut fleet = ScrapedFleet::read(settings).await;
+            if let Ok(fleet) = &mut fleet {
+                fleet.has_short_names = contexts.common.has_short_names();
+            }
+            let others = prometheus_results(fleet, settings, &results, format, keys);
             if output == OutputFormat::Jsonl {
                 others.iter().try_for_each(print_json)?;
             }

@@ -35,6 +35,8 @@ pub struct HealthJson<'a> {
 pub struct MemberHealth {
     id: Option<MemberId>,
     name: UntrustedText,
+    #[serde(skip)]
+    short_name: Option<String>,
     endpoint: Option<Endpoint>,
     pub healthy: bool,
     latency_ms: Option<f64>,
@@ -112,6 +114,7 @@ impl MemberHealth {
         Self {
             id: m.id,
             name: m.name.clone(),
+            short_name: m.short_name.clone(),
             endpoint: m.endpoint.clone(),
             healthy: false,
             latency_ms: None,
@@ -149,7 +152,9 @@ impl Health {
                 _ => "unhealthy",
             };
             vec![
-                or_dash(Some(&m.name).filter(|name| !name.is_empty())),
+                m.short_name
+                    .clone()
+                    .unwrap_or_else(|| or_dash(Some(&m.name).filter(|name| !name.is_empty()))),
                 or_dash(m.endpoint.as_ref()),
                 health.to_owned(),
                 or_dash(m.read_time.map(latency)),

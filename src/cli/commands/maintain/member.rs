@@ -142,18 +142,23 @@ fn read_history(view: &ClusterView) -> Result<OperationHistory> {
 /// If an earlier run has removed the member, only the journal knows its name.
 fn removal(view: &ClusterView, text: &str) -> Result<MemberRequest> {
     let error = match find_member(view, text) {
-        Ok(member) => return Ok(MemberRequest::Remove { member, name: view.name_of(member) }),
+        Ok(member) => return Ok(MemberRequest::Remove { member, name: view.full_name_of(member) }),
         Err(error) => error,
     };
     // A member that was never started has no name, so the user can mean that one.
     let is_ambiguous = view.members.iter().any(|m| m.name.raw() == text || m.listed && m.name.is_empty());
     let earlier = read_history(view)?.operations.into_iter().find_map(|past| {
         let PlanRequest::Member(MemberRequest::Remove { member, name }) = past.request? else { return None };
-        let is_meant =
-            (name == text && !is_ambiguous || member.to_string() == text) && listed(view, member).is_none();
+        let is_meant = (is_former_name(view, &name, text) && !is_ambiguous || member.to_string() == text)
+            && listed(view, member).is_none();
         is_meant.then_some(MemberRequest::Remove { member, name })
     });
     earlier.ok_or(error)
+}
+
+/// Returns whether `text` is a form of the name of a removed member.
+fn is_former_name(view: &ClusterView, name: &str, text: &str) -> bool {
+    name == text || view.short_name_of_absent(name) == text
 }
 
 fn replacement(
@@ -185,7 +190,7 @@ fn replacement(
     let old = listed(view, member).ok_or_else(|| {
         usage_error!("{text} is not in the member list: use {}", view.connection.etcdtop("member add"))
     })?;
-    Ok(MemberRequest::Replace { member, name: old.label(), new: with_flags(NewMember::from_view(old)) })
+    Ok(MemberRequest::Replace { member, name: old.full_label(), new: with_flags(NewMember::from_view(old)) })
 }
 
 /// The last replacement that `text` can mean, if it has removed the old member and is not done.
@@ -208,7 +213,7 @@ fn unfinished_replacement<'a>(
                 Some(id) => {
                     id.to_string() != text && member_at(view, &new.peer_urls).is_some_and(|m| m.id == found)
                 }
-                None => name == text || member.to_string() == text,
+                None => is_former_name(view, name, text) || member.to_string() == text,
             };
             is_meant.then_some((index, request, *member, new))
         })?;
@@ -241,7 +246,7 @@ fn member_row(view: &ClusterEvidence, m: &MemberView) -> [String; 6] {
     };
     [
         or_dash(m.id),
-        or_dash(Some(&m.name).filter(|name| !name.is_empty())),
+        or_dash(Some(view.label_of_name(m.name.raw())).filter(|name| !name.is_empty())),
         role.to_owned(),
         m.peer_urls.iter().join(","),
         m.client_urls.iter().join(","),

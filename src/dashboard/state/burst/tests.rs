@@ -123,6 +123,16 @@ fn pasted_name_does_not_confirm_a_plan() {
 }
 
 #[test]
+fn pasted_y_does_not_confirm_a_plan() {
+    for (part, gap_ms) in [(usize::MAX, 0), (1, 30)] {
+        let mut s = state_with(healthy(3));
+        type_slowly(&mut s, "s");
+        assert_eq!(send(&mut s, &keys("y\r"), part, Duration::from_millis(gap_ms)), []);
+        assert!(matches!(s.overlay, Some(Overlay::Plan(_))));
+    }
+}
+
+#[test]
 fn short_paste_and_a_typed_enter_start_nothing_and_change_no_option() {
     for text in ["ls", "10s", "30d"] {
         let mut s = state_with(healthy(3));

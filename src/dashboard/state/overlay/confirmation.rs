@@ -1,4 +1,5 @@
 //! The one way to confirm a dialog: the name and enter, or enter alone if no name is needed.
+//! In that case, `y` and enter confirm too.
 
 use tui_input::Input;
 
@@ -14,20 +15,28 @@ pub enum DialogResult {
 #[derive(Clone, Debug, Default)]
 pub struct Confirmation {
     pub name: String,
+    /// These confirm too, such as the full name of a member.
+    pub other_names: Vec<String>,
     pub typed: Input,
     pub is_required: bool,
 }
 
 impl Confirmation {
     /// Returns whether enter needs the name.
-    /// Any typed text must be the name, so that stray text and its line end confirm nothing.
+    /// Any typed text must be the name or `y`, so that stray text and its line end confirm nothing.
     pub fn needs_name(&self) -> bool {
-        self.is_required || !self.typed.value().trim().is_empty()
+        self.is_required || !matches!(self.typed.value().trim(), "" | "y" | "Y")
+    }
+
+    /// Returns whether the typed text is a form of the name.
+    pub fn has_name(&self) -> bool {
+        let typed = self.typed.value().trim();
+        typed == self.name || self.other_names.iter().any(|name| name == typed)
     }
 
     pub(super) fn on_enter(&self) -> DialogResult {
         match self.typed.value().trim() {
-            typed if typed == self.name || !self.needs_name() => DialogResult::Confirmed,
+            _ if self.has_name() || !self.needs_name() => DialogResult::Confirmed,
             "" => DialogResult::Refused(format!("type {} first", self.name)),
             _ => DialogResult::Refused(format!("the name is not {}: correct it", self.name)),
         }

@@ -62,10 +62,10 @@ pub fn request(view: &ClusterView, id: ActionId, member: MemberId) -> Result<Pla
         ActionId::PromoteMember if m.is_voter() => return Err("it is already a voter"),
         ActionId::PromoteMember => MemberRequest::Promote { member },
         ActionId::UpdateMember => MemberRequest::Update { member, peer_urls: Vec::new() },
-        ActionId::RemoveMember => MemberRequest::Remove { member, name: view.name_of(member) },
+        ActionId::RemoveMember => MemberRequest::Remove { member, name: view.full_name_of(member) },
         ActionId::ReplaceMember => {
             let m = listed(view, member).ok_or("it is not in the member list")?;
-            MemberRequest::Replace { member, name: m.label(), new: NewMember::from_view(m) }
+            MemberRequest::Replace { member, name: m.full_label(), new: NewMember::from_view(m) }
         }
         _ => return Err("this is not an action on a member"),
     };

@@ -9,6 +9,7 @@ use super::confirmation::{Confirmation, DialogResult, next_field};
 use crate::dashboard::state::key::{Key, KeyCode, MAX_PASTED_CHARS};
 use crate::model::text::printable;
 use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Role};
+use crate::ops::dispatch::dialog_names;
 use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::defrag::leader::can_move_leader;
 use crate::ops::operations::delete::DeleteRequest;
@@ -193,7 +194,8 @@ impl PlanDialog {
             self.typing = Typing::Number;
         } else if self.can_start() {
             self.confirmation.typed.handle(request);
-            if self.needs_name() {
+            // Text after a `y` must not change an option.
+            if self.needs_name() || !self.confirmation.typed.value().trim().is_empty() {
                 self.select(PlanField::Name);
             } else if self.focus == PlanField::Name {
                 self.select(self.fields()[0]);
@@ -346,8 +348,9 @@ impl PlanDialog {
         }
         // In a form, enter also leads to the next field.
         let is_required = self.plan.required_name().is_some() || !self.texts.is_empty();
-        self.confirmation =
-            Confirmation { name: self.plan.confirm_name.clone(), is_required, typed: Input::default() };
+        let mut other_names = dialog_names(&self.plan, &self.evidence.view);
+        let name = other_names.remove(0);
+        self.confirmation = Confirmation { name, other_names, is_required, typed: Input::default() };
     }
 
     fn plan_from_fields(&mut self) -> Result<Plan, PlanError> {

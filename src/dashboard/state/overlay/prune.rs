@@ -36,7 +36,7 @@ pub struct PruneDialog {
 impl PruneDialog {
     pub(crate) fn new(snapshots: Vec<SavedSnapshot>, at: Timestamp, name: String) -> Self {
         let counts = DEFAULTS.map(|n| Input::new(n.to_owned()));
-        let confirmation = Confirmation { name, is_required: true, typed: Input::default() };
+        let confirmation = Confirmation { name, is_required: true, ..Confirmation::default() };
         let focus = PruneField::Name;
         let mut this = Self { snapshots, reasons: Vec::new(), at, counts, focus, confirmation, scroll: 0 };
         this.decide();

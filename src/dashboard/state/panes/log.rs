@@ -72,7 +72,12 @@ impl LogTable {
             if own.is_none_or(|own| own.plan.id != past.plan) {
                 let is_good = past.end == Some(OperationOutcome::Done) || operations.is_running(past);
                 let severity = if is_good { Severity::Note } else { Severity::Warning };
-                let text = format!("{}, by {}: {}", past.title, past.by, operations.describe_outcome(past));
+                let text = format!(
+                    "{}, by {}: {}",
+                    past.title_in(&shown.view),
+                    past.by,
+                    operations.describe_outcome(past)
+                );
                 let at = past.at.unwrap_or_default();
                 self.add_own(at, severity, text, LogSubject::Operation(past.plan.clone()));
             }

@@ -204,7 +204,14 @@ impl ListRow for MemberView {
     }
 
     fn filter_text(&self, _: &State) -> String {
-        [&self.label(), &self.endpoint.iter().join(""), self.role.as_str(), self.state.label()].join("\n")
+        [
+            &self.label(),
+            &self.full_label(),
+            &self.endpoint.iter().join(""),
+            self.role.as_str(),
+            self.state.label(),
+        ]
+        .join("\n")
     }
 
     fn clipboard_text(&self) -> String {
@@ -248,13 +255,19 @@ impl ListRow for Signal {
     }
 }
 
+/// Lets a filter find a row by the full name of its member.
+fn full_name(state: &State, label: &str) -> String {
+    let member = state.shown.view.members.iter().find(|m| m.short_name.as_deref() == Some(label));
+    member.map(MemberView::full_label).unwrap_or_default()
+}
+
 impl ListRow for ClientLoad {
     fn key(&self) -> Option<RowKey> {
         Some(RowKey::Client(self.member.clone(), self.name.clone()))
     }
 
-    fn filter_text(&self, _: &State) -> String {
-        format!("{} {}", self.name, self.member)
+    fn filter_text(&self, state: &State) -> String {
+        format!("{} {}\n{}", self.name, self.member, full_name(state, &self.member))
     }
 
     fn clipboard_text(&self) -> String {
@@ -303,8 +316,8 @@ impl ListRow for LogRow {
         })
     }
 
-    fn filter_text(&self, _: &State) -> String {
-        format!("{} {}", self.source, self.text)
+    fn filter_text(&self, state: &State) -> String {
+        format!("{} {}\n{}", self.source, self.text, full_name(state, &self.source))
     }
 
     fn clipboard_text(&self) -> String {

@@ -45,9 +45,9 @@ pub fn matches(state: &State, typed: &str) -> Vec<PaletteEntry> {
     let mut found = Vec::new();
     if !typed.is_empty() && state.fleet.is_none() {
         for (i, m) in state.shown.view.members.iter().enumerate() {
-            let label = m.label().to_lowercase();
-            if label.contains(&typed) {
-                let score = if label == typed { 0 } else { 4 };
+            let labels = [m.full_label().to_lowercase(), m.label().to_lowercase()];
+            if labels.iter().any(|label| label.contains(&typed)) {
+                let score = if labels.contains(&typed) { 0 } else { 4 };
                 found.push((score, PaletteEntry::Member(i)));
             }
         }

@@ -170,7 +170,8 @@ pub(super) fn on_key(state: &mut State, key: Key) {
         DialogResult::Refused(reason) => state.show_error(reason),
         DialogResult::Confirmed => {
             let plan = dialog.plan.clone();
-            let typed = dialog.confirmation.typed.value().to_owned();
+            let typed =
+                if dialog.confirmation.has_name() { plan.confirm_name.clone() } else { String::new() };
             state.overlay = None;
             let operations = &mut state.shown.operations;
             operations.operation = Some(Operation::new(plan.clone(), state.shown.data_time));

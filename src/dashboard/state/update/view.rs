@@ -40,7 +40,10 @@ pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     add_event(state, Event { at, severity: Severity::Note, kind: EventKind::Clock(by), member: None, line });
 }
 
-pub(super) fn on_view(state: &mut State, view: Arc<ClusterEvidence>) {
+pub(super) fn on_view(state: &mut State, mut view: Arc<ClusterEvidence>) {
+    if !view.is_shortened() {
+        Arc::make_mut(&mut view).shorten_names();
+    }
     state.shown.data_time = view.at;
     if state.replay.is_none() {
         state.set_wall_time(view.at);
@@ -151,7 +154,12 @@ const RULES_WITH_OWN_EVENTS: [RuleId; 7] = [
     RuleId::AlarmCorrupt,
 ];
 
-pub(super) fn on_hash_check(state: &mut State, check: HashCheck) {
+pub(super) fn on_hash_check(state: &mut State, mut check: HashCheck) {
+    for answer in &mut check.answers {
+        if let Some(m) = state.shown.view.member(answer.member) {
+            answer.name = m.label();
+        }
+    }
     state.announce(check.severity(), EventKind::Finding, check.describe());
     // Only a check without a difference removes the finding about different data.
     if check.all_same() || has_difference(&check) || !state.shown.hashes.as_ref().is_some_and(has_difference)

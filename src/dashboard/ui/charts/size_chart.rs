@@ -7,6 +7,7 @@ use ratatui::layout::Rect;
 use super::time_chart::{TimeAxis, Values, draw_layers, newest, peak, row_at_height};
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row};
+use crate::dashboard::ui::widgets::labels;
 use crate::diagnose::SizeThreshold;
 use crate::diagnose::signals::names;
 use crate::model::{Bytes, MemberId, MemberView};
@@ -66,9 +67,11 @@ pub fn draw(
 ) {
     let Some(id) = m.id else { return };
     let theme = canvas.theme;
-    let axis = TimeAxis::with_margins(state, area.width, if area.width < 100 { [11, 15] } else { [12, 18] });
+    let [left, right] = if area.width < 100 { [11, 15] } else { [12, 18] };
+    let names = labels::names_width(state, 0, labels::MAX_NAME_WIDTH);
+    let axis = TimeAxis::with_margins(state, area.width, [left, (names + 2).max(right)]);
     axis.draw_titled_heading(state, canvas, area, &format!("DB SIZE, {}", axis.span_title()));
-    canvas.text(area, axis.notes_column(), &m.label(), theme.strong);
+    canvas.text(area, axis.notes_column(), &labels::name(state, m, names, canvas.glyphs), theme.strong);
     let area = below(area, 1);
     let series = SizeSeries::new(state, &axis, id);
     let Some(most) = peak(&series.db_size) else {

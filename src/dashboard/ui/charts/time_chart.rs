@@ -10,6 +10,7 @@ use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::queries::list_rows::ALWAYS_VISIBLE_MEMBERS;
 use crate::dashboard::state::{Observation, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width};
+use crate::dashboard::ui::widgets::labels;
 use crate::diagnose::Unit;
 use crate::diagnose::history::phases::MemberPhase;
 use crate::diagnose::history::series::within;
@@ -22,6 +23,8 @@ use crate::model::metrics::quantity::Quantity;
 const PER_CELL: u16 = 2;
 /// On a long axis, a cell covers a multiple of the usual scrape interval, in milliseconds.
 const SCRAPE_MS: u64 = 5_000;
+/// The mark of the leader and the spaces around a name need this many columns.
+const NAME_PADDING: u16 = 4;
 /// A longer axis has dates. This is in seconds.
 const TWO_DAYS: u64 = 2 * 86_400;
 
@@ -64,7 +67,9 @@ fn raise(values: &mut Values, first: i64, last: i64, value: f64) {
 impl<'a> TimeAxis<'a> {
     /// Creates an axis for charts of this width, with the names and values beside them.
     pub fn new(state: &'a State, columns: u16) -> Self {
-        Self::with_margins(state, columns, if columns >= 100 { [12, 18] } else { [10, 10] })
+        let [left, right] = if columns >= 100 { [12, 18] } else { [10, 10] };
+        let names = labels::names_width(state, 0, labels::MAX_NAME_WIDTH) + NAME_PADDING;
+        Self::with_margins(state, columns, [names.max(left), right])
     }
 
     /// While the user looks back, the axis still ends now and has a cursor, if it includes the time on
@@ -290,12 +295,13 @@ impl<'a> TimeAxis<'a> {
     /// Draws the name of a member, with a mark if it is the leader.
     fn draw_name(&self, state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, member: MemberId) {
         let name = match self.history.past.as_ref().and_then(|past| past.name_of(member)) {
-            Some(name) if state.shown.view.member(member).is_none() => name.to_owned(),
+            Some(name) if state.shown.view.member(member).is_none() => state.shown.view.label_of_name(name),
             _ => state.shown.view.name_of(member),
         };
         let mark = if state.shown.view.leader == Some(member) { canvas.glyphs.leader } else { "" };
-        let room = self.margins[0].saturating_sub(width(mark) + 3);
-        let x = canvas.text(line, 1, &canvas.glyphs.fit_middle(&name, room), canvas.theme.text);
+        let room = self.margins[0].saturating_sub(NAME_PADDING);
+        let name = labels::fit_name(&state.shown.view.members, &name, room, canvas.glyphs);
+        let x = canvas.text(line, 1, &name, canvas.theme.text);
         canvas.text(line, x + 1, mark, canvas.theme.accent);
     }
 

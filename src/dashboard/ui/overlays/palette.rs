@@ -8,6 +8,7 @@ use crate::dashboard::state::State;
 use crate::dashboard::state::keymap::action;
 use crate::dashboard::state::queries::palette::{PaletteEntry, matches};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, wrap};
+use crate::dashboard::ui::widgets::labels;
 
 /// The input line, the keys, and an empty row before each of them need this many rows.
 const OTHER_ROWS: u16 = 4;
@@ -38,9 +39,16 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, input: &In
             PaletteEntry::Member(_) => (String::new(), "select this member and open its screen"),
             PaletteEntry::Time(..) => (String::new(), "go to this time"),
         };
-        canvas.text(line, 0, &canvas.glyphs.fit_middle(&entry.name(state), 15), name);
         let keys = wrap(&keys, 12_u16).into_iter().next().unwrap_or_default();
         canvas.text(line, 16, &canvas.glyphs.pad(&keys, 12), theme.key);
+        let title = match entry {
+            // A member has no key, so its name can use that column too.
+            PaletteEntry::Member(at) => {
+                labels::name(state, &state.shown.view.members[*at], 27, canvas.glyphs)
+            }
+            _ => canvas.glyphs.fit_middle(&entry.name(state), 15),
+        };
+        canvas.text(line, 0, &title, name);
         let text = reason.map_or_else(|| text.to_owned(), |reason| format!("not now: {reason}"));
         canvas.text(line, 29, &canvas.glyphs.fit_clauses(&text, line.width.saturating_sub(29)), help);
         if i == chosen {

@@ -12,7 +12,7 @@ use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, has_paired_brackets
 use crate::dashboard::ui::panes::recovery_plan;
 use crate::dashboard::ui::widgets::bar;
 use crate::dashboard::ui::widgets::fields::wrap_all;
-use crate::dashboard::ui::widgets::labels::count;
+use crate::dashboard::ui::widgets::labels::{MAX_NAME_WIDTH, count, fit_name};
 use crate::model::Bytes;
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::printable;
@@ -269,7 +269,7 @@ fn member_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> 
     let steps = &dialog.plan.steps;
     let members =
         steps.iter().filter_map(|s| Some((view.member(s.action.defragmented_member()?)?, s))).collect_vec();
-    let names = members.iter().map(|(m, _)| width(&m.label())).max().unwrap_or(0).min(22);
+    let names = members.iter().map(|(m, _)| width(&m.label())).max().unwrap_or(0).min(MAX_NAME_WIDTH);
     let largest = members.iter().filter_map(|(_, step)| step.before).max().unwrap_or_default();
     let mut rows = Vec::new();
     for (number, (m, step)) in (1..).zip(members) {
@@ -278,7 +278,7 @@ fn member_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> 
         let role = m.role.label().unwrap_or_default();
         let mut row = vec![
             (format!("  {number}  "), theme.muted),
-            (glyphs.pad(&glyphs.fit_middle(&m.label(), names), names), theme.strong),
+            (glyphs.pad(&fit_name(&view.members, &m.label(), names, glyphs), names), theme.strong),
             (format!("  {role:<8}  {before:>8} {} {after:<8}  ", glyphs.arrow), theme.text),
         ];
         let room = columns.saturating_sub(row.iter().map(|(text, _)| width(text)).sum());
@@ -339,7 +339,7 @@ fn option_row(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, field: PlanField) 
             let m = dialog.source()?;
             let size = m.db_size().map_or_else(String::new, |size| format!(", {size}"));
             let hint = format!("{}{size}", m.role.label().unwrap_or(m.state.label()));
-            ("From", choice(&canvas.glyphs.fit_middle(&m.label(), 32), hint))
+            ("From", choice(&fit_name(&dialog.evidence.view.members, &m.label(), 32, canvas.glyphs), hint))
         }
         (PlanField::Verify, PlanRequest::Snapshot { verify: VerifyLevel::Full, .. }) => {
             ("Verify", choice("every byte", String::new()))

@@ -106,7 +106,7 @@ pub fn available_width(state: &State) -> u16 {
 /// Names get more space if an address is the only other information.
 pub fn name_width(state: &State) -> u16 {
     let named = state.shown.view.members.iter().any(|m| !m.name.is_empty());
-    labels::names_width(state, 7, if named { 22 } else { 34 })
+    labels::names_width(state, 7, if named { labels::MAX_NAME_WIDTH } else { 34 })
 }
 
 /// Returns for how long a member has been unhealthy. `>` means that it already was when etcdtop started.

@@ -10,6 +10,7 @@ use crate::dashboard::state::panes::fleet::{Fleet, PrometheusStatus};
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width, wrap_to};
 use crate::dashboard::ui::panes::header;
 use crate::dashboard::ui::theme::Theme;
+use crate::dashboard::ui::widgets::labels;
 use crate::dashboard::ui::widgets::rate;
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
 use crate::model::VerdictKind;
@@ -50,9 +51,14 @@ const COLUMNS: &[Column<ContextRow>] = &[
     ),
     Column::fitted(
         "LEADER",
-        |s| widest(s, |r| width(leader(r)), 6, 16),
+        |s| widest(s, |r| width(leader(r)), 6, labels::MAX_NAME_WIDTH),
         5,
-        |r| r.value(r.summary().and_then(|t| Some(r.glyphs.fit_middle(t.leader.as_deref()?, 16)))),
+        |r| {
+            r.value(
+                r.summary()
+                    .and_then(|t| Some(r.glyphs.fit_middle(t.leader.as_deref()?, labels::MAX_NAME_WIDTH))),
+            )
+        },
     ),
     sortable(SortColumn::Size, Column::right("DB SIZE", 8, 4, |r| r.value(r.summary().and_then(|t| t.db)))),
     Column::fitted(

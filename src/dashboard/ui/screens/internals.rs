@@ -11,6 +11,7 @@ use ratatui::layout::Rect;
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, columns_of, row, top};
 use crate::dashboard::ui::charts::size_chart;
+use crate::dashboard::ui::widgets::labels;
 use crate::dashboard::ui::widgets::table::{visible_note, visible_rows};
 use crate::diagnose::Unit;
 use crate::diagnose::history::forecast::forecast;
@@ -147,7 +148,7 @@ fn take_pane(rest: &mut Rect, gap: u16, rows: u16) -> Rect {
 /// Returns the area below.
 fn draw_growth(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect {
     let Some(m) = state.members().selected() else { return area };
-    let title = format!("GROWTH OF {}", canvas.glyphs.fit_middle(&m.label(), area.width / 4));
+    let title = format!("GROWTH OF {}", labels::name(state, m, labels::MAX_NAME_WIDTH, canvas.glyphs));
     let rest = columns_of(area, canvas.text(area, 1, &title, canvas.theme.strong) + 2, area.width);
     let parts = [
         Some(forecast(m, state.shown.history()).summary()),

@@ -154,7 +154,7 @@ fn draw_details(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, opened
             let Some(past) = operations.history.operations.iter().find(|past| past.plan == *id) else {
                 return;
             };
-            (past.title.clone(), operation_values(state, past))
+            (past.title_in(&state.shown.view), operation_values(state, past))
         }
         LogSubject::Event(_) => return,
     };
@@ -185,7 +185,10 @@ fn operation_values(state: &State, past: &PastOperation) -> Vec<(&'static str, S
             None if step.is_started => "started".to_owned(),
             None => "not started".to_owned(),
         };
-        values.push((if number == 1 { "steps" } else { "" }, format!("{number}. {}: {outcome}", step.title)));
+        values.push((
+            if number == 1 { "steps" } else { "" },
+            format!("{number}. {}: {outcome}", step.title_in(&state.shown.view)),
+        ));
     }
     values
 }

@@ -108,7 +108,7 @@ fn draw_chart(
     rows_each: u16,
 ) {
     let theme = canvas.theme;
-    let names = labels::names_width(state, 4, (area.width / 4).max(16));
+    let names = labels::names_width(state, 4, labels::MAX_NAME_WIDTH);
     let axis = TimeAxis::with_margins(state, area.width, [names + 2, 13]);
     axis.draw_titled_heading(state, canvas, area, &signal.title().to_uppercase());
     canvas.text(area, axis.notes_column(), "highest", theme.muted);

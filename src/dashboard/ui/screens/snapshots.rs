@@ -12,7 +12,7 @@ use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::fields::{Field, FieldGroup};
 use crate::dashboard::ui::widgets::labels::{possible_key, scroll_keys};
 use crate::dashboard::ui::widgets::table::{Column, Table, sortable};
-use crate::model::text::{printable, shell_quoted};
+use crate::model::text::shell_quoted;
 use crate::model::units::{age, ago, thousands, time_between};
 use crate::snapshot::{SavedSnapshot, SnapshotContents, Verification};
 
@@ -154,7 +154,7 @@ fn details(state: &State, canvas: &ThemedBuffer<'_>, saved: &SavedSnapshot) -> F
         Some(metadata) => {
             let from = metadata.members.iter().find(|m| m.id == Some(metadata.taken_from));
             let from = from.map_or_else(|| metadata.taken_from.to_string(), |m| m.name.clone());
-            let from = printable(&from).into_owned();
+            let from = state.shown.view.label_of_name(&from);
             let version = metadata.etcd_version.as_ref().map_or_else(String::new, |v| format!(", etcd {v}"));
             fields.push(Field::new("taken", format!("{time} from {from}{version}"), theme.text));
             let how = match metadata.verified {
@@ -167,7 +167,8 @@ fn details(state: &State, canvas: &ThemedBuffer<'_>, saved: &SavedSnapshot) -> F
                 fields.push(Field::new("verified", how, theme.text));
             }
             let cluster = metadata.cluster_id.map_or_else(|| "unknown".to_owned(), |id| id.to_string());
-            let members: Vec<_> = metadata.members.iter().map(|m| printable(&m.name).into_owned()).collect();
+            let members: Vec<_> =
+                metadata.members.iter().map(|m| state.shown.view.label_of_name(&m.name)).collect();
             let other = if saved.is_of_other_cluster { " (another cluster with the same id)" } else { "" };
             fields.push(Field::new(
                 "cluster",

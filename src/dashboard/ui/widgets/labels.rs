@@ -22,38 +22,24 @@ pub fn possible_key(state: &State, id: ActionId) -> Option<String> {
     is_possible.then(|| state.keymap.first(id)).filter(|key| !key.is_empty())
 }
 
-/// Returns the common end of all names from a dot on, such as a domain.
-fn common_domain(members: &[MemberView]) -> String {
-    let mut labels = members.iter().filter(|m| !m.name.is_empty()).map(MemberView::label);
-    let Some(first) = labels.next() else { return String::new() };
-    let mut common = first.as_str();
-    let mut others = 0;
-    for label in labels {
-        others += 1;
-        while !label.ends_with(common) {
-            common = match common.char_indices().nth(1) {
-                Some((at, _)) => &common[at..],
-                None => "",
-            };
-        }
-    }
-    match common.find('.') {
-        Some(dot) if others > 0 => common[dot..].to_owned(),
-        _ => String::new(),
-    }
+/// A column of names is at most this wide.
+pub const MAX_NAME_WIDTH: u16 = 22;
+
+/// Returns the short name of a member, cut to `columns`.
+pub fn name(state: &State, m: &MemberView, columns: u16, glyphs: &Glyphs) -> String {
+    fit_name(&state.shown.view.members, &m.label(), columns, glyphs)
 }
 
-/// Cuts a name: first the common domain, then the middle, because host names differ at their ends.
-pub fn name(state: &State, m: &MemberView, columns: u16, glyphs: &Glyphs) -> String {
-    let label = m.label();
-    if width(&label) <= columns {
-        return label;
+/// Cuts the middle of a label. If another member would look the same, it ends with the number of its row.
+pub fn fit_name(members: &[MemberView], label: &str, columns: u16, glyphs: &Glyphs) -> String {
+    let cut = glyphs.fit_middle(label, columns);
+    let mut others = members.iter().map(MemberView::label).filter(|other| other != label);
+    if cut == label || others.all(|other| glyphs.fit_middle(&other, columns) != cut) {
+        return cut;
     }
-    let domain = common_domain(&state.shown.view.members);
-    let host = label.strip_suffix(domain.as_str()).filter(|h| !h.is_empty()).unwrap_or(&label);
-    // A member that has never responded has only its URL.
-    let host = host.split_once("://").map_or(host, |(_, address)| address.trim_end_matches(":2379"));
-    glyphs.fit_middle(host, columns)
+    let position = members.iter().position(|m| m.label() == label).unwrap_or(members.len());
+    let number = format!("#{}", position + 1);
+    glyphs.fit_middle(label, columns.saturating_sub(width(&number))) + &number
 }
 
 pub fn names_width(state: &State, least: u16, most: u16) -> u16 {
@@ -67,18 +53,14 @@ mod tests {
     use crate::testing::healthy;
 
     #[test]
-    fn long_names_are_shortened_to_different_texts() {
+    fn cut_names_stay_different() {
         let mut view = healthy(3);
-        for (i, m) in (1..).zip(&mut view.members) {
-            m.name = format!("prod-eu-central-1a-control-plane-node-0{i}.k8s.example.internal").into();
+        for (m, name) in view.members.iter_mut().zip(["zone-a-server", "zone-b-server", "zone-c-backup"]) {
+            m.name = name.into();
         }
-        let domain = common_domain(&view.members);
-        assert_eq!(domain, ".k8s.example.internal");
-        let cut: Vec<_> = view
-            .members
-            .iter()
-            .map(|m| Glyphs::new(SymbolSet::Unicode).fit_middle(m.label().strip_suffix(&domain).unwrap(), 20))
-            .collect();
-        assert_eq!(cut, ["prod-eu-c…ne-node-01", "prod-eu-c…ne-node-02", "prod-eu-c…ne-node-03"]);
+        let glyphs = Glyphs::new(SymbolSet::Unicode);
+        let cut: Vec<_> =
+            view.members.iter().map(|m| fit_name(&view.members, &m.label(), 9, &glyphs)).collect();
+        assert_eq!(cut, ["zon…ver#1", "zon…ver#2", "zone…ckup"]);
     }
 }

@@ -221,6 +221,7 @@ impl World {
             record: self.record(disk, *other),
             is_listed: disk.members.contains(other),
             state: self.peer_state(host, *other),
+            short_name: None,
         };
         let data = match &own.disk {
             Some(disk) if disk.can_start => OwnData::Good(Revision(disk.revision)),

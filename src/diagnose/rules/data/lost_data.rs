@@ -297,7 +297,7 @@ fn not_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
             _ if installation.row().repairs != Repairs::Etcdtop => {
                 installation.repair_step(Procedure::Restore, "finish the steps of the restore", Means::Advice)
             }
-            Some(etcd) if !is_left_behind(view) => advise_restore_of(etcd, &m.name),
+            Some(etcd) if !is_left_behind(view) => advise_restore_of(etcd, m),
             _ => diagnose_on(&restored_host, "get the command for the restore"),
         };
         let f = found.add(Severity::Critical, m.id, statement![m, " is not restored yet"], next);
@@ -310,13 +310,13 @@ fn has_old_data(view: &ClusterEvidence, m: &MemberView) -> bool {
     if is_left_behind(view) { m.state.is_responding() } else { waits_for_restore(view, m) }
 }
 
-/// `etcd` has been restored, and the member `name` must get the same snapshot.
-fn advise_restore_of(etcd: &LocalEtcd, name: &UntrustedText) -> NextStep {
+/// `etcd` has been restored, and the member `m` must get the same snapshot.
+fn advise_restore_of(etcd: &LocalEtcd, m: &MemberView) -> NextStep {
     let Some(restore) = &etcd.restore else { return "restore the same snapshot".into() };
     let stop = if etcd.installation.is_active_static_pod() { "" } else { ", and stop etcd" };
-    let restore = match restore.other_members.iter().find(|(member, _)| member == name) {
+    let restore = match restore.other_members.iter().find(|(member, _)| *member == m.name) {
         Some((_, arguments)) => NextStep::new("restore it", Means::Offline(arguments.to_string())),
         None => format!("restore it with --restore-id={}", restore.id).into(),
     };
-    restore.after(format!("get a copy of the same snapshot{stop}")).on(name)
+    restore.after(format!("get a copy of the same snapshot{stop}")).on(m.label())
 }

@@ -76,7 +76,7 @@ fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
     let line = statement![local_member(input.view, etcd), " ", text];
     let f = found.add(Severity::Critical, row.and_then(|m| m.id), line, next);
     f.members = input.view.members.iter().filter(|m| is_row_of(input, etcd, m)).map(MemberKey::of).collect();
-    f.members.extend(row.is_none().then(|| MemberKey::Label(etcd.name.to_string())));
+    f.members.extend(row.is_none().then(|| MemberKey::Label(input.view.label_of_name(etcd.name.raw()))));
     f.observations = etcd.error_context.iter().map(ToString::to_string).collect();
     f.evidence.extend(row.map(MemberView::state_with_detail));
     if let Some(log) = &etcd.log {

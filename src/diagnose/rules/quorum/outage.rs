@@ -241,7 +241,7 @@ fn unhealthy_members(input: &Evidence<'_>, found: &mut FindingCollector) {
                 let line = statement![m, format!(" {state}{}", leadership(input.view, m))];
                 let f = found.add(severity, m.id, line, next);
                 f.past_statement = statement![m, " ", past_state(m.state)];
-                f.key.subject = m.id.is_none().then(|| m.label());
+                f.key.subject = m.id.is_none().then(|| m.full_label());
                 f.evidence = member_evidence(input.view, m);
                 f.cause = input.view.pod_report_of(m).and_then(|pod| pod.log.as_ref()?.cause());
                 set_members(f, input.view, &[m]);

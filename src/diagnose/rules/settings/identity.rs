@@ -68,7 +68,7 @@ pub fn started_alone(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     let running = evidence.peers.iter().filter(|peer| runs_with_its_name(peer)).collect_vec();
     let is_in_cluster = running.iter().filter_map(|peer| peer.running()).any(|etcd| etcd.members.len() > 1);
-    let (name, others) = (m.row.label(), peers.iter().map(|(name, _)| printable(name)).join(", "));
+    let (name, others) = (m.row.label(), peers.iter().map(|(name, _)| view.label_of_name(name)).join(", "));
     let keep = format!("to keep the data of {name} and lose that of {others}");
     let urls = m.unlisted_peer_urls();
     let next = match choice {

@@ -20,7 +20,7 @@ use crate::model::{
 };
 use crate::ops::journal::history::{PastOperation, PastStep, defragmentation_work};
 use crate::ops::operations::compact::COMPACTION_IS_FINAL;
-use crate::ops::plan::builder::{PlanBuilder, PlanError, name_to_type};
+use crate::ops::plan::builder::{PlanBuilder, PlanError, member_confirmation_name};
 use crate::ops::plan::conditions::{
     Condition, MAX_LAG, all, command_step, diagnose, has_leader, lag, no_corrupt, wait_or_diagnose,
 };
@@ -66,7 +66,9 @@ impl<'a> PlanBuilder<'a> {
             }
             self.plan.skipped.extend(down);
         }
-        targets.sort_by_key(|m| (m.id == self.input.view.leader, m.db_size().unwrap_or_default(), m.label()));
+        targets.sort_by_key(|m| {
+            (m.id == self.input.view.leader, m.db_size().unwrap_or_default(), m.full_label())
+        });
         targets
     }
 
@@ -78,8 +80,8 @@ impl<'a> PlanBuilder<'a> {
         self.plan.title = match options.members[..] {
             [id] => {
                 let name = self.input.view.name_of(id);
-                if !targets.is_empty() {
-                    self.plan.confirm_name = name_to_type(&name, &id.to_string());
+                if let Some(m) = targets.first() {
+                    self.plan.confirm_name = member_confirmation_name(id, m);
                 }
                 self.plan.member_name = Some(name.clone());
                 format!("Defragmentation of {name}")
@@ -458,7 +460,10 @@ mod tests {
                 DefragOptions { members: Vec::from_iter(view.members[1].id), ..DefragOptions::default() };
             let plan = defrag_plan(&view, &PlanRequest::Defragment(options));
             assert_eq!(plan.title, "Defragmentation of m2");
-            assert_eq!(crate::ops::dispatch::dialog_title(&plan), "Defragment m2");
+            assert_eq!(
+                crate::ops::dispatch::dialog_title(&plan),
+                format!("Defragment m2 of {}", plan.cluster_name)
+            );
         }
     }
 

@@ -12,13 +12,13 @@ use super::{MemberChange, MemberRequest, NewMember};
 use crate::advice::installation::{Manual, Procedure};
 use crate::advice::next_step::Means;
 use crate::model::cluster::upgrade::release_of;
-use crate::model::text::{printable, shell_quoted};
+use crate::model::text::shell_quoted;
 use crate::model::version::Release;
 use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState, MemberView};
 use crate::ops::journal::history::{PastOperation, PastStep};
 use crate::ops::operations::move_leader::is_far;
 use crate::ops::outcome::{OperationOutcome, StepOutcome};
-use crate::ops::plan::builder::{PlanBuilder, PlanError, name_to_type};
+use crate::ops::plan::builder::{PlanBuilder, PlanError, member_confirmation_name};
 use crate::ops::plan::conditions::{Condition, check_member, removed};
 use crate::ops::plan::{PlanRequest, Step, StepAction};
 
@@ -51,14 +51,14 @@ impl PlanBuilder<'_> {
         let (title, name, effect) = match request {
             MemberRequest::Add { new, stays_learner } => {
                 let role = if *stays_learner { JoinAs::Learner } else { JoinAs::LearnerThenVoter };
-                ("Addition", new.name.clone(), planner.add(new, role))
+                ("Addition", view.label_of_name(&new.name), planner.add(new, role))
             }
             MemberRequest::AddVoter { new } => {
-                ("Addition", new.name.clone(), planner.add(new, JoinAs::Voter))
+                ("Addition", view.label_of_name(&new.name), planner.add(new, JoinAs::Voter))
             }
             MemberRequest::Promote { member } => {
                 let m = find_member(view, *member)?;
-                planner.promote(&m.label(), &NewMember::from_view(m).peer_urls);
+                planner.promote(&m.full_label(), &NewMember::from_view(m).peer_urls);
                 let state = LearnerState::new(view, m);
                 ("Promotion", m.label(), format!("The learner gets a vote when it has caught up ({state})."))
             }
@@ -78,12 +78,12 @@ impl PlanBuilder<'_> {
                 ("Removal", view.name_of(*member), effect.into())
             }
             MemberRequest::Replace { member, name, new } => {
-                ("Replacement", name.clone(), planner.replace(*member, new)?)
+                ("Replacement", view.label_of_name(name), planner.replace(*member, new)?)
             }
         };
         self.warn_of_owner(request);
         let quorum = format!("Now {}.", describe_quorum(view));
-        self.plan.title = format!("{title} of member {}", printable(&name));
+        self.plan.title = format!("{title} of member {name}");
         self.plan.consequences.splice(..0, [effect, quorum]);
         Ok(())
     }
@@ -91,7 +91,7 @@ impl PlanBuilder<'_> {
     /// Without a quorum, another procedure is needed.
     fn refuse_replacement(&mut self, member: MemberId, name: &str, manual: &Manual) {
         let view = &self.input.view;
-        self.plan.title = format!("Replacement of member {}", printable(name));
+        self.plan.title = format!("Replacement of member {}", view.label_of_name(name));
         let reason = format!("etcdtop does not replace a member of {}", view.installation().row().name);
         self.block(reason, manual);
         if view.outage().is_some() {
@@ -172,7 +172,7 @@ impl MemberPlanner<'_, '_> {
         arguments: &str,
         apply: impl FnOnce(&mut Vec<MemberView>),
     ) {
-        let title = format!("{} {}", change.label(), printable(name));
+        let title = format!("{} {}", change.label(), self.builder.input.view.label_of_name(name));
         // After a blocked step the expected cluster means nothing.
         if self.builder.plan.blocking_checks().next().is_none() {
             let condition = check_before(self.builder.plan.cluster, &self.expected, &change);
@@ -204,11 +204,16 @@ impl MemberPlanner<'_, '_> {
     fn remove(&mut self, member: MemberId, m: &MemberView) {
         let name = m.label();
         self.move_leader_away(member);
-        self.step(MemberChange::RemoveMember { member }, &name, &format!("remove {member}"), |members| {
-            members.retain(|other| other.id != m.id);
-        });
+        self.step(
+            MemberChange::RemoveMember { member },
+            &m.full_label(),
+            &format!("remove {member}"),
+            |members| {
+                members.retain(|other| other.id != m.id);
+            },
+        );
         let builder = &mut *self.builder;
-        builder.plan.confirm_name = name_to_type(&name, &member.to_string());
+        builder.plan.confirm_name = member_confirmation_name(member, m);
         builder.plan.confirm_reason = Some("a removed member cannot come back with its data".into());
         if let Some(warning) = removal_warning(m) {
             builder.warn(warning);
@@ -233,12 +238,12 @@ impl MemberPlanner<'_, '_> {
         self.move_leader_away(member);
         let has_peers = self.expected.voter_count() > 1;
         let change = MemberChange::UpdateMember { member, peer_urls: peer_urls.to_vec() };
-        self.step(change, &name, &format!("update {member} --peer-urls={urls}"), |members| {
+        self.step(change, &m.full_label(), &format!("update {member} --peer-urls={urls}"), |members| {
             if let Some(updated) = members.iter_mut().find(|other| has_peers && other.id == m.id) {
                 updated.state = MemberState::Unreachable;
             }
         });
-        self.builder.plan.confirm_name = name_to_type(&name, &member.to_string());
+        self.builder.plan.confirm_name = member_confirmation_name(member, m);
         self.builder.plan.confirm_reason =
             Some(format!("{name} can be cut off until it listens at the new URL"));
         let settings = self

@@ -315,3 +315,32 @@ fn f1_opens_the_details_of_a_plan_and_esc_returns_to_it() {
     assert!(matches!(&s.overlay, Some(Overlay::Explain { under: Some(_), .. })), "{:?}", s.overlay);
     assert!(starts(&mut s, "esc o d enter"));
 }
+
+#[test]
+fn y_and_enter_confirm_only_a_plan_that_needs_no_name() {
+    for (keys, starts) in
+        [("s y enter", true), ("s y y enter", false), ("s n enter", false), ("D y enter", false)]
+    {
+        let effects = press(&mut prod(healthy(3), 100 * GIB), keys);
+        assert_eq!(effects.iter().any(|e| matches!(e, Effect::Start(..))), starts, "{keys}");
+    }
+}
+
+#[test]
+fn short_and_full_name_confirm_the_defragmentation_of_the_leader() {
+    const FULL: &str = "ip-10-0-143-217.eu-central-1.compute.internal";
+    const SHORT: &str = "ip-10-0-143-217";
+    for name in [SHORT, FULL] {
+        let mut view = healthy(3);
+        view.members[0].name = FULL.into();
+        let id = view.members[0].id.unwrap().to_string();
+        let mut s = prod(view, 100 * GIB);
+        press(&mut s, "d");
+        assert_eq!(dialog(&s).confirmation.name, SHORT);
+        update(&mut s, Message::Paste(name.into()));
+        let effects = press(&mut s, "enter");
+        let [Effect::Start(plan, typed)] = &effects[..] else { panic!("{effects:?}") };
+        assert_eq!([&plan.confirm_name, typed], [&id, &id]);
+        assert_eq!(plan.full_names[SHORT], FULL);
+    }
+}

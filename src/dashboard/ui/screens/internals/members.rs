@@ -161,7 +161,7 @@ fn label_width(state: &State) -> u16 {
 }
 
 fn names(state: &State) -> u16 {
-    labels::names_width(state, 4, 20)
+    labels::names_width(state, 4, labels::MAX_NAME_WIDTH)
 }
 
 /// A leader has a star, and a learner has a word.

@@ -142,6 +142,9 @@ impl MemberFields<'_> {
             self.field("version", version),
             self.certificate(),
         ];
+        if m.short_name.is_some() {
+            fields.insert(0, self.field("name", Some(m.full_label())));
+        }
         let others = join(&m.other_endpoints);
         fields.extend(others.map(|others| self.field("also at", Some(others))));
         let alarms = join(&m.alarms);
