@@ -54,6 +54,35 @@ pub(crate) fn healthy(n: usize) -> ClusterEvidence {
     })
 }
 
+/// The names that kubeadm gives to members on AWS.
+pub(crate) const AWS_NAMES: [&str; 9] = [
+    "ip-10-0-143-217.eu-central-1.compute.internal",
+    "ip-10-0-161-48.eu-central-1.compute.internal",
+    "ip-10-0-209-112.eu-central-1.compute.internal",
+    "ip-10-0-212-9.eu-central-1.compute.internal",
+    "ip-10-0-220-135.eu-central-1.compute.internal",
+    "ip-10-0-231-77.eu-central-1.compute.internal",
+    "ip-10-0-240-201.eu-central-1.compute.internal",
+    "ip-10-0-247-16.eu-central-1.compute.internal",
+    "ip-10-0-253-180.eu-central-1.compute.internal",
+];
+
+/// Renames the members `m1`, `m2` and so on. Their labels are the short names, as on a terminal.
+pub(crate) fn with_names(mut view: ClusterEvidence, names: &[&str]) -> ClusterEvidence {
+    for (number, (m, name)) in (1..).zip(view.members.iter_mut().zip(names)) {
+        if m.name.raw() == format!("m{number}") {
+            m.name = (*name).into();
+        }
+    }
+    view.shorten_names();
+    view
+}
+
+/// Like [`healthy`], with the names of a real cluster.
+pub(crate) fn aws_cluster(n: usize) -> ClusterEvidence {
+    with_names(healthy(n), &AWS_NAMES)
+}
+
 fn member(i: u64, at: Timestamp) -> MemberView {
     let url = format!("https://10.0.0.{i}:2379");
     let id = MemberId(0x8e9e_05c5_2164_694c + i);

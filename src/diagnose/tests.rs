@@ -90,17 +90,34 @@ fn leaderless(responding: usize) -> ClusterEvidence {
 }
 
 #[test]
-fn lost_quorum_is_first_and_responding_member_has_no_finding() {
+fn lost_quorum_is_one_finding_with_its_members_and_their_steps() {
     let found = diagnosed(&leaderless(1));
-    let lines: Vec<_> = found.iter().map(super::Finding::line).collect();
-    assert_eq!(
-        lines,
-        [
-            "quorum lost: 1 of 3 voters responds, 2 are needed",
-            "m2 refuses connections: why",
-            "m3 refuses connections: why",
-            "if the other voters are gone for good, the quorum cannot return"
-        ]
+    let [lost, last_resort] = found.as_slice() else { panic!("{found:#?}") };
+    assert_eq!(lost.line(), "quorum lost: 1 of 3 voters responds, 2 are needed");
+    assert_eq!(lost.observations, ["m2 refuses connections: why", "m3 refuses connections: why"]);
+    let steps = "do not restart m1; on m2, m3, check the data (etcdtop diagnose); start etcd there if its data is good";
+    assert!(lost.next.to_string().ends_with(steps), "{}", lost.next);
+    assert!(last_resort.is_alternative() && !last_resort.is_problem());
+}
+
+#[test]
+fn failed_member_gets_no_advice_to_change_the_members() {
+    let mut learner = clean();
+    learner.members[2].learner = true;
+    learner.members[2].role = Role::Learner;
+    for (view, index, rule) in [(learner, 2, "learner"), (healthy(1), 0, "voter_count")] {
+        assert!(diagnosed(&view).iter().any(|f| f.key.rule.as_str() == rule));
+        let found = diagnosed(&with_state(view, index, MemberState::Refused, "why"));
+        assert_eq!(found.len(), 1, "{found:#?}");
+    }
+}
+
+#[test]
+fn restart_of_members_waits_for_a_failed_voter() {
+    let found = diagnosed(&with_state(expires_in(20), 1, MemberState::Refused, "why"));
+    assert!(
+        found[1].next.to_string().starts_with("first repair m2, and restart no other member"),
+        "{found:#?}"
     );
 }
 

@@ -125,6 +125,11 @@ impl MemberState {
         !matches!(self, Self::Ok | Self::Defragmenting | Self::Connecting | Self::OutOfReach)
     }
 
+    /// Returns whether the member is known not to serve.
+    pub(crate) const fn has_failed(self) -> bool {
+        self.has_problem() && !self.is_healthy()
+    }
+
     /// Returns whether the member answers calls, with or without a leader.
     pub const fn is_responding(self) -> bool {
         matches!(self, Self::Ok | Self::Slow | Self::NoLeader)

@@ -17,7 +17,7 @@ use crate::model::{
     MemberState, Role,
 };
 use crate::recording::RecordingEntry;
-use crate::testing::{healthy, with_state};
+use crate::testing::{AWS_NAMES, aws_cluster, healthy, with_names, with_state};
 
 mod coach;
 mod diagrams;
@@ -52,6 +52,11 @@ fn state(views: &[ClusterEvidence]) -> State {
         update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
     }
     s
+}
+
+/// Stored screens have the names of a real cluster. Only a lab has `m1`, `m2` and `m3`.
+fn aws_state(views: &[ClusterEvidence]) -> State {
+    state(&views.iter().map(|view| with_names(view.clone(), &AWS_NAMES)).collect::<Vec<_>>())
 }
 
 fn press(s: &mut State, keys: &str) {
@@ -210,7 +215,7 @@ const FIXTURES: &[Fixture] = &[
 #[test]
 fn overview_matches_stored_screens() {
     for (name, views) in FIXTURES {
-        let mut s = state(&views());
+        let mut s = aws_state(&views());
         for (width, height) in [(80, 24), (120, 40), (200, 50)] {
             insta::assert_snapshot!(format!("overview_{name}_{width}x{height}"), text(&mut s, width, height));
         }
@@ -228,12 +233,12 @@ fn screens_and_overlays_match_stored_screens() {
         ("palette", ": r a"),
         ("palette_nothing", ": x y z z y"),
         ("explain", "e"),
-        ("filter", "/ m 2"),
+        ("filter", "/ 1 6 1"),
         ("frozen", "p"),
         ("interval", "- -"),
     ] {
         for (width, height) in [(80, 24), (120, 40)] {
-            let mut s = state(&[healthy(3), hung()]);
+            let mut s = aws_state(&[healthy(3), hung()]);
             s.display.size = (width, height);
             press(&mut s, keys);
             insta::assert_snapshot!(format!("{name}_{width}x{height}"), text(&mut s, width, height));
@@ -252,7 +257,7 @@ fn dialogs_match_stored_screens() {
         ("snapshot", "s"),
     ] {
         for (width, height) in [(80, 24), (120, 40)] {
-            let mut s = state(&[healthy(3), if name == "recover" { no_space() } else { healthy(3) }]);
+            let mut s = aws_state(&[healthy(3), if name == "recover" { no_space() } else { healthy(3) }]);
             s.display.size = (width, height);
             s.session.snapshot_path = "/var/lib/etcdtop".into();
             s.session.proof_key = "etcdtop/proof".into();
@@ -303,7 +308,7 @@ fn ascii_screens_have_only_ascii() {
             assert!(shown.is_ascii(), "{name}, {keys}:\n{shown}");
         }
     }
-    let mut s = state(&[healthy(3), hung()]);
+    let mut s = aws_state(&[healthy(3), hung()]);
     s.display.style.symbols = SymbolSet::Ascii;
     insta::assert_snapshot!("ascii_80x24", text(&mut s, 80, 24));
 }

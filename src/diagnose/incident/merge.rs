@@ -24,7 +24,7 @@ pub(in crate::diagnose) fn merge(view: &ClusterView, mut list: Vec<Finding>) -> 
     // An outage stays if its cause covers only some of its members, and follows that cause.
     list.sort_by_key(|f| {
         let is_logged_cause = f.key.rule == RuleId::LogWarning && f.layer == Some(Layer::Process);
-        (Reverse(f.severity), !is_logged_cause, f.can_wait)
+        (Reverse(f.severity), !f.life.is_lasting(), !is_logged_cause, f.can_wait)
     });
     list
 }
@@ -62,6 +62,14 @@ fn explains(view: &ClusterView, cause: &Finding, effect: &Finding) -> bool {
         return (cause.is_problem() || !effect.is_problem()) && explains_state(cause, effect);
     }
     if matches!(cause.key.rule, RuleId::QuotaSoon | RuleId::AlarmNospace) && is_write_load(effect) {
+        return true;
+    }
+    // A member that does not serve cannot be measured. Its last values are evidence.
+    if effect.life.stage == LifeStage::Unknown
+        && matches!(cause.key.rule, RuleId::MemberNotServing | RuleId::LocalMemberDown)
+        && cause.is_problem()
+        && has_all(cause, &effect.members)
+    {
         return true;
     }
     // The metrics of all members give a better next step than the log of one.

@@ -3,14 +3,14 @@
 use crate::advice::next_step::Action;
 use crate::diagnose::finding::{Finding, MemberKey, RuleId};
 use crate::model::member::join_labels;
-use crate::model::{AlarmKind, ClusterView, MemberView, Severity};
+use crate::model::{AlarmKind, ClusterView, Severity};
 
 pub(super) fn postpone_steps(view: &ClusterView, finding: &mut Finding) {
     let mut steps = finding.next.steps().iter().enumerate();
     if let Some((index, later)) = steps.find_map(|(i, step)| Some((i, postpone(view, step.action()?)?))) {
         finding.next.replace_from(index, later);
     }
-    let failed: Vec<_> = view.voters().filter(|m| has_failed(m)).collect();
+    let failed: Vec<_> = view.voters().filter(|m| m.state.has_failed()).collect();
     // A wrong setting can be the reason why its member has failed.
     let may_be_cause =
         !finding.can_wait && failed.iter().any(|m| finding.members.contains(&MemberKey::of(m)));
@@ -19,10 +19,6 @@ pub(super) fn postpone_steps(view: &ClusterView, finding: &mut Finding) {
         let wait = format!("first repair {subject}, and restart no other member until then");
         finding.next = finding.next.clone().after(wait);
     }
-}
-
-fn has_failed(m: &MemberView) -> bool {
-    m.state.has_problem() && !m.state.is_healthy()
 }
 
 /// Returns the step in place of an action whose plan is blocked now.
@@ -42,7 +38,8 @@ fn postpone(view: &ClusterView, action: &Action) -> Option<String> {
         _ => return None,
     };
     let frees_space = matches!(action, Action::Compact(_) | Action::Defragment | Action::Recover);
-    let needs_all_others = view.voters().any(has_failed) && view.tolerated_failures().is_none_or(|n| n == 0);
+    let needs_all_others =
+        view.voters().any(|m| m.state.has_failed()) && view.tolerated_failures().is_none_or(|n| n == 0);
     let condition = if view.outage().is_some() {
         "the cluster has a leader again"
     } else if frees_space && view.alarm_member_ids(AlarmKind::Corrupt).next().is_some() {

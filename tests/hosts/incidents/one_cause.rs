@@ -46,7 +46,8 @@ fn new_cluster_with_firewalls_and_copied_certificates() {
     run_on(&cluster.hosts, "ip rule delete sport 2380 blackhole");
 
     only_problem(diagnose(m2)).expect("peer.crt lacks its address 10.77.0.2", "issue a certificate");
-    only_problem(diagnose_from(&laptop)).expect("lacks its address; 10.77.0.3 too", "issue a certificate");
+    only_problem(diagnose_from(&laptop))
+        .expect("lacks its address; this affects 10.77.0.2, 10.77.0.3", "issue a certificate");
     for host in [m2, m3] {
         cluster.authority.issue(host, "/etc/etcd/peer");
     }

@@ -60,7 +60,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, scroll: u1
     let Some(coach) = state.shown.coach.as_deref() else {
         let line = ("the lab scenario has ended".to_owned(), canvas.theme.muted);
         draw_lines(canvas, area, "Coach (esc closes)", &[line], 0);
-return;
+        return;
     };
     let lines = lines(state, coach, canvas.theme, canvas.glyphs, text_columns(area));
     let keys = if to_u16(lines.len() + 2) > area.height { scroll_keys(state) + ", " } else { String::new() };

@@ -94,7 +94,7 @@ fn finding_about_load_names_a_busy_client_and_the_key_range_outside_its_line() {
 fn order_of_signals_does_not_change_under_the_cursor() {
     let order = |s: &State| s.signal_rows().rows.iter().map(|signal| signal.name).collect_vec();
     for (keys, is_kept) in [("2", false), ("2 j", true)] {
-        let mut s = state(&[healthy(3)]);
+        let mut s = state(&[aws_cluster(3)]);
         press(&mut s, keys);
         let before = order(&s);
         send_next_view(&mut s, |view| *view = with_host(view.clone(), 0, |_| {}));
@@ -105,7 +105,7 @@ fn order_of_signals_does_not_change_under_the_cursor() {
 #[test]
 fn log_follows_until_it_is_scrolled() {
     for (keys, is_following) in [("4", true), ("4 k", false), ("4 k j", true), ("4 g G", true)] {
-        let mut s = state(&[healthy(3), hung()]);
+        let mut s = state(&[aws_cluster(3), hung()]);
         press(&mut s, keys);
         let (position, total) = (s.log_rows().position, s.log_rows().total);
         send_next_view(&mut s, |view| view.members[2].state = MemberState::Refused);
@@ -118,7 +118,7 @@ fn log_follows_until_it_is_scrolled() {
 
 #[test]
 fn switch_key_changes_the_level_of_the_log() {
-    let mut view = healthy(3);
+    let mut view = aws_cluster(3);
     add_load(&mut view);
     let mut s = state(&[view]);
     for (key, expected) in [("4", [true, true, false]), ("V", [true; 3]), ("V", [true, false, false])] {
@@ -165,7 +165,7 @@ fn evidence_key_opens_each_pane_and_esc_returns() {
 #[test]
 fn step_to_read_a_log_is_a_key_only_for_a_log_that_was_read() {
     for (index, next) in [(1, "next  press 4: see etcd's log"), (0, "read etcd's log")] {
-        let mut view = with_state(healthy(3), 1, MemberState::Failing, "internal error");
+        let mut view = with_state(aws_cluster(3), 1, MemberState::Failing, "internal error");
         view.of_mut(index).log = Some(Arc::new(Ok(MemberLog::default())));
         let shown = text(&mut state(&[view]), 80, 24);
         assert!(shown.contains(next), "{shown}");
@@ -255,7 +255,7 @@ fn esc_keeps_the_member_that_was_selected_after_the_evidence() {
 
 #[test]
 fn filter_of_the_overview_hides_no_column_of_a_member() {
-    let mut s = state(&[healthy(3)]);
+    let mut s = state(&[aws_cluster(3)]);
     press(&mut s, "/ m 2 enter 2");
     assert_eq!((s.members().rows.len(), s.members().position), (3, 1));
 }
@@ -294,7 +294,7 @@ fn three_long_names_are_not_cut_at_80_columns() {
 
 #[test]
 fn long_rows_of_the_log_continue_in_free_rows() {
-    let mut view = healthy(3);
+    let mut view = aws_cluster(3);
     view.members[0].name = "ip-10-10-143-217".into();
     add_load(&mut view);
     let mut s = state(&[view]);

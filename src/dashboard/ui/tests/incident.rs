@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::RuleId;
+use crate::dashboard::state::Screen;
+use crate::dashboard::state::overlay::Overlay;
+use crate::diagnose::{Pane, RuleId};
 use crate::model::{Revision, Term};
 use crate::testing::{cluster_without_findings, listing, test_time, with_time};
 
@@ -96,7 +98,7 @@ fn only_the_last_of_two_hung_leaders_was_the_leader() {
     }
     view.leader = None;
     let s = state(&[view]);
-    let of_members = s.shown.findings.iter().filter(|f| f.key.rule == RuleId::MemberNotServing);
+    let of_members = s.shown.findings[0].parts().iter().filter(|f| f.key.rule == RuleId::MemberNotServing);
     let found: Vec<_> =
         of_members.map(|f| (f.line().ends_with("was the leader"), f.next.to_string())).collect();
     assert_eq!(
@@ -156,7 +158,7 @@ fn header_has_the_first_step_and_a_command_only_if_it_is_whole() {
 
         let shown = text(&mut s, 80, 24);
         assert!(shown.contains("next  on m2, look") && !shown.contains("compact it all"), "{shown}");
-        assert!(shown.contains("(e: 2 steps, press R for step 2)"), "{shown}");
+        assert!(shown.contains("(e shows 2 steps)"), "{shown}");
         assert_eq!([shown.contains("ls /"), shown.contains("/end")], [is_in_header; 2], "{shown}");
 
         press(&mut s, "e");
@@ -171,5 +173,81 @@ fn header_has_the_first_step_and_a_command_only_if_it_is_whole() {
         ] {
             assert!(shown.contains(part), "{part}: {shown}");
         }
+    }
+}
+
+/// Combines each failure of members with each problem that has a plan.
+fn incidents() -> Vec<ClusterEvidence> {
+    let failures =
+        [healthy(3), hung(), quorum_lost(), with_state(healthy(5), 1, MemberState::Refused, "why")];
+    let alarms: [&[AlarmKind]; 4] =
+        [&[], &[AlarmKind::NoSpace], &[AlarmKind::Corrupt], &[AlarmKind::NoSpace, AlarmKind::Corrupt]];
+    let mut views = Vec::new();
+    for (mut view, alarms, (size, in_use)) in
+        itertools::iproduct!(failures, alarms, [(900, 100), (2_000, 100), (2_000, 1_900)])
+    {
+        view.alarms =
+            alarms.iter().map(|&kind| Alarm { member: view.members[0].id.unwrap(), kind }).collect();
+        for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
+            status.db_size = Some(Bytes(size << 20));
+            status.db_size_in_use = Some(Bytes(in_use << 20));
+        }
+        views.push(view);
+    }
+    views
+}
+
+#[test]
+fn no_step_names_a_plan_that_is_blocked() {
+    let mut plans = 0;
+    for view in incidents() {
+        let mut s = state(&[view]);
+        for finding in s.shown.findings.clone() {
+            let Some(id) = crate::dashboard::state::action_of(&finding.next) else { continue };
+            let key = s.keymap.first(id);
+            press(&mut s, &key);
+            let Some(Overlay::Plan(dialog)) = s.overlay.take() else { panic!("no plan for {finding:#?}") };
+            assert_eq!(dialog.plan.blocking_checks().next(), None, "{}: {}", finding.line(), finding.next);
+            plans += 1;
+        }
+    }
+    assert!(plans > 30, "{plans}");
+}
+
+#[test]
+fn nospace_has_no_second_finding_about_space() {
+    for view in incidents().into_iter().filter(|view| view.has_no_space()) {
+        let s = state(&[view]);
+        let about_space = s.shown.findings.iter().filter(|f| matches!(f.pane, Pane::Sizes(_)));
+        assert_eq!(about_space.map(|f| f.key.rule).collect::<Vec<_>>(), [RuleId::AlarmNospace]);
+    }
+}
+
+#[test]
+fn explanation_opens_the_evidence_of_the_selected_finding() {
+    for (keys, selected, screen) in
+        [("e", "▸✖ m2 is hung", Screen::Log), ("e j", "▸▲ 79% of", Screen::Internals)]
+    {
+        let mut s = state(&[healthy(3), hung()]);
+        press(&mut s, keys);
+        let shown = text(&mut s, 80, 24);
+        assert!(shown.contains(selected), "{shown}");
+        draw_frame(&mut s);
+        press(&mut s, "enter");
+        assert!(s.overlay.is_none());
+        assert_eq!(s.screen, screen);
+    }
+}
+
+#[test]
+fn operation_takes_the_header_and_the_worst_finding_is_then_first_in_the_table() {
+    let mut s = state(&[healthy(3)]);
+    update(&mut s, Message::Recorded(RecordingEntry::Started(Box::new(crate::testing::running_defrag()))));
+    feed(&mut s, 1, with_state(healthy(3), 1, MemberState::Refused, "why"));
+    for (width, height) in [(80, 24), (120, 40)] {
+        let shown = text(&mut s, width, height);
+        assert!(shown.lines().nth(1).unwrap().contains("Rolling defragmentation"), "{shown}");
+        let mut table = shown.lines().skip_while(|line| !line.contains("FINDINGS"));
+        assert!(table.nth(1).is_some_and(|row| row.contains("m2 refuses connections")), "{shown}");
     }
 }

@@ -10,7 +10,7 @@ use crate::dashboard::state::{Message, State, update};
 use crate::lab::view::{CoachView, WatcherView};
 use crate::model::{Bytes, ClusterEvidence, MemberState, RaftIndex, Revision, Role};
 use crate::recording::RecordingEntry;
-use crate::testing::{healthy, sample_coach_view, test_time};
+use crate::testing::{aws_cluster, sample_coach_view, test_time};
 
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 50)];
 const MIB: u64 = 1 << 20;
@@ -19,7 +19,7 @@ const MIB: u64 = 1 << 20;
 fn fed(members: usize, seconds: u64, change: impl Fn(u64, &mut ClusterEvidence)) -> State {
     let mut s = state(&[]);
     for second in 0..seconds {
-        let mut view = healthy(members);
+        let mut view = aws_cluster(members);
         view.at = test_time().checked_add(Duration::from_secs(second)).unwrap();
         view.revision = Some(Revision(1_284_000 + i64::try_from(second * 12).unwrap()));
         let now = view.at;
@@ -155,7 +155,7 @@ fn key_r_shows_results_of_a_watch_and_a_read() {
     assert!(said(&mut s).starts_with("▲ A watch from 1 is cancelled"), "{}", said(&mut s));
     // A selected revision stands still. At the current revision, the selection moves.
     let before = s.mark;
-    let mut view = healthy(3);
+    let mut view = aws_cluster(3);
     view.revision = Some(Revision(1_300_000));
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
     assert_eq!((s.mark, before), (Some(Revision(1)), Some(Revision(1))));
@@ -186,7 +186,7 @@ fn idle_cluster_changes_only_the_chart() {
     let quiet = |seconds| {
         let mut s = fed(3, seconds, |_, view| {
             for m in &mut view.members {
-                m.status.clone_from(&healthy(1).members[0].status);
+                m.status.clone_from(&aws_cluster(1).members[0].status);
             }
             view.revision = Some(Revision(1_285_023));
         });

@@ -22,7 +22,7 @@ const HOT_LOOP: [SampleKey; 5] = [
 ];
 
 fn with_keys(keys: &[SampleKey], missed: u64) -> State {
-    let mut s = state(&[healthy(3)]);
+    let mut s = state(&[aws_cluster(3)]);
     let (at, member) = (s.shown.view.at, s.shown.view.members[1].id.unwrap());
     let (mut counts, mut sizes, mut writes) =
         (GroupSums::new(99, 99), GroupSums::new(99, 99), GroupSums::new(99, 99));
@@ -84,7 +84,7 @@ fn with_keys(keys: &[SampleKey], missed: u64) -> State {
 }
 
 fn poll_after(s: &mut State, seconds: u64) {
-    let view = with_time(healthy(3), s.shown.view.at + Duration::from_secs(seconds));
+    let view = with_time(aws_cluster(3), s.shown.view.at + Duration::from_secs(seconds));
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
 }
 
@@ -255,7 +255,7 @@ fn kept_writes_name_the_writer_only_under_nospace() {
     Arc::make_mut(s.shown.keys.sizes.as_mut().unwrap()).kept_writes = Some(kept);
     poll_after(&mut s, 1);
     assert_eq!(findings(&s), []);
-    let mut view = with_time(healthy(3), s.shown.view.at + Duration::from_secs(1));
+    let mut view = with_time(aws_cluster(3), s.shown.view.at + Duration::from_secs(1));
     let member = view.members[0].id.unwrap();
     view.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
@@ -293,9 +293,9 @@ fn thousand_leases_without_keys_are_a_finding() {
 #[test]
 fn high_write_rate_leads_to_the_screen_without_a_watch() {
     for (rate, is_found) in [(100, false), (400, true)] {
-        let mut s = state(&[healthy(3)]);
+        let mut s = state(&[aws_cluster(3)]);
         for second in 1..60 {
-            let mut view = with_time(healthy(3), s.shown.view.at + Duration::from_secs(1));
+            let mut view = with_time(aws_cluster(3), s.shown.view.at + Duration::from_secs(1));
             view.members[0].status_at = Some(view.at);
             view.members[0].status.as_mut().unwrap().revision.0 += u64::cast_signed(second * rate);
             update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));

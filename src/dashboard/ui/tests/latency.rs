@@ -8,7 +8,7 @@ use crate::diagnose::Finding;
 use crate::model::ClusterEvidence;
 use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
 use crate::recording::RecordingEntry;
-use crate::testing::{healthy, test_time};
+use crate::testing::{aws_cluster, test_time};
 
 fn took(ms: u64, count: u64) -> Histogram {
     let bounds =
@@ -30,7 +30,7 @@ pub(super) fn measured(members: usize, change: impl Fn(&mut ClusterEvidence)) ->
     let mut s = state(&[]);
     let mut fsyncs = [0_u64; 2];
     for i in 0..120_u64 {
-        let mut view = healthy(members);
+        let mut view = aws_cluster(members);
         view.at = test_time().checked_add(Duration::from_secs(i * 5)).unwrap();
         let ids: Vec<_> = view.members.iter().filter_map(|m| m.id).collect();
         let slow = i >= 72;

@@ -14,7 +14,7 @@ use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::plan::PlanRequest;
 use crate::ops::plan::planner::{self, PlanInput};
 use crate::recording::RecordingEntry;
-use crate::testing::{defrag_plan, delete_request, healthy, running_defrag, test_time, with_state};
+use crate::testing::{aws_cluster, defrag_plan, delete_request, running_defrag, test_time, with_state};
 
 const SIZES: [(u64, u64); 3] = [(438, 281), (657, 281), (1_311, 281)];
 /// When each member is defragmented, in milliseconds.
@@ -30,7 +30,7 @@ fn send(s: &mut State, entry: RecordingEntry) {
 
 /// The cluster after `ms` of the operation: m3, m2 and m1 are defragmented in this order.
 fn view(ms: i64) -> ClusterEvidence {
-    let mut view = healthy(3);
+    let mut view = aws_cluster(3);
     view.at = at(ms);
     view.revision = Some(Revision(1_285_000 + (30_000 + ms) * 31 / 1_000));
     for (i, (from, to)) in TIMES.into_iter().enumerate() {
@@ -127,7 +127,7 @@ fn ping_of_others_counts_only_since_the_start_of_the_operation() {
 #[test]
 fn recovery_shows_each_step() {
     for (width, height) in [(80, 24), (120, 40)] {
-        let mut s = state(&[healthy(3), no_space()]);
+        let mut s = state(&[aws_cluster(3), no_space()]);
         let start = s.shown.data_time;
         let request = PlanRequest::RecoverNoSpace {
             directory: Some("/var/lib/etcdtop".into()),
@@ -183,7 +183,7 @@ fn progress_bar_never_moves_back() {
 
 #[test]
 fn warnings_have_one_row_each_and_hide_no_step_of_a_recovery() {
-    let mut view = with_state(healthy(5), 4, MemberState::Refused, "nothing listens");
+    let mut view = with_state(aws_cluster(5), 4, MemberState::Refused, "nothing listens");
     view.alarms = no_space().view.alarms;
     view.members.iter_mut().for_each(|m| m.status.as_mut().unwrap().version = "3.5.5".into());
     let mut s = state(&[view]);
@@ -193,7 +193,7 @@ fn warnings_have_one_row_each_and_hide_no_step_of_a_recovery() {
 
 #[test]
 fn snapshot_names_its_directory_before_and_after() {
-    let mut s = state(&[healthy(3)]);
+    let mut s = state(&[aws_cluster(3)]);
     s.session.snapshot_path = "/var/lib/etcdtop/snapshots".into();
     press(&mut s, "s");
     assert!(text(&mut s, 80, 24).contains("To         /var/lib/etcdtop/snapshots/   on this host"));
@@ -240,7 +240,7 @@ fn result_of_a_recovery_names_the_cause_in_three_rows() {
                 at(0),
             );
         }
-        let mut s = state(&[healthy(3)]);
+        let mut s = state(&[aws_cluster(3)]);
         send(&mut s, RecordingEntry::Started(Box::new(operation)));
         send(&mut s, RecordingEntry::Operation(OperationEvent::Ended(OperationOutcome::Done)));
         let shown = text(&mut s, 80, 24);
@@ -251,7 +251,7 @@ fn result_of_a_recovery_names_the_cause_in_three_rows() {
 
 #[test]
 fn recovery_steps_have_the_same_numbers_on_overview_and_dialog() {
-    let mut s = state(&[healthy(3), no_space()]);
+    let mut s = state(&[aws_cluster(3), no_space()]);
     for keys in ["1", "R"] {
         press(&mut s, keys);
         let shown = text(&mut s, 80, 24).split_whitespace().collect::<Vec<_>>().join(" ");
@@ -263,7 +263,7 @@ fn recovery_steps_have_the_same_numbers_on_overview_and_dialog() {
 
 #[test]
 fn plan_of_a_deletion_shows_a_long_prefix_and_its_warnings() {
-    let mut s = state(&[healthy(3), no_space()]);
+    let mut s = state(&[aws_cluster(3), no_space()]);
     let request = delete_request(
         b"/registry/aquasecurity.github.io/vulnerabilityreports/payments-production/replicaset-",
     );
@@ -274,7 +274,7 @@ fn plan_of_a_deletion_shows_a_long_prefix_and_its_warnings() {
 
 #[test]
 fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
-    let mut s = state(&[with_state(healthy(3), 2, MemberState::Refused, "nothing listens")]);
+    let mut s = state(&[with_state(aws_cluster(3), 2, MemberState::Refused, "nothing listens")]);
     press(&mut s, "G m 4 enter");
     insta::assert_snapshot!("replacement_plan_80x24", text(&mut s, 80, 24));
     update(&mut s, Message::Paste("8e9e05c52164694f".into()));
@@ -289,7 +289,7 @@ fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
     press(&mut s, "e j j j j j j j j");
     assert!(text(&mut s, 80, 24).contains("ETCD_INITIAL_CLUSTER_STATE=existing"));
     press(&mut s, "esc");
-    let mut started = healthy(3);
+    let mut started = aws_cluster(3);
     started.members[2].learner = true;
     s.shown.view = started.into();
     assert!(!text(&mut s, 80, 24).contains("move its data"));
@@ -297,7 +297,7 @@ fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
 
 #[test]
 fn member_menu_says_why_an_entry_is_not_possible() {
-    let mut s = state(&[healthy(3)]);
+    let mut s = state(&[aws_cluster(3)]);
     press(&mut s, "m 3");
     insta::assert_snapshot!("member_menu_80x24", text(&mut s, 80, 24));
     press(&mut s, "enter");
@@ -312,7 +312,7 @@ fn member_menu_says_why_an_entry_is_not_possible() {
 
 #[test]
 fn member_menu_offers_only_repairs_for_a_dead_member() {
-    let mut view = healthy(3);
+    let mut view = aws_cluster(3);
     view.members[1].state = crate::model::MemberState::Refused;
     let mut s = state(&[view]);
     press(&mut s, "m");
@@ -326,9 +326,9 @@ fn member_menu_offers_only_repairs_for_a_dead_member() {
 
 #[test]
 fn member_menu_opens_no_plan_for_the_successor_of_its_member() {
-    let mut s = state(&[healthy(3)]);
+    let mut s = state(&[aws_cluster(3)]);
     press(&mut s, "j m 5");
-    let mut replaced = healthy(3);
+    let mut replaced = aws_cluster(3);
     replaced.members[1].id = Some(crate::model::MemberId(0x99));
     update(&mut s, Message::Recorded(RecordingEntry::View(replaced.into())));
     press(&mut s, "enter");
@@ -338,7 +338,7 @@ fn member_menu_opens_no_plan_for_the_successor_of_its_member() {
 
 #[test]
 fn new_member_is_added_with_the_typed_name_and_url() {
-    let mut s = state(&[healthy(3)]);
+    let mut s = state(&[aws_cluster(3)]);
     press(&mut s, ": a d d enter");
     insta::assert_snapshot!("empty_form_80x24", text(&mut s, 80, 24));
     press(&mut s, "m 4 enter");
@@ -353,7 +353,7 @@ fn new_member_is_added_with_the_typed_name_and_url() {
 
 #[test]
 fn selected_member_gets_the_typed_peer_url() {
-    let mut s = state(&[healthy(3)]);
+    let mut s = state(&[aws_cluster(3)]);
     press(&mut s, "n m 6 enter");
     assert!(!text(&mut s, 80, 24).contains("blocked"));
     update(&mut s, Message::Paste("https://10.0.0.4:2380".into()));

@@ -1,5 +1,7 @@
 //! What the Overview shows in every state: members, storage, alarms, and the keys that act on them.
 
+mod real_names;
+
 use itertools::{Itertools, iproduct};
 use ratatui::style::Modifier;
 

@@ -27,7 +27,7 @@ pub(super) fn open(s: &mut State) {
 #[test]
 fn snapshot_list_and_contents_match_stored_screens() {
     for (width, height) in [(80, 24), (120, 40), (200, 50)] {
-        let mut s = state(&[healthy(3), healthy(3)]);
+        let mut s = state(&[aws_cluster(3), aws_cluster(3)]);
         s.display.size = (width, height);
         fill(&mut s);
         press(&mut s, "6");
@@ -47,7 +47,7 @@ fn snapshot_list_and_contents_match_stored_screens() {
 fn damage_of_a_snapshot_is_shown() {
     for (width, height) in [(80, 24), (120, 40)] {
         // Without reclaimable space, the cluster is healthy, and the header shows its last snapshot.
-        let mut view = healthy(3);
+        let mut view = aws_cluster(3);
         for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
             status.db_size = status.db_size_in_use;
         }
@@ -65,7 +65,7 @@ fn damage_of_a_snapshot_is_shown() {
         let header = shown.lines().take(3).collect::<String>();
         assert!(width < 100 || header.contains("not verified"), "{header}");
     }
-    let mut s = state(&[healthy(3)]);
+    let mut s = state(&[aws_cluster(3)]);
     fill(&mut s);
     update(
         &mut s,
@@ -80,7 +80,7 @@ fn damage_of_a_snapshot_is_shown() {
 
 #[test]
 fn snapshots_are_readable_in_ascii_and_mono() {
-    let mut s = state(&[healthy(3), healthy(3)]);
+    let mut s = state(&[aws_cluster(3), aws_cluster(3)]);
     s.display.style.symbols = SymbolSet::Ascii;
     s.display.style.theme = ThemeName::Mono;
     s.display.size = (120, 40);
@@ -99,7 +99,7 @@ fn snapshots_are_readable_in_ascii_and_mono() {
 
 #[test]
 fn snapshot_that_was_modified_after_its_verification_is_not_shown_as_verified() {
-    let mut s = state(&[healthy(3)]);
+    let mut s = state(&[aws_cluster(3)]);
     fill(&mut s);
     press(&mut s, "6");
     let path = s.selected_snapshot().unwrap().path.clone();

@@ -31,7 +31,7 @@ pub const RULES: &[Rule] = &[
 
 fn voter_count(input: &Evidence<'_>, found: &mut FindingCollector) {
     // No member should be added or removed before the others work again.
-    if input.view.voters().any(|m| m.state.has_problem() && !m.state.is_healthy()) {
+    if input.view.members.iter().any(|m| m.listed && m.state.has_failed()) {
         return;
     }
     let voters = input.view.voter_count();
@@ -53,7 +53,7 @@ fn voter_count(input: &Evidence<'_>, found: &mut FindingCollector) {
 fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in input.view.members.iter().filter(|m| m.role == Role::Learner) {
         // Its own finding says how to repair it.
-        if m.state.has_problem() && !m.state.is_healthy() && input.view.outage().is_none() {
+        if m.state.has_failed() && input.view.outage().is_none() {
             continue;
         }
         let line = match m.lag {

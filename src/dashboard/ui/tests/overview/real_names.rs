@@ -1,0 +1,123 @@
+//! Every screen and dialog with the names of real clusters, and with few and many findings.
+
+use itertools::{Itertools, iproduct};
+
+use super::super::{no_space, press, state, text};
+use crate::dashboard::state::State;
+use crate::diagnose::{Finding, Part, RuleId, Statement};
+use crate::model::{ClusterEvidence, Severity};
+use crate::testing::{AWS_NAMES, cluster_without_findings, with_names};
+
+const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 50)];
+
+/// The full and the short names on AWS, with Cluster API, with k3s, and in a `StatefulSet`.
+const CLUSTERS: [(&[&str], [&str; 3]); 4] = [
+    (&AWS_NAMES, ["ip-10-0-143-217", "ip-10-0-161-48", "ip-10-0-209-112"]),
+    (
+        &["prod-eu1-control-plane-7xk2p", "prod-eu1-control-plane-b9q4z", "prod-eu1-control-plane-w5m8d"],
+        ["plane-7xk2p", "plane-b9q4z", "plane-w5m8d"],
+    ),
+    (
+        &["k3s-server-1-1a2b3c4d", "k3s-server-2-5e6f7a8b", "k3s-server-3-9c0d1e2f"],
+        ["server-1-1a2b3c4d", "server-2-5e6f7a8b", "server-3-9c0d1e2f"],
+    ),
+    (
+        &["milvus-production-etcd-0", "milvus-production-etcd-1", "milvus-production-etcd-2"],
+        ["etcd-0", "etcd-1", "etcd-2"],
+    ),
+];
+
+/// The keys of each screen and dialog, and the members that it must name.
+const PAGES: [(&str, &[usize]); 21] = [
+    ("1", &[0, 1, 2]),
+    ("2", &[0, 1, 2]),
+    ("3", &[0, 1, 2]),
+    ("4", &[0]),
+    ("5", &[]),
+    ("6", &[]),
+    ("7", &[0, 1, 2]),
+    ("e", &[]),
+    ("?", &[]),
+    (":", &[]),
+    ("6 c", &[]),
+    ("6 d", &[0]),
+    ("6 D", &[0, 1, 2]),
+    ("6 s", &[]),
+    ("j 6 L", &[1]),
+    ("j 6 M", &[1]),
+    ("j 6 M 2 enter", &[1]),
+    ("j 6 M 3 enter", &[1]),
+    ("6 : h a s h enter", &[0, 1, 2]),
+    ("6 : d i s a r m enter", &[]),
+    ("6 R", &[0, 1, 2]),
+];
+
+fn with_findings(view: &ClusterEvidence, count: usize, severity: Severity) -> State {
+    let mut s = state(&[view.clone(), view.clone()]);
+    for number in 0..count {
+        let place = Part::place(&s.shown.view, &s.shown.view.members[..=number % 3]);
+        let line = Statement::from(format!("problem {number:02} lasts")).with(place);
+        let finding = Finding::new(RuleId::UnusualSignal, None, severity, line, "repair it", "");
+        s.shown.findings.push(finding.with_subject(number.to_string()));
+    }
+    s
+}
+
+#[test]
+fn each_page_has_whole_short_names_and_no_other_form() {
+    for ((full, short), count, (keys, named)) in iproduct!(CLUSTERS, [0, 1, 12], PAGES) {
+        let needs_alarm = keys.ends_with('R') || keys.contains("a r m");
+        let view = with_names(if needs_alarm { no_space() } else { cluster_without_findings(3) }, full);
+        let mut s = with_findings(&view, count, Severity::Warning);
+        press(&mut s, keys);
+        assert_eq!(s.overlay.is_some(), keys.parse::<u8>().is_err(), "{keys}");
+        for (width, height) in SIZES {
+            let shown = text(&mut s, width, height);
+            assert!(named.iter().all(|i| shown.contains(short[*i])), "{keys}:\n{shown}");
+            // A change of the members needs the full name.
+            assert!(keys.contains("M ") || !full.iter().any(|name| shown.contains(name)), "{keys}:\n{shown}");
+            let mut cut_words = shown.split_whitespace().filter(|word| word.contains('…'));
+            assert!(!cut_words.any(|word| word.starts_with(&short[0][..4])), "{keys}:\n{shown}");
+        }
+    }
+}
+
+#[test]
+fn findings_move_no_pane_and_have_one_row_each() {
+    for ((full, _), (width, height)) in iproduct!(CLUSTERS, SIZES) {
+        let view = with_names(cluster_without_findings(3), full);
+        let [none, one, many] =
+            [0, 1, 12].map(|count| text(&mut with_findings(&view, count, Severity::Warning), width, height));
+        for title in ["STATE", "★ leader", "RAFT INDEX", "▆ in use", "ALARMS"] {
+            assert!(none.contains(title), "{none}");
+        }
+        let last = none.lines().position(|line| line.contains("ALARMS")).unwrap();
+        for shown in [&one, &many] {
+            assert_eq!(shown.lines().collect_vec()[4..=last], none.lines().collect_vec()[4..=last]);
+            assert_eq!(
+                shown.lines().positions(|line| line.contains("problem 00")).collect_vec(),
+                [1],
+                "{shown}"
+            );
+            assert_eq!(shown.matches("repair it").count(), 1, "{shown}");
+            assert!(shown.contains(" writes/s") && shown.contains(" fsync"), "{shown}");
+        }
+        assert_eq!(many.matches(" lasts").count(), if height == 24 { 1 + 2 } else { 1 + 5 }, "{many}");
+        assert!(many.contains("e shows all 12") && many.contains("  all members"), "{many}");
+        if full == AWS_NAMES {
+            insta::assert_snapshot!(format!("many_findings_{width}x{height}"), many);
+        }
+    }
+}
+
+#[test]
+fn notes_push_out_no_chart() {
+    for (members, height) in iproduct!([3, 5], 20..=50) {
+        let view = with_names(cluster_without_findings(members), &AWS_NAMES);
+        let [none, many] =
+            [0, 12].map(|count| text(&mut with_findings(&view, count, Severity::Note), 120, height));
+        for chart in ["\n writes/s", "\n fsync p99", "\n db size", "━"] {
+            assert_eq!(many.contains(chart), none.contains(chart), "{none}{many}");
+        }
+    }
+}
