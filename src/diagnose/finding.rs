@@ -273,7 +273,9 @@ impl Finding {
 
     /// Like [`Self::add_effect`], but the line of `effect` is always printed, and its evidence stays.
     pub(crate) fn add_observed_effect(&mut self, effect: &Self) {
-        self.observations.push(effect.line());
+        if effect.statement != self.statement {
+            self.observations.push(effect.line());
+        }
         self.evidence = self.evidence.iter().chain(&effect.evidence).unique().cloned().collect();
         self.add_part(effect);
     }

@@ -139,7 +139,7 @@ fn running_member_that_this_host_cannot_reach_is_a_note() {
     let found = diagnosed(&view);
     assert_eq!(found.len(), 1, "{found:#?}");
     assert_eq!(found[0].severity, Severity::Note);
-    assert_eq!(found[0].line(), "m2: running, but not reachable from this host");
+    assert_eq!(found[0].line(), "this host cannot reach m2, although etcd runs there");
     assert!(
         found[0].next.to_string().contains("--endpoints") && !found[0].next.to_string().contains("start"),
         "{found:#?}"
@@ -152,7 +152,7 @@ fn members_near_their_quota_share_one_finding() {
     let view = changed(|v| (0..3).for_each(|i| size(v, i, (1_700 + 100 * i as u64) * MIB, 1_600 * MIB)));
     let found = diagnosed(&view);
     assert_eq!(found.len(), 1, "{found:#?}");
-    assert_eq!(found[0].line(), "m3: db 1.86 GiB is 93% of its quota 2.00 GiB; m2, m1 too");
+    assert_eq!(found[0].line(), "the db fills up to 93% of its quota on all members (1.86 GiB of 2.00 GiB)");
     assert_eq!(found[0].evidence.len(), 3, "{found:#?}");
 }
 
@@ -338,14 +338,20 @@ fn first_next_step_depends_on_the_member_states() {
             "check the disk: etcd runs and has stopped responding, as with a disk that hangs; read etcd's \
              log",
         ),
-        (of([Refused, Hung, Hung]), "start the refused members: the others may wait for a quorum"),
+        (
+            of([Refused, Hung, Hung]),
+            "first repair the members that refuse connections: the others may wait for a quorum; on m1, check the \
+             data (etcdtop diagnose); start etcd there if its data is good",
+        ),
         (
             of([NoLeader, Refused, Refused]),
-            "save a snapshot now: it needs no quorum; repair the other voters, and do not restart m1",
+            "save a snapshot now: it needs no quorum; repair the other voters, and do not restart m1; on m2, m3, \
+             check the data (etcdtop diagnose); start etcd there if its data is good",
         ),
         (
             learner(of([Refused, Refused, Ok])),
-            "start the voters: without a quorum no learner can be promoted",
+            "start the voters: without a quorum no learner can be promoted; on m1, m2, check the data \
+             (etcdtop diagnose); start etcd there if its data is good",
         ),
     ] {
         let found = diagnosed(&view);

@@ -142,7 +142,7 @@ async fn dashboard_shows_latencies() {
             s.lines().any(|l| l.contains("fsync") && l.matches(" ms").count() > 1 && !l.contains("grep"))
         });
         p.keys("e");
-        p.wait("values on this screen");
+        p.wait("Findings and values");
         p.resize(120, 200);
         p.wait_until("the larger screen", |s| s.lines().skip(40).any(|line| line.contains('│')));
         p.wait("VALUES ON");

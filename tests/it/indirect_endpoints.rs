@@ -58,7 +58,7 @@ async fn member_that_is_unreachable_from_this_host_is_not_down() {
     let output = run_with_slow_clock(&["diagnose", "--for", "0s", "--endpoints", &followers.join(",")]);
     assert_eq!(output.code, 0, "{}", output.all());
     assert!(
-        output.out.contains("not reachable from this host") && !output.out.contains("start etcd"),
+        output.out.contains("this host cannot reach") && !output.out.contains("start etcd"),
         "{}",
         output.all()
     );

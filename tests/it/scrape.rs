@@ -239,7 +239,7 @@ async fn clock_differences_of_seconds_are_found() {
     let mut diagnosis_watch = DiagnosisWatch::start(&access(Some(&format!("*:{port}"))), &endpoints);
     let finding = diagnosis_watch.wait_for_finding("clock", |_| true).await;
     assert!(
-        finding.line().starts_with("m1: its clock differs") && finding.line().ends_with("m2 too"),
+        finding.line().starts_with("the clock differs") && finding.line().ends_with("on all members"),
         "{finding:?}"
     );
     // With more responses, the estimate gets more exact. It starts above one second, and the real difference is three seconds.
@@ -262,7 +262,7 @@ async fn clock_differences_of_seconds_are_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trouble_since_the_start_is_a_note_until_a_run_shows_a_quiet_day() {
+async fn trouble_since_the_start_is_marked_until_a_run_shows_a_quiet_day() {
     let now = jiff::Timestamp::now();
     let body = format!(
         "process_start_time_seconds {}\netcd_server_leader_changes_seen_total 70\n",
@@ -272,9 +272,9 @@ async fn trouble_since_the_start_is_a_note_until_a_run_shows_a_quiet_day() {
     let etcd = member().await;
     let job = JobHost::new(etcd.address.clone());
     let diagnose = ["diagnose", "--for", "0s", "--metrics-url", &format!("http://{}", server.address)];
-    let note = "note      the leader has changed 69 times since its start 6 d 22 h ago\n";
+    let mark = "leader changes, 1 h  ~69 !";
     let first = job.expect_exit(0, &diagnose).await;
-    assert!(first.out.contains(note), "{}", first.out);
+    assert!(first.out.contains(mark), "{}", first.out);
 
     // Makes the first run a day old.
     let files = std::fs::read_dir(job.directory().join("state/etcdtop/clusters")).unwrap();
@@ -284,8 +284,8 @@ async fn trouble_since_the_start_is_a_note_until_a_run_shows_a_quiet_day() {
     totals[0][1][0]["at"] = (now - jiff::SignedDuration::from_hours(24)).to_string().into();
     std::fs::write(&file, serde_json::to_vec(&totals).unwrap()).unwrap();
     let second = job.expect_exit(0, &diagnose).await;
-    assert!(!second.out.contains("leader has changed"), "{}", second.out);
+    assert!(!second.out.contains("leader changes"), "{}", second.out);
 
     std::fs::write(&file, "damaged").unwrap();
-    assert!(job.expect_exit(0, &diagnose).await.out.contains(note));
+    assert!(job.expect_exit(0, &diagnose).await.out.contains(mark));
 }

@@ -195,10 +195,7 @@ async fn burst_ends_and_its_values_agree_with_prometheus_and_etcdctl() {
         })
         .await;
     let ended = about_reads(&watch.ended).unwrap();
-    assert!(
-        ended.line().starts_with("m1: its clients read up to ") && ended.next.steps().is_empty(),
-        "{ended:?}"
-    );
+    assert!(ended.line().starts_with("clients read up to ") && ended.next.steps().is_empty(), "{ended:?}");
     let counted = increase(watch.history().periods(watch.view.members[0].id.unwrap(), "client_reads"));
     let scraped = query("last_over_time(etcd_network_client_grpc_sent_bytes_total%5B1h%5D)").unwrap();
     assert!((counted - scraped).abs() < 0.001 * scraped, "{counted} and {scraped}");
@@ -305,7 +302,7 @@ async fn many_leases_and_growing_watchers_are_found() {
     add_watchers(1_999).await;
     let mut watch = diagnosis_watch(&cluster);
     let leases = watch.wait_for_finding("lease_growth", |_| true).await;
-    assert_eq!(leases.line(), "m1: it has 10,500 more leases than at its start");
+    assert_eq!(leases.line(), "etcd has 10,500 more leases than at its start on m1");
     watch.wait_until("all watchers", |w| w.now(0, "watchers") == Some(2_000.0)).await;
     add_watchers(1_900).await;
     watch.wait_for_finding("watchers", |f| f.line().contains("it has 3,900 watchers (up from ")).await;

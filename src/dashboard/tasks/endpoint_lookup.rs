@@ -76,7 +76,10 @@ mod tests {
         let (now, lookups, shown) = (Arc::new(Notify::new()), Cell::new(0), Cell::new(0));
         let show = |error: &Report| {
             let verdict = assess_cluster(&failure_view("example.com", error));
-            assert!(verdict.reason.starts_with("example.com unreachable: --discovery-srv: "), "{verdict:?}");
+            assert!(
+                verdict.reason.starts_with("example.com is unreachable: --discovery-srv: "),
+                "{verdict:?}"
+            );
             shown.set(shown.get() + 1);
             now.notify_one();
         };

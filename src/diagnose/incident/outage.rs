@@ -18,6 +18,14 @@ pub(super) fn fold_outage(view: &ClusterEvidence, findings: &mut Vec<Finding>) {
     let mut outage = findings.remove(index);
     let missing = findings.extract_if(index.., |f| f.key.rule == RuleId::MemberNotServing).collect_vec();
     outage.next = outage.next.clone().then(advise_on_members(view, &outage, &missing));
+    if let ([only], [_]) = (missing.as_slice(), view.members.as_slice())
+        && outage.key.rule == RuleId::Unreachable
+        && outage.cause.is_none()
+        && !outage.members.is_empty()
+    {
+        // With one endpoint, its error says more than that no member responds.
+        outage.statement = only.statement.clone();
+    }
     for member in &missing {
         outage.add_observed_effect(member);
     }

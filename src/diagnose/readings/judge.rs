@@ -127,14 +127,7 @@ fn date_problem(
     let high = high.collect_vec();
     // An earlier high value may have been a hiccup.
     let last = high.chunk_by(|a, b| time_between(a.to, b.from) <= samples.now_span()).next_back();
-    let mut own = last.unwrap_or_default();
-    // A note does not take the peak and the times of the warning before it.
-    let warning = if severity == Severity::Note { samples.signal.limits.warning } else { f64::INFINITY };
-    if let Some(index) = own.iter().rposition(|period| period.max > warning) {
-        own = &own[(index + 1).min(own.len() - 1)..];
-    }
-    let mut problem = problem_of(samples, own, severity);
-    problem.peak.take_if(|peak| peak.number > warning);
+    let mut problem = problem_of(samples, last.unwrap_or_default(), severity);
     problem.peak = problem.peak.into_iter().chain(reading.now).reduce(Quantity::max);
     problem
 }

@@ -84,7 +84,7 @@ impl Blame {
             worst.signal.is_of_link() && Some(key) == view.leader.map(MemberKey::Id).as_ref()
         });
         let Some(common) = ends.iter().position(|key| is_common_end(readings, key)) else {
-            return Self { members, subject: Part::members(peers[0].find(view)).into(), peers };
+            return Self { members, subject: "a peer".into(), peers };
         };
         let members = vec![ends.remove(common)];
         let subject = Part::members(view.members.iter().filter(|m| ends.contains(&MemberKey::of(m)))).into();

@@ -283,8 +283,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Poll(|m| m.lag.map(float)),
         is_harmless: |m| m.learner,
         limits: LAG,
-        text: "etcd has a lag of {} entries",
-        past_text: "etcd had a lag of {} entries",
+        text: "the lag is {} entries",
+        past_text: "the lag was {} entries",
         meaning: "The entries that the leader has committed and the member has not applied. Its reads are \
             old, or wait.",
         ..EFFECT

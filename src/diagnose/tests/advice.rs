@@ -164,7 +164,7 @@ fn fragmented_learner_is_promoted_first() {
     assert!(f.next.to_string().starts_with("promote it first") && f.next.action().is_none(), "{f:?}");
     assert_eq!(f.severity, Severity::Note);
     let f = found(&learner(&[1, 2]), "fragmented");
-    assert!(f.line().starts_with("m2") && !f.line().contains("m3"), "etcd defragments no learner: {f:?}");
+    assert!(f.line().contains("on m2") && !f.line().contains("m3"), "etcd defragments no learner: {f:?}");
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn large_file_with_little_data_gives_a_warning_with_its_memory() {
     });
     let f = found(&view, "fragmented");
     assert_eq!((f.severity, f.next.action()), (Severity::Warning, Some(&Action::Defragment)), "{f:?}");
-    assert_eq!(f.line(), "m1: 97% of the db size is reclaimable (1.41 GiB)");
+    assert_eq!(f.line(), "97% of the db size is reclaimable on m1 (1.41 GiB)");
     assert_eq!(f.evidence, ["m1: db 1.45 GiB, 45 MiB in use, quota 2.00 GiB", "m1 uses 1.65 GiB of memory"]);
 }
 
@@ -196,7 +196,7 @@ fn reclaimable_space_of_an_earlier_poll_is_an_upper_limit() {
     let view = changed(|v| sizes(v, 0, 1_000, 400, 2_048));
     let all = findings_after(&view, &history, Sources::default());
     assert!(
-        all.iter().any(|f| f.line() == "m1: up to 80% of the db size is reclaimable (800 MiB)"),
+        all.iter().any(|f| f.line() == "up to 80% of the db size is reclaimable on m1 (800 MiB)"),
         "{all:?}"
     );
 }
@@ -220,10 +220,7 @@ fn moving_a_slow_leader_is_recommended_only_with_a_faster_disk() {
             history.push(&view);
         }
         let all = findings_after(&view, &history, Sources::default());
-        let leader = all
-            .iter()
-            .find(|f| f.key.subject.as_deref() == Some("fsync") && f.line().contains("the leader"))
-            .unwrap();
+        let leader = all.iter().find(|f| f.key.subject.as_deref() == Some("fsync")).unwrap();
         assert_eq!(matches!(leader.next.action(), Some(Action::MoveLeader(_))), moves_leader, "{leader:?}");
     }
 }
@@ -307,7 +304,8 @@ fn unstarted_member_does_not_turn_stopped_members_into_a_network_problem() {
     });
     assert_eq!(
         found(&view, "unreachable").next.to_string(),
-        "nothing listens there: start etcd, or correct --endpoints"
+        "nothing listens there: if etcd runs, correct --endpoints; on m1, m2, check the data (etcdtop diagnose); \
+         start etcd there if its data is good"
     );
 }
 

@@ -55,18 +55,16 @@ fn closed_peer_ports_explain_only_the_members_that_wait() {
         ([Hung; 3], only_first, Some(0), &[PeerPortClosed][..]),
         ([NoLeader, Hung, Hung], [Unreachable; 3], None, &[PeerPortClosed]),
         ([HEALTHY, HEALTHY, NoLeader], [Open, Open, Unreachable], None, &[PeerPortClosed]),
-        (
-            [NoLeader, NoLeader, Refused],
-            only_first,
-            Some(0),
-            &[PeerPortClosed, RuleId::NoLeader, MemberNotServing],
-        ),
+        ([NoLeader, NoLeader, Refused], only_first, Some(0), &[PeerPortClosed]),
         // The firewall shuts out only this host.
         ([HEALTHY, HEALTHY, NoLeader], [Unreachable; 3], None, &[MemberNotServing]),
         ([Hung; 3], [Open; 3], None, &[RuleId::Unreachable]),
     ] {
         assert_eq!(rules(&diagnosed(&probed(states, ports, own))), expected, "{states:?} {ports:?}");
     }
+    let found = diagnosed(&probed([NoLeader, NoLeader, Refused], only_first, Some(0)));
+    assert!(found[0].observations.iter().any(|line| line.starts_with("m3 refuses")), "{found:#?}");
+    assert!(found[0].next.to_string().contains("start etcd there"), "{found:#?}");
 }
 
 #[test]
@@ -123,7 +121,7 @@ fn guessed_peer_url_needs_a_certificate_that_fits() {
     view.peer_probes[0].certificate = Some(CertificateState::Fits);
     let found = diagnosed(&view);
     assert_eq!(rules(&found), [RuleId::PeerCertificateWrong]);
-    assert_eq!(found[0].line(), "the peer certificate of m2 probably lacks its address; m3 too");
+    assert_eq!(found[0].line(), "the peer certificate of m2 probably lacks its address; this affects m2, m3");
     assert!(found[0].observations.is_empty());
 }
 

@@ -97,7 +97,7 @@ fn failed_proposals_are_reported_above_a_rate_and_until_they_stop() {
 
 #[test]
 fn four_leader_changes_are_a_warning() {
-    for (changes, expected) in [(1, vec![]), (3, vec![Severity::Note]), (4, vec![Severity::Warning])] {
+    for (changes, expected) in [(1, vec![]), (3, vec![]), (4, vec![Severity::Warning])] {
         let counted = history_of(450, 5, |s, view| {
             let m = view.members[2].metrics_mut();
             m.leader_changes = Some(7 + u64::try_from(s / 100).unwrap().min(changes));
@@ -114,7 +114,7 @@ fn quota_forecast_needs_ten_minutes_of_data() {
     let found_at_20 = found(&growing(20, 10 << 20));
     assert_eq!(severities(&found_at_20, rule), [Severity::Warning], "{found_at_20:#?}");
     let line = found_at_20.iter().find(|f| f.key.rule.as_str() == rule).unwrap().line();
-    assert!(line.contains("2 h") && line.contains("medium confidence"), "{line}");
+    assert!(line.contains("2 h") && line.contains("10 MiB a minute"), "{line}");
     assert_eq!(severities(&found(&growing(20, 1 << 20)), rule), [], "full in a day is not soon");
     assert_eq!(severities(&found(&growing(20, 0)), rule), []);
     let ((mut view, mut history), jump) = (growing(20, 10 << 20), jiff::SignedDuration::from_hours(2));
@@ -302,7 +302,7 @@ fn repeated_slow_responses_are_a_finding_and_a_single_one_is_not() {
     };
     let slow = found(&late(6));
     assert_eq!(severities(&slow, "response_time"), [Severity::Warning], "{slow:#?}");
-    assert!(slow[0].line().starts_with("m1: it is slow"), "{slow:#?}");
+    assert!(slow[0].line().starts_with("responses are slow"), "{slow:#?}");
     assert_eq!(severities(&found(&late(50)), "response_time"), []);
 }
 
@@ -338,7 +338,10 @@ fn another_failed_member_does_not_change_existing_findings() {
             |view, i| with_state(view, i, MemberState::Refused, &format!("nothing listens on 10.0.0.{i}"));
         let view = (0..count).fold(view.clone(), refused);
         let found = findings_after(&view, &history, Sources::default());
-        let of = found.into_iter().filter(|f| f.key.rule.as_str() == "member_not_serving");
+        let of = found
+            .iter()
+            .flat_map(crate::diagnose::Finding::parts)
+            .filter(|f| f.key.rule.as_str() == "member_not_serving");
         of.map(|f| (f.key.member, f.line())).collect::<Vec<_>>()
     };
     let (two, three) = (dead(2), dead(3));

@@ -285,7 +285,7 @@ fn quorum_that_needs_an_unstarted_voter_cannot_return_by_itself() {
     let has_finding = |view: &ClusterEvidence| {
         diagnosed(view)
             .iter()
-            .any(|f| f.key.rule == RuleId::QuorumRecovery && f.severity == Severity::Critical)
+            .any(|f| f.key.rule == RuleId::QuorumRecovery && f.line().contains("cannot return until"))
     };
     let mut view = with_state(leaderless(1), 1, MemberState::Unstarted, "");
     assert!(!has_finding(&view), "the third voter can return");

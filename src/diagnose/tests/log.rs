@@ -62,7 +62,7 @@ fn lasting_lines_warn_and_a_hiccup_or_old_lines_do_not() {
     let disk = |times| group(Cause::SlowDisk, times, 1_500);
     assert_eq!(
         judge(log(&[disk(GOES_ON)], &[]))[0].line(),
-        "m3: its disk is slow (logged 100x in 40 s, up to 1.5 s)"
+        "m3's disk is slow (logged 100x in 40 s, up to 1.5 s)"
     );
     let cases = [GOES_ON, &[700, 450, 200], &[5], &[440, 420, 400], &[1_040, 1_020, 1_000]];
     assert_eq!(
@@ -105,13 +105,13 @@ fn new_stalls_in_a_log_explain_members_without_metrics() {
 }
 
 #[test]
-fn daily_lines_of_a_busy_cluster_are_notes() {
+fn daily_lines_of_a_busy_cluster_are_no_warnings() {
     let times: Vec<_> = (0..90).rev().map(|n| 10 * n).collect();
     let mut slow = group(Cause::SlowRequests, &times, 150);
     for period in slow.periods.iter_mut().step_by(6) {
         period.worst = Some(Duration::from_secs(2));
     }
-    assert_eq!(severity(slow, &[]), Some(Note));
+    assert_eq!(severity(slow, &[]), None);
     assert_eq!(severity(group(Cause::SlowRequests, GOES_ON, 2_000), &[]), Some(Warning));
     assert_eq!(severity(group(Cause::PeerScheme, &times, 0), &[]), Some(Note));
     assert_eq!(severity(group(Cause::VersionChange, &[5], 0), &[]), None);

@@ -49,7 +49,8 @@ fn findings_start_at_the_thresholds_of_the_mixin() {
         ("etcdHighFsyncDurations", "fsync", Critical, fsync, 1_000, 1_001),
         ("etcdHighCommitDurations", "commit", Warning, commit, 250, 251),
         ("etcdMemberCommunicationSlow", "round_trip", Warning, rtt, 150, 151),
-        ("etcdGRPCRequestsSlow", "call_time", Severity::Note, request, 150, 151),
+        // The limit of the mixin, 150 ms, gives only a mark.
+        ("etcdGRPCRequestsSlow", "call_time", Warning, request, 1_000, 1_001),
         ("slow writes in OpenShift", "call_time", Critical, request, 5_000, 5_001),
         ("etcdHighNumberOfFailedGRPCRequests", "failed_calls", Warning, failed, 10, 11),
         ("etcdHighNumberOfFailedGRPCRequests", "failed_calls", Critical, failed, 50, 51),

@@ -41,7 +41,7 @@ fn each_rule_finds_its_case() {
 #[test]
 fn each_rule_has_a_short_sentence_in_the_past_tense() {
     const PAST: &str = "was were had did could ran kept made logged failed refused restarted reached \
-                        reported differed belonged warned";
+                        reported differed belonged warned filled grew";
     for rule in all_rules() {
         let found = diagnose_case(rule.id);
         for f in found.iter().flat_map(Finding::parts).filter(|f| f.key.rule == rule.id) {
@@ -58,8 +58,8 @@ fn each_rule_has_a_short_sentence_in_the_past_tense() {
 fn line_has_the_value_and_past_line_the_peak() {
     let mut f = diagnose_case(RuleId::QuotaNearlyFull).remove(0);
     f.measurement.as_mut().unwrap().peak = 0.93;
-    assert!(f.line().contains(" is 85% of its quota"), "{f:?}");
-    assert_eq!(f.past_line(), "m1: db was up to 93% of its quota");
+    assert!(f.line().contains(" fills 85% of its quota"), "{f:?}");
+    assert_eq!(f.past_line(), "the db filled up to 93% of its quota on m1");
     assert_eq!(f.named_members(), [MemberKey::of(&clean().members[0])]);
 }
 
@@ -67,7 +67,7 @@ fn line_has_the_value_and_past_line_the_peak() {
 fn same_problem_on_all_members_is_one_finding() {
     let joined = diagnose_certificates([20, 10, 15]);
     assert_eq!((joined.len(), joined[0].key.member, joined[0].members.len()), (1, None, 3));
-    assert_eq!(joined[0].line(), "the server certificate of m2 expires in 10 d; m3, m1 too");
+    assert_eq!(joined[0].line(), "the server certificate on all members expires in 10 d");
     assert_eq!(diagnose_certificates([10, 20, 15])[0].key, joined[0].key);
     assert_eq!(diagnose_certificates([20, 10, 99]).len(), 2);
     assert_eq!(diagnose_certificates([20, 10, 3]).len(), 3, "the severities differ");

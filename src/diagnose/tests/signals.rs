@@ -135,7 +135,7 @@ fn stall_that_is_over_is_a_recent_event_with_its_time() {
         observed(DAY, 300, |s, view| m2(view).wal_fsync = Some(fsyncs(s * 100, u64::from(s >= 100) * 3)));
     assert_eq!(found(&cluster), []);
     let event = recent_events(&cluster).into_iter().exactly_one().unwrap();
-    assert_eq!((event.at, &*event.text), (at(100), "m2: its disk stalled for over 1 s 3 times"));
+    assert_eq!((event.at, &*event.text), (at(100), "the disk stalled 3 times for over 1 s on m2"));
     assert_eq!(reading(&cluster, "slowest_fsync").format(Aggregate::Worst).unwrap(), ">8.2 s");
 }
 
@@ -229,7 +229,7 @@ fn lost_connections_name_the_member_that_all_links_have_in_common() {
     };
     assert_eq!(
         problems(&lost(12)),
-        ["m3: it has lost its connection to m1, m2 12 times since its start 10 min ago"]
+        ["connections to m1, m2 have broken 12 times on m3 since its start 10 min ago"]
     );
     assert_eq!(found(&lost(0)), [], "m3 was only restarted");
 }
@@ -308,11 +308,11 @@ fn failed_calls_count_while_they_go_on_and_not_for_streams() {
 }
 
 #[test]
-fn one_burst_of_slow_requests_is_a_note() {
+fn one_burst_of_slow_requests_is_no_finding() {
     let cluster = observed(DAY, 60, |s, view| {
         (m2(view).slow_applies, m2(view).proposals_applied) = (Some(s.saturating_sub(50) * 20), Some(s));
     });
-    assert_eq!(severities(&found(&cluster), "slow_applies"), [Note]);
+    assert_eq!(severities(&found(&cluster), "slow_applies"), []);
 }
 
 #[test]
@@ -322,7 +322,7 @@ fn busy_cpu_shows_the_busiest_calls() {
         m2(view).methods = vec![method("Auth/Authenticate", s * 21, 0), method("KV/Put", s * 20, 0)];
     };
     let found = found(&observed(DAY, 5, |s, view| busy(view, s)));
-    assert_eq!((found.len(), &*found[0].line()), (1, "m2: it uses 90% of its cores"));
+    assert_eq!((found.len(), &*found[0].line()), (1, "etcd uses 90% of its cores on m2"));
     assert_eq!(found[0].observations, ["busiest calls: Auth/Authenticate 21/s, KV/Put 20/s"]);
     let mut in_k3s = observed(DAY, 5, |s, view| busy(view, s));
     in_k3s.0.connection.installation = InstallationKind::K3s;
@@ -354,7 +354,7 @@ fn note_is_evidence_for_a_problem_and_not_its_cause() {
         };
         assert_eq!(problems(&with_slow_requests(0)), [""; 0], "{text}");
         let cluster = with_slow_requests(2);
-        assert_eq!(problems(&cluster), ["m2: 20% of its requests take over 100 ms to apply"]);
+        assert_eq!(problems(&cluster), ["20% of the requests take over 100 ms to apply on m2"]);
         let observations = &found(&cluster)[0].observations;
         assert!(observations[0] == "cause unknown" && observations[1].contains(text), "{observations:?}");
     }
@@ -385,7 +385,7 @@ fn hung_member_gets_its_stall_as_the_cause_but_no_old_one() {
     };
     let suspended = hung(|view, _| change_host(view, 1, |host| host.state = ProcessState::Suspended));
     assert!(
-        suspended.line() == "m2 is hung: its process is suspended"
+        suspended.line() == "m2 is hung: the process is suspended"
             && suspended.next.to_string().contains("kill -CONT "),
         "{suspended:?}"
     );
@@ -407,16 +407,16 @@ fn value_far_above_its_peers_or_its_past_is_a_note() {
     };
     assert_eq!(
         watchers(|_, i| if i == 1 { 9_000 } else { 200 }),
-        "m2: it has 9,000 watchers (others at most 200)"
+        "etcd has 9,000 watchers on m2 (others at most 200)"
     );
     assert_eq!(
         watchers(|s, _| 200 + s * 10),
-        "m1: it has 6,200 watchers (up from 200 in 10 min); m2, m3 too"
+        "etcd has up to 6,200 watchers on all members (up from 200 in 10 min)"
     );
     assert_eq!(watchers(|_, i| if i == 1 { 900 } else { 2 }), "");
     assert_eq!(
         watchers(|s, _| 20_000 + s.saturating_sub(560) * 475),
-        "m1: it has 39,000 watchers (up from 20,000 in 40 s); m2, m3 too"
+        "etcd has up to 39,000 watchers on all members (up from 20,000 in 40 s)"
     );
     assert_eq!(watchers(|s, _| 20_000 + s * 10), "");
     assert_eq!(watchers(|s, _| 200 + s % 400 * 50), "");
@@ -444,7 +444,7 @@ fn trouble_between_two_commands_is_not_reported_as_going_on() {
             m2(view).methods = vec![method("KV/Put", s.unsigned_abs() * 10, s.unsigned_abs() * 4)];
         })
     };
-    assert_eq!(problems(&failing(60)), ["m2: 40% of its KV/Put calls fail (measured over the last 1 min)"]);
+    assert_eq!(problems(&failing(60)), ["40% of the KV/Put calls fail on m2 (measured over the last 1 min)"]);
     assert_eq!(problems(&failing(600)), [""; 0]);
 }
 
@@ -469,7 +469,7 @@ fn one_broken_link_is_not_blamed_on_the_leader() {
         view.members[2].metrics_mut().lost_connections = vec![(leader, 12)];
     });
     assert!(
-        problems(&cluster)[0].starts_with("m3: it has lost its connection to m1"),
+        problems(&cluster)[0].starts_with("connections to m1 have broken 12 times on m3"),
         "{:?}",
         found(&cluster)
     );
@@ -488,7 +488,7 @@ fn lost_connection_in_log_and_counter_is_one_event() {
         let events = recent_events(&(view.clone(), history.clone()));
         events.into_iter().map(|e| e.text).sorted().collect_vec()
     };
-    let counted = "it lost its connection to m1 once";
+    let counted = "connections to m1 broke once";
     assert_eq!(texts_with_lines_at(8), [counted]);
     assert_eq!(texts_with_lines_at(-600), [counted, "lost its connection to m1"], "an earlier loss");
 }

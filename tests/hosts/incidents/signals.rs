@@ -41,11 +41,7 @@ fn link_that_breaks_again_and_again_is_traced_to_its_member() {
         wait_for("a lost connection", || expect(count(m1, "inactive") + count(m2, "inactive") > before));
     }
     wait_until_healthy(&cluster.hosts);
-    wait_for_text(
-        m1,
-        "--for 0s",
-        &["warning   m3: it has lost its connection to m", "lost connections to m3"],
-    );
+    wait_for_text(m1, "--for 0s", &["warning   connections to m", " times on m3", "lost connections to m3"]);
     assert_eq!(expect_one_verdict(m1).unwrap(), "warning");
 }
 
@@ -56,7 +52,7 @@ fn stall_that_is_over_is_shown_on_another_host() {
     prepare_slow_disk(m1);
     wait_until_healthy(&cluster.hosts);
     m1.run(&format!("touch /run/slow; {}; rm /run/slow", etcdctl(m1, "put key value")));
-    wait_for_text(m2, "--for 0s", &["m1: its disk has stalled for over 1 s ", "fsync, worst"]);
+    wait_for_text(m2, "--for 0s", &["fsync stalls, 1 h", "fsync, worst"]);
     wait_for_text(m1, "--for 0s", &["RECENTLY", "slow fsync, up to"]);
 }
 
@@ -94,7 +90,7 @@ fn suspended_member_gets_the_command_that_continues_it() {
     let cluster = EtcdHosts::start();
     let m3 = &cluster.hosts[2];
     m3.run("pkill -STOP -x etcd");
-    let found = diagnose(m3).expect("m3 is hung: its process is suspended", "kill -CONT");
+    let found = diagnose(m3).expect("m3 is hung: the process is suspended", "kill -CONT");
     m3.run(&found.command_of("continue the process"));
     expect_keys(&cluster.hosts, 0);
 }

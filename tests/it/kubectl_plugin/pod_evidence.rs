@@ -99,7 +99,7 @@ async fn log_of_a_healthy_pod_is_judged_or_named_as_not_checked() {
         &json!({"spec": {"containers": [{"name": "etcd"}]}, "status": status}).to_string(),
     );
     expect(&[
-        "m1: its disk is slow",
+        "m1's disk is slow",
         "m1 is stopped by a signal again and again (7 times",
         "Liveness probe failed",
     ]);

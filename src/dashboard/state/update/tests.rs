@@ -226,11 +226,11 @@ fn new_and_resolved_findings_are_in_the_timeline() {
     assert!(at(&mut s, 1, 0).is_empty(), "what was there from the start did not come");
     at(&mut s, 20, 5_000);
     assert!(at(&mut s, 21, 5_000).is_empty(), "it may be over in a moment");
-    assert_eq!(at(&mut s, 31, 5_000), ["m2: it has a lag of 5,000 entries"]);
+    assert_eq!(at(&mut s, 31, 5_000), ["the lag is 5,000 entries on m2"]);
     at(&mut s, 32, 0);
     at(&mut s, 33, 5_000);
     assert_eq!(at(&mut s, 40, 0).len(), 1, "at the threshold");
-    assert_eq!(at(&mut s, 52, 0).last().unwrap(), "ended: m2: it had a lag of up to 5,000 entries");
+    assert_eq!(at(&mut s, 52, 0).last().unwrap(), "ended: the lag was up to 5,000 entries on m2");
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn finding_that_changes_the_verdict_is_one_event() {
     }
     let of_lag = s.shown.timeline.iter().filter(|e| e.line.contains("lag"));
     let events: Vec<_> = of_lag.map(|e| (e.line.as_str(), e.member, e.severity.as_str())).collect();
-    assert_eq!(events, [("CRITICAL: m2: it has a lag of 50,000 entries", view.members[1].id, "critical")]);
+    assert_eq!(events, [("CRITICAL: the lag is 50,000 entries on m2", view.members[1].id, "critical")]);
 }
 
 #[test]

@@ -32,9 +32,13 @@ const ROWS_FOR_THREE: u16 = 6;
 
 /// Returns the fewest rows that show the same charts as `rows` do.
 pub fn needed_height(state: &State, rows: u16) -> u16 {
-    let members = to_u16(state.shown.view.members.len().min(ALWAYS_VISIBLE_MEMBERS));
-    let levels = [1 + members + ROWS_FOR_THREE, MIN_HEIGHT + members, FLAT_HEIGHT];
+    let members = member_rows(state);
+    let levels = [1 + members + ROWS_FOR_THREE, (MIN_HEIGHT + members).max(2 * members), FLAT_HEIGHT];
     levels.into_iter().find(|level| *level <= rows).unwrap_or(0)
+}
+
+fn member_rows(state: &State) -> u16 {
+    to_u16(state.shown.view.members.len().min(ALWAYS_VISIBLE_MEMBERS))
 }
 
 /// Draws as many charts as fit. Returns the number of used rows.
@@ -56,7 +60,11 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
         axis.draw_phases(state, canvas, row(rest, 0), member);
         rest = below(rest, 1);
     }
-    let count = if rest.height >= ROWS_FOR_THREE { 3 } else { 2 };
+    let count = if rest.height >= ROWS_FOR_THREE && area.height > member_rows(state) + ROWS_FOR_THREE {
+        3
+    } else {
+        2
+    };
     // An empty row separates larger charts.
     let gap = u16::from(rest.height / count >= 3);
     for (chart, left) in [writes, fsync, db_size].into_iter().zip((1..=count).rev()) {

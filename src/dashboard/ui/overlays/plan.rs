@@ -115,8 +115,8 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
             let defragment = state.keymap.first(ActionId::RollingDefrag);
             vec![
                 format!(
-                    "Removes {} old revisions for good. Every key keeps its newest value.",
-                    thousands(removed)
+                    "Removes {} for good. Every key keeps its newest value.",
+                    crate::model::units::quantity(removed, "old revision")
                 ),
                 format!("Watchers older than revision {} are cancelled.", format_revision(revision)),
                 format!("The files shrink only after a defragmentation ({defragment})."),

@@ -33,7 +33,8 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, prune: &Pr
     let theme = canvas.theme;
     let count = prune.decisions().len();
     let rows = to_u16(count).saturating_add(CONTROLS + 2);
-    let title = format!("Remove old snapshots from {}", state.session.snapshot_path.display());
+    let cluster = state.session.cluster_name(state.shown.view.cluster_id);
+    let title = format!("Remove old snapshots of {cluster} from {}", state.session.snapshot_path.display());
     let inner = canvas.popup(area, area.width.saturating_sub(2).min(MAX_WIDTH + 4), rows, &title);
     let list = Rect { height: inner.height.saturating_sub(CONTROLS), ..inner };
     let first = canvas.scroll(prune.scroll, count, list.height);

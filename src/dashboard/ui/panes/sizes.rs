@@ -52,6 +52,7 @@ fn last_width(state: &State) -> u16 {
     match members::available_width(state).saturating_sub(members::name_width(state)) {
         100.. => 20,
         70.. => 17,
+        65.. => 11,
         _ => 9,
     }
 }
@@ -69,7 +70,7 @@ fn bar_title(state: &State, glyphs: &Glyphs, columns: u16) -> String {
     let room = columns.saturating_sub(width(&scale));
     let legend = bar::legend(glyphs);
     let legends = [legend.clone(), legend.replace("  ", " "), format!("{} reclaimable", glyphs.reclaimable)];
-    let legend = legends.iter().find(|legend| room >= width(legend) + 2);
+    let legend = legends.iter().find(|legend| room > width(legend));
     legend.map_or_else(String::new, |legend| glyphs.pad(legend, room)) + &scale
 }
 
@@ -86,7 +87,12 @@ fn quota_title(state: &State, _: &Glyphs, columns: u16) -> String {
     let is_one_size =
         state.shown.view.members.iter().filter_map(|m| m.quota().bytes()).all_equal_value().is_ok();
     let long = if is_one_size { quota.replacen("quota", "OF QUOTA", 1) } else { quota };
-    [&long, "OF QUOTA"].into_iter().find(|title| width(title) <= columns).unwrap_or("QUOTA").to_owned()
+    let short = long.replacen("OF QUOTA", "OF", 1);
+    [&long, &short, "OF QUOTA"]
+        .into_iter()
+        .find(|title| width(title) <= columns)
+        .unwrap_or("QUOTA")
+        .to_owned()
 }
 
 /// Draws the share of its quota that a db uses.
@@ -123,7 +129,11 @@ fn describe_step(r: &MemberRow<'_>, step: &StepProgress, is_running: bool) -> (S
         StepState::Pending => (
             " ",
             theme.muted,
-            estimate.map(|time| format!("about {time}")).into_iter().chain(["later".into()]).collect(),
+            estimate
+                .iter()
+                .flat_map(|time| [format!("about {time}"), format!("~{time}")])
+                .chain(["later".into()])
+                .collect(),
         ),
         StepState::Running(_) => {
             let so_far = step.silence().map(span);
@@ -131,14 +141,14 @@ fn describe_step(r: &MemberRow<'_>, step: &StepProgress, is_running: bool) -> (S
                 so_far.as_ref().zip(estimate).map(|(so_far, time)| format!("{so_far} of ~{time}"));
             (glyphs.cursor, theme.key, of_estimate.into_iter().chain(so_far).chain(["now".into()]).collect())
         }
-        StepState::Settling(..) => (glyphs.cursor, theme.key, vec!["catching up".into()]),
+        StepState::Settling(..) => (glyphs.cursor, theme.key, vec!["catching up".into(), "lag".into()]),
         StepState::Ended(StepOutcome::Done, _) => {
             let size = step.reclaimed().map_or_else(|| "done".into(), |size| size.to_string());
             let times = step.silence().into_iter().flat_map(|time| [latency(time), whole_seconds(time)]);
             (
                 glyphs.done,
                 theme.ok,
-                times.map(|time| format!("{size}, {time}")).chain([size.clone()]).collect(),
+                times.map(|time| format!("{size}, {time}")).chain([size.clone(), "done".into()]).collect(),
             )
         }
         StepState::Ended(StepOutcome::NotNeeded(_), _) => (glyphs.done, theme.ok, vec!["not needed".into()]),

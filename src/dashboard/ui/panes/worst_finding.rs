@@ -23,7 +23,10 @@ pub fn worst_problem(state: &State) -> Option<&Finding> {
 pub fn explained_finding(state: &State) -> Option<&Finding> {
     let worst = worst_problem(state)?;
     let operations = &state.shown.operations;
-    if operations.running().is_some() || operations.elsewhere().is_some() {
+    // The operation of another process cannot go on in an outage, and may have ended unseen.
+    if operations.running().is_some()
+        || operations.elsewhere().is_some() && state.shown.view.outage().is_none()
+    {
         return None;
     }
     if operations.on_screen(state.screen).is_some() && !replaces_result(state, worst) {

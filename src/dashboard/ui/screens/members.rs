@@ -94,7 +94,15 @@ fn draw_table(
     }
     let unusual =
         state.shown.readings.iter().filter(|r| r.is_unusual()).map(|r| r.signal.name).dedup().count();
-    let note = format!("unusual signals: {unusual}   {}", visible_note(&visible, &list));
+    let mut note = format!("unusual signals: {unusual}   {}", visible_note(&visible, &list));
+    // Long names leave no column for the limits.
+    if !has_limits
+        && aggregate != Aggregate::SinceStart
+        && let Some(signal) = list.selected()
+        && let Some((_, limit)) = signal.limits.levels().next()
+    {
+        note += &format!("   limit of {}: {}", signal.label(), signal.unit.format(limit));
+    }
     canvas.text(row(area, to_u16(visible.len().max(1) + 1)), 1, &note, theme.accent);
 }
 

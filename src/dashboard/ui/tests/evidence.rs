@@ -124,7 +124,8 @@ fn switch_key_changes_the_level_of_the_log() {
     for (key, expected) in [("4", [true, true, false]), ("V", [true; 3]), ("V", [true, false, false])] {
         press(&mut s, key);
         let shown = text(&mut s, 120, 40);
-        let found = ["found 3 members", "m1 became leader", "new hash"].map(|line| shown.contains(line));
+        let found =
+            ["found 3 members", "ip-10-0-143-217 became leader", "new hash"].map(|line| shown.contains(line));
         assert_eq!(found, expected, "{shown}");
     }
 }
@@ -199,12 +200,15 @@ fn member_table_keeps_its_row() {
 }
 
 #[test]
-fn endpoint_has_no_row_of_its_own_at_80x24() {
+fn endpoint_has_one_place() {
     let mut is_ever_shown = false;
     for mut s in states_of_the_header() {
         s.session.endpoints = "etcd.example:2379".into();
         let shown = text(&mut s, 80, 24);
-        assert!(shown.lines().all(|line| line.trim() != s.session.endpoints), "{shown}");
+        assert!(
+            shown.lines().positions(|line| line.contains(&s.session.endpoints)).all(|y| y == 3),
+            "{shown}"
+        );
         is_ever_shown |= shown.contains(&s.session.endpoints);
     }
     assert!(is_ever_shown);
@@ -256,7 +260,7 @@ fn esc_keeps_the_member_that_was_selected_after_the_evidence() {
 #[test]
 fn filter_of_the_overview_hides_no_column_of_a_member() {
     let mut s = state(&[aws_cluster(3)]);
-    press(&mut s, "/ m 2 enter 2");
+    press(&mut s, "/ 1 6 1 enter 2");
     assert_eq!((s.members().rows.len(), s.members().position), (3, 1));
 }
 
@@ -273,6 +277,7 @@ fn loaded_with_names(start: &str) -> State {
         for (i, m) in (1..).zip(&mut view.members) {
             m.name = format!("{start}{i}").into();
         }
+        view.shorten_names();
         add_load(view);
     })
 }

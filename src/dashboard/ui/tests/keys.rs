@@ -303,6 +303,7 @@ fn high_write_rate_leads_to_the_screen_without_a_watch() {
         let about_load = s.shown.findings.iter().filter(|f| f.needs_clients());
         let found: Vec<_> = about_load.map(|f| (f.key.rule.as_str(), f.line())).collect();
         assert_eq!(found == [("unusual_signal", "the cluster commits writes at 400/s".to_owned())], is_found);
+        press(&mut s, "e");
         let screen = text(&mut s, 120, 40);
         assert_eq!(screen.contains("press 3: see who writes"), is_found, "{screen}");
     }

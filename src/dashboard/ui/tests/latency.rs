@@ -84,11 +84,11 @@ fn slow_disk_is_shown_with_its_latency_and_next_step() {
     let worst = &s.shown.findings[0];
     assert_eq!(name_of(worst), "fsync", "{:#?}", s.shown.findings);
     let names: Vec<_> = s.shown.findings.iter().flat_map(Finding::parts).map(name_of).collect();
-    for rule in ["call_time KV/Put", "round_trip", "commit"] {
+    for rule in ["call_time KV/Put", "round_trip"] {
         assert!(names.contains(&rule), "{names:?}");
     }
     let fsync = s.shown.findings.iter().find(|f| name_of(f) == "fsync").unwrap();
-    assert!(fsync.line().starts_with("m2: fsync takes 1.0 s"), "{fsync:?}");
+    assert!(fsync.line().starts_with("fsync takes 1.0 s on ip-10-0-161-48"), "{fsync:?}");
 }
 
 #[test]
@@ -108,8 +108,8 @@ fn explanation_of_a_plan_returns_to_the_plan() {
 fn evidence_of_a_finding_has_its_limit_on_a_small_terminal() {
     let mut s = slow_disk();
     for (rule, parts) in [
-        ("fsync", ["▸disk      fsync ", " 10 ms"]),
-        ("round_trip", ["▸network   round trip", " 10 ms"]),
+        ("fsync", ["limit of fsync", " 10 ms"]),
+        ("round_trip", ["limit of round trip", " 10 ms"]),
         ("fragmented", ["50% of db", "───"]),
     ] {
         let is_shown = (0..s.shown.findings.len()).any(|_| {

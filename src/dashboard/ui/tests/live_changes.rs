@@ -181,12 +181,15 @@ fn second_dashboard_shows_the_progress_of_the_first() {
 }
 
 #[test]
-fn cause_of_an_outage_comes_before_the_operation_of_another_process() {
-    let mut s = state(&[with_state(healthy(5), 4, MemberState::Hung, "accepts TCP, no response for 4 s")]);
-    update(&mut s, held_lock());
-    let shown = text(&mut s, 80, 24);
-    assert!(shown.lines().nth(1).unwrap().contains("m5 is hung"), "{shown}");
-    assert!(shown.contains("another etcdtop") && shown.contains("ALARMS"), "{shown}");
+fn only_an_outage_comes_before_the_operation_of_another_process() {
+    for (view, second_row, finding) in
+        [(hung(), "another etcdtop", "✖ m2 is hung"), (quorum_lost(), "quorum lost", "next  ")]
+    {
+        let mut s = state(&[view]);
+        update(&mut s, held_lock());
+        let shown = text(&mut s, 80, 24);
+        assert!(shown.lines().nth(1).unwrap().contains(second_row) && shown.contains(finding), "{shown}");
+    }
 }
 
 #[test]

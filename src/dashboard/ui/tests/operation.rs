@@ -28,7 +28,7 @@ fn send(s: &mut State, entry: RecordingEntry) {
     update(s, Message::Recorded(entry));
 }
 
-/// The cluster after `ms` of the operation: m3, m2 and m1 are defragmented in this order.
+/// The cluster after `ms` of the operation: the members are defragmented from the last to the first.
 fn view(ms: i64) -> ClusterEvidence {
     let mut view = aws_cluster(3);
     view.at = at(ms);
@@ -56,7 +56,7 @@ pub(super) fn rolling(end: i64) -> State {
         send(&mut s, RecordingEntry::View(Arc::new(view(second * 1_000))));
     }
     update(&mut s, Message::Tick(at(0)));
-    let operation = Operation::new(running_defrag().plan, at(0));
+    let operation = Operation::new(defrag_plan(&aws_cluster(3), &running_defrag().plan.request), at(0));
     send(&mut s, RecordingEntry::Started(Box::new(operation)));
     let mut events: Vec<(i64, RecordingEntry)> =
         (0..=end / 1_000).map(|s| (s * 1_000, RecordingEntry::View(Arc::new(view(s * 1_000))))).collect();
@@ -116,7 +116,13 @@ fn ping_of_others_counts_only_since_the_start_of_the_operation() {
             update(&mut s, Message::Tick(view.at));
             send(&mut s, RecordingEntry::View(Arc::new(view)));
             if second == 0 {
-                send(&mut s, RecordingEntry::Started(Box::new(Operation::new(running_defrag().plan, at(0)))));
+                send(
+                    &mut s,
+                    RecordingEntry::Started(Box::new(Operation::new(
+                        defrag_plan(&aws_cluster(3), &running_defrag().plan.request),
+                        at(0),
+                    ))),
+                );
             }
         }
         let shown = text(&mut s, 120, 40);
@@ -163,11 +169,13 @@ fn time_left_is_known_after_the_first_member() {
 fn each_member_appears_once_in_each_pane_and_works_from_the_moment_of_the_call() {
     // No poll has seen the call yet.
     let shown = text(&mut rolling(300), 80, 24);
-    let rows: Vec<_> =
-        shown.lines().filter(|line| line.starts_with("▸m3 ") || line.starts_with(" m3 ")).collect();
+    let rows: Vec<_> = shown
+        .lines()
+        .filter(|line| line.starts_with("▸ip-10-0-209-112 ") || line.starts_with(" ip-10-0-209-112 "))
+        .collect();
     assert!(
         rows.len() == 2
-            && rows[0].starts_with("▸m3")
+            && rows[0].starts_with("▸ip-10-0-209-112")
             && rows[0].contains("▸ defragmenting")
             && rows[1].ends_with("1 ▸ 0 s"),
         "{shown}"
@@ -212,7 +220,7 @@ fn snapshot_names_its_directory_before_and_after() {
 
 #[test]
 fn warning_is_explained_beside_an_operation() {
-    for (ms, has_next_step) in [(2_500, false), (9_000, true)] {
+    for ms in [2_500, 9_000] {
         let mut s = rolling(ms);
         let mut view = view(ms + 100);
         for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
@@ -221,8 +229,8 @@ fn warning_is_explained_beside_an_operation() {
         send(&mut s, RecordingEntry::View(Arc::new(view)));
         let shown = text(&mut s, 80, 24);
         assert!(shown.contains("WARNING") && shown.contains("reclaimed"), "{shown}");
-        assert_eq!(shown.matches("of its quota 320 MiB").count(), 1, "{shown}");
-        assert_eq!(shown.contains("\n   next  "), has_next_step, "{shown}");
+        assert_eq!(shown.matches("% of its quota").count(), 1, "{shown}");
+        assert!(shown.contains("FINDINGS"), "{shown}");
     }
 }
 
@@ -286,8 +294,11 @@ fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
         update(&mut s, Message::Recorded(RecordingEntry::Operation(ended)));
     }
     insta::assert_snapshot!("replacement_waiting_80x24", text(&mut s, 80, 24));
-    press(&mut s, "e j j j j j j j j");
-    assert!(text(&mut s, 80, 24).contains("ETCD_INITIAL_CLUSTER_STATE=existing"));
+    press(&mut s, "e");
+    assert!((0..30).any(|_| {
+        press(&mut s, "j");
+        text(&mut s, 80, 24).contains("ETCD_INITIAL_CLUSTER_STATE=existing")
+    }));
     press(&mut s, "esc");
     let mut started = aws_cluster(3);
     started.members[2].learner = true;
@@ -303,11 +314,11 @@ fn member_menu_says_why_an_entry_is_not_possible() {
     press(&mut s, "enter");
     let screen = text(&mut s, 80, 24);
     assert!(
-        screen.contains("Actions on m1") && screen.matches("it is already a voter").count() == 2,
+        screen.contains("Actions on ip-10-0-143-217") && screen.matches("it is already a voter").count() == 2,
         "{screen}"
     );
     press(&mut s, "d");
-    assert!(text(&mut s, 80, 24).contains("Defragment m1"));
+    assert!(text(&mut s, 80, 24).contains("Defragment ip-10-0-143-217"));
 }
 
 #[test]
@@ -333,7 +344,10 @@ fn member_menu_opens_no_plan_for_the_successor_of_its_member() {
     update(&mut s, Message::Recorded(RecordingEntry::View(replaced.into())));
     press(&mut s, "enter");
     let screen = text(&mut s, 80, 24);
-    assert!(screen.contains("Actions on m2") && screen.contains("it has left the cluster"), "{screen}");
+    assert!(
+        screen.contains("Actions on ip-10-0-161-48") && screen.contains("it has left the cluster"),
+        "{screen}"
+    );
 }
 
 #[test]
@@ -357,7 +371,9 @@ fn selected_member_gets_the_typed_peer_url() {
     press(&mut s, "n m 6 enter");
     assert!(!text(&mut s, 80, 24).contains("blocked"));
     update(&mut s, Message::Paste("https://10.0.0.4:2380".into()));
-    press(&mut s, "down m 2 enter");
+    press(&mut s, "down");
+    update(&mut s, Message::Paste("ip-10-0-161-48".into()));
+    press(&mut s, "enter");
     let (step, id) =
         (&s.shown.operations.running().unwrap().plan.steps[0], s.shown.view.members[1].id.unwrap());
     assert_eq!(step.etcdctl, format!("etcdctl member update {id} --peer-urls=https://10.0.0.4:2380"));

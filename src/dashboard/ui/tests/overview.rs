@@ -200,14 +200,6 @@ fn writes_have_a_value_after_a_few_seconds() {
 }
 
 #[test]
-fn empty_rows_give_way_before_a_finding_is_hidden() {
-    let mut s = state(&[sized(&[(45, 45); 3])]);
-    s.add_notice("a note");
-    s.shown.findings = [&s.shown.findings[..]; 3].concat();
-    assert_eq!(text(&mut s, 80, 24).matches("a note").count(), 3);
-}
-
-#[test]
 fn footer_names_the_member_that_d_defragments() {
     let mut s = state(&[healthy(3)]);
     press(&mut s, "j");

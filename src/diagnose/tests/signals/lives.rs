@@ -45,25 +45,22 @@ fn slow_commits(second: u64, view: &mut ClusterEvidence) {
 fn finding_has_the_value_of_now_and_ends_with_its_peak_and_its_times() {
     let all = follow(600, slow_commits);
     assert_eq!(verdicts(&all), [(115, VerdictKind::Warning), (230, VerdictKind::Healthy)]);
-    assert_eq!(lines(&all[&190].findings), ["m2: a commit of its db takes 600 ms"]);
+    assert_eq!(lines(&all[&190].findings), ["a commit takes 600 ms on m2"]);
     assert_eq!(all[&230].findings, []);
     let ended = all[&230].ended.iter().exactly_one().unwrap();
-    assert_eq!(ended.line(), "m2: a commit of its db took up to 1.2 s");
+    assert_eq!(ended.line(), "a commit took up to 1.2 s on m2");
     assert_eq!([ended.since, ended.life.ended_at()], [Some(at(100)), Some(at(200))]);
     assert_eq!(ended.next.steps(), []);
     assert_eq!([500, 505].map(|s| all[&s].just_ended(at(s.cast_signed())).len()), [1, 0]);
 }
 
 #[test]
-fn note_after_a_warning_has_its_own_peak() {
+fn value_below_its_warning_is_no_finding() {
     let all = follow(400, |second, view| {
         slow_commits(second, view);
         m2(view).backend_commit.as_mut().unwrap().add(&always(ms(90), second.min(300)));
     });
-    assert_eq!(
-        lines(&all[&400].ended),
-        ["m2: a commit of its db took up to 1.2 s", "m2: a commit of its db took up to 98 ms"]
-    );
+    assert_eq!(lines(&all[&400].ended), ["a commit took up to 1.2 s on m2"]);
 }
 
 #[test]
@@ -87,8 +84,8 @@ fn unknown_value_ends_nothing() {
                 view.members[1].state = state;
             }
         });
-        let commit = all[&395].findings.iter().find(|f| f.signal.is_some()).unwrap();
-        assert_eq!(commit.line(), "m2: a commit of its db took up to 1.2 s; unknown now");
+        let commit = all[&395].findings.iter().flat_map(Finding::parts).find(|f| f.signal.is_some()).unwrap();
+        assert_eq!(commit.line(), "a commit took up to 1.2 s on m2; unknown now");
         assert_eq!((commit.severity, &all[&395].ended), (Severity::Warning, &vec![]));
         assert_eq!(all[&440].findings, []);
     }
@@ -115,7 +112,7 @@ fn follower_in_a_restart_loop_does_not_excuse_the_calls_of_another_member() {
             *view = with_state(view.clone(), 2, MemberState::Refused, "why");
         }
     });
-    assert_eq!(all[&100].findings[0].line(), "m2: 50% of its KV/Put calls fail");
+    assert_eq!(all[&100].findings[0].line(), "50% of the KV/Put calls fail on m2");
 }
 
 #[test]
@@ -144,7 +141,7 @@ fn ended_load_keeps_the_client_of_its_own_time() {
         view.of_mut(1).clients = Some(Arc::new(Ok(vec![client])));
     });
     assert_eq!(all[&190].findings, []);
-    assert_eq!(lines(&all[&300].ended), ["m2: its clients read up to 64 MiB/s; top client: 10.0.0.9"]);
+    assert_eq!(lines(&all[&300].ended), ["clients read up to 64 MiB/s on m2; top client: 10.0.0.9"]);
 }
 
 #[test]
@@ -156,8 +153,9 @@ fn flapping_link_is_one_warning_from_its_third_episode_until_twice_its_longest_g
         m2(view).send_failures = vec![(peer, 10 * failed)];
     });
     let changes = verdicts(&all).into_iter().map(|(second, _)| second).collect_vec();
-    assert_eq!(changes, [115, 150, 235, 270, 415, 660 + 2 * 160 + 5]);
-    let line = "m2: messages to or from m1 failed (up to 10/s); this keeps coming back (4 episodes in 7 min)";
+    assert_eq!(changes, [125, 150, 245, 270, 425, 660 + 2 * 160 + 5]);
+    let line =
+        "messages to or from m1 failed at up to 10/s on m2; this keeps coming back (4 episodes in 7 min)";
     assert_eq!((lines(&all[&600].findings), all[&600].ended.len()), (vec![line.to_owned()], 0));
     assert_eq!(all[&1_100].ended.iter().map(|f| f.since).collect_vec(), [Some(at(100))]);
 }
@@ -213,7 +211,7 @@ fn dashboard_and_command_agree_that_a_stall_is_over() {
             [VerdictKind::Critical, VerdictKind::Healthy]
         );
         let ended = diagnoses[&180].ended.iter().exactly_one().unwrap();
-        assert_eq!((&*ended.line(), ended.life.stage), ("m2: fsync took over 8.2 s", LifeStage::Ended));
+        assert_eq!((&*ended.line(), ended.life.stage), ("fsync took over 8.2 s on m2", LifeStage::Ended));
     }
 }
 

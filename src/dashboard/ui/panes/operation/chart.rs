@@ -21,6 +21,8 @@ use crate::ops::journal::operation::StepState;
 /// The heading, the times without response, and two rows of writes.
 pub const MIN_HEIGHT: u16 = 4;
 const MAX_CHART_ROWS: u16 = 5;
+/// A longer name in front of its mark would seem to belong to the next marks too.
+const MAX_NAME_IN_FRONT: u16 = 4;
 /// The rate before the operation is the average of this time.
 const TIME_BEFORE: Duration = Duration::from_secs(60);
 /// The poll that has waited for a defragmentation gets its response up to this long after the engine.
@@ -58,6 +60,7 @@ fn silence(progress: &OperationProgress, step: &StepProgress) -> Option<[Timesta
 }
 
 /// Draws a mark for each member, with its name at the start of the mark, or else in front of it.
+/// Without space for the name, the mark has the number of its step.
 fn draw_silences(
     state: &State,
     canvas: &mut ThemedBuffer<'_>,
@@ -69,7 +72,7 @@ fn draw_silences(
     let plot = axis.plot(line);
     canvas.text(line, 1, "no response", theme.text);
     let mut free_from = 0;
-    for step in progress.defragmentations() {
+    for (number, step) in (1..).zip(progress.defragmentations()) {
         let Some(([from, to], member)) = silence(progress, step).zip(step.action.member()) else { continue };
         let start = axis.column_of(from);
         let end = axis.column_of(to) + 1;
@@ -78,6 +81,8 @@ fn draw_silences(
         let name = state.shown.view.name_of(member);
         if width(&name) < end.saturating_sub(start) {
             canvas.text(plot, start, &name, theme.text);
+        } else if width(&name) > MAX_NAME_IN_FRONT {
+            canvas.text(plot, start, &number.to_string(), theme.text);
         } else if let Some(x) = start.checked_sub(width(&name)).filter(|x| *x >= free_from) {
             canvas.text(plot, x, &name, theme.text);
         }

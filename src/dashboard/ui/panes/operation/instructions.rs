@@ -3,7 +3,7 @@
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16};
+use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16, width};
 use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::ops::operations::member::checks::has_started;
 
@@ -32,8 +32,12 @@ pub fn min_height(state: &State, columns: u16) -> u16 {
 /// A flag or a variable is indented, and breaks between its URLs.
 pub fn wrap_instruction(text: &str, columns: u16) -> Vec<String> {
     let Some(setting) = text.strip_prefix("  ") else { return wrap_all(text, columns) };
-    let rows = wrap_all(&setting.replace(',', ", "), columns.saturating_sub(2));
-    rows.iter().map(|row| format!("  {}", row.replace(", ", ","))).collect()
+    let mut spaced = setting.replace(',', ", ");
+    if setting.split_inclusive(',').next().is_some_and(|start| width(start) + 2 > columns) {
+        spaced = spaced.replacen('=', "= ", 1);
+    }
+    let rows = wrap_all(&spaced, columns.saturating_sub(2));
+    rows.iter().map(|row| format!("  {}", row.replace(", ", ",").replace("= ", "="))).collect()
 }
 
 /// Shows an instruction completely or not at all. Returns the area below, after an empty row.

@@ -44,12 +44,12 @@ const PAGES: [(&str, &[usize]); 21] = [
     ("6 D", &[0, 1, 2]),
     ("6 s", &[]),
     ("j 6 L", &[1]),
-    ("j 6 M", &[1]),
-    ("j 6 M 2 enter", &[1]),
-    ("j 6 M 3 enter", &[1]),
-    ("6 : h a s h enter", &[0, 1, 2]),
-    ("6 : d i s a r m enter", &[]),
-    ("6 R", &[0, 1, 2]),
+    ("j 6 m", &[1]),
+    ("j 6 m 4 enter", &[1]),
+    ("j 6 m 5 enter", &[1]),
+    ("6 H", &[0, 1, 2]),
+    ("6 a", &[]),
+    ("6 R", &[]),
 ];
 
 fn with_findings(view: &ClusterEvidence, count: usize, severity: Severity) -> State {
@@ -66,7 +66,7 @@ fn with_findings(view: &ClusterEvidence, count: usize, severity: Severity) -> St
 #[test]
 fn each_page_has_whole_short_names_and_no_other_form() {
     for ((full, short), count, (keys, named)) in iproduct!(CLUSTERS, [0, 1, 12], PAGES) {
-        let needs_alarm = keys.ends_with('R') || keys.contains("a r m");
+        let needs_alarm = keys.ends_with(['R', 'a']);
         let view = with_names(if needs_alarm { no_space() } else { cluster_without_findings(3) }, full);
         let mut s = with_findings(&view, count, Severity::Warning);
         press(&mut s, keys);
@@ -75,7 +75,7 @@ fn each_page_has_whole_short_names_and_no_other_form() {
             let shown = text(&mut s, width, height);
             assert!(named.iter().all(|i| shown.contains(short[*i])), "{keys}:\n{shown}");
             // A change of the members needs the full name.
-            assert!(keys.contains("M ") || !full.iter().any(|name| shown.contains(name)), "{keys}:\n{shown}");
+            assert!(keys.contains("m ") || !full.iter().any(|name| shown.contains(name)), "{keys}:\n{shown}");
             let mut cut_words = shown.split_whitespace().filter(|word| word.contains('…'));
             assert!(!cut_words.any(|word| word.starts_with(&short[0][..4])), "{keys}:\n{shown}");
         }
