@@ -7,8 +7,10 @@ use crate::model::Revision;
 use crate::model::keys::revisions::format_revision;
 use crate::model::units::{age, thousands, time_between};
 
-/// A longer place gets a line of its own, so that the table fits into 80 columns.
-const MAX_PLACE_WIDTH: usize = 20;
+/// The place and the state share these columns, so that the table fits into a dialog at 80 columns.
+/// A longer place gets a line of its own.
+const TEXT_WIDTH: usize = 53;
+const MIN_PLACE_WIDTH: usize = 20;
 
 /// A copy of the data, or a place that may have one. Safe to print.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -43,8 +45,10 @@ pub fn format_copies(rows: &[CopyRow], shows_all: bool) -> Vec<String> {
         return Vec::new();
     }
     let (shown, folded): (Vec<_>, Vec<_>) = rows.iter().partition(|row| shows_all || !row.is_folded);
+    let state_width = shown.iter().map(|row| row.state.len()).max().unwrap_or(0);
+    let max_width = TEXT_WIDTH.saturating_sub(state_width).max(MIN_PLACE_WIDTH);
     let width =
-        shown.iter().map(|row| row.place.len()).filter(|width| *width <= MAX_PLACE_WIDTH).fold(4, usize::max);
+        shown.iter().map(|row| row.place.len()).filter(|width| *width <= max_width).fold(4, usize::max);
     let revision_width =
         shown.iter().filter_map(|row| Some(format_revision(row.revision?).len())).fold(9, usize::max);
     // A file has an age, and a member that runs has a number of keys.

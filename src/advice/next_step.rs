@@ -11,6 +11,9 @@ use super::copy_table::CopyRow;
 use crate::model::ConnectionFlags;
 use crate::model::text::shell_quoted;
 
+/// The start of a line with a command in [`NextStep::lines`].
+pub const COMMAND_INDENT: &str = "       ";
+
 /// Something that etcdtop does: with a key on the dashboard, or with a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -353,6 +356,13 @@ impl NextStep {
         own.eq(other.steps.iter().map(|step| (&step.text, &step.means)))
     }
 
+    /// Removes the steps that have a key on the dashboard.
+    #[must_use]
+    pub(crate) fn without_actions(mut self) -> Self {
+        self.steps.retain(|step| step.action().is_none());
+        self
+    }
+
     /// Replaces a step, and all steps after it, by one sentence.
     pub(crate) fn replace_from(&mut self, index: usize, text: String) {
         self.steps.splice(index.., Self::from(text).steps);
@@ -381,7 +391,7 @@ impl NextStep {
             let sentence = start_sentence(step.sentence());
             match step.command(flags) {
                 Some(command) => {
-                    lines.extend([format!("  {number}. {sentence}:"), format!("       {command}")]);
+                    lines.extend([format!("  {number}. {sentence}:"), format!("{COMMAND_INDENT}{command}")]);
                 }
                 None => lines.push(format!("  {number}. {sentence}.")),
             }

@@ -10,6 +10,7 @@ use itertools::Itertools;
 use super::global_args::GlobalArgs;
 use super::plugin;
 use super::runtime::DIRECTORY_TIMEOUT;
+use crate::cli::output::{fitted_sentence, terminal_width};
 use crate::config::{
     HostFiles, Inputs, Origin, OutputFormat, Settings, env, journal_directory, load, load_for_pods,
     load_without_cluster,
@@ -65,11 +66,14 @@ pub fn warn(settings: &Settings) {
         warning!("{warning}");
     }
     if let Origin::Host { what, path } = &settings.endpoints.origin {
-        stderr_line!(
+        let text = format!(
             "etcdtop: found {} on this host ({what}, {}); use --endpoints for another cluster",
             settings.endpoints.value.iter().join(","),
             path.display()
         );
+        for line in fitted_sentence(&text, terminal_width(std::io::stderr())).lines() {
+            stderr_line!("{line}");
+        }
     }
 }
 

@@ -89,6 +89,11 @@ impl RuleId {
         self.into()
     }
 
+    /// Returns whether the cluster commits nothing, or does not respond at all.
+    pub const fn is_outage(self) -> bool {
+        matches!(self, Self::Unreachable | Self::QuorumLost | Self::NoLeader)
+    }
+
     /// Returns whether its notes are about how the cluster is set up, and not about its state now.
     const fn is_about_setup(self) -> bool {
         matches!(

@@ -15,9 +15,9 @@ pub(super) use self::outage::fold_ended_outages;
 pub(super) fn combine(input: &Evidence<'_>, found: Vec<Finding>) -> Vec<Finding> {
     let mut findings = merge(input.view, found);
     observations::add_observations(input, &mut findings);
-    outage::fold_outage(input.view, &mut findings);
     for finding in &mut findings {
         postpone::postpone_steps(input.view, finding);
     }
+    outage::fold_outage(input.view, &mut findings);
     findings
 }

@@ -114,11 +114,14 @@ fn failed_member_gets_no_advice_to_change_the_members() {
 
 #[test]
 fn restart_of_members_waits_for_a_failed_voter() {
-    let found = diagnosed(&with_state(expires_in(20), 1, MemberState::Refused, "why"));
-    assert!(
-        found[1].next.to_string().starts_with("first repair m2, and restart no other member"),
-        "{found:#?}"
-    );
+    for (days, has_to_wait) in [(20, true), (3, true), (-1, false)] {
+        let found = diagnosed(&with_state(expires_in(days), 1, MemberState::Refused, "why"));
+        assert_eq!(
+            found[1].next.to_string().starts_with("first repair m2, and restart no other member"),
+            has_to_wait,
+            "{found:#?}"
+        );
+    }
 }
 
 #[test]
@@ -350,7 +353,7 @@ fn first_next_step_depends_on_the_member_states() {
         ),
         (
             learner(of([Refused, Refused, Ok])),
-            "start the voters: without a quorum no learner can be promoted; on m1, m2, check the data \
+            "repair the voters: without a quorum no learner can be promoted; on m1, m2, check the data \
              (etcdtop diagnose); start etcd there if its data is good",
         ),
     ] {

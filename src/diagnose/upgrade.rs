@@ -32,7 +32,8 @@ fn add_finding(check: &mut UpgradeCheck, view: &ClusterEvidence, f: Finding) {
     } else {
         f.key.rule.as_str()
     };
-    check.add(name, f.severity, f.line(), f.next.with_flags(&view.connection));
+    let line = itertools::join([&f.line()].into_iter().chain(&f.observations), "; ");
+    check.add(name, f.severity, line, f.next.with_flags(&view.connection));
 }
 
 /// The minor version after that of the oldest member. `None` if no member has reported a version.
@@ -55,6 +56,7 @@ pub fn check_upgrade(
     }
     for f in Diagnoser::once(view, sources).findings {
         match f.key.rule {
+            // The note about a restore drill has a subject.
             RuleId::NoBackup if f.key.subject.is_none() => {
                 let next = NextStep::with_action("save a snapshot", Action::SaveSnapshot);
                 add_finding(&mut backup, view, Finding { severity: Severity::Warning, next, ..f });

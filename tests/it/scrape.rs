@@ -239,7 +239,7 @@ async fn clock_differences_of_seconds_are_found() {
     let mut diagnosis_watch = DiagnosisWatch::start(&access(Some(&format!("*:{port}"))), &endpoints);
     let finding = diagnosis_watch.wait_for_finding("clock", |_| true).await;
     assert!(
-        finding.line().starts_with("the clock differs") && finding.line().ends_with("on all members"),
+        finding.line().starts_with("the clock is off by") && finding.line().ends_with("on all members"),
         "{finding:?}"
     );
     // With more responses, the estimate gets more exact. It starts above one second, and the real difference is three seconds.

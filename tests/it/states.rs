@@ -58,12 +58,12 @@ const fn members_down(
     ClusterState { description, suspended, killed, extra_fault: ExtraFault::None, verdict, advice }
 }
 
-const START: &str = "start etcd there (press 4 for the log, e for all steps)";
+const START: &str = "start etcd there (e shows 2 steps)";
 const HUNG: &str = "continue the process";
 const NO_QUORUM: &str = "save a snapshot now: it needs no quorum";
 
 const STATES: [ClusterState; 16] = [
-    members_down("All members run.", &[], &[], "HEALTHY 3/3 healthy", "s: save a snapshot"),
+    members_down("All members run.", &[], &[], "HEALTHY 3/3 healthy", "(press e)"),
     members_down("A follower is stopped with SIGSTOP.", &[Follower], &[], "DEGRADED 2/3 healthy", HUNG),
     members_down("The process of a follower has ended.", &[], &[Follower], "DEGRADED 2/3 healthy", START),
     members_down(
@@ -106,7 +106,7 @@ const STATES: [ClusterState; 16] = [
         &[],
         &[Leader, Follower, OtherFollower],
         "UNREACHABLE",
-        "nothing listens there: start etcd, or correct --endpoints",
+        "nothing listens there: if etcd runs, correct --endpoints",
     ),
     members_down("Every member is stopped.", &[Leader, Follower, OtherFollower], &[], "UNREACHABLE", HUNG),
     members_down(
@@ -207,6 +207,9 @@ impl BrokenCluster {
         state.killed.iter().for_each(|member| self.cluster.kill(index(member)));
         screen.wait_words(state.verdict);
         screen.wait_words(state.advice);
+        if state.advice == START {
+            screen.wait_words("4 log");
+        }
         state.suspended.iter().for_each(|member| self.cluster.resume(index(member)).unwrap());
         state.killed.iter().for_each(|member| self.cluster.restart(index(member)).unwrap());
         self.repair(state.extra_fault);

@@ -305,7 +305,9 @@ async fn many_leases_and_growing_watchers_are_found() {
     assert_eq!(leases.line(), "etcd has 10,500 more leases than at its start on m1");
     watch.wait_until("all watchers", |w| w.now(0, "watchers") == Some(2_000.0)).await;
     add_watchers(1_900).await;
-    watch.wait_for_finding("watchers", |f| f.line().contains("it has 3,900 watchers (up from ")).await;
+    watch
+        .wait_for_finding("watchers", |f| f.line().contains("etcd has 3,900 watchers on m1 (up from "))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

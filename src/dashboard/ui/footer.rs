@@ -81,7 +81,7 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
         .filter(|id| is_incident || !main_keys.contains(id));
     let of_finding = next.into_iter().chain(is_incident.then_some(ActionId::Explain)).filter_map(action);
     let of_replay = ACTIONS.iter().filter(|a| a.group == Group::Replay && state.replay.is_some());
-    let about_finding = finding.into_iter().flat_map(|_| &[ActionId::ShowEvidence, ActionId::Explain]);
+    let about_finding = finding.into_iter().flat_map(|_| &[ActionId::Explain, ActionId::ShowEvidence]);
     let of_screen = main_keys.iter().chain(about_finding).chain(other_keys).chain(COMMON_KEYS);
     let of_screen = of_screen.filter_map(|id| action(*id)).filter(|action| can_help(state, action));
     let all = [ActionId::Help, ActionId::Stop].into_iter().filter_map(action);
@@ -177,7 +177,7 @@ fn labels(state: &State, columns: u16) -> Vec<KeyLabel> {
     let actions = helpful_actions(state).into_iter();
     let mut labels: Vec<_> = actions.filter_map(|a| KeyLabel::new(state, a)).take(MAX_KEYS).collect();
     // The name of the selected member must not push out the keys for the daily work.
-    let daily = [ActionId::Defragment, ActionId::RollingDefrag, ActionId::Snapshot];
+    let daily = [ActionId::Defragment, ActionId::RollingDefrag, ActionId::Snapshot, ActionId::Explain];
     let kept = labels.iter().rev().skip_while(|label| !daily.contains(&label.id));
     let room = columns.saturating_sub(1 + kept.map(KeyLabel::width).sum::<u16>());
     if let Some(name) = state.members().selected().map(MemberView::label).filter(|name| width(name) < room)

@@ -195,6 +195,8 @@ pub struct Glyphs {
     pub waiting: &'static str,
     pub done: &'static str,
     pub note: &'static str,
+    /// Marks a value. The dot of a note is easy to miss beside a number.
+    pub unusual: &'static str,
     pub rule: &'static str,
     pub arrow: &'static str,
     pub ellipsis: &'static str,
@@ -245,6 +247,7 @@ impl Glyphs {
             waiting: pick("○", "."),
             done: pick("✓", "v"),
             note: pick("·", "i"),
+            unusual: pick("•", "i"),
             rule: pick("─", "-"),
             arrow: pick("→", "->"),
             ellipsis: pick("…", "~"),

@@ -17,6 +17,11 @@ pub(in crate::diagnose) fn merge(view: &ClusterView, mut list: Vec<Finding>) -> 
     for index in (0..list.len()).rev() {
         let effect = list.remove(index);
         match list.iter_mut().find(|f| f.parts().iter().any(|cause| explains(view, cause, &effect))) {
+            // Without its steps, the alarm would return after the recovery.
+            Some(alarm) if effect.key.rule == RuleId::RevisionsPileUp && alarm.life.is_lasting() => {
+                alarm.add_observed_effect(&effect);
+                alarm.next = alarm.next.clone().then(effect.next.without_actions());
+            }
             Some(cause) => cause.add_effect(&effect),
             None => list.insert(index, effect),
         }

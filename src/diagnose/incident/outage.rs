@@ -3,16 +3,17 @@
 use itertools::Itertools;
 
 use crate::advice::next_step::NextStep;
-use crate::diagnose::finding::{Finding, Layer, RuleId};
+use crate::diagnose::finding::statement::statement;
+use crate::diagnose::finding::{Finding, Layer, MemberKey, RuleId};
 use crate::model::member::join_labels;
 use crate::model::{ClusterEvidence, MemberState, MemberView, Severity};
 
 fn is_outage(finding: &Finding) -> bool {
-    let mut rules = finding.parts().iter().map(|part| part.key.rule);
-    rules.any(|rule| matches!(rule, RuleId::Unreachable | RuleId::QuorumLost | RuleId::NoLeader))
+    finding.parts().iter().any(|part| part.key.rule.is_outage())
 }
 
 /// Leaves one finding of an outage: its known cause, or else the outage with the steps for its members.
+/// In the order of the rules, causes come before the outage, and members after it.
 pub(super) fn fold_outage(view: &ClusterEvidence, findings: &mut Vec<Finding>) {
     let Some(mut index) = findings.iter().position(|f| is_outage(f) && f.life.is_lasting()) else { return };
     let mut outage = findings.remove(index);
@@ -32,14 +33,26 @@ pub(super) fn fold_outage(view: &ClusterEvidence, findings: &mut Vec<Finding>) {
     if let Some(position) = findings[..index].iter().position(|f| is_cause_of(f, &outage)) {
         index = position;
         let mut cause = findings.remove(index);
-        if !knows_all_copies(&cause) {
+        if !has_whole_repair(&cause) {
             cause.next = cause.next.then(outage.next.clone());
         }
         cause.add_observed_effect(&outage);
+        // After a restart, a member answers no client until there is a quorum.
+        let survivors = join_labels(view.responding().filter(|m| !cause.members.contains(&MemberKey::of(m))));
+        if outage.key.rule == RuleId::QuorumLost
+            && has_whole_repair(&cause)
+            && cause.next.copies().is_empty()
+            && !survivors.is_empty()
+        {
+            cause
+                .observations
+                .push(format!("do not restart {survivors}: a snapshot is possible only while it runs"));
+        }
         outage = cause;
     }
     // A new cluster is the last resort in this outage, and no second problem.
-    for last_resort in findings.iter_mut().filter(|f| f.is_alternative()) {
+    for last_resort in findings.iter_mut().filter(|f| f.is_alternative() && f.is_problem()) {
+        outage.statement.push(statement!["; ", last_resort.statement.clone()]);
         last_resort.severity = Severity::Note;
     }
     findings.insert(index, outage);
@@ -53,7 +66,7 @@ fn is_cause_of(finding: &Finding, outage: &Finding) -> bool {
 }
 
 /// The repair of the member of this host is chosen from all copies of the data. General steps could undo it.
-fn knows_all_copies(finding: &Finding) -> bool {
+fn has_whole_repair(finding: &Finding) -> bool {
     finding.key.rule == RuleId::LocalMemberDown || !finding.next.copies().is_empty()
 }
 
@@ -83,7 +96,7 @@ fn advise_on_members(view: &ClusterEvidence, outage: &Finding, missing: &[Findin
 
 fn needs_own_steps(view: &ClusterEvidence, outage: &Finding, m: &MemberView) -> bool {
     match outage.key.rule {
-        _ if knows_all_copies(outage) => false,
+        _ if has_whole_repair(outage) => false,
         // Its steps already come from the states of all members, but do not say how to start one safely.
         RuleId::Unreachable => {
             outage.cause.is_none() && m.state == MemberState::Refused || view.pod_report_of(m).is_some()
@@ -92,16 +105,15 @@ fn needs_own_steps(view: &ClusterEvidence, outage: &Finding, m: &MemberView) -> 
     }
 }
 
-/// Removes the members that were missing in an outage that has ended.
+/// Leaves one finding of an outage that has ended: its first form, with its later forms and its members.
 pub(in crate::diagnose) fn fold_ended_outages(ended: &mut Vec<Finding>) {
     for index in (0..ended.len()).rev() {
-        if ended[index].key.rule != RuleId::MemberNotServing {
-            continue;
-        }
-        let member = ended.remove(index);
-        match ended.iter_mut().find(|f| is_outage(f) && f.life.overlaps(&member.life)) {
-            Some(outage) => outage.add_observed_effect(&member),
-            None => ended.insert(index, member),
+        let part = ended.remove(index);
+        let is_member = matches!(part.key.rule, RuleId::MemberNotServing | RuleId::LocalMemberDown);
+        let mut outages = ended.iter_mut().filter(|f| is_outage(f) && f.life.overlaps(&part.life));
+        match outages.find(|f| is_member || is_outage(&part) && f.since <= part.since) {
+            Some(outage) => outage.add_observed_effect(&part),
+            None => ended.insert(index, part),
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::advice::next_step::Action;
 use crate::diagnose::finding::{Finding, MemberKey, RuleId};
 use crate::model::member::join_labels;
-use crate::model::{AlarmKind, ClusterView, Severity};
+use crate::model::{AlarmKind, ClusterView, MemberView};
 
 pub(super) fn postpone_steps(view: &ClusterView, finding: &mut Finding) {
     let mut steps = finding.next.steps().iter().enumerate();
@@ -11,10 +11,7 @@ pub(super) fn postpone_steps(view: &ClusterView, finding: &mut Finding) {
         finding.next.replace_from(index, later);
     }
     let failed: Vec<_> = view.voters().filter(|m| m.state.has_failed()).collect();
-    // A wrong setting can be the reason why its member has failed.
-    let may_be_cause =
-        !finding.can_wait && failed.iter().any(|m| finding.members.contains(&MemberKey::of(m)));
-    if restarts_members(finding) && !failed.is_empty() && !may_be_cause {
+    if !failed.is_empty() && has_restart_that_can_wait(finding, &failed) {
         let subject = if view.outage().is_some() { "the cluster".into() } else { join_labels(failed) };
         let wait = format!("first repair {subject}, and restart no other member until then");
         finding.next = finding.next.clone().after(wait);
@@ -52,19 +49,15 @@ fn postpone(view: &ClusterView, action: &Action) -> Option<String> {
     Some(format!("{verb} when {condition}"))
 }
 
-fn restarts_members(finding: &Finding) -> bool {
-    use RuleId::{
-        CertificateExpires, QuotaSetting, SettingUnfit, SettingUnused, TlsSetting, UrlUnusable,
-        VersionKnownBad,
-    };
-    let rules = [
-        CertificateExpires,
-        QuotaSetting,
-        SettingUnfit,
-        SettingUnused,
-        TlsSetting,
-        UrlUnusable,
-        VersionKnownBad,
-    ];
-    finding.severity < Severity::Critical && rules.contains(&finding.key.rule)
+/// Returns false if the finding may be the reason why a member has failed.
+fn has_restart_that_can_wait(finding: &Finding, failed: &[&MemberView]) -> bool {
+    match finding.key.rule {
+        RuleId::QuotaSetting | RuleId::VersionKnownBad => true,
+        RuleId::CertificateExpires => finding.measurement.is_some_and(|time_left| time_left.value > 0.0),
+        RuleId::SettingUnfit | RuleId::SettingUnused => {
+            !failed.iter().any(|m| finding.members.contains(&MemberKey::of(m)))
+        }
+        RuleId::TlsSetting | RuleId::UrlUnusable => finding.can_wait,
+        _ => false,
+    }
 }

@@ -242,6 +242,7 @@ impl Reading {
         for (index, piece) in template.split(['{', '}']).enumerate() {
             filled = match (index % 2, piece) {
                 (0, text) => statement![filled, text],
+                (_, "bound") => statement![filled, Part::Value, " or more"],
                 (_, "subject") => statement![filled, subject.clone()],
                 _ => statement![filled, value.clone()],
             };

@@ -111,8 +111,7 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
             (input.view.installation_of(m), m.label())
         };
         let next = installation.renewal_advice().then("check the peer certificate too").on(host);
-        let f =
-            end.report(found, m.id, statement!["the server certificate", Part::place(input.view, [m])], next);
+        let f = end.report(found, m.id, statement!["the server certificate of ", m], next);
         f.evidence.push(format!("{}: valid until {}", certificate.subject, certificate.not_after));
     }
     for authority in known.clone().filter_map(|(_, c)| c.authority.as_ref()).unique() {

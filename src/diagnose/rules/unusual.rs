@@ -150,7 +150,9 @@ fn add(
     // A value that is only worth a note proves no cause of a problem.
     let explains_up_to = if severity > Severity::Note { Severity::Critical } else { Severity::Note };
     f.explains_up_to = (is_high && signal.can_delay).then_some(explains_up_to);
-    f.evidence = readings.iter().map(|r| r.describe_with_member(view)).collect();
+    if readings.len() > 1 {
+        f.evidence = readings.iter().map(|r| r.describe_with_member(view)).collect();
+    }
     f.evidence.push(format!("{}: {}", signal.source, signal.describe_limits()));
     if is_high && matches!(signal.layer, Layer::Cpu | Layer::Load) {
         add_busiest_calls(input, f);

@@ -39,6 +39,7 @@ pub struct Signal {
     /// From this value on, it explains why the member does not respond.
     pub stall: Option<f64>,
     /// A sentence without its member. `{}` is the value, and `{subject}` the peer or the method.
+    /// `{bound}` is a value that can be higher.
     pub text: &'static str,
     /// The same after the problem has ended. `{}` is the peak, as in `up to 1.2 s`.
     pub past_text: &'static str,

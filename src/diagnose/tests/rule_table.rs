@@ -67,7 +67,7 @@ fn line_has_the_value_and_past_line_the_peak() {
 fn same_problem_on_all_members_is_one_finding() {
     let joined = diagnose_certificates([20, 10, 15]);
     assert_eq!((joined.len(), joined[0].key.member, joined[0].members.len()), (1, None, 3));
-    assert_eq!(joined[0].line(), "the server certificate on all members expires in 10 d");
+    assert_eq!(joined[0].line(), "the server certificate of m2 expires in 10 d; this affects all members");
     assert_eq!(diagnose_certificates([10, 20, 15])[0].key, joined[0].key);
     assert_eq!(diagnose_certificates([20, 10, 99]).len(), 2);
     assert_eq!(diagnose_certificates([20, 10, 3]).len(), 3, "the severities differ");

@@ -4,14 +4,13 @@ use itertools::Itertools;
 use unicode_width::UnicodeWidthStr;
 
 use crate::advice::commands::has_connection_flags;
+use crate::advice::next_step::COMMAND_INDENT;
 use crate::cli::output::{table, terminal_width};
 use crate::model::text::wrap;
 
 /// A narrower column of text is hard to read.
 const MIN_TEXT_WIDTH: usize = 16;
 const GAP: &str = "  ";
-/// See `NextStep::lines`.
-const COMMAND_INDENT: &str = "       ";
 
 /// Returns `None` unless standard output is a terminal.
 pub(super) fn output_width() -> Option<u16> {

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 
 use super::layout::{member_tables, output_width};
 use crate::advice::copy_table::format_copies;
-use crate::advice::next_step::NextStep;
+use crate::advice::next_step::{COMMAND_INDENT, NextStep};
 use crate::cli::output::{fits_width, indented, or_dash, prefixed, table};
 use crate::dashboard::state::Keymap;
 use crate::diagnose::Unit;
@@ -45,7 +45,8 @@ pub(super) fn format_findings(
             out.push_str(&format!("  name: {}\n", f.key.rule.as_str()));
         }
     }
-    out + &format_advice(&advice)
+    let is_incident = findings.iter().any(|f| f.severity == Severity::Critical);
+    if is_incident { out } else { out + &format_advice(&advice) }
 }
 
 /// Returns one line for all advice that can wait. A terminal gets only its number if the line is too long.
@@ -65,9 +66,9 @@ pub(super) fn format_steps(view: &ClusterEvidence, next: &NextStep, keys: &Keyma
     let with_key = next.steps().iter().find(|step| step.action().is_some());
     match (with_key.and_then(|step| step.command(&view.connection)), keys.of_step(next)) {
         (Some(command), Some(key)) => {
-            let with_key = format!("       {command}  # key {key} in the dashboard\n");
+            let with_key = format!("{COMMAND_INDENT}{command}  # key {key} in the dashboard\n");
             if fits_width(&with_key, output_width()) {
-                text.replace(&format!("       {command}\n"), &with_key)
+                text.replace(&format!("{COMMAND_INDENT}{command}\n"), &with_key)
             } else {
                 text
             }

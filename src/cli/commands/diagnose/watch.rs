@@ -19,9 +19,9 @@ use crate::cli::exit::Exit;
 use crate::cli::output::{indented, print, print_result};
 use crate::config::{OutputFormat, Settings};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{Diagnoser, Diagnosis, Finding, LifeStage};
+use crate::diagnose::{Diagnoser, Diagnosis, Finding, LifeStage, RuleId};
 use crate::etcd::ConnectionOptions;
-use crate::model::{MemberState, VerdictKind};
+use crate::model::{MemberState, Severity, VerdictKind};
 use crate::ops::SnapshotLister;
 use crate::poll::{HostDemand, PollOptions};
 
@@ -94,7 +94,7 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
     }
 }
 
-/// Returns the findings that are new, have another severity, or have ended. A new value is not a change.
+/// Returns the findings that are new, have become worse or better, or have ended. A new value is not a change.
 /// `shown` keeps a finding until it ends, also while a worse problem hides it.
 fn update_shown(
     shown: &mut Vec<Finding>,
@@ -114,13 +114,43 @@ fn update_shown(
         }
     }
     for f in &findings {
-        match open.extract_if(.., |old| old.key == f.key).map(|old| old.severity).max() {
+        match open.extract_if(.., |old| old.key == f.key).map(|old| weight(&old)).max() {
             None => changes.push((FindingChange::Found, f.clone())),
-            Some(severity) if severity < f.severity => changes.push((FindingChange::Worse, f.clone())),
-            Some(severity) if severity > f.severity => changes.push((FindingChange::Better, f.clone())),
+            Some(before) if before < weight(f) => changes.push((FindingChange::Worse, f.clone())),
+            Some(before) if before > weight(f) => changes.push((FindingChange::Better, f.clone())),
             Some(_) => {}
         }
     }
     *shown = [open, findings].concat();
     changes
+}
+
+/// An incident also gets worse when another member fails in it, or when it becomes an outage.
+fn weight(finding: &Finding) -> (Severity, usize) {
+    let failures = finding
+        .parts()
+        .iter()
+        .filter(|part| part.key.rule.is_outage() || part.key.rule == RuleId::MemberNotServing);
+    (finding.severity, failures.map(|part| part.members.len().max(1)).sum())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::diagnose::Sources;
+    use crate::testing::{cluster_without_findings, with_state};
+
+    #[test]
+    fn member_that_fails_in_an_outage_is_a_change() {
+        let mut diagnoser = Diagnoser::default();
+        let mut shown = Vec::new();
+        for (responding, expected) in [(2, "found"), (2, ""), (1, "worse"), (2, "better")] {
+            let state = |i| if i < responding { MemberState::NoLeader } else { MemberState::Refused };
+            let view =
+                (0..5).fold(cluster_without_findings(5), |view, i| with_state(view, i, state(i), "why"));
+            let findings = diagnoser.follow(&view, &Sources::default()).findings;
+            let changes = update_shown(&mut shown, findings, &diagnoser);
+            assert_eq!(changes.first().map(|(change, _)| change.to_string()).unwrap_or_default(), expected);
+        }
+    }
 }

@@ -178,7 +178,10 @@ pub(super) fn open_selected_finding(state: &mut State) {
 
 fn show_evidence_of(state: &mut State, selected: Option<&FindingKey>) {
     let before = state.charts.evidence.take();
-    replay::back_to_live(state);
+    // A selected finding belongs to the time on screen.
+    if selected.is_none() {
+        replay::back_to_live(state);
+    }
     let shown = before.as_ref().map(|e| e.finding.key.clone());
     let member = state.lists.selected.get(&ListId::Members).cloned();
     let here = EvidenceOrigin {
@@ -188,7 +191,7 @@ fn show_evidence_of(state: &mut State, selected: Option<&FindingKey>) {
         findings: Vec::new(),
     };
     let mut origin = before.map_or(here, |before| before.origin);
-    if state.replay.is_none() || origin.findings.is_empty() {
+    if state.replay.is_none() || origin.findings.is_empty() || selected.is_some() {
         let since = &state.shown.findings_since;
         origin.findings =
             state.shown.findings.iter().map(|f| (f.clone(), since.get(&f.key).copied())).collect();
@@ -200,9 +203,10 @@ fn show_evidence_of(state: &mut State, selected: Option<&FindingKey>) {
     }
     let mut keys = origin.findings.iter().map(|(f, _)| &f.key);
     let next = match selected {
-        Some(selected) => keys.position(|key| key == selected).unwrap_or(0),
-        None => keys.position(|key| Some(key) == shown.as_ref()).map_or(0, |at| at + 1),
+        Some(selected) => keys.position(|key| key == selected),
+        None => Some(keys.position(|key| Some(key) == shown.as_ref()).map_or(0, |at| at + 1)),
     };
+    let Some(next) = next else { return state.show_message("this finding is gone") };
     let Some((finding, since)) = origin.findings.iter().cycle().nth(next).cloned() else { return };
     open_pane(state, &finding);
     let first = finding.members.first().and_then(|key| key.find(&state.shown.view));

@@ -128,8 +128,8 @@ fn diagnose_view(state: &mut State, view: &ClusterEvidence) -> Diagnosis {
         ..Sources::default()
     };
     let mut diagnosis = state.shown.diagnoser.follow(view, &sources);
-    if state.session.lab || state.shown.coach.is_some() {
-        // No lesson is about this advice, and the user did not set up the cluster.
+    // No lesson is about this advice, and an incident has its own steps.
+    if state.session.lab || state.shown.coach.is_some() || diagnosis.verdict.kind.is_incident() {
         diagnosis.findings.retain(|f| !f.can_wait);
     }
     diagnosis

@@ -30,11 +30,12 @@ pub const FLAT_HEIGHT: u16 = 3;
 /// With these rows for values, the db size gets a chart too.
 const ROWS_FOR_THREE: u16 = 6;
 
-/// Returns the fewest rows that show the same charts as `rows` do.
+/// Returns the fewest rows that show the same charts as `rows` do, and the state of each failed member.
 pub fn needed_height(state: &State, rows: u16) -> u16 {
     let members = member_rows(state);
-    let levels = [1 + members + ROWS_FOR_THREE, (MIN_HEIGHT + members).max(2 * members), FLAT_HEIGHT];
-    levels.into_iter().find(|level| *level <= rows).unwrap_or(0)
+    let levels = [1 + members + ROWS_FOR_THREE, (MIN_HEIGHT + members).max(2 * members)];
+    let failed = to_u16(state.shown.view.members.iter().filter(|m| m.state.has_failed()).count());
+    levels.into_iter().find(|level| *level <= rows).unwrap_or(FLAT_HEIGHT + failed.min(members))
 }
 
 fn member_rows(state: &State) -> u16 {

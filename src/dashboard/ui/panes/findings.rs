@@ -6,7 +6,8 @@ use super::worst_finding::{explained_finding, is_being_repaired};
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width};
 use crate::dashboard::ui::widgets::labels::count;
-use crate::diagnose::{Finding, LifeStage};
+use crate::diagnose::{Finding, LifeStage, Pane};
+use crate::model::Severity;
 use crate::model::units::age;
 
 const INDENT: u16 = 3;
@@ -23,15 +24,20 @@ fn listed(state: &State) -> Vec<&Finding> {
     findings.retain(|f| !in_header.is_some_and(|worst| std::ptr::eq(worst, *f)));
     findings
         .retain(|f| !f.can_wait && (f.is_problem() || !f.is_alternative()) && !is_being_repaired(state, f));
-    findings.extend(&state.shown.ended_findings);
+    if state.shown.view.outage().is_some() {
+        // No space can be reclaimed now. Other problems may be a cause of the outage.
+        findings.retain(|f| {
+            f.severity == Severity::Critical || f.is_problem() && !matches!(f.pane, Pane::Sizes(_))
+        });
+        return findings;
+    }
+    let is_incident = state.shown.verdict.kind.is_incident();
+    findings.extend(state.shown.ended_findings.iter().filter(|f| f.is_problem() || !is_incident));
+    findings.sort_by_key(|f| !f.is_problem() && !f.life.is_lasting());
     findings
 }
 
-/// An incident hides the advice that can wait.
 fn advice_count(state: &State) -> usize {
-    if state.shown.verdict.kind.is_incident() {
-        return 0;
-    }
     state.shown.findings.iter().filter(|f| f.can_wait).count()
 }
 
@@ -65,7 +71,11 @@ fn when(state: &State, finding: &Finding) -> String {
             let since = finding.since.unwrap_or(extent.from);
             // A state that the first view has shown can be much older.
             let is_bound = finding.since.is_none() && state.shown.history().is_at_start(since);
-            format!("for {}{}", if is_bound { ">" } else { "" }, age(state.shown.time_since(since)))
+            let time = state.shown.time_since(since);
+            if time.as_secs() == 0 {
+                return "now".into();
+            }
+            format!("for {}{}", if is_bound { ">" } else { "" }, age(time))
         }
     }
 }

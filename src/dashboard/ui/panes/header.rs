@@ -14,6 +14,7 @@ use crate::dashboard::ui::widgets::rate::per_second;
 use crate::model::cluster::verdict::tolerated_failures_text;
 use crate::model::units::{age, percent, time_between};
 use crate::model::{MemberState, VerdictKind};
+use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::operation::{Operation, StepState};
 use crate::ops::journal::other_operation::OtherOperation;
 
@@ -25,13 +26,22 @@ const FROM_PROMETHEUS: &str = "from Prometheus: ping, lag and term are unknown; 
 /// Findings and running operations never change the height, so the panes stay in their places.
 const HEIGHT: u16 = 4;
 
-/// Returns more than the usual rows only for the long result of an operation, until it was read.
+/// Returns more than the usual rows only for a long or failed result of an operation, until it was read.
 pub fn height(state: &State, columns: u16) -> u16 {
-    if explained_finding(state).is_some() {
-        HEIGHT
-    } else {
-        HEIGHT.max(1 + operation::header_height(state, columns))
+    let result = operation::header_height(state, columns);
+    match explained_finding(state) {
+        Some(_) if has_failed_result(state) => HEIGHT + result,
+        Some(_) => HEIGHT,
+        None => HEIGHT.max(1 + result),
     }
+}
+
+/// The user must read why it has failed before the finding advises the same plan again.
+fn has_failed_result(state: &State) -> bool {
+    let end = state.shown.operations.on_screen(state.screen).and_then(|operation| operation.end.as_ref());
+    end.is_some_and(|(outcome, _)| {
+        !matches!(outcome, OperationOutcome::Done | OperationOutcome::StoppedByUser(_))
+    })
 }
 
 /// Draws badges and the clock at the right end, and returns the remaining area.
@@ -105,17 +115,23 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 fn draw_subject(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let operations = &state.shown.operations;
     let own = operations.on_screen(state.screen);
+    let other = if operations.running().is_none() { operations.elsewhere() } else { None };
     if let Some(finding) = explained_finding(state) {
-        let used = worst_finding::draw(state, canvas, area, finding);
-        if let Some(ended) = own {
+        let used = worst_finding::draw(state, canvas, top(area, HEIGHT - 1), finding);
+        if has_failed_result(state) {
+            operation::draw_header(state, canvas, below(area, HEIGHT - 1));
+        } else if let Some(ended) = own {
             operation::draw_result_line(state, canvas, below(area, used), ended);
         }
-    } else if let Some(other) = operations.elsewhere().filter(|_| operations.running().is_none()) {
-        draw_other_operation(state, canvas, area, &other);
-    } else if own.is_some() {
-        let used = operation::draw_header(state, canvas, area);
+    } else if own.is_some() || other.is_some() {
         let has_findings_pane = state.screen == Screen::Overview && operation::of_members(state).is_none();
-        if !has_findings_pane && let Some(finding) = worst_problem(state) {
+        let finding = if has_findings_pane { None } else { worst_problem(state) };
+        let mut used = area.height.saturating_sub(finding.is_some().into());
+        match other {
+            Some(other) => draw_other_operation(state, canvas, top(area, used), &other),
+            None => used = operation::draw_header(state, canvas, area),
+        }
+        if let Some(finding) = finding {
             worst_finding::draw_line(canvas, below(area, used), finding);
         }
     } else {

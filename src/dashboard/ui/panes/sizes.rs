@@ -47,12 +47,15 @@ pub const STEP: Column<MemberView> = Column::drawn("STEP", [0, 0], 1, draw_step)
 /// The width of `>999%`.
 pub const SHARE_WIDTH: u16 = 5;
 
+/// The width of `1✓ 347 MiB`.
+const NARROW_WIDTH: u16 = 10;
+
 /// Long names leave less space on a narrow terminal.
 fn last_width(state: &State) -> u16 {
     match members::available_width(state).saturating_sub(members::name_width(state)) {
         100.. => 20,
         70.. => 17,
-        65.. => 11,
+        65.. => NARROW_WIDTH,
         _ => 9,
     }
 }
@@ -70,7 +73,7 @@ fn bar_title(state: &State, glyphs: &Glyphs, columns: u16) -> String {
     let room = columns.saturating_sub(width(&scale));
     let legend = bar::legend(glyphs);
     let legends = [legend.clone(), legend.replace("  ", " "), format!("{} reclaimable", glyphs.reclaimable)];
-    let legend = legends.iter().find(|legend| room > width(legend));
+    let legend = legends.iter().find(|legend| room >= width(legend) + 2);
     legend.map_or_else(String::new, |legend| glyphs.pad(legend, room)) + &scale
 }
 
@@ -83,16 +86,12 @@ fn draw_bar(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 }
 
 fn quota_title(state: &State, _: &Glyphs, columns: u16) -> String {
-    let quota = bar::describe_quota(&state.shown.view.members);
-    let is_one_size =
-        state.shown.view.members.iter().filter_map(|m| m.quota().bytes()).all_equal_value().is_ok();
-    let long = if is_one_size { quota.replacen("quota", "OF QUOTA", 1) } else { quota };
-    let short = long.replacen("OF QUOTA", "OF", 1);
-    [&long, &short, "OF QUOTA"]
-        .into_iter()
-        .find(|title| width(title) <= columns)
-        .unwrap_or("QUOTA")
-        .to_owned()
+    let members = &state.shown.view.members;
+    let titles = match members.iter().filter_map(|m| m.quota().bytes()).all_equal_value() {
+        Ok(quota) => ["OF QUOTA", "OF"].map(|start| format!("{start} {}", bar::round_size(quota))),
+        Err(_) => [bar::describe_quota(members), "OF QUOTA".into()],
+    };
+    titles.into_iter().find(|title| width(title) <= columns).unwrap_or_else(|| "QUOTA".into())
 }
 
 /// Draws the share of its quota that a db uses.
@@ -115,7 +114,8 @@ fn draw_step(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let Some(progress) = shown_defragmentations(r.state) else { return };
     let Some((number, step)) = progress.defragmentation_of(r.row.id) else { return };
     let ((mark, style), texts) = describe_step(r, step, progress.is_running);
-    let texts = texts.into_iter().chain([String::new()]).map(|text| format!("{number} {mark} {text}"));
+    let gap = if area.width > NARROW_WIDTH { " " } else { "" };
+    let texts = texts.into_iter().chain([String::new()]).map(|text| format!("{number}{gap}{mark} {text}"));
     let text = texts.into_iter().find(|text| width(text.trim_end()) <= area.width).unwrap_or_default();
     canvas.text(area, 0, text.trim_end(), style);
 }

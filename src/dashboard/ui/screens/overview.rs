@@ -23,6 +23,8 @@ const CHARTS_WIDTH: u16 = 120;
 /// The events need a heading and one row.
 const MIN_EVENT_ROWS: u16 = 2;
 
+/// A finding and its heading.
+const ONE_FINDING: u16 = 2;
 /// Two findings with their heading, and the smallest charts. They count also while there is no finding,
 /// so that the panes above them keep their rows.
 const ROWS_BELOW_PANES: u16 = 3 + cluster_charts::FLAT_HEIGHT;
@@ -51,18 +53,22 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let rest = draw_panes(state, canvas, area, ROWS_BELOW_PANES);
     if let Some(progress) = shown_defragmentations(state) {
         let rows = findings::min_height(state)
-            .min(rest.height.saturating_sub(operation::MIN_DEFRAGMENTATION_ROWS).max(2));
+            .min(rest.height.saturating_sub(operation::MIN_DEFRAGMENTATION_ROWS).max(ONE_FINDING));
         let rest = draw_findings(state, canvas, rest, rows, operation::MIN_DEFRAGMENTATION_ROWS);
         return operation::draw_defragmentations(state, canvas, rest, &progress);
     }
     let plan_rows = recovery_plan::min_height(state);
-    let chart_rows = cluster_charts::needed_height(
-        state,
-        rest.height.saturating_sub(plan_rows + MIN_EVENT_ROWS + 1).max(cluster_charts::FLAT_HEIGHT),
-    );
+    let chart_rows =
+        cluster_charts::needed_height(state, rest.height.saturating_sub(plan_rows + MIN_EVENT_ROWS + 1));
     // Notes and ended findings get only the rows that the plan and the charts leave.
     let spare = rest.height.saturating_sub(plan_rows + chart_rows);
-    let rows = findings::preferred_height(state).min(spare).max(findings::min_height(state));
+    let mut rows = findings::preferred_height(state).min(spare).max(findings::min_height(state));
+    // The plan can do without its last row, which leaves the heading that counts the findings.
+    if plan_rows > 0
+        && let Some(left) = rest.height.checked_sub(plan_rows)
+    {
+        rows = rows.min(left + 1);
+    }
     let rest = draw_findings(state, canvas, rest, rows, plan_rows + chart_rows);
     let used = recovery_plan::draw(state, canvas, rest);
     let rest = if used > 0 { after_gap(below(rest, used), chart_rows + MIN_EVENT_ROWS) } else { rest };
@@ -121,7 +127,8 @@ fn draw_panes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, rows_bel
     let alarms = alarms::height(state);
     let room = area.height.saturating_sub(alarms);
     // The user cannot continue an operation without its instruction.
-    let has_two_tables = room.saturating_sub(instructions::min_height(state, area.width)) / 2 >= table;
+    let has_two_tables =
+        room.saturating_sub(instructions::min_height(state, area.width).max(ONE_FINDING)) / 2 >= table;
     let tables = if has_two_tables { 2 } else { 1 };
     let table = table.min(room.max(2));
     let gap = u16::from(room.saturating_sub(rows_below) > tables * (table + 1));

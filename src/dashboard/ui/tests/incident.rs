@@ -6,6 +6,8 @@ use crate::dashboard::state::Screen;
 use crate::dashboard::state::overlay::Overlay;
 use crate::diagnose::{Pane, RuleId};
 use crate::model::{Revision, Term};
+use crate::ops::OperationEvent;
+use crate::ops::journal::OperationOutcome;
 use crate::testing::{cluster_without_findings, listing, test_time, with_time};
 
 fn feed(s: &mut State, second: u64, view: ClusterEvidence) {
@@ -115,7 +117,7 @@ fn footer_has_the_keys_that_help_now() {
     let daily = "? help  c compact  d defrag m1  D defrag all  s snapshot  e explain";
     for (view, expected) in [
         (cluster_without_findings(3), daily),
-        (healthy(3), "? help  c compact  d defrag m1  D defrag all  s snapshot  f evidence"),
+        (healthy(3), daily),
         (hung(), "? help  e explain  enter open  f evidence  s snapshot  , look back"),
         (quorum_lost(), "? help  s snapshot  e explain  enter open  f evidence  , look back"),
         (no_space(), "? help  R recover  e explain  5 keys  c compact  D defrag all"),
@@ -249,5 +251,43 @@ fn operation_takes_the_header_and_the_worst_finding_is_then_first_in_the_table()
         assert!(shown.lines().nth(1).unwrap().contains("Rolling defragmentation"), "{shown}");
         let mut table = shown.lines().skip_while(|line| !line.contains("FINDINGS"));
         assert!(table.nth(1).is_some_and(|row| row.contains("m2 refuses connections")), "{shown}");
+    }
+}
+
+#[test]
+fn outage_that_has_ended_is_one_row() {
+    let mut s = state(&[]);
+    for second in 0..60 {
+        let view = match second {
+            20..30 => quorum_lost(),
+            30..40 => with_state(quorum_lost(), 0, MemberState::Hung, "why"),
+            _ => healthy(3),
+        };
+        feed(&mut s, second, view);
+    }
+    let [ended] = s.shown.ended_findings.as_slice() else { panic!("{:#?}", s.shown.ended_findings) };
+    assert_eq!(ended.line(), "the quorum was lost");
+    assert!(ended.observations.contains(&"m2 refused connections".into()), "{ended:#?}");
+}
+
+#[test]
+fn critical_finding_replaces_a_result_and_the_reason_of_a_failure_stays_whole() {
+    let reason = format!("defragment m3: {}the end", "a long reason ".repeat(8));
+    for (outcome, expected) in
+        [(OperationOutcome::Done, "done in"), (OperationOutcome::Failed(reason), "the end")]
+    {
+        let mut s = state(&[hung()]);
+        update(
+            &mut s,
+            Message::Recorded(RecordingEntry::Started(Box::new(crate::testing::running_defrag()))),
+        );
+        update(&mut s, Message::Recorded(RecordingEntry::Operation(OperationEvent::Ended(outcome))));
+        feed(&mut s, 1, hung());
+        let shown = text(&mut s, 80, 24);
+        let (header, _) = shown.split_once(" MEMBER").unwrap();
+        assert!(
+            header.lines().nth(1).unwrap().contains("m2 is hung") && header.contains(expected),
+            "{shown}"
+        );
     }
 }

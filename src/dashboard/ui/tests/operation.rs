@@ -177,7 +177,7 @@ fn each_member_appears_once_in_each_pane_and_works_from_the_moment_of_the_call()
         rows.len() == 2
             && rows[0].starts_with("▸ip-10-0-209-112")
             && rows[0].contains("▸ defragmenting")
-            && rows[1].ends_with("1 ▸ 0 s"),
+            && rows[1].ends_with("1▸ 0 s"),
         "{shown}"
     );
 }

@@ -16,8 +16,6 @@ const MIN_COLUMN_WIDTH: u16 = 12;
 const NAME_MARGINS: u16 = 3;
 /// Names take two rows before fewer members than this are shown.
 pub const MIN_MEMBERS: usize = 3;
-/// The usual glyph of a note is a dot, which is easy to miss beside a number.
-const NOTE_MARK: &str = "*";
 
 /// The members that fit. They include the selected one.
 pub struct SignalGrid<'a> {
@@ -114,7 +112,7 @@ impl<'a> SignalGrid<'a> {
             let (mark, style) = match severity {
                 Some(Severity::Critical) => (glyphs.critical, theme.critical),
                 Some(Severity::Warning) => (glyphs.warning, theme.warning),
-                Some(Severity::Note) => (NOTE_MARK, theme.accent),
+                Some(Severity::Note) => (glyphs.unusual, theme.accent),
                 None if m.state.is_responding() => (" ", theme.text),
                 None => (" ", theme.muted),
             };

@@ -228,12 +228,14 @@ impl<'a, R> Table<'a, R> {
     fn fitting_columns(&self, state: &State, canvas: &ThemedBuffer<'_>, room: u16) -> Vec<(&Column<R>, u16)> {
         let mut measured = self.measure_columns(state, canvas);
         while measured.len() > 2
-            && let Some((index, least)) =
-                measured.iter().enumerate().skip(1).max_by_key(|(_, m)| m.column.rank)
+            && let Some((index, least)) = measured
+                .iter()
+                .enumerate()
+                .skip(1)
+                .filter(|(_, m)| !m.column.is_sorted(state))
+                .max_by_key(|(_, m)| m.column.rank)
         {
-            // No text takes the room of the column that the user sorts by.
-            let rank = if least.column.is_sorted(state) { 0 } else { least.column.rank };
-            if total_width(measured.iter().map(|m| m.claim(rank))) <= room {
+            if total_width(measured.iter().map(|m| m.claim(least.column.rank))) <= room {
                 break;
             }
             measured.remove(index);

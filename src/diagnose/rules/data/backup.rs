@@ -54,6 +54,8 @@ fn no_backup(input: &Evidence<'_>, found: &mut FindingCollector) {
         && age > MAX_SNAPSHOT_AGE
     {
         f.measurement = Some(measure_age(age, MAX_SNAPSHOT_AGE));
+        // A job that has stopped needs an action.
+        f.can_wait = false;
     }
 }
 

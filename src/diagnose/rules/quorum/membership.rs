@@ -62,7 +62,7 @@ fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
         };
         let promote = NextStep::new("promote it when it is in sync", member_command("promote", m));
         let next = match input.view.outage() {
-            Some(_) => "start the voters first: promoting it needs a quorum".into(),
+            Some(_) => "repair the voters first: promoting it needs a quorum".into(),
             None => input.view.installation().learner_advice::<NextStep>(promote),
         };
         found.add(Severity::Note, m.id, line, next);

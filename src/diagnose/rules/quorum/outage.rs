@@ -167,7 +167,7 @@ fn quorum_lost(input: &Evidence<'_>, found: &mut FindingCollector) {
     let responding = join_labels(input.view.responding().filter(|m| m.is_voter()));
     let line = format!("quorum lost: {outage}");
     if responding.is_empty() {
-        let next = "start the voters: without a quorum no learner can be promoted";
+        let next = "repair the voters: without a quorum no learner can be promoted";
         found.add(Severity::Critical, None, line, next);
         return;
     }
@@ -184,8 +184,13 @@ fn quorum_lost(input: &Evidence<'_>, found: &mut FindingCollector) {
     let f = found.add(Severity::Critical, None, line, next);
     doubt_past_outage(input.view, f);
     f.members = unhealthy(input.view);
-    f.evidence =
-        input.view.voters().map(|m| format!("{}{}", m.describe_state(), leadership(input.view, m))).collect();
+    // The findings of the missing voters become a part of this one.
+    f.evidence = input
+        .view
+        .voters()
+        .filter(|m| m.state.is_responding() || !m.state.has_problem())
+        .map(|m| format!("{}{}", m.describe_state(), leadership(input.view, m)))
+        .collect();
 }
 
 /// Changes the line and the steps of an outage that may exist only on this side of a partition.

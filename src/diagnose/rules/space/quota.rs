@@ -11,7 +11,7 @@ use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::SizeThreshold::{PercentOfDbSize, PercentOfQuota};
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::{MemberGroup, Part, statement};
-use crate::diagnose::finding::{Onset, Pane, RuleId};
+use crate::diagnose::finding::{MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::history::forecast::{AHEAD, forecast};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_with_id};
 use crate::diagnose::signals::thresholds::{
@@ -305,15 +305,19 @@ fn quota_soon(input: &Evidence<'_>, found: &mut FindingCollector) {
     let growing = input.view.responding().filter_map(|m| Some((m, forecast(m, input.history).growth()?)));
     let soon = growing.filter(|(_, f)| f.is_full_soon).sorted_by_key(|(_, f)| f.full_in).collect_vec();
     let Some((_, f)) = soon.first() else { return };
-    let place = Part::place(input.view, soon.iter().map(|(m, _)| *m));
-    let rate = format!(": it grows by {}", f.describe_rate());
-    let line = statement!["the db will be full in about ", Part::Value, place, rate];
+    let mut line = statement!["the db will be full in about ", Part::Value];
+    // All members store the same writes.
+    if soon.len() < input.view.responding().count() {
+        line.push(Part::place(input.view, soon.iter().map(|(m, _)| *m)));
+    }
+    line.push(format!(": it grows by {}", f.describe_rate()));
     let next = NextStep::with_action("see who writes so much", Action::ShowWriters)
         .then("compact if no other client does");
     let finding = found.add(Severity::Warning, None, line, next);
     finding.measurement =
         Some(Measurement::new(f.full_in.as_secs_f64(), AHEAD, Unit::AgeSeconds).lower_is_worse());
 
+    finding.members = soon.iter().map(|(m, _)| MemberKey::of(m)).collect();
     finding.evidence.extend(soon.iter().map(|(m, f)| format!("{}: {}", m.label(), f.describe())));
     finding.evidence.push("warning if the db reaches the quota within 4 h".into());
 }

@@ -99,11 +99,12 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
     );
     let finding = s.shown.findings.iter().find(|f| f.key.rule.as_str() == "interrupted").unwrap();
     assert!(finding.line().contains("was interrupted in step 2 of 2, defragment m2"), "{}", finding.line());
-    update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(3)))));
-    assert!(
-        s.shown.findings.iter().any(|f| f.key.rule.as_str() == "interrupted"),
-        "it stays until the next operation"
-    );
+    let hung = crate::testing::with_state(healthy(3), 2, crate::model::MemberState::Hung, "why");
+    for (view, can_resume) in [(hung, false), (healthy(3), true)] {
+        update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+        let finding = s.shown.findings.iter().find(|f| f.key.rule.as_str() == "interrupted").unwrap();
+        assert_eq!(finding.next.action().is_some(), can_resume, "{finding:?}");
+    }
     // The key opens the remaining steps and names the operation that it resumes.
     press(&mut s, "o");
     let Some(Overlay::Plan(dialog)) = s.overlay.take() else { panic!("no dialog: {:?}", s.toasts.current) };

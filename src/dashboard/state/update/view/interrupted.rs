@@ -46,7 +46,7 @@ fn finding(state: &State) -> Option<Finding> {
         Err(reason) => (Severity::Note, format!("; nothing left to resume: {reason}"), NextStep::default()),
     };
     if obstacle.is_some() {
-        next = "resume it later: a preflight check blocks its plan now".into();
+        next = "resume it later: its plan cannot start now".into();
     }
     let view = &state.shown.view;
     let line = format!("{} was interrupted {}{left}", open.title_in(view), open.describe_position_in(view));

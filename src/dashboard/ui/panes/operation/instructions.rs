@@ -32,12 +32,12 @@ pub fn min_height(state: &State, columns: u16) -> u16 {
 /// A flag or a variable is indented, and breaks between its URLs.
 pub fn wrap_instruction(text: &str, columns: u16) -> Vec<String> {
     let Some(setting) = text.strip_prefix("  ") else { return wrap_all(text, columns) };
-    let mut spaced = setting.replace(',', ", ");
-    if setting.split_inclusive(',').next().is_some_and(|start| width(start) + 2 > columns) {
-        spaced = spaced.replacen('=', "= ", 1);
-    }
-    let rows = wrap_all(&spaced, columns.saturating_sub(2));
-    rows.iter().map(|row| format!("  {}", row.replace(", ", ",").replace("= ", "="))).collect()
+    let start = setting.split_inclusive(',').next().unwrap_or_default();
+    // The name gets a row of its own if that keeps the first URL whole.
+    let name_end = if width(start) + 2 > columns { start.find('=').map_or(0, |at| at + 1) } else { 0 };
+    let parts = [&setting[..name_end], &setting[name_end..]].into_iter().filter(|part| !part.is_empty());
+    let rows = parts.flat_map(|part| wrap_all(&part.replace(',', ", "), columns.saturating_sub(2)));
+    rows.map(|row| format!("  {}", row.replace(", ", ","))).collect()
 }
 
 /// Shows an instruction completely or not at all. Returns the area below, after an empty row.

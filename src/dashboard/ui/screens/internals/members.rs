@@ -213,7 +213,9 @@ pub fn draw_pages(
     let lead = label_width(state);
     let legend =
         format!("{}   a whole bar is {}", bar::legend(canvas.glyphs), bar::round_size(bar::scale(state)));
-    canvas.text(row(area, 0), lead, &legend, canvas.theme.muted);
+    // With more members, the end of the heading counts them.
+    let x = if part.len() < state.members().rows.len() { lead.min(10) } else { lead };
+    canvas.text(row(area, 0), x, &legend, canvas.theme.muted);
     let room = inner.width.saturating_sub(lead + 1);
     let values_width = part.iter().map(|m| width(&describe_sizes(m))).max().unwrap_or(0);
     // If the last event is in the same row, the bar gets the rest.

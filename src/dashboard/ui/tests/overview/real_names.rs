@@ -5,7 +5,7 @@ use itertools::{Itertools, iproduct};
 use super::super::{no_space, press, state, text};
 use crate::dashboard::state::State;
 use crate::diagnose::{Finding, Part, RuleId, Statement};
-use crate::model::{ClusterEvidence, Severity};
+use crate::model::{ClusterEvidence, Severity, Verdict, VerdictKind};
 use crate::testing::{AWS_NAMES, cluster_without_findings, with_names};
 
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 50)];
@@ -28,7 +28,7 @@ const CLUSTERS: [(&[&str], [&str; 3]); 4] = [
 ];
 
 /// The keys of each screen and dialog, and the members that it must name.
-const PAGES: [(&str, &[usize]); 21] = [
+const SCREENS: [(&str, &[usize]); 21] = [
     ("1", &[0, 1, 2]),
     ("2", &[0, 1, 2]),
     ("3", &[0, 1, 2]),
@@ -60,12 +60,15 @@ fn with_findings(view: &ClusterEvidence, count: usize, severity: Severity) -> St
         let finding = Finding::new(RuleId::UnusualSignal, None, severity, line, "repair it", "");
         s.shown.findings.push(finding.with_subject(number.to_string()));
     }
+    if count > 0 && severity == Severity::Warning && !s.shown.verdict.kind.is_incident() {
+        s.shown.verdict = Verdict::new(VerdictKind::Warning, s.shown.findings[0].line());
+    }
     s
 }
 
 #[test]
-fn each_page_has_whole_short_names_and_no_other_form() {
-    for ((full, short), count, (keys, named)) in iproduct!(CLUSTERS, [0, 1, 12], PAGES) {
+fn each_screen_has_whole_short_names_and_no_other_form() {
+    for ((full, short), count, (keys, named)) in iproduct!(CLUSTERS, [0, 1, 12], SCREENS) {
         let needs_alarm = keys.ends_with(['R', 'a']);
         let view = with_names(if needs_alarm { no_space() } else { cluster_without_findings(3) }, full);
         let mut s = with_findings(&view, count, Severity::Warning);
@@ -73,7 +76,8 @@ fn each_page_has_whole_short_names_and_no_other_form() {
         assert_eq!(s.overlay.is_some(), keys.parse::<u8>().is_err(), "{keys}");
         for (width, height) in SIZES {
             let shown = text(&mut s, width, height);
-            assert!(named.iter().all(|i| shown.contains(short[*i])), "{keys}:\n{shown}");
+            let words = shown.split(|c: char| !c.is_ascii_alphanumeric() && c != '-').collect_vec();
+            assert!(named.iter().all(|i| words.contains(&short[*i])), "{keys}:\n{shown}");
             // A change of the members needs the full name.
             assert!(keys.contains("m ") || !full.iter().any(|name| shown.contains(name)), "{keys}:\n{shown}");
             let mut cut_words = shown.split_whitespace().filter(|word| word.contains('…'));
@@ -88,7 +92,7 @@ fn findings_move_no_pane_and_have_one_row_each() {
         let view = with_names(cluster_without_findings(3), full);
         let [none, one, many] =
             [0, 1, 12].map(|count| text(&mut with_findings(&view, count, Severity::Warning), width, height));
-        for title in ["STATE", "★ leader", "RAFT INDEX", "▆ in use", "ALARMS"] {
+        for title in ["STATE", "★ leader", "RAFT INDEX", "▂ reclaimable", "ALARMS"] {
             assert!(none.contains(title), "{none}");
         }
         let last = none.lines().position(|line| line.contains("ALARMS")).unwrap();
