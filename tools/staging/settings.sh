@@ -12,6 +12,9 @@ die() {
   exit 1
 }
 
+# is_staging_host PID: the machine can have an /opt/staging of its own, so the second mount is checked too.
+is_staging_host() { [ -d "/proc/$1/root/opt/staging" ] && grep -qs ' /opt/tests ' "/proc/$1/mounts"; }
+
 # inject_fault NAME HOST...
 inject_fault() {
   local fault=$1 host
