@@ -89,7 +89,7 @@ pub fn dialog_title(plan: &Plan) -> String {
     }
 }
 
-/// Returns the names that confirm a plan in a dialog. The dialog asks for the first one.
+/// Returns the names that confirm a plan in a dialog or at the prompt. Both ask for the first one.
 pub fn dialog_names(plan: &Plan, view: &ClusterEvidence) -> Vec<String> {
     // A replacement needs the id, because the new member can have the same name.
     let id = match &plan.request {

@@ -7,6 +7,7 @@ use super::text::format_plan;
 use crate::cli::output::{self, prompt};
 use crate::model::text::{printable, printable_lines, shell_quoted};
 use crate::model::{AlarmKind, ClusterEvidence};
+use crate::ops::dispatch::dialog_names;
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::restore::RestoreChecks;
 use crate::ops::plan::conditions::{Refusal, compare_hashes};
@@ -83,7 +84,7 @@ pub(super) async fn ask(
         Confirmation::Missing => Err(Refusal::new(NOT_CONFIRMED, "without a terminal, use --yes")),
         Confirmation::Prompt => {
             *is_plan_shown = true;
-            ask_at_prompt(plan).await
+            ask_at_prompt(plan, view).await
         }
     }
 }
@@ -106,8 +107,10 @@ fn check_yes(plan: &Plan, view: &ClusterEvidence) -> Result<(), Refusal> {
     Ok(())
 }
 
-async fn ask_at_prompt(plan: &Plan) -> Result<String, Refusal> {
-    let question = match plan.required_name() {
+async fn ask_at_prompt(plan: &Plan, view: &ClusterEvidence) -> Result<String, Refusal> {
+    let names = dialog_names(plan, view);
+    let asked_name = plan.required_name().and(names.first()).map(String::as_str);
+    let question = match asked_name {
         Some(name) if name == plan.cluster_name => {
             prompt::name_question(&format!("the cluster name ({name})"))
         }
@@ -117,8 +120,8 @@ async fn ask_at_prompt(plan: &Plan) -> Result<String, Refusal> {
     output::write_stderr(&printable_lines(&format!("{}{question}", format_plan(plan))));
     let answer = spawn_blocking(prompt::read_answer).await.unwrap_or_default();
     let answer = answer.trim();
-    match plan.required_name() {
-        Some(name) if answer == name => Ok(name.to_owned()),
+    match asked_name {
+        Some(_) if names.iter().any(|name| name == answer) => Ok(plan.confirm_name.clone()),
         None if prompt::is_yes(answer) => Ok(String::new()),
         Some(name) => Err(format!("you typed {answer:?}, not {name:?}").into()),
         None => Err("you did not answer y".into()),

@@ -114,7 +114,7 @@ impl MemberChangeCommand {
             Self::Update { target, peer_urls } => {
                 MemberRequest::Update { member: target.find(view)?, peer_urls: peer_urls.clone() }
             }
-            Self::Remove(target) => removal(view, &target.member)?,
+            Self::Remove(target) => removal(view, &target.member, read_history)?,
             Self::Replace { target, new_name, peer_urls } => {
                 replacement(view, &target.member, new_name.as_deref(), peer_urls)?
             }
@@ -140,20 +140,40 @@ fn read_history(view: &ClusterView) -> Result<OperationHistory> {
 }
 
 /// If an earlier run has removed the member, only the journal knows its name.
-fn removal(view: &ClusterView, text: &str) -> Result<MemberRequest> {
-    let error = match find_member(view, text) {
-        Ok(member) => return Ok(MemberRequest::Remove { member, name: view.full_name_of(member) }),
-        Err(error) => error,
-    };
+fn removal(
+    view: &ClusterView,
+    text: &str,
+    history: impl FnOnce(&ClusterView) -> Result<OperationHistory>,
+) -> Result<MemberRequest> {
+    let found = find_member(view, text)
+        .map(|member| MemberRequest::Remove { member, name: view.full_name_of(member) });
+    if found.is_ok() && !is_short_name(view, text) {
+        return found;
+    }
     // A member that was never started has no name, so the user can mean that one.
     let is_ambiguous = view.members.iter().any(|m| m.name.raw() == text || m.listed && m.name.is_empty());
-    let earlier = read_history(view)?.operations.into_iter().find_map(|past| {
+    let earlier = history(view)?.operations.into_iter().find_map(|past| {
         let PlanRequest::Member(MemberRequest::Remove { member, name }) = past.request? else { return None };
-        let is_meant = (is_former_name(view, &name, text) && !is_ambiguous || member.to_string() == text)
-            && listed(view, member).is_none();
-        is_meant.then_some(MemberRequest::Remove { member, name })
+        let is_meant = if found.is_ok() {
+            name == text
+        } else {
+            is_former_name(view, &name, text) && !is_ambiguous || member.to_string() == text
+        };
+        (is_meant && listed(view, member).is_none()).then_some(MemberRequest::Remove { member, name })
     });
-    earlier.ok_or(error)
+    match earlier {
+        Some(_) if found.is_ok() && is_ambiguous => {
+            Err(usage_error!("{text:?} is also the name of a removed member: use a full name or an id"))
+        }
+        Some(request) => Ok(request),
+        None => found,
+    }
+}
+
+/// After the removal of `cp1`, that is the short name of `cp1.example.com`.
+/// So a full name in the journal must win, or a repeated command would remove a second member.
+fn is_short_name(view: &ClusterView, text: &str) -> bool {
+    view.find_short_names().iter().flatten().any(|name| name == text)
 }
 
 /// Returns whether `text` is a form of the name of a removed member.
@@ -210,6 +230,7 @@ fn unfinished_replacement<'a>(
                 return None;
             };
             let is_meant = match found {
+                Some(_) if name == text && is_short_name(view, text) => true,
                 Some(id) => {
                     id.to_string() != text && member_at(view, &new.peer_urls).is_some_and(|m| m.id == found)
                 }
@@ -274,6 +295,32 @@ fn format_members(rows: &[[String; 6]], width: Option<u16>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ops::journal::history::PastOperation;
+    use crate::testing::healthy;
+
+    fn history_of(request: &MemberRequest) -> OperationHistory {
+        let past =
+            PastOperation { request: Some(PlanRequest::Member(request.clone())), ..PastOperation::default() };
+        let mut history = OperationHistory::default();
+        history.operations.push(past);
+        history
+    }
+
+    #[test]
+    fn full_name_in_the_journal_wins_over_a_short_name() {
+        let mut view = healthy(2).view;
+        view.members[0].name = "cp1.example.com".into();
+        let survivor =
+            MemberRequest::Remove { member: view.members[0].id.unwrap(), name: "cp1.example.com".into() };
+        let removed = MemberRequest::Remove { member: MemberId(99), name: "cp1".into() };
+        assert_eq!(removal(&view, "cp1", |_| Ok(OperationHistory::default())).unwrap(), survivor);
+        assert_eq!(removal(&view, "cp1", |_| Ok(history_of(&removed))).unwrap(), removed);
+        assert_eq!(removal(&view, "cp1.example.com", |_| Ok(history_of(&removed))).unwrap(), survivor);
+
+        let new = NewMember { name: "cp1".into(), peer_urls: vec!["http://10.9.9.9:2380".into()] };
+        let replaced = MemberRequest::Replace { member: MemberId(99), name: "cp1".into(), new };
+        assert_eq!(unfinished_replacement(&history_of(&replaced), &view, "cp1"), Some(&replaced));
+    }
 
     #[test]
     fn list_keeps_urls_whole_on_a_narrow_terminal() {
