@@ -54,7 +54,10 @@ pub fn describe_cause(evidence: &RepairEvidence, repair: &Repair) -> Option<Stri
             let verb = if others.len() == 1 { "lacks" } else { "lack" };
             format!("must not join its cluster: {} {verb} writes that this host has", labels(others))
         }
-        (_, DataOrigin::CopyOf(name)) => format!("has the data directory of {name}"),
+        (_, DataOrigin::CopyOf(name)) => {
+            let owner = evidence.peers.iter().find(|peer| peer.record.name == *name);
+            format!("has the data directory of {}", owner.map_or(name, Peer::label))
+        }
         (Repair::Start | Repair::NewCluster(_), _)
             if has_good_data && evidence.fallen_revision().is_some() =>
         {

@@ -20,14 +20,16 @@ const SEPARATORS: [char; 3] = ['-', '_', '.'];
 pub fn short_names(full_names: &[String]) -> Vec<&str> {
     let hosts = full_names.iter().map(|name| host_of(name)).collect_vec();
     let mut names = without_domains(&hosts);
-    // The other names must not change while a new member has only its URL.
-    let named = full_names.iter().positions(|name| is_host_name(name)).collect_vec();
-    let rests = without_extra_words(&named.iter().map(|at| names[*at]).collect_vec());
-    for (at, rest) in named.into_iter().zip(rests) {
+    // A row that has only a URL must not change the other names. It can even be one of these members.
+    let named = full_names.iter().filter(|name| is_host_name(name)).map(String::as_str).collect_vec();
+    let rests = without_extra_words(&without_domains(&named));
+    let named_uses = rests.iter().chain(&named).copied().counts();
+    for (at, rest) in full_names.iter().positions(|name| is_host_name(name)).zip(rests) {
         names[at] = rest;
     }
-    let uses = names.iter().copied().chain(full_names.iter().map(String::as_str)).counts();
+    let all_uses = names.iter().copied().chain(full_names.iter().map(String::as_str)).counts();
     for (name, full) in names.iter_mut().zip(full_names) {
+        let uses = if is_host_name(full) { &named_uses } else { &all_uses };
         if uses[*name] > 1 {
             *name = full;
         }
@@ -152,6 +154,19 @@ impl ClusterView {
         }
     }
 
+    /// Returns a title or an outcome from the journal or from another process, with the labels of this view.
+    /// A job stores full names.
+    pub(crate) fn shorten_stored_text(&self, text: &str) -> String {
+        let mut words = text.split(' ').map(|word| {
+            let name = word.trim_end_matches(['.', ',', ':', ';', ')']);
+            match self.members.iter().filter(|m| m.full_label() == name).exactly_one() {
+                Ok(m) => m.label() + &word[name.len()..],
+                Err(_) => word.to_owned(),
+            }
+        });
+        words.join(" ")
+    }
+
     /// Returns the short name that a new or a removed member would have in this cluster.
     pub(crate) fn short_name_of_absent(&self, name: &str) -> String {
         // A row that has only an endpoint can be the same member.
@@ -192,6 +207,9 @@ mod tests {
             ("etcd,etcd.example.com", "etcd,etcd.example"),
             ("10.0.0.1,etcd-10.1.0.2,10.2.0.3.nip.io,fd00::1", "10.0.0.1,etcd-10.1.0.2,10.2.0.3,fd00::1"),
             ("https://cp1.example.com:2379,https://10.0.0.2:2379", "cp1,10.0.0.2"),
+            ("cp1.example.com,https://cp1.example.com:2379", "cp1,https://cp1.example.com:2379"),
+            ("cp1.example.com,https://cp1.lan:2379", "cp1,cp1.lan"),
+            ("prod-eu1-control-plane-7xk2p,https://plane-7xk2p:2379", "plane-7xk2p,https://plane-7xk2p:2379"),
             ("http://10.0.0.1:2379,https://10.0.0.1:2379", "http://10.0.0.1:2379,https://10.0.0.1:2379"),
             ("127.0.0.1:2379,http://127.0.0.1:22379", "127.0.0.1:2379,http://127.0.0.1:22379"),
             (".a,-b.c,日本.example,m\\x1b[2J.evil,", ".a,-b.c,日本.example,m\\x1b[2J.evil,"),
@@ -234,6 +252,16 @@ mod tests {
         {
             assert_eq!(view.label_of_name(name), label);
         }
+    }
+
+    #[test]
+    fn stored_text_changes_only_in_whole_words() {
+        let mut view = healthy(2).view;
+        view.members[0].name = "cp1.lan".into();
+        view.shorten_names();
+        assert_eq!(view.shorten_stored_text("remove cp1.lan: no cp1.lan"), "remove cp1: no cp1");
+        let others = "https://cp1.lan:2379  /backup/cp1.lan cp1.lan.db --name=cp1.lan";
+        assert_eq!(view.shorten_stored_text(others), others);
     }
 
     #[test]

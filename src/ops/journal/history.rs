@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::format::{JournalLine, LineContent, if_readable};
 use super::host::{host_id, lock_holder, lock_of, path_of, snapshot_lock_of};
-use crate::model::{Bytes, ClusterId, ClusterView, MemberId, MemberView, RecordMark};
+use crate::model::{Bytes, ClusterId, MemberId, RecordMark};
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::plan::run_options::RunOptions;
 use crate::ops::plan::{PlanId, PlanRequest, StepAction};
@@ -70,14 +70,6 @@ pub struct PastStep {
 }
 
 impl PastStep {
-    /// Returns the title with the name that its member has in `view`. A job stores full names.
-    pub(crate) fn title_in(&self, view: &ClusterView) -> String {
-        match self.action.as_ref().and_then(|action| view.member(action.defragmented_member()?)) {
-            Some(MemberView { short_name: Some(name), .. }) => format!("defragment {name}"),
-            _ => self.title.clone(),
-        }
-    }
-
     fn has_action(&self, action: &StepAction) -> bool {
         match &self.action {
             // The engine may have chosen another new leader than the plan.
@@ -92,18 +84,6 @@ impl PastStep {
 }
 
 impl PastOperation {
-    /// Works like [`PastStep::title_in`].
-    pub(crate) fn title_in(&self, view: &ClusterView) -> String {
-        if let Some(PlanRequest::Defragment(options)) = &self.request
-            && let [id] = options.members[..]
-            && self.continues.is_none()
-            && let Some(MemberView { short_name: Some(name), .. }) = view.member(id)
-        {
-            return format!("Defragmentation of {name}");
-        }
-        self.title.clone()
-    }
-
     /// Returns how the user selected the cluster: by its context or by its endpoints.
     /// Clusters with the same id share a journal and a short name, and this tells them apart.
     pub fn selector(&self) -> &str {
@@ -142,15 +122,10 @@ impl PastOperation {
 
     /// Returns `in step 2 of 3, defragment m2`, or `after step 1 of 3`.
     pub fn describe_position(&self) -> String {
-        self.describe_position_in(&ClusterView::default())
-    }
-
-    /// Works like [`Self::describe_position`], with the names of `view`.
-    pub(crate) fn describe_position_in(&self, view: &ClusterView) -> String {
         let last_started = (1..).zip(&self.steps).filter(|(_, step)| step.is_started).last();
         let cancelled = last_started.filter(|(_, step)| !step.is_done());
         if let Some((number, step)) = self.interrupted_step().or(cancelled) {
-            let title = if step.title.is_empty() { "a step".into() } else { step.title_in(view) };
+            let title = if step.title.is_empty() { "a step" } else { &step.title };
             return format!("in step {number} of {}, {title}", self.steps.len());
         }
         let ended = self.steps.iter().filter(|s| s.end.is_some()).count();

@@ -103,14 +103,6 @@ impl OtherOperation {
         members.find(|id| view.member(*id).is_some_and(|m| m.state == MemberState::Defragmenting))
     }
 
-    /// Returns its step, with the name that the member has in `view`. A job announces full names.
-    pub(crate) fn step_in(&self, view: &ClusterView) -> Option<String> {
-        match self.defragmented_member(view).and_then(|id| view.member(id)?.short_name.as_ref()) {
-            Some(name) => Some(format!("defragment {name}")),
-            None => self.step.clone(),
-        }
-    }
-
     /// Returns since when it loads the cluster, at the latest since `last_poll`.
     /// A plan about members only waits for the user.
     pub(crate) fn busy_since(&self, view: &ClusterView, last_poll: Timestamp) -> Option<Timestamp> {

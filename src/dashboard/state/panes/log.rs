@@ -74,9 +74,9 @@ impl LogTable {
                 let severity = if is_good { Severity::Note } else { Severity::Warning };
                 let text = format!(
                     "{}, by {}: {}",
-                    past.title_in(&shown.view),
+                    shown.view.shorten_stored_text(&past.title),
                     past.by,
-                    operations.describe_outcome(past)
+                    shown.view.shorten_stored_text(&operations.describe_outcome(past))
                 );
                 let at = past.at.unwrap_or_default();
                 self.add_own(at, severity, text, LogSubject::Operation(past.plan.clone()));

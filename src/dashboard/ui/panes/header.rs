@@ -157,8 +157,10 @@ fn draw_other_operation(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect
     let theme = canvas.theme;
     let title =
         operation::without_cluster(&other.title, &state.session.cluster_name(state.shown.view.cluster_id));
+    let title = state.shown.view.shorten_stored_text(&title);
+    let step = other.step.as_ref().map(|step| state.shown.view.shorten_stored_text(step));
     let Some(progress) = OperationProgress::of_other(&state.shown, other) else {
-        let step = other.step_in(&state.shown.view).map(|step| format!(": {step}")).unwrap_or_default();
+        let step = step.map(|step| format!(": {step}")).unwrap_or_default();
         let since = other.since.map(|at| state.format_time(at, "since %H:%M:%S, ")).unwrap_or_default();
         let lines =
             wrap_to(&format!("{title} runs in another etcdtop{step}"), area.width - INDENT, MAX_LINES);
@@ -172,7 +174,7 @@ fn draw_other_operation(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect
         details.push(operation::reclaimed(&progress));
     }
     if !progress.steps.iter().any(|s| matches!(s.state, StepState::Running(_))) {
-        details.extend(other.step_in(&state.shown.view));
+        details.extend(step);
     }
     operation::draw_position(canvas, row(area, 0), &title, &progress);
     canvas.lines(

@@ -154,7 +154,7 @@ fn draw_details(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, opened
             let Some(past) = operations.history.operations.iter().find(|past| past.plan == *id) else {
                 return;
             };
-            (past.title_in(&state.shown.view), operation_values(state, past))
+            (state.shown.view.shorten_stored_text(&past.title), operation_values(state, past))
         }
         LogSubject::Event(_) => return,
     };
@@ -177,8 +177,8 @@ fn line_values(state: &State, opened: &LogRow, entry: &LogEntry) -> Vec<(&'stati
 }
 
 fn operation_values(state: &State, past: &PastOperation) -> Vec<(&'static str, String)> {
-    let mut values =
-        vec![("outcome", state.shown.operations.describe_outcome(past)), ("by", past.by.clone())];
+    let end = state.shown.view.shorten_stored_text(&state.shown.operations.describe_outcome(past));
+    let mut values = vec![("outcome", end), ("by", past.by.clone())];
     for (number, step) in (1..).zip(&past.steps) {
         let outcome = match step.end.as_ref().map(StepOutcome::describe) {
             Some((word, reason)) => [word].into_iter().chain(reason).join(": "),
@@ -187,7 +187,7 @@ fn operation_values(state: &State, past: &PastOperation) -> Vec<(&'static str, S
         };
         values.push((
             if number == 1 { "steps" } else { "" },
-            format!("{number}. {}: {outcome}", step.title_in(&state.shown.view)),
+            state.shown.view.shorten_stored_text(&format!("{number}. {}: {outcome}", step.title)),
         ));
     }
     values

@@ -6,7 +6,7 @@ use super::NewMember;
 use super::checks::{has_started, member_at};
 use crate::advice::installation::Procedure;
 use crate::model::ClusterEvidence;
-use crate::model::text::{printable, shell_quoted};
+use crate::model::text::shell_quoted;
 
 /// Returns whether a shell, a YAML file and `--initial-cluster` all take it as it is.
 pub(super) fn is_plain_name(name: &str) -> bool {
@@ -22,7 +22,8 @@ pub(super) fn instructions(view: &ClusterEvidence, new: &NewMember) -> Vec<Strin
     let mut installation = view.installation_of(learner);
     let pod = view.connection.pods.as_ref().and_then(|pods| pods.endpoint_of(&new.name, &learner.peer_urls));
     installation.pod = pod.map(|endpoint| endpoint.host().to_owned());
-    let (row, name) = (installation.row(), printable(&new.name));
+    let row = installation.row();
+    let name = view.label_of_name(&new.name);
     if let Some(manual) = installation.manual(Procedure::Replace) {
         return vec![format!("Start {name} without data, as this page says: {}", manual.url)];
     }

@@ -74,11 +74,11 @@ impl GuidedRecovery {
                  that first, and replace the words in capitals in the steps",
             );
         };
-        let place = format!("{} has revision {}", newest.name, format_revision(highest));
+        let place = format!("{} has revision {}", newest.label(), format_revision(highest));
         if self.expected.revision < highest {
             self.checks.warn(format!("{place}, which is newer: first save a snapshot of it"));
         }
-        let silent = view.voters().filter(|m| !m.state.is_responding()).map(|m| &m.name).join(", ");
+        let silent = view.voters().filter(|m| !m.state.is_responding()).map(MemberView::label).join(", ");
         if !silent.is_empty() {
             self.checks.warn(format!(
                 "no response from {silent}, where etcd may have newer data, or still accept writes. Make \

@@ -48,8 +48,8 @@ fn finding(state: &State) -> Option<Finding> {
     if obstacle.is_some() {
         next = "resume it later: its plan cannot start now".into();
     }
-    let view = &state.shown.view;
-    let line = format!("{} was interrupted {}{left}", open.title_in(view), open.describe_position_in(view));
+    let stored = format!("{} was interrupted {}", open.title, open.describe_position());
+    let line = state.shown.view.shorten_stored_text(&stored) + &left;
     let meaning = "The journal has the start of a step and no end: etcdtop was killed, or the host went \
         down. etcd finishes a call that was sent, and the dashboard shows the current state of the \
         members. Nothing resumes by itself: etcdtop makes a new plan for the remaining steps, and you \
