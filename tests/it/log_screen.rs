@@ -114,5 +114,13 @@ fn lab_has_the_log_of_a_member_that_does_not_start() {
     p.wait("2 hints left");
     p.keys("4/wal\r");
     // The error can continue in a second row.
-    p.wait_words("LOG m3 crc mismatch");
+    p.wait_until("the error from m3", |screen| {
+        let rows: Vec<_> = screen.lines().collect();
+        rows.windows(2).any(|pair| {
+            // A row that continues a text has no time and no member.
+            let rest = if pair[1].chars().skip(1).take(8).all(|c| c == ' ') { pair[1] } else { "" };
+            let words: Vec<_> = pair[0].split_whitespace().chain(rest.split_whitespace()).collect();
+            words.get(1) == Some(&"m3") && words.join(" ").contains("crc mismatch")
+        })
+    });
 }
