@@ -41,7 +41,7 @@ pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> FrameLayout {
     }
     let header = match &state.fleet {
         Some(fleet) => screens::fleet::header_height(fleet, area.width),
-        None => panes::header::height(state, area.width),
+        None => panes::header::HEIGHT,
     };
     let footer = footer::HEIGHT + panes::replay::height(state);
     let heights = [Constraint::Length(header), Constraint::Fill(1), Constraint::Length(footer)];

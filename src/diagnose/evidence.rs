@@ -185,6 +185,6 @@ pub fn describe_unread_clients(view: &ClusterEvidence) -> Option<String> {
         count if count == view.members.len() => {
             Some("no member was found on this host. For clients, run etcdtop on a member's host".into())
         }
-        _ => Some(format!("run etcdtop on the other hosts for the clients of {}", elsewhere.join(", "))),
+        _ => Some("run etcdtop on the other hosts to see their clients".into()),
     }
 }

@@ -101,7 +101,16 @@ pub fn dialog_names(plan: &Plan, view: &ClusterEvidence) -> Vec<String> {
         PlanRequest::Member(MemberRequest::Remove { member, .. } | MemberRequest::Update { member, .. }) => {
             Some(*member)
         }
-        _ => None,
+        PlanRequest::Compact(_)
+        | PlanRequest::Defragment(_)
+        | PlanRequest::MoveLeader { .. }
+        | PlanRequest::Disarm
+        | PlanRequest::Snapshot { .. }
+        | PlanRequest::HashCheck
+        | PlanRequest::RecoverNoSpace { .. }
+        | PlanRequest::Delete(_)
+        | PlanRequest::Member(_)
+        | PlanRequest::CheckPerf { .. } => None,
     };
     let name = plan.confirm_name.clone();
     match id.and_then(|id| view.member(id)) {

@@ -298,9 +298,10 @@ impl Glyphs {
     }
 }
 
-/// A single word is only a label, as in `m1: 79% is reclaimable`.
+/// A single word is only a label, as in `slow: get /registry/pods/`.
 fn ends_with_clause(text: &str) -> bool {
-    text.rsplit(": ").next().is_some_and(|last| last.contains(' ')) && has_paired_brackets(text)
+    text.rsplit(": ").flat_map(|part| part.rsplit("; ")).next().is_some_and(|last| last.contains(' '))
+        && has_paired_brackets(text)
 }
 
 pub fn has_paired_brackets(text: &str) -> bool {

@@ -70,7 +70,7 @@ fn lasting_lines_warn_and_a_hiccup_or_old_lines_do_not() {
         [Some(Warning), Some(Warning), Some(Note), None, None]
     );
     assert_eq!(severity(group(Cause::SlowDisk, &[5], 7_000), &[]), Some(Warning));
-    assert_eq!(severity(group(Cause::SlowRequests, GOES_ON, 150), &[]), Some(Note));
+    assert_eq!(severity(group(Cause::SlowRequests, GOES_ON, 150), &[]), None);
     let defragmentation = [(50, LogEvent::DefragmentationStarted), (6, LogEvent::DefragmentationEnded)];
     assert_eq!(severity(disk(GOES_ON), &defragmentation), None);
 }

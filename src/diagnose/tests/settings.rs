@@ -164,7 +164,7 @@ fn local_client_urls_of_several_hosts_share_one_finding() {
             (m.client_urls, m.has_peers) = (vec![url.into()], Some(true));
         }
         let lines: Vec<_> = diagnosed(&view).into_iter().map(|f| f.line()).collect();
-        assert_eq!(lines, [format!("m1, m2, m3 advertise {url}, which other hosts cannot use")]);
+        assert_eq!(lines, [format!("etcd on all members advertises {url}, which other hosts cannot use")]);
         view.connection.installation = K0s;
         assert!(diagnosed(&view).iter().all(|f| f.key.rule != RuleId::UrlUnusable));
     }

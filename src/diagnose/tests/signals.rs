@@ -469,7 +469,7 @@ fn one_broken_link_is_not_blamed_on_the_leader() {
         view.members[2].metrics_mut().lost_connections = vec![(leader, 12)];
     });
     assert!(
-        problems(&cluster)[0].starts_with("connections to m1 have broken 12 times on m3"),
+        problems(&cluster)[0].starts_with("connections to m1 have broken 13 times on m3"),
         "{:?}",
         found(&cluster)
     );

@@ -21,15 +21,15 @@ pub fn short_names(full_names: &[String]) -> Vec<&str> {
     let hosts = full_names.iter().map(|name| host_of(name)).collect_vec();
     let mut names = without_domains(&hosts);
     // A row that has only a URL must not change the other names. It can even be one of these members.
-    let named = full_names.iter().filter(|name| is_host_name(name)).map(String::as_str).collect_vec();
-    let rests = without_extra_words(&without_domains(&named));
-    let named_uses = rests.iter().chain(&named).copied().counts();
+    let members = full_names.iter().filter(|name| is_host_name(name)).map(String::as_str).collect_vec();
+    let rests = without_extra_words(&without_domains(&members));
+    let member_uses = rests.iter().chain(&members).copied().counts();
     for (at, rest) in full_names.iter().positions(|name| is_host_name(name)).zip(rests) {
         names[at] = rest;
     }
     let all_uses = names.iter().copied().chain(full_names.iter().map(String::as_str)).counts();
     for (name, full) in names.iter_mut().zip(full_names) {
-        let uses = if is_host_name(full) { &named_uses } else { &all_uses };
+        let uses = if is_host_name(full) { &member_uses } else { &all_uses };
         if uses[*name] > 1 {
             *name = full;
         }
@@ -170,8 +170,8 @@ impl ClusterView {
     /// Returns the short name that a new or a removed member would have in this cluster.
     pub(crate) fn short_name_of_absent(&self, name: &str) -> String {
         // A row that has only an endpoint can be the same member.
-        let named = self.members.iter().map(MemberView::full_label).filter(|label| is_host_name(label));
-        let names = named.chain([name.to_owned()]).collect_vec();
+        let others = self.members.iter().map(MemberView::full_label).filter(|label| is_host_name(label));
+        let names = others.chain([name.to_owned()]).collect_vec();
         match short_names(&names).pop() {
             Some(short) if self.members.iter().all(|m| m.name.is_empty() || m.label() != short) => {
                 short.to_owned()

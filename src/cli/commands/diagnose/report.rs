@@ -196,8 +196,15 @@ impl<'k> DiagnosisReport<'k> {
     pub(super) fn format_changes(&self, first: &Self, duration: Duration, explain: bool) -> String {
         let mut new = self.findings.clone();
         new.retain(|f| !first.findings.iter().any(|old| is_same(old, f) && old.next == f.next));
+        // The first answer has already pointed to the last resort.
+        if !explain
+            && self.verdict.kind == VerdictKind::QuorumLost
+            && first.findings.iter().any(Finding::is_alternative)
+        {
+            new.retain(|f| f.is_problem() || !f.is_alternative());
+        }
         let mut out = String::new();
-        for old in first.findings.iter().filter(|old| !self.findings.iter().any(|f| is_same(old, f))) {
+        for old in first.findings.iter().filter(|old| self.is_gone(old)) {
             out += &format!("\nno longer: {}\n", old.line());
         }
         out += &format_findings(&self.view, &new, self.keys, explain);
@@ -209,6 +216,12 @@ impl<'k> DiagnosisReport<'k> {
             .retain(|e| !first.recent.iter().any(|old| old.member == e.member && old.first_at == e.first_at));
         out += &format_recent(&recent, explain);
         format!("{out}{}\nAfter {}: {}", self.format_footer(), age(duration), self.format_verdict())
+    }
+
+    /// A finding is not gone if the files of this host have only given it a cause, or more exact words.
+    fn is_gone(&self, old: &Finding) -> bool {
+        let mut parts = self.findings.iter().flat_map(Finding::parts);
+        !old.is_alternative() && !parts.any(|f| is_same(&old.parts()[0], f))
     }
 
     /// Returns all signals, and the members on this host.

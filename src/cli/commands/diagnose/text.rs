@@ -14,7 +14,7 @@ use crate::diagnose::signals::Subject;
 use crate::diagnose::{Finding, MemberKey, NotRead, RecentEvent};
 use crate::model::metrics::RECENT;
 use crate::model::units::{quantity, time_between};
-use crate::model::{ClusterEvidence, ClusterView, MemberView, Severity};
+use crate::model::{ClusterEvidence, ClusterView, MemberView, Outage, Severity};
 
 const MAX_EVENTS: usize = 10;
 
@@ -34,6 +34,14 @@ pub(super) fn format_findings(
     for f in urgent {
         let since = f.since.map(|at| format!(" (since {})", format_time(view, at))).unwrap_or_default();
         out.push_str(&format!("\n{:<8}  {}{since}\n", f.severity.as_str(), f.line()));
+        // The steps that lose data would push the safe ones out of the window.
+        let is_last_resort =
+            f.is_alternative() && !f.is_problem() && matches!(view.outage(), Some(Outage::QuorumLost { .. }));
+        if is_last_resort && !explain && output_width().is_some() {
+            let show = NextStep::etcdtop("only then, see the steps", "diagnose --explain");
+            out += &format_steps(view, &show, keys);
+            continue;
+        }
         out += &prefixed(&" ".repeat(10), &f.observations);
         if !f.next.copies().is_empty() && !tables.contains(&f.next.copies()) {
             tables.push(f.next.copies());

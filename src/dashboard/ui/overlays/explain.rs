@@ -17,6 +17,7 @@ use crate::dashboard::ui::panes::operation::instructions;
 use crate::dashboard::ui::panes::worst_finding::{connection, current_steps};
 use crate::dashboard::ui::screens;
 use crate::dashboard::ui::theme::Theme;
+use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::dashboard::ui::widgets::labels::scroll_keys;
 use crate::diagnose::{Finding, Pane};
 use crate::glossary::{GLOSSARY, GlossaryEntry};
@@ -129,7 +130,7 @@ fn add_steps(lines: &mut Vec<StyledText>, state: &State, finding: &Finding, them
 /// Adds texts in a column, with the label before the first one.
 fn labelled(lines: &mut Vec<StyledText>, label: &str, texts: &[String], columns: u16, style: Style) {
     const INDENT: u16 = 12;
-    let rows = texts.iter().flat_map(|text| wrap(text, columns.saturating_sub(INDENT)));
+    let rows = texts.iter().flat_map(|text| wrap_all(text, columns.saturating_sub(INDENT)));
     let labels = std::iter::once(label).chain(std::iter::repeat(""));
     lines.extend(labels.zip(rows).map(|(label, row)| (format!("  {label:10}{row}"), style)));
 }

@@ -23,25 +23,19 @@ const MAX_LINES: usize = 2;
 
 const FROM_PROMETHEUS: &str = "from Prometheus: ping, lag and term are unknown; alarms are estimated";
 
-/// Findings and running operations never change the height, so the panes stay in their places.
-const HEIGHT: u16 = 4;
+/// The header never changes its height, so the rows below it stay in their places.
+pub const HEIGHT: u16 = 4;
 
-/// Returns more than the usual rows only for a long or failed result of an operation, until it was read.
-pub fn height(state: &State, columns: u16) -> u16 {
-    let result = operation::header_height(state, columns);
-    match explained_finding(state) {
-        Some(_) if has_failed_result(state) => HEIGHT + result,
-        Some(_) => HEIGHT,
-        None => HEIGHT.max(1 + result),
-    }
-}
-
-/// The user must read why it has failed before the finding advises the same plan again.
-fn has_failed_result(state: &State) -> bool {
-    let end = state.shown.operations.on_screen(state.screen).and_then(|operation| operation.end.as_ref());
-    end.is_some_and(|(outcome, _)| {
-        !matches!(outcome, OperationOutcome::Done | OperationOutcome::StoppedByUser(_))
-    })
+/// Returns the operation whose result needs more rows than the header has for it. The Overview shows it whole.
+pub fn long_result(state: &State, columns: u16) -> Option<&Operation> {
+    let operation = state.shown.operations.on_screen(state.screen)?;
+    let (outcome, _) = operation.end.as_ref()?;
+    let needs_rows = match explained_finding(state) {
+        // The user must read why it has failed before the finding advises the same plan again.
+        Some(_) => !matches!(outcome, OperationOutcome::Done | OperationOutcome::StoppedByUser(_)),
+        None => operation::header_height(state, columns) >= HEIGHT,
+    };
+    needs_rows.then_some(operation)
 }
 
 /// Draws badges and the clock at the right end, and returns the remaining area.
@@ -117,12 +111,16 @@ fn draw_subject(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let own = operations.on_screen(state.screen);
     let other = if operations.running().is_none() { operations.elsewhere() } else { None };
     if let Some(finding) = explained_finding(state) {
-        let used = worst_finding::draw(state, canvas, top(area, HEIGHT - 1), finding);
-        if has_failed_result(state) {
-            operation::draw_header(state, canvas, below(area, HEIGHT - 1));
-        } else if let Some(ended) = own {
+        let used = worst_finding::draw(state, canvas, area, finding);
+        if let Some(ended) = own
+            && long_result(state, area.width).is_none()
+        {
             operation::draw_result_line(state, canvas, below(area, used), ended);
         }
+    } else if other.is_none()
+        && let Some(ended) = long_result(state, area.width)
+    {
+        operation::draw_result_line(state, canvas, area, ended);
     } else if own.is_some() || other.is_some() {
         let has_findings_pane = state.screen == Screen::Overview && operation::of_members(state).is_none();
         let finding = if has_findings_pane { None } else { worst_problem(state) };

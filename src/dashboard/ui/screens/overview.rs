@@ -10,7 +10,7 @@ use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, columns_of, 
 use crate::dashboard::ui::charts::cluster_charts;
 use crate::dashboard::ui::panes::members::{self, MemberRow};
 use crate::dashboard::ui::panes::operation::{self, instructions};
-use crate::dashboard::ui::panes::{alarms, findings, recovery_plan, sizes};
+use crate::dashboard::ui::panes::{alarms, findings, header, recovery_plan, sizes};
 use crate::dashboard::ui::widgets::labels;
 use crate::dashboard::ui::widgets::table::{Column, sortable};
 use crate::model::{MemberView, Role};
@@ -48,9 +48,11 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     if let Some(operation) = operation::of_members(state) {
         let rows = operation::preferred_height(state, area.width, operation);
         let rest = draw_panes(state, canvas, area, rows);
+        let rest = draw_long_result(state, canvas, rest);
         return operation::draw(state, canvas, after_gap(rest, rows), operation);
     }
     let rest = draw_panes(state, canvas, area, ROWS_BELOW_PANES);
+    let rest = draw_long_result(state, canvas, rest);
     if let Some(progress) = shown_defragmentations(state) {
         let rows = findings::min_height(state)
             .min(rest.height.saturating_sub(operation::MIN_DEFRAGMENTATION_ROWS).max(ONE_FINDING));
@@ -82,6 +84,15 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let events = if spare < MIN_EVENT_ROWS { 0 } else { wanted.min(spare / 2 + 1) };
     let used = cluster_charts::draw(state, canvas, top(rest, rest.height - events));
     draw_events(state, canvas, if used > 0 { after_gap(below(rest, used), MIN_EVENT_ROWS) } else { rest });
+}
+
+/// Returns the area below the result.
+fn draw_long_result(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect {
+    if header::long_result(state, area.width).is_none() {
+        return area;
+    }
+    let inside = canvas.section(after_gap(area, ROWS_BELOW_PANES + 1), "RESULT");
+    below(inside, operation::draw_header(state, canvas, inside))
 }
 
 /// Draws the findings into `rows` rows. Returns the area below, which should keep `rows_below`.

@@ -284,7 +284,7 @@ fn critical_finding_replaces_a_result_and_the_reason_of_a_failure_stays_whole() 
         update(&mut s, Message::Recorded(RecordingEntry::Operation(OperationEvent::Ended(outcome))));
         feed(&mut s, 1, hung());
         let shown = text(&mut s, 80, 24);
-        let (header, _) = shown.split_once(" MEMBER").unwrap();
+        let (header, _) = shown.split_once(" FINDINGS").unwrap();
         assert!(
             header.lines().nth(1).unwrap().contains("m2 is hung") && header.contains(expected),
             "{shown}"

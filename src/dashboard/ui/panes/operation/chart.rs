@@ -21,8 +21,8 @@ use crate::ops::journal::operation::StepState;
 /// The heading, the times without response, and two rows of writes.
 pub const MIN_HEIGHT: u16 = 4;
 const MAX_CHART_ROWS: u16 = 5;
-/// A longer name in front of its mark would seem to belong to the next marks too.
-const MAX_NAME_IN_FRONT: u16 = 4;
+/// A longer name would hide its mark.
+const MAX_LABEL_WIDTH: u16 = 4;
 /// The rate before the operation is the average of this time.
 const TIME_BEFORE: Duration = Duration::from_secs(60);
 /// The poll that has waited for a defragmentation gets its response up to this long after the engine.
@@ -60,7 +60,7 @@ fn silence(progress: &OperationProgress, step: &StepProgress) -> Option<[Timesta
 }
 
 /// Draws a mark for each member, with its name at the start of the mark, or else in front of it.
-/// Without space for the name, the mark has the number of its step.
+/// With long names, the mark has the number of its step.
 fn draw_silences(
     state: &State,
     canvas: &mut ThemedBuffer<'_>,
@@ -71,6 +71,7 @@ fn draw_silences(
     let theme = canvas.theme;
     let plot = axis.plot(line);
     canvas.text(line, 1, "no response", theme.text);
+    let has_long_names = state.shown.view.members.iter().any(|m| width(&m.label()) > MAX_LABEL_WIDTH);
     let mut free_from = 0;
     for (number, step) in (1..).zip(progress.defragmentations()) {
         let Some(([from, to], member)) = silence(progress, step).zip(step.action.member()) else { continue };
@@ -79,10 +80,10 @@ fn draw_silences(
         let style = if step.is_ended() { theme.muted } else { theme.accent };
         (start..end).for_each(|x| canvas.symbol(plot, x, canvas.glyphs.no_response, style));
         let name = state.shown.view.name_of(member);
-        if width(&name) < end.saturating_sub(start) {
-            canvas.text(plot, start, &name, theme.text);
-        } else if width(&name) > MAX_NAME_IN_FRONT {
+        if has_long_names {
             canvas.text(plot, start, &number.to_string(), theme.text);
+        } else if width(&name) < end.saturating_sub(start) {
+            canvas.text(plot, start, &name, theme.text);
         } else if let Some(x) = start.checked_sub(width(&name)).filter(|x| *x >= free_from) {
             canvas.text(plot, x, &name, theme.text);
         }
