@@ -167,17 +167,17 @@ fn reason(view: &ClusterEvidence, m: &MemberView, source: &str) -> Option<String
 
 /// Returns one line that names the members whose clients cannot be read, and what helps.
 pub fn describe_unread_clients(view: &ClusterEvidence) -> Option<String> {
-    let mut elsewhere = Vec::new();
+    let mut elsewhere = 0;
     for m in &view.members {
         match (view.of(m).host.as_deref(), view.of(m).clients.as_deref()) {
             (Some(Err(reason)), _) | (_, Some(Err(reason))) => {
                 return Some(format!("{}: {reason}", m.label()));
             }
-            (None, _) if m.state != MemberState::Refused => elsewhere.push(m.label()),
+            (None, _) if m.state != MemberState::Refused => elsewhere += 1,
             _ => {}
         }
     }
-    match elsewhere.len() {
+    match elsewhere {
         0 if view.members.iter().all(|m| view.of(m).host.is_none()) => {
             Some("unknown: no member responds".into())
         }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::diagnoser::Diagnosis;
-use super::finding::{Finding, MemberKey};
+use super::finding::{Finding, Layer, MemberKey};
 use super::history::series::{increase, within};
 use super::readings::Reading;
 use super::signals::{Measure, Subject, names};
@@ -56,7 +56,9 @@ pub fn list_recent_events(
 ) -> Vec<RecentEvent> {
     let mut all = operations.to_vec();
     let ended = diagnosis.ended.iter().flat_map(Finding::parts).collect_vec();
-    all.extend(diagnosis.ended.iter().filter_map(RecentEvent::from_finding));
+    // In an outage, requests still fail while no client sends one.
+    let over = diagnosis.ended.iter().filter(|f| view.outage().is_none() || f.layer != Some(Layer::Requests));
+    all.extend(over.filter_map(RecentEvent::from_finding));
     for m in &view.members {
         let started_at = m.metrics.as_ref().and_then(|sample| sample.started_at);
         if let Some(log) = view.log_of(m) {
@@ -140,6 +142,7 @@ fn is_rolling_restart(view: &ClusterView) -> bool {
     let are_apart = starts.iter().tuple_windows().all(|(a, b)| time_between(a.0, b.0) >= MIN_TURN);
     starts.first().is_some_and(|(at, first)| {
         are_apart
+            && starts.len() == view.member_count()
             && time_between(*at, view.at) <= RECENT
             && first.lost_connections.len() + 1 >= view.member_count().max(2)
     })

@@ -101,6 +101,14 @@ fn lost_quorum_is_one_finding_with_its_members_and_their_steps() {
 }
 
 #[test]
+fn note_about_a_signal_is_evidence_of_a_lost_quorum() {
+    let view = with_host(leaderless(1), 0, |host| host.memory.as_mut().unwrap().swapped = Bytes(1 << 30));
+    let found = diagnosed(&view);
+    assert!(found[0].evidence.iter().any(|line| line.contains("in swap")), "{found:#?}");
+    assert!(found.iter().all(|f| f.signal.is_none()), "{found:#?}");
+}
+
+#[test]
 fn failed_member_gets_no_advice_to_change_the_members() {
     let mut learner = clean();
     learner.members[2].learner = true;

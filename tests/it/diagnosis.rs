@@ -242,7 +242,8 @@ async fn fragmented_and_skipped_members_are_found() {
     cluster.etcdctl(&["compact", "--physical", "--command-timeout=10m", &revision.to_string()]);
     // etcd counts free pages as in use until the next writes.
     let _writer = BackgroundPuts::start(&client, 1);
-    let fragmented = diagnosis_watch.wait_for_finding("fragmented", |f| f.line().contains("too")).await;
+    let fragmented =
+        diagnosis_watch.wait_for_finding("fragmented", |f| f.line().contains("on all members")).await;
     assert_eq!(
         (fragmented.severity, fragmented.next.action()),
         (Severity::Warning, Some(&Action::Defragment))
@@ -253,9 +254,7 @@ async fn fragmented_and_skipped_members_are_found() {
         .output()
         .unwrap();
     assert!(done.status.success(), "{done:?}");
-    diagnosis_watch
-        .wait_for_finding("fragmented", |f| !f.line().contains("m1") && f.line().contains("too"))
-        .await;
+    diagnosis_watch.wait_for_finding("fragmented", |f| f.line().contains("on m2, m3")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -344,7 +343,7 @@ async fn slow_disk_is_found_before_its_member_fails() {
         })
     };
     // The real disk may be slow for the followers, too.
-    let words = format!("{leader}, the leader");
+    let words = format!("on {leader}; it is the leader");
     let is_about_leader = |f: &Finding| {
         f.severity >= Severity::Warning && f.line().contains(&words) && f.next.action().is_some()
     };
@@ -354,8 +353,11 @@ async fn slow_disk_is_found_before_its_member_fails() {
         followers.any(|m| slow.next.action() == Some(&Action::MoveLeader(m.name.to_string()))),
         "{slow:?}"
     );
-    let is_expected = |f: &Finding| f.parts().iter().any(|effect| effect.line().contains("KV/Put takes"));
-    diagnosis_watch.wait_for_finding("fsync", is_expected).await;
+    let has_effect = |f: &Finding| f.parts().iter().any(|effect| effect.layer > f.layer);
+    diagnosis_watch.wait_for_finding("fsync", has_effect).await;
+    diagnosis_watch
+        .wait_until("slow calls", |watch| (0..3).any(|i| watch.now(i, "call_time") > Some(0.15)))
+        .await;
     drop(stop);
     disk_thread.join().unwrap();
 }

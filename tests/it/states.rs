@@ -63,7 +63,7 @@ const HUNG: &str = "continue the process";
 const NO_QUORUM: &str = "save a snapshot now: it needs no quorum";
 
 const STATES: [ClusterState; 16] = [
-    members_down("All members run.", &[], &[], "HEALTHY 3/3 healthy", "(press e)"),
+    members_down("All members run.", &[], &[], "HEALTHY 3/3 healthy", "s: save a snapshot"),
     members_down("A follower is stopped with SIGSTOP.", &[Follower], &[], "DEGRADED 2/3 healthy", HUNG),
     members_down("The process of a follower has ended.", &[], &[Follower], "DEGRADED 2/3 healthy", START),
     members_down(
@@ -206,6 +206,11 @@ impl BrokenCluster {
         state.suspended.iter().for_each(|member| self.cluster.suspend(index(member)).unwrap());
         state.killed.iter().for_each(|member| self.cluster.kill(index(member)));
         screen.wait_words(state.verdict);
+        // Only the list of all findings has the steps of a note.
+        if state.verdict.starts_with("HEALTHY") {
+            screen.resize(80, 100);
+            screen.keys("e");
+        }
         screen.wait_words(state.advice);
         if state.advice == START {
             screen.wait_words("4 log");

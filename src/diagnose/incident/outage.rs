@@ -30,6 +30,12 @@ pub(super) fn fold_outage(view: &ClusterEvidence, findings: &mut Vec<Finding>) {
     for member in &missing {
         outage.add_observed_effect(member);
     }
+    // Clients retry without a pause, which costs the last member CPU and memory.
+    if outage.key.rule == RuleId::QuorumLost {
+        for note in findings.extract_if(index.., |f| f.signal.is_some() && !f.is_problem()) {
+            outage.add_effect(&note);
+        }
+    }
     if let Some(position) = findings[..index].iter().position(|f| is_cause_of(f, &outage)) {
         index = position;
         let mut cause = findings.remove(index);

@@ -238,7 +238,7 @@ async fn v2_keys_are_named_until_they_are_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unreachable_cluster_is_critical_and_wrong_usage_is_unknown() {
     let host = JobHost::new("http://127.0.0.1:1");
-    assert_eq!(expect(&host, &[], 2, "unreachable member_not_serving").await["complete"], false);
+    assert_eq!(expect(&host, &[], 2, "unreachable").await["complete"], false);
     host.expect_exit(3, &["upgrade-check", "--to", "latest"]).await;
     host.expect_exit(3, &["upgrade-check", "--context", "none"]).await;
 }
