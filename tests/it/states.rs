@@ -177,7 +177,10 @@ impl BrokenCluster {
     async fn check_state(&mut self, state: &ClusterState) {
         // Each state has a new dashboard, which does not know the previous state.
         let env = [("XDG_STATE_HOME", self.home.path().to_str().unwrap())];
-        let mut screen = Pty::with_env(80, 24, &["--endpoints", &self.cluster.endpoints_text()], &env);
+        // Only the list of all findings has the steps of a note.
+        let is_note = state.verdict.starts_with("HEALTHY");
+        let rows = if is_note { 100 } else { 24 };
+        let mut screen = Pty::with_env(80, rows, &["--endpoints", &self.cluster.endpoints_text()], &env);
         screen.wait_words("3/3 healthy");
         if state.advice == START {
             // The log of a member can be found only while it runs.
@@ -206,9 +209,7 @@ impl BrokenCluster {
         state.suspended.iter().for_each(|member| self.cluster.suspend(index(member)).unwrap());
         state.killed.iter().for_each(|member| self.cluster.kill(index(member)));
         screen.wait_words(state.verdict);
-        // Only the list of all findings has the steps of a note.
-        if state.verdict.starts_with("HEALTHY") {
-            screen.resize(80, 100);
+        if is_note {
             screen.keys("e");
         }
         screen.wait_words(state.advice);
