@@ -23,7 +23,7 @@ use crate::diagnose::{Finding, Pane};
 use crate::glossary::{GLOSSARY, GlossaryEntry};
 use crate::model::units::{age, time_between};
 
-/// A part of the list. The cursor goes from one to the next, and scrolls through one that is too long.
+/// A part of the list. The cursor scrolls through a long section before it goes to the next section.
 enum ListSection<'a> {
     Text(Vec<StyledText>),
     Finding(&'a Finding),

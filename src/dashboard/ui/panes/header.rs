@@ -105,7 +105,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 }
 
 /// Draws an operation, or else the worst finding, or else the values of a healthy cluster.
-/// The one that has lost its place keeps a line in the last row, unless the screen shows it.
+/// A replaced finding or result keeps one line in the last row, unless a pane shows it.
 fn draw_subject(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let operations = &state.shown.operations;
     let own = operations.on_screen(state.screen);

@@ -22,7 +22,7 @@ pub fn entry_rate(state: &State, m: &MemberView) -> Option<f64> {
 }
 
 /// Returns a text such as `0.4` or `31`. Only no event at all is `0`, and a plural fits after each result.
-/// It has at most two significant digits, so that a steady rate does not change.
+/// Rounds to two significant digits, so that the text of a steady rate stays the same.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // rates are small and not negative
 pub fn per_second(rate: f64) -> String {
     if rate <= 0.0 {
