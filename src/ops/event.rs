@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::outcome::{OperationOutcome, StepOutcome, StepStats, StopReason};
 use super::plan::Step;
-use crate::model::Bytes;
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::units::{age, percent, quantity, thousands};
+use crate::model::{Bytes, MemberId};
 
 /// How far the running step is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,8 +59,9 @@ impl fmt::Display for Progress {
 }
 
 /// What happens while a plan runs. Steps are counted from 0. The journal and recordings store these events.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, strum::AsRefStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum OperationEvent {
     /// The engine waits for a condition before or after a step. The time starts again while a lag shrinks.
     Waiting {
@@ -74,6 +76,12 @@ pub enum OperationEvent {
     /// The leader has changed or must be moved, or another client saves a snapshot of a member.
     /// The list has all steps in their new order.
     Reordered(Vec<Step>),
+    /// The leader's defragmentation takes long, so the engine moves the leader meanwhile.
+    LeaderMoveSent {
+        step: usize,
+        to: MemberId,
+        title: String,
+    },
     /// The call of a step is over. The engine still waits for the condition after it.
     StepAnswered {
         step: usize,
@@ -92,6 +100,34 @@ pub enum OperationEvent {
 }
 
 impl OperationEvent {
+    /// Returns the fields for a line of the journal or of `-o jsonl`, as an object. Lines count steps from 1,
+    /// and have their own `at` and `event`.
+    pub(crate) fn to_fields(&self) -> serde_json::Result<Value> {
+        let mut fields = serde_json::to_value(self)?[self.as_ref()].take();
+        match self {
+            Self::Reordered(_) => return Ok(json!({ "steps": fields })),
+            Self::Ended(_) => return Ok(json!({ "outcome": fields })),
+            _ => {}
+        }
+        if let Some(step) = fields["step"].as_u64() {
+            fields["step"] = json!(step + 1);
+        }
+        if let Some(fields) = fields.as_object_mut() {
+            fields.remove("at");
+        }
+        Ok(fields)
+    }
+
+    /// Reads a line of the journal. Returns `None` if it has no event that this version knows.
+    pub(super) fn from_line(mut line: Value) -> Option<Self> {
+        let name = line["event"].as_str()?.to_owned();
+        if let Some(step) = line["step"].as_u64() {
+            line["step"] = json!(step.checked_sub(1)?);
+        }
+        let fields = if name == "ended" { line["outcome"].take() } else { line };
+        serde_json::from_value(Value::from_iter([(name, fields)])).ok()
+    }
+
     /// Returns the result of a hash check, if its step has ended.
     pub const fn hashes(&self) -> Option<&HashCheck> {
         match self {

@@ -2,7 +2,7 @@
 //! A step is on the disk before it starts, so that the next start knows what was interrupted.
 //!
 //! This file writes the lines of `format`. [`history`] reads them, and [`resume`] finds what is left to do.
-//! [`operation`] follows the operation of this process, and `other_operation` that of another one.
+//! [`operation`] turns events into the state of an operation. `other_operation` follows another process.
 
 mod format;
 pub mod history;
@@ -21,8 +21,9 @@ use futures_util::future::BoxFuture;
 use thiserror::Error;
 use tokio::task::spawn_blocking;
 
+use self::format::JournalHeader;
 use self::host::{lock_holder, lock_of, path_of, snapshot_lock_of, try_lock};
-use super::plan::{Plan, Step, StepAction};
+use super::plan::StepAction;
 use super::table::StepKind;
 use crate::host::host_name;
 use crate::model::ClusterId;
@@ -30,7 +31,7 @@ use crate::model::text::printable_json;
 use crate::os::{PathRule, files};
 use crate::poll::survey::remember_snapshot_directory;
 
-pub use self::format::{JournalLine, LineContent};
+pub use self::format::JournalLine;
 pub(crate) use self::host::{current_user, host_id};
 
 pub use super::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};
@@ -87,18 +88,14 @@ impl Journal {
 /// Where the engine writes what it does. Tests have a simulated one.
 pub trait JournalWriter: Send + Sync {
     /// Waits until the line is on the disk.
-    fn append<'a>(&'a self, line: JournalLine<&'a Plan, &'a Step>)
-    -> BoxFuture<'a, Result<(), JournalError>>;
+    fn append<'a>(&'a self, line: JournalLine<'a>) -> BoxFuture<'a, Result<(), JournalError>>;
 }
 
 impl JournalWriter for Journal {
-    fn append<'a>(
-        &'a self,
-        line: JournalLine<&'a Plan, &'a Step>,
-    ) -> BoxFuture<'a, Result<(), JournalError>> {
+    fn append<'a>(&'a self, line: JournalLine<'a>) -> BoxFuture<'a, Result<(), JournalError>> {
         Box::pin(async move {
             let Some(file) = self.file.clone() else { return Ok(()) };
-            if let LineContent::Confirmed { body: plan, .. } = line.content
+            if let Some(JournalHeader { body: plan, .. }) = line.header
                 && let Some(StepAction::Snapshot { file: snapshot, .. }) =
                     plan.steps.iter().map(|s| &s.action).find(|action| action.kind() == StepKind::Snapshot)
             {
@@ -114,7 +111,7 @@ impl JournalWriter for Journal {
     }
 }
 
-async fn write_line(file: Arc<File>, line: JournalLine<&Plan, &Step>) -> io::Result<()> {
+async fn write_line(file: Arc<File>, line: JournalLine<'_>) -> io::Result<()> {
     let line = format!("{}\n", printable_json(&serde_json::to_string(&line)?));
     // On a thread of its own: while the disk hangs, the members are still polled.
     let written = spawn_blocking(move || {

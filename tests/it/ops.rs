@@ -352,6 +352,6 @@ async fn journal_has_one_writer_and_shows_interrupted_operation() {
     let plan = etcdtop::ops::plan::PlanId("p1".into());
     let event = OperationEvent::Ended(OperationOutcome::Done);
     let line = etcdtop::ops::journal::JournalLine::from_event(jiff::Timestamp::now(), &plan, &[], &event);
-    journal.append(line.unwrap()).await.unwrap();
+    journal.append(line).await.unwrap();
     assert!(!history::read(directory.path(), id).operations[0].is_interrupted());
 }

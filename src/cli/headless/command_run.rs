@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::old_snapshots::OldSnapshots;
-use super::report::{self, RunEvent, RunReport, RunResult, StepJson};
+use super::report::{self, RunReport, RunResult, StepJson};
 use super::text::{format_perf, format_plan, note_width};
 use crate::cli::exit::Exit;
 use crate::cli::output::{self, or_dash, prefixed, print, print_json, table, warn_if_unwritten};
@@ -210,7 +210,7 @@ impl CommandRun {
         match format {
             OutputFormat::Table => warn_if_unwritten(print(&format_result(self, &report))),
             OutputFormat::Json => warn_if_unwritten(print_json(&report)),
-            OutputFormat::Jsonl => RunEvent::Ended(&report).print(format),
+            OutputFormat::Jsonl => report::print_jsonl(format, "ended", &report),
         }
     }
 }

@@ -15,7 +15,7 @@ use super::command_run::{CommandRun, NotStarted};
 use super::confirmation;
 use super::old_snapshots::OldSnapshots;
 use super::other_job::{self, read_history};
-use super::report::RunEvent;
+use super::report::print_plan_jsonl;
 use super::text::{print_note, print_warnings, without_numbers};
 use crate::cli::connect::{PolledCluster, access, describe_change, is_reachable, output_format};
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
@@ -92,7 +92,7 @@ pub(super) async fn confirm_plan(
     if !is_settled && let Some(warning) = interruption_warning(&history, &resume_key) {
         print_note(&plan, &format!("etcdtop: warning: {warning}"));
     }
-    RunEvent::from_plan(&plan).print(output_format(settings));
+    print_plan_jsonl(output_format(settings), &plan);
     run.plan = Some(plan.clone());
     let mode = access_mode(settings);
     if plan.blocking_checks().next().is_none() {

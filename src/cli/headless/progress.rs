@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
-use super::report::RunEvent;
+use super::report::{print_event_jsonl, print_jsonl};
 use super::text::{print_note, without_numbers};
 use crate::cli::connect::output_format;
 use crate::cli::output;
@@ -18,7 +19,6 @@ use crate::model::text::printable;
 use crate::model::units::age;
 use crate::ops::engine::launch::RunningOperation;
 use crate::ops::journal::operation::{Operation, StepState};
-use crate::ops::outcome::step_line;
 use crate::ops::{OperationEvent, Progress, StopMode, StopReason, StopRequest};
 use crate::os::activity;
 use crate::os::signals::{Signal, Signals};
@@ -148,31 +148,26 @@ impl<'a> ProgressPrinter<'a> {
     fn print_event(&mut self, event: OperationEvent) {
         let can_draw = output::is_stderr_flushed();
         self.operation.apply(event.clone(), Timestamp::now());
-        if let Some(json) = RunEvent::from_event(&event, &self.operation) {
-            json.print(output_format(self.settings));
-        }
+        print_event_jsonl(output_format(self.settings), &event, &self.operation);
+        let mut line = self.operation.describe_event(&event);
         match event {
             OperationEvent::Waiting { reason, .. } => {
                 let words = without_numbers(&reason);
-                if self.waiting_reason != words {
-                    self.print_line(&format!("waiting: {reason}"));
-                    self.waiting_reason = words;
+                if self.waiting_reason == words {
+                    line = None;
                 }
+                self.waiting_reason = words;
             }
-            OperationEvent::StepStarted { step, .. } => {
+            OperationEvent::StepStarted { .. } => {
                 self.waiting_reason.clear();
                 self.step_started_at = Instant::now();
-                if let Some((step, _)) = self.operation.steps.get(step) {
-                    self.print_line(&step.title.clone());
-                }
             }
-            OperationEvent::StepEnded { step, end, stats } => {
-                if let Some((step, _)) = self.operation.steps.get(step) {
-                    self.print_line(&step_line(step, &end, &stats));
-                }
-            }
-            OperationEvent::Reordered(_) => self.print_line(&self.operation.describe_order()),
-            OperationEvent::StepAnswered { .. } | OperationEvent::Ended(_) => {}
+            // The command prints its own result.
+            OperationEvent::Ended(_) => line = None,
+            _ => {}
+        }
+        if let Some(line) = line {
+            self.print_line(&line);
         }
         if self.operation.has_new_learner() {
             for line in std::mem::take(&mut self.instructions) {
@@ -190,7 +185,7 @@ impl<'a> ProgressPrinter<'a> {
             && self.progress_printed_at.is_none_or(|at| at.elapsed() >= JSON_INTERVAL)
         {
             self.progress_printed_at = Some(Instant::now());
-            RunEvent::Progress { bytes: done, of }.print(output_format(self.settings));
+            print_jsonl(output_format(self.settings), "progress", json!({ "bytes": done, "of": of }));
         }
     }
 

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use jiff::Timestamp;
 use serde::Serialize;
+use serde_json::json;
 
 use crate::cli::output::{print_json, warn_if_unwritten};
 use crate::config::OutputFormat;
@@ -115,47 +116,21 @@ impl StepJson<'_> {
 
 /// A line of `-o jsonl`.
 #[derive(Serialize)]
-struct EventJson<'a> {
+struct EventJson<'a, F> {
     at: Timestamp,
+    event: &'a str,
     #[serde(flatten)]
-    event: RunEvent<'a>,
+    fields: F,
 }
 
 #[derive(Serialize)]
-#[serde(tag = "event", rename_all = "snake_case")]
-pub(super) enum RunEvent<'a> {
-    /// The plan, before its first step.
-    Planned {
-        cluster_id: ClusterId,
-        plan: &'a PlanId,
-        title: &'a str,
-        steps: Vec<StepJson<'a>>,
-        skipped: &'a [String],
-        checks: &'a [PreflightCheck],
-    },
-    Waiting {
-        step: usize,
-        reason: &'a str,
-    },
-    StepStarted {
-        step: usize,
-        title: &'a str,
-        member_id: Option<MemberId>,
-    },
-    /// The call has ended. The engine waits for the conditions after it.
-    StepAnswered {
-        step: usize,
-        took_ms: Option<u64>,
-    },
-    Progress {
-        bytes: Bytes,
-        of: Option<Bytes>,
-    },
-    Reordered {
-        steps: Vec<&'a str>,
-    },
-    StepEnded(StepJson<'a>),
-    Ended(&'a RunReport<'a>),
+struct PlanJson<'a> {
+    cluster_id: ClusterId,
+    plan: &'a PlanId,
+    title: &'a str,
+    steps: Vec<StepJson<'a>>,
+    skipped: &'a [String],
+    checks: &'a [PreflightCheck],
 }
 
 pub(super) fn planned_steps(plan: &Plan) -> Vec<StepJson<'_>> {
@@ -232,42 +207,40 @@ pub(super) fn reclaimed_bytes(steps: &[StepJson<'_>]) -> u64 {
     finished.filter_map(|step| Some(step.before?.saturating_sub(step.after?).0)).sum()
 }
 
-impl<'a> RunEvent<'a> {
-    /// Prints nothing unless the format is `-o jsonl`.
-    pub(super) fn print(self, format: OutputFormat) {
-        if format == OutputFormat::Jsonl {
-            warn_if_unwritten(print_json(&EventJson { at: Timestamp::now(), event: self }));
+/// Prints nothing unless the format is `-o jsonl`.
+pub(super) fn print_jsonl(format: OutputFormat, event: &str, fields: impl Serialize) {
+    if format == OutputFormat::Jsonl {
+        warn_if_unwritten(print_json(&EventJson { at: Timestamp::now(), event, fields }));
+    }
+}
+
+pub(super) fn print_plan_jsonl(format: OutputFormat, plan: &Plan) {
+    let Plan { cluster, id, title, skipped, checks, .. } = plan;
+    let steps = planned_steps(plan);
+    print_jsonl(
+        format,
+        "planned",
+        PlanJson { cluster_id: *cluster, plan: id, title, steps, skipped, checks },
+    );
+}
+
+/// Prints the event's own fields, unless `docs/reference/json.md` promises others.
+/// `operation` must have applied the event.
+pub(super) fn print_event_jsonl(format: OutputFormat, event: &OperationEvent, operation: &Operation) {
+    let steps = operation_steps(operation);
+    let fields = match event {
+        OperationEvent::StepStarted { step, .. } => {
+            let Some(started) = steps.get(*step) else { return };
+            json!({ "step": started.step, "title": started.title, "member_id": started.member_id })
         }
-    }
-
-    pub(super) fn from_plan(plan: &'a Plan) -> Self {
-        let Plan { cluster, id, title, skipped, checks, .. } = plan;
-        Self::Planned { cluster_id: *cluster, plan: id, title, steps: planned_steps(plan), skipped, checks }
-    }
-
-    /// Converts an event of the engine. `operation` must have applied it. The end has its own report.
-    pub(super) fn from_event(event: &'a OperationEvent, operation: &'a Operation) -> Option<Self> {
-        Some(match event {
-            OperationEvent::Waiting { step, reason } => Self::Waiting { step: step + 1, reason },
-            OperationEvent::StepStarted { step, .. } => {
-                let (started, _) = operation.steps.get(*step)?;
-                Self::StepStarted {
-                    step: step + 1,
-                    title: &started.title,
-                    member_id: started.action.member(),
-                }
-            }
-            OperationEvent::Reordered(_) => {
-                Self::Reordered { steps: operation.steps.iter().map(|(s, _)| s.title.as_str()).collect() }
-            }
-            OperationEvent::StepAnswered { step, took_ms, .. } => {
-                Self::StepAnswered { step: step + 1, took_ms: *took_ms }
-            }
-            OperationEvent::StepEnded { step, .. } => {
-                let (ended, state) = operation.steps.get(*step)?;
-                Self::StepEnded(operation_step(*step, ended, state))
-            }
-            OperationEvent::Ended(_) => return None,
-        })
-    }
+        OperationEvent::Reordered(_) => json!({ "steps": steps.iter().map(|s| s.title).collect::<Vec<_>>() }),
+        OperationEvent::StepAnswered { step, took_ms, .. } => json!({ "step": step + 1, "took_ms": took_ms }),
+        OperationEvent::StepEnded { step, .. } => {
+            return print_jsonl(format, event.as_ref(), steps.get(*step));
+        }
+        // The report of the run is the last line.
+        OperationEvent::Ended(_) => return,
+        _ => event.to_fields().unwrap_or_default(),
+    };
+    print_jsonl(format, event.as_ref(), fields);
 }

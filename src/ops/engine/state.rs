@@ -192,10 +192,9 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
     /// The operation goes on after an error: a full disk is often the reason for it.
     pub(super) async fn write(&mut self, event: &OperationEvent) {
         self.waiting_reason.clear();
-        if let Some(line) = JournalLine::from_event(self.cluster.now(), &self.plan.id, &self.steps, event) {
-            let written = self.journal.append(line).await;
-            self.check_journal(written);
-        }
+        let line = JournalLine::from_event(self.cluster.now(), &self.plan.id, &self.steps, event);
+        let written = self.journal.append(line).await;
+        self.check_journal(written);
     }
 
     pub(super) fn check_journal(&mut self, written: Result<(), JournalError>) {

@@ -1,95 +1,79 @@
 //! The lines of the journal.
+#![allow(clippy::ref_option_ref, reason = "serde passes each field by reference")]
 
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::ser::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 use super::host::host_id;
 use crate::model::RecordMark;
 use crate::ops::event::OperationEvent;
-use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::plan::{Plan, PlanId, Step, StepAction};
 
-/// The plan `P` and the step `S` are written completely, and read only as far as the history needs them, so
-/// that the lines of later versions stay readable.
-#[derive(Serialize, Deserialize)]
-pub struct JournalLine<P, S> {
-    pub at: Timestamp,
-    pub plan: PlanId,
+/// A line to write: the confirmation of a plan, or one of its events.
+///
+/// The file stores no new order, so the number alone does not identify a step. The start of a step also has
+/// its `body`, and the end has its `action`.
+#[derive(Serialize)]
+pub struct JournalLine<'a> {
+    at: Timestamp,
+    plan: &'a PlanId,
+    #[serde(rename = "event")]
+    name: &'a str,
     #[serde(flatten)]
-    pub content: LineContent<P, S>,
+    pub(super) header: Option<JournalHeader<&'a Plan>>,
+    #[serde(flatten, serialize_with = "serialize_fields")]
+    pub event: Option<&'a OperationEvent>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body: Option<&'a Step>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub action: Option<&'a StepAction>,
 }
 
-/// The file counts steps from 1. It stores no new order, so the number alone does not identify a step.
+/// The `event` of the first line of an operation.
+pub(super) const CONFIRMED: &str = "confirmed";
+
+/// The plan `P` is written completely, and read only as far as the history needs it, so that the lines of
+/// later versions stay readable.
 #[derive(Serialize, Deserialize)]
-#[serde(tag = "event", rename_all = "snake_case")]
-pub enum LineContent<P, S> {
-    /// The first line of an operation.
-    Confirmed {
-        /// The user who confirmed it.
-        by: String,
-        host: String,
-        /// A record of the cluster. It tells the cluster from another one with the same id.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        record: Option<RecordMark>,
-        body: P,
-    },
-    StepStarted {
-        step: usize,
-        body: S,
-    },
-    StepAnswered {
-        step: usize,
-        #[serde(rename = "outcome")]
-        end: StepOutcome,
-        took_ms: Option<u64>,
-    },
-    StepEnded {
-        step: usize,
-        #[serde(deserialize_with = "if_readable")]
-        action: Option<StepAction>,
-        #[serde(rename = "outcome")]
-        end: StepOutcome,
-        stats: Box<StepStats>,
-    },
-    Ended {
-        #[serde(rename = "outcome")]
-        end: OperationOutcome,
-    },
+pub(super) struct JournalHeader<P> {
+    pub by: String,
+    pub host: String,
+    /// A record of the cluster. It tells the cluster from another one with the same id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<RecordMark>,
+    pub body: P,
 }
 
-impl<'a> JournalLine<&'a Plan, &'a Step> {
-    /// `by` is the user who confirmed the plan, see [`super::current_user`].
-    pub fn from_plan(at: Timestamp, plan: &'a Plan, by: &str, record: Option<RecordMark>) -> Self {
-        let content = LineContent::Confirmed { by: by.to_owned(), host: host_id(), record, body: plan };
-        Self { at, plan: plan.id.clone(), content }
+impl<'a> JournalLine<'a> {
+    const fn new(at: Timestamp, plan: &'a PlanId, name: &'a str) -> Self {
+        Self { at, plan, name, header: None, event: None, body: None, action: None }
     }
 
-    /// Returns `None` for an event that the journal does not store. `steps` are in their current order.
-    pub fn from_event(
-        at: Timestamp,
-        plan: &PlanId,
-        steps: &'a [Step],
-        event: &OperationEvent,
-    ) -> Option<Self> {
-        let content = match event.clone() {
-            OperationEvent::Waiting { .. } | OperationEvent::Reordered(_) => {
-                return None;
-            }
-            OperationEvent::StepStarted { step, .. } => {
-                LineContent::StepStarted { step: step + 1, body: &steps[step] }
-            }
-            OperationEvent::StepAnswered { step, end, took_ms } => {
-                LineContent::StepAnswered { step: step + 1, end, took_ms }
-            }
-            OperationEvent::StepEnded { step, end, stats } => {
-                let action = Some(steps[step].action.clone());
-                LineContent::StepEnded { step: step + 1, action, end, stats: stats.into() }
-            }
-            OperationEvent::Ended(end) => LineContent::Ended { end },
-        };
-        Some(Self { at, plan: plan.clone(), content })
+    /// `by` is the user who confirmed the plan, see [`super::current_user`].
+    pub fn from_plan(at: Timestamp, plan: &'a Plan, by: &str, record: Option<RecordMark>) -> Self {
+        let header = Some(JournalHeader { by: by.to_owned(), host: host_id(), record, body: plan });
+        Self { header, ..Self::new(at, &plan.id, CONFIRMED) }
+    }
+
+    /// `steps` are in their current order.
+    pub fn from_event(at: Timestamp, plan: &'a PlanId, steps: &'a [Step], event: &'a OperationEvent) -> Self {
+        let line = Self { event: Some(event), ..Self::new(at, plan, event.as_ref()) };
+        match event {
+            OperationEvent::StepStarted { step, .. } => Self { body: Some(&steps[*step]), ..line },
+            OperationEvent::StepEnded { step, .. } => Self { action: Some(&steps[*step].action), ..line },
+            _ => line,
+        }
+    }
+}
+
+#[allow(clippy::ref_option, clippy::trivially_copy_pass_by_ref, reason = "serde sets the signature")]
+fn serialize_fields<S: Serializer>(event: &Option<&OperationEvent>, target: S) -> Result<S::Ok, S::Error> {
+    match event {
+        Some(event) => event.to_fields().map_err(S::Error::custom)?.serialize(target),
+        None => target.serialize_none(),
     }
 }
 
@@ -108,27 +92,19 @@ mod tests {
     fn stored_lines_are_read_and_written_unchanged() {
         let mut steps = Vec::new();
         for stored in include_str!("../../../tests/data/stopped-operation/8cd2d2c321664890.jsonl").lines() {
-            let JournalLine { at, plan, content } =
-                serde_json::from_str::<JournalLine<Plan, Step>>(stored).unwrap();
-            let event = match content {
-                LineContent::Confirmed { by, host, record, body } => {
-                    steps.clone_from(&body.steps);
-                    let line =
-                        serde_json::to_string(&JournalLine::from_plan(at, &body, &by, record)).unwrap();
-                    assert_eq!(line.replacen(&host_id(), &host, 1), stored);
-                    continue;
-                }
-                LineContent::StepStarted { step, .. } => OperationEvent::StepStarted { step: step - 1, at },
-                LineContent::StepAnswered { step, end, took_ms } => {
-                    OperationEvent::StepAnswered { step: step - 1, end, took_ms }
-                }
-                LineContent::StepEnded { step, end, stats, .. } => {
-                    OperationEvent::StepEnded { step: step - 1, end, stats: *stats }
-                }
-                LineContent::Ended { end } => OperationEvent::Ended(end),
-            };
-            let line = JournalLine::from_event(at, &plan, &steps, &event).unwrap();
-            assert_eq!(serde_json::to_string(&line).unwrap(), stored);
+            let value: Value = serde_json::from_str(stored).unwrap();
+            let at = Timestamp::deserialize(&value["at"]).unwrap();
+            if let Ok(JournalHeader::<Plan> { by, host, record, body }) = serde_json::from_str(stored) {
+                let line = serde_json::to_string(&JournalLine::from_plan(at, &body, &by, record)).unwrap();
+                assert_eq!(line.replacen(&host_id(), &host, 1), stored);
+                steps = body.steps;
+                continue;
+            }
+            let plan = PlanId::deserialize(&value["plan"]).unwrap();
+            let event = OperationEvent::from_line(value.clone()).unwrap();
+            let line = serde_json::to_string(&JournalLine::from_event(at, &plan, &steps, &event)).unwrap();
+            assert_eq!(serde_json::from_str::<Value>(&line).unwrap(), value);
+            assert_eq!(line.len(), stored.len(), "no field is written twice");
         }
     }
 }

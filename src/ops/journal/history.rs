@@ -10,20 +10,23 @@ use std::{fs, thread};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use super::format::{JournalLine, LineContent, if_readable};
+use super::format::{CONFIRMED, JournalHeader, if_readable};
 use super::host::{host_id, lock_holder, lock_of, path_of, snapshot_lock_of};
+use super::operation::{Operation, StepState};
 use crate::model::{Bytes, ClusterId, MemberId, RecordMark};
+use crate::ops::event::OperationEvent;
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::plan::run_options::RunOptions;
-use crate::ops::plan::{PlanId, PlanRequest, StepAction};
+use crate::ops::plan::{PlanId, PlanRequest, Step, StepAction};
 use crate::ops::table::StepKind;
 use crate::os::files;
 
 /// Longest wait for the disk of the last snapshot, which can be on a server that does not respond.
 pub(in crate::ops) const FILE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An operation as the journal and recordings store it.
+/// The summary of an operation in the journal. Recordings store it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PastOperation {
@@ -67,6 +70,12 @@ pub struct PastStep {
     pub is_started: bool,
     #[serde(rename = "outcome")]
     pub end: Option<StepOutcome>,
+}
+
+impl From<Step> for PastStep {
+    fn from(step: Step) -> Self {
+        Self { title: step.title, action: Some(step.action), ..Self::default() }
+    }
 }
 
 impl PastStep {
@@ -132,21 +141,6 @@ impl PastOperation {
         format!("after step {ended} of {}", self.steps.len())
     }
 
-    /// Finds the step with this action and gives it `number`, which starts at 1. The engine may have changed
-    /// the order, or added a step.
-    fn step_at(&mut self, number: usize, action: Option<&StepAction>) -> Option<&mut PastStep> {
-        let index = number.checked_sub(1)?;
-        let Some(action) = action else { return self.steps.get_mut(index) };
-        let pending = self.steps.get_mut(index..)?;
-        match pending.iter().position(|step| step.has_action(action)) {
-            Some(planned) => pending[..=planned].rotate_right(1),
-            None => {
-                self.steps.insert(index, PastStep { action: Some(action.clone()), ..PastStep::default() });
-            }
-        }
-        self.steps.get_mut(index)
-    }
-
     /// Returns the requests of later operations on the same cluster that are done.
     pub(in crate::ops) fn later_done<'a>(&self, later: &'a [Self]) -> impl Iterator<Item = &'a PlanRequest> {
         self.same_cluster(later)
@@ -167,6 +161,38 @@ impl PastOperation {
 
     pub(in crate::ops) fn has_done(&self, is_meant: impl Fn(&StepAction) -> bool) -> bool {
         self.steps.iter().filter(|s| s.is_done()).any(|s| s.action.as_ref().is_some_and(&is_meant))
+    }
+}
+
+/// An operation while the journal is read.
+type StoredOperation = Operation<PastOperation, PastStep>;
+
+impl StoredOperation {
+    /// Moves the step with this action to `index`. The engine may have changed the order, or added a step.
+    fn place_step(&mut self, index: usize, action: Option<&StepAction>) -> Option<&mut PastStep> {
+        if let Some(action) = action {
+            let pending = self.steps.get_mut(index..)?;
+            if let Some(planned) = pending.iter().position(|(step, _)| step.has_action(action)) {
+                pending[..=planned].rotate_right(1);
+            } else {
+                let added = PastStep { action: Some(action.clone()), ..PastStep::default() };
+                self.steps.insert(index, (added, StepState::Pending));
+            }
+        }
+        self.steps.get_mut(index).map(|(step, _)| step)
+    }
+
+    fn into_summary(self) -> PastOperation {
+        let mut steps = Vec::with_capacity(self.steps.len());
+        for (index, (step, state)) in self.steps.into_iter().enumerate() {
+            let is_started = self.times.iter().any(|time| time.step == index);
+            let end = match state {
+                StepState::Pending | StepState::Running(_) => None,
+                StepState::Settling(end, _) | StepState::Ended(end, _) => Some(end),
+            };
+            steps.push(PastStep { is_started, end, ..step });
+        }
+        PastOperation { steps, end: self.end.map(|(end, _)| end), ..self.plan }
     }
 }
 
@@ -208,29 +234,36 @@ impl OperationHistory {
         self.operations.iter().any(|past| past.plan == *plan && past.host == self.this_host)
     }
 
-    /// Adds a line of the journal. None if it belongs to no known operation or step.
-    fn apply(&mut self, line: JournalLine<PastOperation, PastStep>) -> Option<()> {
-        let JournalLine { at, plan, content } = line;
-        let past = self.operations.iter_mut().rfind(|p| p.plan == plan);
-        match content {
-            LineContent::Confirmed { by, host, record, body } => {
-                self.operations.push(PastOperation { plan, at: Some(at), record, by, host, ..body });
-            }
-            LineContent::StepStarted { step, body } => {
-                let step = past?.step_at(step, body.action.as_ref())?;
-                *step = PastStep { is_started: true, ..body };
-            }
-            LineContent::StepAnswered { step, end, .. } => past?.step_at(step, None)?.end = Some(end),
-            LineContent::StepEnded { step, action, end, stats } => {
-                let past = past?;
-                past.step_at(step, action.as_ref())?.end = Some(end.clone());
-                if end == StepOutcome::Done {
-                    let selector = past.selector().to_owned();
-                    self.learn(selector, at, &action?, *stats);
-                }
-            }
-            LineContent::Ended { end } => past?.end = Some(end),
+    /// Gives a line to its operation. None if it cannot be read, or belongs to no known operation or step.
+    fn read_line(&mut self, line: &[u8], operations: &mut Vec<StoredOperation>) -> Option<()> {
+        let line: Value = serde_json::from_slice(line).ok()?;
+        let at = Timestamp::deserialize(&line["at"]).ok()?;
+        let plan = PlanId::deserialize(&line["plan"]).ok()?;
+        if line["event"] == CONFIRMED {
+            let JournalHeader { by, host, record, body } = serde_json::from_value(line).ok()?;
+            let mut past = PastOperation { plan, at: Some(at), record, by, host, ..body };
+            let steps = std::mem::take(&mut past.steps);
+            operations.push(Operation::with_steps(past, steps));
+            return Some(());
         }
+        let operation = operations.iter_mut().rfind(|operation| operation.plan.plan == plan)?;
+        let body = PastStep::deserialize(&line["body"]).ok();
+        let action = StepAction::deserialize(&line["action"]).ok();
+        let event = OperationEvent::from_line(line)?;
+        if let OperationEvent::StepStarted { step, .. } = event {
+            let body = body?;
+            let planned = operation.place_step(step, body.action.as_ref())?;
+            *planned = body;
+        }
+        if let OperationEvent::StepEnded { step, end, stats } = &event
+            && let Some(action) = &action
+        {
+            operation.place_step(*step, Some(action))?;
+            if *end == StepOutcome::Done {
+                self.learn(operation.plan.selector().to_owned(), at, action, stats.clone());
+            }
+        }
+        operation.fold(event, at);
         Some(())
     }
 
@@ -306,11 +339,11 @@ pub fn read(directory: &Path, cluster: ClusterId) -> OperationHistory {
     let Ok(file) = files::open_own(&path_of(directory, cluster)) else { return history };
     history.lock_holder = lock_holder(&lock_of(directory, cluster));
     let is_saving = lock_holder(&snapshot_lock_of(directory, cluster)).is_some();
+    let mut operations = Vec::new();
     for line in BufReader::new(file).split(b'\n').map_while(Result::ok) {
-        if let Ok(line) = serde_json::from_slice(&line) {
-            history.apply(line);
-        }
+        history.read_line(&line, &mut operations);
     }
+    history.operations.extend(operations.into_iter().map(StoredOperation::into_summary));
     if history.last_snapshot_file.as_deref().is_some_and(is_gone) {
         (history.last_snapshot, history.last_snapshot_file) = (None, None);
     }

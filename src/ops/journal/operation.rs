@@ -1,4 +1,4 @@
-//! The state of the operation that runs or ran last, computed from its events.
+//! The state of an operation, computed from its events.
 
 use std::time::Duration;
 
@@ -37,11 +37,14 @@ pub struct StepTime {
 }
 
 /// A plan that runs or ran, with the state of each step.
+///
+/// The history has its own types for the plan `P` and a step `S`: they are smaller, and they can hold what a
+/// later version wrote.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Operation {
-    pub plan: Plan,
+pub struct Operation<P = Plan, S = Step> {
+    pub plan: P,
     /// The steps are in the order in which they are done, which can differ from the plan.
-    pub steps: Vec<(Step, StepState)>,
+    pub steps: Vec<(S, StepState)>,
     /// What the engine waits for.
     pub waiting: Option<String>,
     pub progress: Progress,
@@ -58,18 +61,9 @@ pub struct Operation {
 impl Operation {
     /// Returns an operation that starts at `at`, with all steps pending.
     pub fn new(plan: Plan, at: Timestamp) -> Self {
-        let steps = plan.steps.iter().cloned().map(|s| (s, StepState::Pending)).collect();
+        let steps = plan.steps.clone();
         let log = vec![(at, plan.title.clone())];
-        Self {
-            plan,
-            steps,
-            waiting: None,
-            progress: Progress::default(),
-            log,
-            times: Vec::new(),
-            is_stopping: false,
-            end: None,
-        }
+        Self { log, ..Self::with_steps(plan, steps) }
     }
 
     /// Returns the time of the first line of the log.
@@ -91,13 +85,6 @@ impl Operation {
         }
         for at in times {
             *at = at.checked_add(by).unwrap_or(*at);
-        }
-    }
-
-    fn finish_call(&mut self, step: usize, took_ms: Option<u64>, at: Timestamp) {
-        if let Some(time) = self.times.iter_mut().find(|t| t.step == step && t.finished_at.is_none()) {
-            let exact = took_ms.and_then(|ms| time.started_at.checked_add(Duration::from_millis(ms)).ok());
-            time.finished_at = Some(exact.unwrap_or(at));
         }
     }
 
@@ -219,9 +206,85 @@ impl Operation {
     }
 
     /// Returns what the last [`OperationEvent::Reordered`] means.
-    pub(crate) fn describe_order(&self) -> String {
+    fn describe_order(&self) -> String {
         let left = self.steps.iter().filter(|(_, s)| matches!(s, StepState::Pending | StepState::Running(_)));
         format!("new order: {}", itertools::join(left.map(|(step, _)| &step.title), ", "))
+    }
+
+    /// Returns the line of the log for the event that was applied last.
+    pub(crate) fn describe_event(&self, event: &OperationEvent) -> Option<String> {
+        Some(match event {
+            OperationEvent::Waiting { reason, .. } => format!("waiting: {reason}"),
+            OperationEvent::StepStarted { step, .. } => self.steps.get(*step)?.0.title.clone(),
+            OperationEvent::Reordered(_) => self.describe_order(),
+            OperationEvent::LeaderMoveSent { title, .. } => title.clone(),
+            OperationEvent::StepAnswered { .. } => return None,
+            OperationEvent::StepEnded { step, end, stats } => {
+                step_line(&self.steps.get(*step)?.0, end, stats)
+            }
+            OperationEvent::Ended(end) => end.to_string(),
+        })
+    }
+
+    /// Updates the state and the log with an event that was received at `at`.
+    #[allow(clippy::needless_pass_by_value, reason = "callers have no more use for the event")]
+    pub fn apply(&mut self, event: OperationEvent, at: Timestamp) {
+        self.fold(event.clone(), at);
+        let Some(line) = self.describe_event(&event) else { return };
+        if matches!(event, OperationEvent::Ended(_))
+            && let Some(cause) = self.nospace_cause()
+        {
+            self.log.push((at, cause.to_owned()));
+        }
+        match event {
+            OperationEvent::StepStarted { at: started_at, .. } => self.log.push((started_at, line)),
+            _ => self.log.push((at, line)),
+        }
+    }
+}
+
+impl<P, S: From<Step>> Operation<P, S> {
+    pub(super) fn with_steps(plan: P, steps: Vec<S>) -> Self {
+        Self {
+            plan,
+            steps: steps.into_iter().map(|step| (step, StepState::Pending)).collect(),
+            waiting: None,
+            progress: Progress::default(),
+            log: Vec::new(),
+            times: Vec::new(),
+            is_stopping: false,
+            end: None,
+        }
+    }
+
+    /// Updates the state with an event, for the screen and for the history. The history needs no log.
+    pub(super) fn fold(&mut self, event: OperationEvent, at: Timestamp) {
+        match event {
+            OperationEvent::Waiting { reason, .. } => self.waiting = Some(reason),
+            OperationEvent::StepStarted { step, at } => {
+                self.set_state(step, StepState::Running(at));
+                self.progress = Progress::default();
+                if step < self.steps.len() {
+                    self.times.push(StepTime { step, started_at: at, finished_at: None });
+                }
+            }
+            OperationEvent::Reordered(steps) => {
+                // Steps that were started keep their place.
+                self.steps.retain(|(_, state)| *state != StepState::Pending);
+                let pending = steps.into_iter().skip(self.steps.len());
+                self.steps.extend(pending.map(|step| (step.into(), StepState::Pending)));
+            }
+            OperationEvent::LeaderMoveSent { .. } => {}
+            OperationEvent::StepAnswered { step, end, took_ms } => {
+                self.finish_call(step, took_ms, at);
+                self.set_state(step, StepState::Settling(end, took_ms));
+            }
+            OperationEvent::StepEnded { step, end, stats } => {
+                self.finish_call(step, stats.took_ms, at);
+                self.set_state(step, StepState::Ended(end, stats));
+            }
+            OperationEvent::Ended(end) => self.end = Some((end, at)),
+        }
     }
 
     fn set_state(&mut self, step: usize, new: StepState) {
@@ -231,46 +294,10 @@ impl Operation {
         }
     }
 
-    /// Updates the steps and the log with an event that was received at `at`.
-    pub fn apply(&mut self, event: OperationEvent, at: Timestamp) {
-        match event {
-            OperationEvent::Waiting { reason, .. } => {
-                self.log.push((at, format!("waiting: {reason}")));
-                self.waiting = Some(reason);
-            }
-            OperationEvent::StepStarted { step, at } => {
-                self.set_state(step, StepState::Running(at));
-                self.progress = Progress::default();
-                if let Some((s, _)) = self.steps.get(step) {
-                    self.log.push((at, s.title.clone()));
-                    self.times.push(StepTime { step, started_at: at, finished_at: None });
-                }
-            }
-            OperationEvent::StepAnswered { step, end, took_ms } => {
-                self.set_state(step, StepState::Settling(end, took_ms));
-                self.finish_call(step, took_ms, at);
-            }
-            OperationEvent::Reordered(steps) => {
-                // Steps that were started keep their place.
-                self.steps.retain(|(_, state)| *state != StepState::Pending);
-                let pending = steps.into_iter().skip(self.steps.len());
-                self.steps.extend(pending.map(|step| (step, StepState::Pending)));
-                self.log.push((at, self.describe_order()));
-            }
-            OperationEvent::StepEnded { step, end, stats } => {
-                self.finish_call(step, stats.took_ms, at);
-                if let Some((s, _)) = self.steps.get(step) {
-                    self.log.push((at, step_line(s, &end, &stats)));
-                }
-                self.set_state(step, StepState::Ended(end, stats));
-            }
-            OperationEvent::Ended(end) => {
-                self.end = Some((end.clone(), at));
-                if let Some(cause) = self.nospace_cause() {
-                    self.log.push((at, cause.to_owned()));
-                }
-                self.log.push((at, end.to_string()));
-            }
+    fn finish_call(&mut self, step: usize, took_ms: Option<u64>, at: Timestamp) {
+        if let Some(time) = self.times.iter_mut().find(|t| t.step == step && t.finished_at.is_none()) {
+            let exact = took_ms.and_then(|ms| time.started_at.checked_add(Duration::from_millis(ms)).ok());
+            time.finished_at = Some(exact.unwrap_or(at));
         }
     }
 }

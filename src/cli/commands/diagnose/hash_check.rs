@@ -59,7 +59,7 @@ pub(super) async fn store(settings: &Settings, view: &ClusterEvidence, check: &H
         OperationEvent::StepEnded { step: 0, end: StepOutcome::Done, stats },
         OperationEvent::Ended(OperationOutcome::Done),
     ];
-    let lines = events.iter().filter_map(|e| JournalLine::from_event(check.at, &plan.id, &plan.steps, e));
+    let lines = events.iter().map(|e| JournalLine::from_event(check.at, &plan.id, &plan.steps, e));
     for line in once(JournalLine::from_plan(check.at, &plan, &current_user(&env), None)).chain(lines) {
         timeout(DIRECTORY_TIMEOUT, journal.append(line)).await??;
     }

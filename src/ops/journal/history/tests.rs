@@ -83,6 +83,23 @@ fn journal_lines_are_matched_to_steps_by_action() {
 }
 
 #[test]
+fn operation_of_a_later_version_is_interrupted_in_its_step() {
+    let view = healthy(3);
+    let mut journal = interrupted_journal(&view);
+    for line in &mut journal {
+        *line = line.replace(r#""defragment""#, r#""polish""#);
+    }
+    for event in ["leader_move_sent", "polished"] {
+        journal.push(format!(
+            r#"{{"at":"2026-11-21T08:00:00Z","plan":"p1","event":"{event}","step":2,"to":"8e9e05c52164694d","title":"x"}}"#
+        ));
+    }
+    let past = &read_journal(&view, &journal).operations[0];
+    assert!(past.is_interrupted() && past.request.is_none());
+    assert!(past.describe_position().starts_with("in step 2 of 3, defragment"));
+}
+
+#[test]
 fn position_is_in_a_step_that_ended_without_success() {
     let end = Some(StepOutcome::Failed("cancelled".into()));
     let step = PastStep { title: "save".into(), is_started: true, end, ..PastStep::default() };

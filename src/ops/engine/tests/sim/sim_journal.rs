@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
 
-use crate::ops::journal::{JournalError, JournalLine, JournalWriter, LineContent};
-use crate::ops::plan::{Plan, Step};
+use crate::ops::OperationEvent;
+use crate::ops::journal::{JournalError, JournalLine, JournalWriter};
 
 #[derive(Default)]
 pub(crate) struct SimLog {
@@ -24,19 +24,17 @@ pub(crate) struct SimJournal {
 }
 
 impl JournalWriter for SimJournal {
-    fn append<'a>(
-        &'a self,
-        line: JournalLine<&'a Plan, &'a Step>,
-    ) -> BoxFuture<'a, Result<(), JournalError>> {
+    fn append<'a>(&'a self, line: JournalLine<'a>) -> BoxFuture<'a, Result<(), JournalError>> {
         Box::pin(async move {
-            let line = match line.content {
-                LineContent::Confirmed { .. } => "confirmed".into(),
-                LineContent::StepStarted { step, .. } => format!("begins {}", step - 1),
-                LineContent::StepAnswered { step, end, .. } => format!("answered {} {end:?}", step - 1),
-                LineContent::StepEnded { step, action, end, .. } => {
-                    format!("ended {} {:?} {end:?}", step - 1, action.unwrap())
+            let line = match line.event {
+                None => "confirmed".into(),
+                Some(OperationEvent::StepStarted { step, .. }) => format!("begins {step}"),
+                Some(OperationEvent::StepAnswered { step, end, .. }) => format!("answered {step} {end:?}"),
+                Some(OperationEvent::StepEnded { step, end, .. }) => {
+                    format!("ended {step} {:?} {end:?}", line.action.unwrap())
                 }
-                LineContent::Ended { end } => format!("over {end:?}"),
+                Some(OperationEvent::Ended(end)) => format!("over {end:?}"),
+                Some(other) => other.as_ref().to_owned(),
             };
             let mut log = self.log.lock().unwrap();
             log.journal.push(line);
