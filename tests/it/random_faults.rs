@@ -3,6 +3,7 @@
 //! No acknowledged write may be lost unless a plan announced it, no second cluster may appear, and no step may cost the quorum.
 //! A command may refuse or fail: on a busy machine, elections and timeouts are further faults. No check depends on a duration.
 
+mod late_move;
 mod operator;
 mod site;
 mod writers;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
+use self::late_move::check_late_moves;
 use self::operator::run_step;
 use self::site::Site;
 use crate::support::wait_timeout;
@@ -73,6 +75,7 @@ struct Step {
     member: usize,
     fault: Option<(Fault, usize)>,
     /// The fault comes when the first step of the plan starts, and not before the command.
+    /// With a slow leader, it comes during the stall.
     is_fault_late: bool,
     has_nospace: bool,
     /// etcdtop is killed when this step of its plan starts, and is then run again.
@@ -80,6 +83,30 @@ struct Step {
 }
 
 impl Step {
+    /// Returns the value of `--move-leader` for a defragmentation.
+    const fn move_leader(self) -> Option<bool> {
+        match self.member % 6 {
+            0 => Some(true),
+            2 => Some(false),
+            _ => None,
+        }
+    }
+
+    /// Returns the step for the run after etcdtop was killed. Only a fault that waits for the leader's stall is left.
+    fn repeated(self) -> Self {
+        let fault = if self.has_slow_leader() { self.fault } else { None };
+        Self { killed_at: None, fault, ..self }
+    }
+
+    fn has_slow_leader(self) -> bool {
+        self.operation == Operation::Defragment && !matches!(self.member % 6, 0 | 4)
+    }
+
+    /// Returns the time from the start of the leader's stall to a late fault. etcdtop moves after about 2 s.
+    fn fault_delay(self) -> Duration {
+        Duration::from_millis(1_000 + 25 * self.member as u64)
+    }
+
     fn random(rng: &mut Rng) -> Self {
         let (operation, member) = (rng.choice(Operation::ALL).unwrap(), rng.usize(..60));
         let fault =
@@ -105,14 +132,26 @@ impl Step {
 /// The number of commands by operation and exit code.
 type Tally = BTreeMap<(Operation, i32), usize>;
 
-async fn run_sequence(seed: u64, tally: &mut Tally) -> Result<(), String> {
+/// Returns the number of late moves.
+async fn run_sequence(seed: u64, tally: &mut Tally) -> Result<usize, String> {
     let (mut rng, mut site) = (Rng::with_seed(seed), Site::start().await);
+    let mut late_moves = 0;
     for step in (0..STEPS).map(|_| Step::random(&mut rng)) {
         println!("seed {seed}: {step:?}");
         let code = Box::pin(run_step(&mut site, step)).await?;
         *tally.entry((step.operation, code)).or_default() += 1;
+        let earlier_moves = late_moves;
+        late_moves = check_late_moves(&site.job.journal())?;
+        if step.operation == Operation::Defragment
+            && step.move_leader() == Some(false)
+            && late_moves > earlier_moves
+        {
+            return Err("a late move with --move-leader=false".into());
+        }
     }
-    site.check_writes().await
+    println!("seed {seed}: late moves: {late_moves}");
+    site.check_writes().await?;
+    Ok(late_moves)
 }
 
 /// `FAULT_SEEDS` is one seed, or a range such as `1-200`. The default seeds have a restore, and killed and hung members.
@@ -123,17 +162,21 @@ async fn sequences_do_no_harm() {
     let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
     let mut tally = Tally::new();
     let (first, last): (u64, u64) = (first.parse().unwrap(), last.parse().unwrap());
+    let mut late_moves = 0;
     for seed in first..=last {
-        if let Err(harm) = Box::pin(run_sequence(seed, &mut tally)).await {
-            panic!("{harm}\nTo repeat this sequence: make test-faults SEEDS={seed}");
+        match Box::pin(run_sequence(seed, &mut tally)).await {
+            Ok(count) => late_moves += count,
+            Err(harm) => panic!("{harm}\nTo repeat this sequence: make test-faults SEEDS={seed}"),
         }
     }
     println!("commands by operation and exit code: {tally:?}");
+    println!("late moves: {late_moves}");
     // A program that refuses everything does no harm either.
     let must_work = |operation: &&Operation| last - first >= 30 && **operation != Operation::RecoverQuorum;
     for operation in Operation::ALL.iter().filter(must_work) {
         assert!(tally.contains_key(&(*operation, 0)), "{operation:?} has never worked");
     }
+    assert!(last - first < 100 || late_moves > 0, "no sequence had a late move");
 }
 
 #[tokio::test(flavor = "multi_thread")]

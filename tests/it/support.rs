@@ -17,6 +17,7 @@ pub mod pty;
 mod pty_process;
 pub mod saving_host;
 pub mod series;
+pub mod slow_defragmentation;
 pub mod stalled_defragmentation;
 pub mod watch;
 pub mod wrapped_etcd;

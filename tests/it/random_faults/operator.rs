@@ -6,6 +6,7 @@ use etcd_client::AlarmAction;
 use serde_json::Value;
 use tokio::time::timeout_at;
 
+use super::late_move::SlowLeader;
 use super::site::Site;
 use super::writers::DELETED_PREFIX;
 use super::{Operation, Step};
@@ -26,6 +27,10 @@ pub async fn run_step(site: &mut Site, step: Step) -> Result<i32, String> {
         site.inject(fault);
         site.check_quorum().await?;
     }
+    let mut slow_leader = SlowLeader::default();
+    if step.has_slow_leader() {
+        slow_leader.start(site, step.fault_delay()).await;
+    }
     let file = site.job.directory().join(format!("{}.db", jiff::Timestamp::now().as_nanosecond()));
     let file = file.to_str().unwrap();
     let line = format!("{} --endpoints={} --command-timeout=2s", command(site, step, file), site.endpoints());
@@ -34,12 +39,13 @@ pub async fn run_step(site: &mut Site, step: Step) -> Result<i32, String> {
     let planned = site.job.run(&[&args[..], &["--dry-run"]].concat()).await;
     let mut code = check_exit(&line, planned.code, &planned.err)?;
     if code == 0 {
-        code = match run_command(site, &args, step).await? {
+        code = match run_command(site, &args, step, &slow_leader).await? {
             Some(code) => code,
-            None => run_command(site, &args, Step { killed_at: None, fault: None, ..step }).await?.unwrap(),
+            None => run_command(site, &args, step.repeated(), &slow_leader).await?.unwrap(),
         };
     }
     site.check_quorum().await?;
+    slow_leader.stop().await;
     site.repair();
     site.check_members().await?;
     if step.operation == Operation::Restore && code == 0 {
@@ -60,7 +66,7 @@ fn command(site: &mut Site, step: Step, file: &str) -> String {
     match step.operation {
         Operation::Compact => "compact --keep=0 --yes".into(),
         Operation::Defragment => {
-            let flag = if step.member.is_multiple_of(2) { " --move-leader" } else { "" };
+            let flag = step.move_leader().map(|value| format!(" --move-leader={value}")).unwrap_or_default();
             format!("defrag{flag} --wait=0s --yes")
         }
         Operation::MoveLeader => format!("move-leader {name} --yes"),
@@ -93,13 +99,28 @@ fn check_exit(line: &str, code: i32, messages: &str) -> Result<i32, String> {
 }
 
 /// Returns the exit code, or `None` if the step has killed etcdtop.
-async fn run_command(site: &mut Site, args: &[&str], step: Step) -> Result<Option<i32>, String> {
+async fn run_command(
+    site: &mut Site,
+    args: &[&str],
+    step: Step,
+    slow_leader: &SlowLeader,
+) -> Result<Option<i32>, String> {
     let (mut running, deadline) = (site.job.start(args), Instant::now() + site.timeout);
     let mut late_fault = if step.is_fault_late { step.fault } else { None };
     // The first event comes when the plan is made. Until then the fault stays.
     let mut repair_at = deadline;
     loop {
-        let Ok(event) = timeout_at(repair_at.into(), running.next_event()).await else {
+        let event = tokio::select! {
+            event = timeout_at(repair_at.into(), running.next_event()) => event,
+            () = slow_leader.wait_for_fault_time() => {
+                if let Some(fault) = late_fault.take() {
+                    site.inject(fault);
+                    repair_at = Instant::now() + REPAIR_INTERVAL;
+                }
+                continue;
+            }
+        };
+        let Ok(event) = event else {
             if Instant::now() >= deadline {
                 running.child.start_kill().unwrap();
                 return Err(format!("etcdtop {args:?} does not end: {}", running.wait_for_exit().await.2));
@@ -116,7 +137,9 @@ async fn run_command(site: &mut Site, args: &[&str], step: Step) -> Result<Optio
                 site.writers.is_deletion_announced |= event["steps"].to_string().contains(DELETED_PREFIX);
             }
             Some("step_started") => {
-                if let Some(fault) = late_fault.take() {
+                if !step.has_slow_leader()
+                    && let Some(fault) = late_fault.take()
+                {
                     site.inject(fault);
                 }
                 if event["step"].as_u64() == step.killed_at {

@@ -95,7 +95,7 @@ impl Site {
         self.cluster.directory().join(self.name(index)).display().to_string()
     }
 
-    fn url(&self, index: usize) -> &str {
+    pub fn url(&self, index: usize) -> &str {
         self.cluster.members()[index].client.raw()
     }
 
@@ -109,6 +109,19 @@ impl Site {
 
     pub fn voter(&self, number: usize) -> usize {
         self.voters()[number % self.voters().len()]
+    }
+
+    /// Returns `None` if no running member says that it is the leader.
+    pub async fn leader(&self) -> Option<usize> {
+        for index in self.select(|host| host.state == HostState::Running) {
+            let mut client = Client::connect([self.url(index)], None).await.unwrap();
+            if let Ok(Ok(status)) = timeout(CALL_TIMEOUT, client.status()).await
+                && self.hosts[index].id == Some(status.leader())
+            {
+                return Some(index);
+            }
+        }
+        None
     }
 
     pub fn endpoints(&self) -> String {
