@@ -115,11 +115,14 @@ bench-fleet: rust ## measure a hundred simulated clusters, and up to 5,000 from 
 	@$(BENCH) fleet
 	@$(BENCH) prometheus
 
-bench-defrag: rust ## compare a rolling defragmentation with etcdctl: failed writes, lost leases, and the time for 1 GiB files
+bench-defrag: rust ## compare a rolling defragmentation with etcdctl: failed writes, lost leases, times and forecasts; for a part: CASES="2s leader"; needs strace
 	@tools/scripts/fetch-tools demo
 	@$(BUILD_BENCH)
-	@$(BENCH) defrag-clients $(or $(STALLS),0 30)
+	@$(BENCH) defrag-clients $(CASES)
+ifndef CASES
+	@$(BENCH) defrag-forecast
 	@$(BENCH) defrag
+endif
 
 bench-size: rust ## measure three members of 1, 4 and 8 GiB, and seven distant members, compared with etcdctl; needs 50 GB of disk space
 	@tools/scripts/fetch-tools demo

@@ -22,3 +22,5 @@ pub use clients::prometheus::{LabPrometheus, find_tool};
 pub use clients::reader::{READER_ARGUMENT, reader_main};
 pub use directories::{snapshot_directory, state_directory};
 pub use slow_defrag::{db_directories, slow_down_defrag};
+
+pub use crate::os::watch_new_files;

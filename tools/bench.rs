@@ -3,6 +3,8 @@
 pub mod dashboard;
 pub mod defrag;
 pub mod defrag_clients;
+pub mod defrag_forecast;
+mod defrag_log;
 mod delay;
 pub mod fleet;
 pub mod keys;

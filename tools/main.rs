@@ -21,8 +21,9 @@ use std::time::Duration;
 use color_eyre::Result;
 use color_eyre::eyre::bail;
 
-const USAGE: &str = "usage: tools bench dashboard|defrag|fleet|keys|load|log|prometheus|snapshot
-       tools bench defrag-clients STALL_SECONDS...
+const USAGE: &str =
+    "usage: tools bench dashboard|defrag|defrag-forecast|fleet|keys|load|log|prometheus|snapshot
+       tools bench defrag-clients [small|2s|30s|leader|wal|tls|auth]...
        tools bench size GIB MEMBERS ROUND_TRIP_MS
        tools soak [MINUTES [VERSION | ROUND]...]
        tools screenshots DIRECTORY [PART]
@@ -33,7 +34,8 @@ fn main() -> Result<ExitCode> {
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["bench", "dashboard"] => bench::dashboard::main()?,
         ["bench", "defrag", ..] => bench::defrag::main()?,
-        ["bench", "defrag-clients", ref stalls @ ..] => bench::defrag_clients::compare(stalls)?,
+        ["bench", "defrag-clients", ref cases @ ..] => bench::defrag_clients::compare(cases)?,
+        ["bench", "defrag-forecast"] => bench::defrag_forecast::main()?,
         ["bench", "fleet"] => bench::fleet::main()?,
         ["bench", "keys"] => bench::keys::main()?,
         ["bench", "load"] => bench::load::main()?,

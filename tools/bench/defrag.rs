@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 const VALUE: usize = 64 << 10;
 
 #[derive(Clone, Copy)]
-struct Fill {
+pub struct Fill {
     /// The number of writes (`--puts`). The default gives files of about one gigabyte.
     puts: usize,
     /// How often each key is written (`--rounds`). Only the newest value is kept.
@@ -34,6 +34,8 @@ struct Fill {
 }
 
 impl Fill {
+    pub const ONE_GIB_IN_USE: Self = Self { puts: (1 << 30) / VALUE, rounds: 1 };
+
     fn from_args() -> Result<Self> {
         let args: Vec<_> = std::env::args().collect();
         let value = |flag: &str, default: usize| match args.iter().position(|a| a == flag) {
@@ -45,7 +47,7 @@ impl Fill {
 }
 
 /// Writes data and compacts all old revisions. With the default of five rounds, a fifth of each file stays in use.
-async fn fragment(cluster: &Sandbox, fill: Fill) -> Result<()> {
+pub async fn fragment(cluster: &Sandbox, fill: Fill) -> Result<()> {
     let endpoint = cluster.endpoints()[0].raw().to_owned();
     let mut tasks = JoinSet::new();
     for worker in 0..16_usize {
@@ -69,6 +71,16 @@ async fn fragment(cluster: &Sandbox, fill: Fill) -> Result<()> {
         client.put(key, "x", None).await?;
     }
     Ok(())
+}
+
+/// Returns `etcdtop defrag` without the user's configuration, and with a journal that is as new as the cluster.
+pub fn defrag_command(cluster: &Sandbox) -> Result<tokio::process::Command> {
+    let mut command = tokio::process::Command::new(crate::run::program()?);
+    command.arg("defrag");
+    for name in ["XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME"] {
+        command.env(name, cluster.directory());
+    }
+    Ok(command)
 }
 
 /// One writer for each member. Each one measures the longest time that it waited for a successful put.

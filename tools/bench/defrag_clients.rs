@@ -1,170 +1,255 @@
-//! Counts the writes and leases that a rolling defragmentation costs its clients, with etcdctl and with etcdtop.
+//! Counts the writes and leases that a rolling defragmentation costs its clients, with etcdtop and with other tools.
+//!
+//! The goal for etcdtop: no lost lease, and no more failed writes than with etcdctl.
+
+mod clients;
+mod cluster;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use color_eyre::Result;
-use color_eyre::eyre::ensure;
-use etcd_client::{Client, SnapshotStreaming};
-use etcdtop::sandbox::{Sandbox, SandboxOptions};
+use color_eyre::eyre::{bail, ensure, eyre};
 use itertools::Itertools;
+use jiff::Timestamp;
 use tokio::process::Command;
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use self::clients::{LeaseHolder, write};
+use self::cluster::SlowCluster;
+use super::defrag::defrag_command;
+use super::defrag_log::read_stalls;
 
 const WRITERS: usize = 12;
 /// In seconds. Patroni uses 30, and the API server of Kubernetes 15.
 const LEASE_TTLS: [u64; 4] = [5, 10, 15, 30];
-/// The holders renew at different times.
-const LEASES_PER_TTL: u32 = 6;
-/// The arguments of `defrag`. The first variant is that of etcdctl.
-const VARIANTS: [&str; 4] = ["--cluster", "", "--move-leader=false", "--move-leader=true"];
+const LEASES_PER_TTL: u8 = 6;
+/// The clients also run for this time before and after the tool.
+const MARGIN: Duration = Duration::from_secs(2);
+/// A run is repeated if a stall differs from the planned one by more than this share.
+const MAX_STALL_ERROR: f64 = 0.1;
+const MAX_ATTEMPTS: usize = 5;
 
-#[derive(Default)]
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Setup {
+    Plain,
+    SlowWal,
+    Tls,
+    Authentication,
+}
+
+/// The stalls are in seconds. With 0, a member has its real speed.
+#[derive(Clone, Copy)]
+struct Case {
+    name: &'static str,
+    leader_stall: u64,
+    follower_stall: u64,
+    setup: Setup,
+    runs: usize,
+}
+
+const SLOW_LEADER: Case =
+    Case { name: "leader", leader_stall: 30, follower_stall: 0, setup: Setup::Plain, runs: 1 };
+const CASES: [Case; 7] = [
+    Case { name: "small", leader_stall: 0, follower_stall: 0, setup: Setup::Plain, runs: 5 },
+    Case { name: "2s", leader_stall: 2, follower_stall: 2, setup: Setup::Plain, runs: 5 },
+    Case { name: "30s", follower_stall: 30, ..SLOW_LEADER },
+    SLOW_LEADER,
+    Case { name: "wal", setup: Setup::SlowWal, ..SLOW_LEADER },
+    Case { name: "tls", setup: Setup::Tls, ..SLOW_LEADER },
+    Case { name: "auth", setup: Setup::Authentication, ..SLOW_LEADER },
+];
+
+#[derive(Clone, Copy, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "kebab-case")]
+enum DefragTool {
+    Etcdctl,
+    EtcdDefrag,
+    Etcdtop,
+}
+
+impl DefragTool {
+    async fn run(self, cluster: &SlowCluster) -> Result<()> {
+        let mut command = match self {
+            Self::Etcdctl => Command::new(&cluster.sandbox.binaries().etcdctl),
+            Self::EtcdDefrag => Command::new("etcd-defrag"),
+            Self::Etcdtop => defrag_command(&cluster.sandbox)?,
+        };
+        match self {
+            Self::Etcdctl => command.args(["defrag", "--cluster", "--command-timeout=600s"]),
+            Self::EtcdDefrag => command.args(["--cluster", "--command-timeout=600s"]),
+            Self::Etcdtop => command.arg("--yes"),
+        };
+        let output = command.args(cluster.connection_flags()).output().await?;
+        let text = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);
+        ensure!(output.status.success(), "{self}: {text}");
+        if std::env::var_os("BENCH_VERBOSE").is_some() {
+            eprintln!("{text}");
+        }
+        Ok(())
+    }
+}
+
+/// The sum of several runs.
+#[derive(Clone, Default)]
 struct Damage {
-    failed_writes: u32,
-    longest_wait: Duration,
+    runs: u32,
+    /// Of the slow members, or of all if none is slow.
+    stalls: Vec<Duration>,
+    has_wrong_stall: bool,
+    failed_through_stalled: u32,
+    failed_through_others: u32,
+    longest_write: Duration,
     /// The number for each time to live.
     lost_leases: BTreeMap<u64, u32>,
+    runs_with_move: u32,
 }
 
-/// Writes through one member. Returns the number of failed puts, and the longest put.
-async fn write(mut client: Client, key: String, stop: Arc<AtomicBool>) -> (u32, Duration) {
-    let (mut failed, mut longest) = (0, Duration::ZERO);
-    while !stop.load(Ordering::Relaxed) {
-        let sent_at = Instant::now();
-        failed += u32::from(client.put(key.as_str(), "x", None).await.is_err());
-        longest = longest.max(sent_at.elapsed());
-        sleep(Duration::from_millis(100)).await;
+impl Damage {
+    const fn failed_writes(&self) -> u32 {
+        self.failed_through_stalled + self.failed_through_others
     }
-    (failed, longest)
+
+    /// With the result of etcdctl, marks the cells that miss the goal.
+    fn print(&self, case: Case, tool: &str, etcdctl: Option<&Self>) {
+        let has_more_failures = etcdctl.is_some_and(|etcdctl| self.failed_writes() > etcdctl.failed_writes());
+        let has_lost_leases = etcdctl.is_some() && self.lost_leases.values().any(|lost| *lost > 0);
+        let (shortest, longest) = self.stalls.iter().copied().minmax().into_option().unwrap_or_default();
+        println!(
+            "| {} | {tool} | {:.2} to {:.2} s | {}, {}{} | {:.2} s | {}{} | {} of {} |",
+            case.name,
+            shortest.as_secs_f64(),
+            longest.as_secs_f64(),
+            self.failed_through_stalled,
+            self.failed_through_others,
+            if has_more_failures { " **missed**" } else { "" },
+            self.longest_write.as_secs_f64(),
+            self.lost_leases.values().join(", "),
+            if has_lost_leases { " **missed**" } else { "" },
+            self.runs_with_move,
+            self.runs
+        );
+    }
 }
 
-/// Renews a lease after a third of its time, as etcd's client does. Tries the next member if one does not respond, as
-/// Patroni does. Returns whether the lease was lost.
-async fn hold_lease(mut clients: Vec<Client>, ttl: u64, number: u32, stop: Arc<AtomicBool>) -> Result<bool> {
-    let id = clients[0].lease_grant(ttl.try_into()?, None).await?.id();
-    let interval = Duration::from_secs(ttl) / 3;
-    let mut due = Instant::now() + interval * number / LEASES_PER_TTL;
-    let mut member = number as usize;
-    while !stop.load(Ordering::Relaxed) {
-        if Instant::now() >= due {
-            member %= clients.len();
-            match timeout(Duration::from_secs(1), clients[member].lease_keep_alive(id)).await {
-                Ok(Ok(_)) => due = Instant::now() + interval,
-                _ => member += 1,
-            }
-        }
-        sleep(Duration::from_millis(100)).await;
-    }
-    Ok(clients[0].lease_keep_alive(id).await.is_err())
-}
-
-/// Makes the next defragmentation of a member take `stall`: etcd replaces its file only when no snapshot is open.
-async fn stall_member(snapshot: SnapshotStreaming, directory: PathBuf, stall: Duration) -> Result<()> {
-    while !std::fs::read_dir(&directory)?
-        .flatten()
-        .any(|f| f.file_name().to_string_lossy().contains("db.tmp"))
-    {
-        sleep(Duration::from_millis(10)).await;
-    }
-    sleep(stall).await;
-    drop(snapshot);
-    Ok(())
-}
-
-async fn defragment(cluster: &Sandbox, variant: &str, stall: Duration) -> Result<()> {
-    let mut command;
-    if variant == VARIANTS[0] {
-        command = Command::new(&cluster.binaries().etcdctl);
-        command.args(["defrag", "--command-timeout=600s"]);
-    } else {
-        command = Command::new(crate::run::program()?);
-        command.args(["defrag", "--yes"]).env("XDG_STATE_HOME", cluster.directory());
-        if !stall.is_zero() {
-            // With /metrics, etcdtop would see the open snapshots, and wait for their end.
-            command.arg("--metrics-interval=0");
-        }
-    }
-    command.args(variant.split_whitespace()).args(["--endpoints", cluster.endpoints()[0].raw()]);
-    let output = command.output().await?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
-}
-
-async fn measure(cluster: &Sandbox, variant: &str, stall: Duration, damage: &mut Damage) -> Result<()> {
-    let mut clients = Vec::new();
-    let mut stalls = JoinSet::new();
-    for member in cluster.members() {
-        clients.push(Client::connect([member.client.raw()], None).await?);
-        if !stall.is_zero() {
-            let mut snapshot = Client::connect([member.client.raw()], None).await?.snapshot().await?;
-            snapshot.message().await?;
-            stalls.spawn(stall_member(
-                snapshot,
-                cluster.directory().join(&member.name).join("member/snap"),
-                stall,
-            ));
-        }
-    }
-    let stop = Arc::new(AtomicBool::new(false));
-    let mut writers = JoinSet::new();
-    for (i, client) in clients.iter().cycle().take(WRITERS).enumerate() {
-        writers.spawn(write(client.clone(), format!("/w/{i}"), Arc::clone(&stop)));
+/// Adds one run to `damage`.
+async fn measure_run(cluster: &SlowCluster, tool: DefragTool, damage: &mut Damage) -> Result<()> {
+    cluster.restore_leader().await?;
+    cluster.stalled_member.send_replace(None);
+    let term = cluster.term().await?;
+    let members = cluster.clients.len();
+    let stop = watch::Sender::new(false);
+    let mut writers = Vec::new();
+    for (i, client) in cluster.clients.iter().cycle().take(WRITERS).enumerate() {
+        writers.push((i % members, tokio::spawn(write(client.clone(), format!("/w/{i}"), stop.subscribe()))));
         sleep(Duration::from_millis(8)).await;
     }
     let mut holders = Vec::new();
     for (ttl, number) in LEASE_TTLS.into_iter().cartesian_product(0..LEASES_PER_TTL) {
-        holders.push((ttl, tokio::spawn(hold_lease(clients.clone(), ttl, number, Arc::clone(&stop)))));
+        let holder = LeaseHolder {
+            clients: cluster.clients.clone(),
+            member: usize::from(number) % members,
+            stalled_member: cluster.stalled_member.subscribe(),
+            ttl: Duration::from_secs(ttl),
+            phase: f64::from(number) / f64::from(LEASES_PER_TTL),
+        };
+        holders.push((ttl, tokio::spawn(holder.hold(stop.subscribe()))));
     }
-    sleep(Duration::from_secs(1)).await;
-    defragment(cluster, variant, stall).await?;
-    sleep(Duration::from_secs(1)).await;
-    stop.store(true, Ordering::Relaxed);
-    for (failed, longest) in writers.join_all().await {
-        damage.failed_writes += failed;
-        damage.longest_wait = damage.longest_wait.max(longest);
+    sleep(MARGIN).await;
+    let started_at = Timestamp::now();
+    tool.run(cluster).await?;
+    sleep(MARGIN).await;
+    stop.send_replace(true);
+
+    let stalls = read_stalls(&cluster.sandbox, started_at)?;
+    for (member, stall) in stalls.iter().enumerate() {
+        if let Some(planned) = cluster.planned_stall(member) {
+            damage.stalls.push(stall.duration());
+            if stall.duration().abs_diff(planned) > planned.mul_f64(MAX_STALL_ERROR) {
+                eprintln!(
+                    "{tool}: a stall of {planned:?} took {:.2?}: this run is ignored",
+                    stall.duration()
+                );
+                damage.has_wrong_stall = true;
+            }
+        } else if cluster.planned_stall(cluster.first_leader).is_none() {
+            damage.stalls.push(stall.duration());
+        }
+    }
+    for (member, writer) in writers {
+        for put in writer.await? {
+            damage.longest_write = damage.longest_write.max(put.duration);
+            if stalls[member].is_during(put.sent_at, put.duration) {
+                damage.failed_through_stalled += u32::from(put.has_failed);
+            } else {
+                damage.failed_through_others += u32::from(put.has_failed);
+            }
+        }
     }
     for (ttl, holder) in holders {
         *damage.lost_leases.entry(ttl).or_default() += u32::from(holder.await??);
     }
-    stalls.join_all().await.into_iter().collect()
+    damage.runs += 1;
+    damage.runs_with_move += u32::from(cluster.term().await? > term);
+    Ok(())
 }
 
-/// Prints a Markdown table. `stalls` are the seconds that each member's defragmentation is held; 0 is a small db as it is.
-#[tokio::main]
-pub async fn compare(stalls: &[&str]) -> Result<()> {
-    let options =
-        SandboxOptions { launcher: Some(crate::run::program()?.into()), ..SandboxOptions::default() };
-    let cluster = Sandbox::start(&options).await?;
-    // A snapshot stays open only if it is larger than the buffers of its stream.
-    let mut client = Client::connect([cluster.endpoints()[0].raw()], None).await?;
-    for i in 0..12 {
-        client.put(format!("/f/{i}"), vec![0; 1 << 20], None).await?;
-    }
-    let ttls = LEASE_TTLS.iter().join(", ");
-    println!("| stall | runs | command | failed writes | longest write | lost leases of {ttls} s |");
-    println!("|---|---|---|---|---|---|");
-    for stall in stalls {
-        let seconds: u64 = stall.parse()?;
-        let runs = if seconds == 0 { 5 } else { 1 };
-        for variant in VARIANTS {
-            let mut damage = Damage::default();
-            for _ in 0..runs {
-                Box::pin(measure(&cluster, variant, Duration::from_secs(seconds), &mut damage)).await?;
-            }
-            let program = if variant == VARIANTS[0] { "etcdctl" } else { "etcdtop" };
-            println!(
-                "| {seconds} s | {runs} | `{}` | {} | {:.2} s | {} |",
-                format!("{program} defrag {variant}").trim_end(),
-                damage.failed_writes,
-                damage.longest_wait.as_secs_f64(),
-                damage.lost_leases.values().join(", ")
-            );
+/// Starts a new cluster, and adds one run on it to each of `rows`.
+async fn measure_cluster(case: Case, tool: DefragTool, rows: &[Damage]) -> Result<Vec<Damage>> {
+    for _ in 0..MAX_ATTEMPTS {
+        let cluster = Box::pin(SlowCluster::start(case)).await?;
+        let mut rows = rows.to_vec();
+        for damage in &mut rows {
+            Box::pin(measure_run(&cluster, tool, damage)).await?;
+        }
+        if !rows.iter().any(|damage| damage.has_wrong_stall) {
+            return Ok(rows);
         }
     }
+    bail!("{}: wrong stalls in {MAX_ATTEMPTS} attempts: this machine is too busy", case.name)
+}
+
+/// With authentication etcdtop cannot move late, so a second row shows what it has learned from the first run.
+async fn measure_case(case: Case, tool: DefragTool) -> Result<Vec<Damage>> {
+    let mut rows = vec![Damage::default()];
+    if tool == DefragTool::Etcdtop && case.setup == Setup::Authentication {
+        rows.push(Damage::default());
+    }
+    for _ in 0..case.runs {
+        rows = measure_cluster(case, tool, &rows).await?;
+    }
+    Ok(rows)
+}
+
+fn find_case(name: &str) -> Result<Case> {
+    let case = CASES.into_iter().find(|case| case.name == name);
+    case.ok_or_else(|| eyre!("{name} is not a case: use {}", CASES.map(|case| case.name).join(", ")))
+}
+
+/// Prints a Markdown table of the named cases, or of all. With `BENCH_VERBOSE=1`, also prints the output of the tools.
+#[tokio::main]
+pub async fn compare(names: &[&str]) -> Result<()> {
+    let cases =
+        if names.is_empty() { CASES.to_vec() } else { names.iter().copied().map(find_case).try_collect()? };
+    let has_etcd_defrag = Command::new("etcd-defrag").arg("--version").output().await.is_ok();
+    println!(
+        "| case | tool | stalls | failed writes: through the stalled member, through the others | longest write \
+         | lost leases of {} s ({LEASES_PER_TTL} each per run) | runs in which the leader moved |",
+        LEASE_TTLS.iter().join(", ")
+    );
+    println!("|---|---|---|---|---|---|---|");
+    for case in cases {
+        let etcdctl = measure_case(case, DefragTool::Etcdctl).await?.remove(0);
+        etcdctl.print(case, "etcdctl", None);
+        if has_etcd_defrag {
+            measure_case(case, DefragTool::EtcdDefrag).await?[0].print(case, "etcd-defrag", None);
+        }
+        let rows = measure_case(case, DefragTool::Etcdtop).await?;
+        for (damage, tool) in rows.iter().zip(["etcdtop", "etcdtop, second run"]) {
+            damage.print(case, tool, Some(&etcdctl));
+        }
+    }
+    println!();
     Ok(())
 }
