@@ -157,6 +157,7 @@ async fn measure_run(cluster: &SlowCluster, tool: DefragTool, damage: &mut Damag
         holders.push((ttl, tokio::spawn(holder.hold(stop.subscribe()))));
     }
     sleep(MARGIN).await;
+    cluster.prepare_stalls().await?;
     let started_at = Timestamp::now();
     tool.run(cluster).await?;
     sleep(MARGIN).await;

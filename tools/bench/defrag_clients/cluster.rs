@@ -1,12 +1,14 @@
 //! A new cluster with the slow members of one case.
 
+use std::process::Stdio;
 use std::time::Duration;
 
 use color_eyre::Result;
 use color_eyre::eyre::{OptionExt, WrapErr, bail, ensure};
 use etcd_client::{Client, ConnectOptions};
-use etcdtop::lab::{db_directories, slow_down_defrag, watch_new_files};
+use etcdtop::lab::{db_directories, watch_new_files};
 use etcdtop::sandbox::{Sandbox, SandboxOptions};
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -16,10 +18,11 @@ use super::{Case, Setup};
 
 /// The name of the user and of its role, and its password.
 const ROOT: &str = "root";
-/// The lock must be requested before etcd has copied this much.
-const DB_MIB: usize = 8;
+/// The lab takes the same lock, but on a busy machine etcd is often faster.
+const LOCK_HOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/support/slow_defragmentation.c");
+const DB_MIB: usize = 1;
 /// The part of a stall in which the lock is not held: the copy, and the wait for bbolt's next try, up to 50 ms.
-const COPY_TIME: Duration = Duration::from_millis(70);
+const COPY_TIME: Duration = Duration::from_millis(40);
 const WAL_DELAY: Duration = Duration::from_millis(200);
 
 pub struct SlowCluster {
@@ -53,7 +56,7 @@ impl SlowCluster {
         let first_leader = leader(&clients).await?;
         let stalled_member = watch::Sender::new(None);
         let mut cluster = Self { strace: None, sandbox, clients, stalled_member, first_leader, case };
-        cluster.slow_down_defragmentations()?;
+        cluster.watch_defragmentations()?;
         if case.setup == Setup::SlowWal {
             cluster.slow_down_wal().await?;
         }
@@ -67,15 +70,39 @@ impl SlowCluster {
         (seconds > 0).then_some(Duration::from_secs(seconds))
     }
 
-    fn slow_down_defragmentations(&self) -> Result<()> {
+    /// Stalls the next defragmentation of each slow member.
+    pub async fn prepare_stalls(&self) -> Result<()> {
+        let program = self.sandbox.directory().join("slow_defragmentation");
+        ensure!(
+            Command::new("cc").args([LOCK_HOLDER, "-o"]).arg(&program).status().await?.success(),
+            "cc failed"
+        );
         for (member, directory) in db_directories(&self.sandbox).enumerate() {
-            let stall = self.planned_stall(member);
+            let Some(stall) = self.planned_stall(member) else { continue };
+            let pid = self.sandbox.members()[member].pid().ok_or_eyre("a member has exited")?;
+            let mut holder = Command::new(&program)
+                .arg(pid.to_string())
+                .arg(directory)
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()?;
+            let mut lines = BufReader::new(holder.stdout.take().ok_or_eyre("no output")?).lines();
+            lines.next_line().await?.ok_or_eyre("the lock holder has exited")?;
+            tokio::spawn(async move {
+                lines.next_line().await?;
+                sleep(stall.saturating_sub(COPY_TIME)).await;
+                // `wait` closes the standard input, which releases the lock.
+                holder.wait().await
+            });
+        }
+        Ok(())
+    }
+
+    fn watch_defragmentations(&self) -> Result<()> {
+        for (member, directory) in db_directories(&self.sandbox).enumerate() {
             let stalled_member = self.stalled_member.clone();
             watch_new_files(&directory, move |file| {
                 if file.to_string_lossy().contains("db.tmp") {
-                    if let Some(stall) = stall {
-                        slow_down_defrag(file, stall.saturating_sub(COPY_TIME));
-                    }
                     stalled_member.send_replace(Some(member));
                 }
             })?;
