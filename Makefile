@@ -67,7 +67,7 @@ test-rest: rust ## run the other tests: older versions of etcd, packages, test h
 	@$(CARGO) test --locked --test hosts -- slow_cluster::
 	@$(call run-tests,--ignored)
 
-test-faults: rust ## run 200 random sequences of operations and faults on real clusters; for others: SEEDS=17 or SEEDS=201-400
+test-faults: rust ## run 200 random sequences of operations and faults on real clusters; for others: SEEDS=17 or SEEDS=201-400; needs root
 	@$(call fetch-during,etcd-3.7,$(CARGO) test --locked --test it --no-run)
 	@FAULT_SEEDS=$(or $(SEEDS),1-200) $(CARGO) test --locked --test it -- --ignored --nocapture random_faults::sequences
 
@@ -115,7 +115,7 @@ bench-fleet: rust ## measure a hundred simulated clusters, and up to 5,000 from 
 	@$(BENCH) fleet
 	@$(BENCH) prometheus
 
-bench-defrag: rust ## compare a rolling defragmentation with etcdctl: failed writes, lost leases, times and forecasts; for a part: CASES="2s leader"; needs strace
+bench-defrag: rust ## compare a rolling defragmentation with etcdctl: failed writes, lost leases, times and forecasts; for a part: CASES="2s leader"; needs root and strace
 	@tools/scripts/fetch-tools demo
 	@$(BUILD_BENCH)
 	@$(BENCH) defrag-clients $(CASES)

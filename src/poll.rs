@@ -9,6 +9,7 @@ mod handle;
 pub mod hash_check;
 mod host;
 pub(crate) mod known_members;
+mod kubernetes;
 mod local;
 pub(crate) mod memory;
 pub mod merge;

@@ -445,6 +445,39 @@ fn sample_view_at(s: u64) -> ClusterEvidence {
     view
 }
 
+/// Returns the view at `second`, while another tool defragments each member in turn for 7 s.
+/// It starts at the second 10 of each `interval`, and reclaims `gain_mib` on each member.
+pub(crate) fn view_with_job(second: u64, interval: u64, gain_mib: u64) -> ClusterEvidence {
+    let at = |second| test_time() + Duration::from_secs(second);
+    let mut view = with_time(cluster_without_findings(3), at(second));
+    let phase = second % interval;
+    for (start, m) in [10, 17, 24].into_iter().zip(&mut view.members) {
+        let is_done = phase >= start + 7;
+        let is_running = phase > start && !is_done;
+        let count = second / interval + u64::from(is_done);
+        let size = Some(Bytes((400 + if is_done { 0 } else { gain_mib }) << 20));
+        m.status.as_mut().unwrap().db_size = size;
+        m.status_at = Some(at(if is_running { second - phase + start } else { second }));
+        m.status_requested_at = m.status_at;
+        m.metrics_at = Some(at(second));
+        m.metrics_requested_at = m.metrics_at;
+        m.metrics = Some(Arc::new(MetricsSample {
+            started_at: Some(test_time()),
+            db_size: size,
+            defragmentations: Some(count),
+            defragmentation_millis: Some(count * 7_000),
+            defrag_inflight: Some(is_running),
+            ..MetricsSample::default()
+        }));
+        if is_running {
+            m.state = MemberState::Defragmenting;
+            m.since = at(second - phase + start + 1);
+            m.latency = None;
+        }
+    }
+    view
+}
+
 /// A rolling defragmentation of three members that begins now.
 pub(crate) fn running_defrag() -> Operation {
     let request = PlanRequest::Defragment(DefragOptions::default());

@@ -124,6 +124,11 @@ impl Collector {
             running.map(|now| (now.since.unwrap_or(self.view.at), format!("{}, running now", now.title)));
         self.operations =
             past.chain(now).map(|(at, text)| RecentEvent::new(at, "etcdtop".into(), text)).collect();
+        let defragmentations = &mut self.diagnoser.history.defragmentations;
+        defragmentations.journal = journal.defragmentations;
+        if let Some(running) = running {
+            running.mark_planned(defragmentations, self.view.at);
+        }
         if let Some(since) = running.and_then(|now| now.busy_since(&self.view, self.view.at)) {
             self.diagnoser.history.add_maintenance(since, self.view.at);
         }

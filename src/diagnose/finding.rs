@@ -35,6 +35,7 @@ pub enum RuleId {
     ClusterChanged,
     DataDeleted,
     DataDiffers,
+    DefragmentedTooOften,
     DiskNearlyFull,
     DominantWriter,
     Fragmented,
@@ -298,6 +299,11 @@ impl Finding {
     /// Returns whether it is another way out of the incident of an earlier finding.
     pub fn is_alternative(&self) -> bool {
         self.key.rule == RuleId::QuorumRecovery
+    }
+
+    /// Returns whether it only says that another tool defragments one member.
+    pub(crate) fn is_single_defragmentation(&self) -> bool {
+        self.key.rule == RuleId::MemberDefragmented && self.members.len() < 2
     }
 
     /// Returns whether it is more than a note.

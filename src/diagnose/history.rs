@@ -4,6 +4,7 @@
 //! They never change a value.
 
 mod cluster_history;
+pub(crate) mod defragmentations;
 pub(crate) mod forecast;
 pub(super) mod interval;
 pub(crate) mod maintenance;

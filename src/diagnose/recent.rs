@@ -74,6 +74,16 @@ pub fn list_recent_events(
         };
         all.extend(started_at.map(|at| RecentEvent::new(at, m.label(), text.into())));
     }
+    for known in history.defragmentations.list(view) {
+        if known.is_running() || time_between(known.from, view.at) > RECENT {
+            continue;
+        }
+        let first_at = if known.is_dated() { known.to } else { known.from };
+        all.push(RecentEvent {
+            first_at,
+            ..RecentEvent::new(known.to, view.name_of(known.member), known.describe())
+        });
+    }
     for (at, id) in history.leader_changes() {
         let cause = if history.has_maintenance_at(at) { " (during our operation)" } else { "" };
         all.push(RecentEvent::new(at, view.name_of(id), format!("became the leader{cause}")));
@@ -179,8 +189,7 @@ fn from_log(
             (LogEvent::Failed, _) => "exited with an error",
             (LogEvent::LeaderLost | LogEvent::LeaderMoved, _) if is_near_start(view, None, at) => "",
             (LogEvent::LeaderLost, Some(LogEvent::Started) | None) if !is_near_move => "lost its leader",
-            (LogEvent::LeaderMoved, _) => "took part in a move of the leader (planned)",
-            (LogEvent::DefragmentationEnded, _) => "was defragmented (planned)",
+            (LogEvent::LeaderMoved, _) => "took part in a move of the leader",
             (LogEvent::DefragmentationFailed, _) => "failed to defragment",
             _ => "",
         };

@@ -35,6 +35,7 @@ pub static RULE_GROUPS: &[RuleGroup] = &[
     RuleGroup { title: "Outage", rules: network::peer_ports::RULES },
     RuleGroup { title: "Outage", rules: quorum::outage::RULES },
     RuleGroup { title: "Outage", rules: quorum::recovery::RULES },
+    RuleGroup { title: "Defragmentation", rules: space::defragmentation::RULES },
     RuleGroup { title: "Data that differs", rules: data::differences::RULES },
     RuleGroup { title: "Endpoints", rules: network::endpoints::RULES },
     RuleGroup { title: "Alarms and space", rules: space::quota::RULES },

@@ -2,6 +2,7 @@
 
 mod advice;
 mod causes;
+mod defragmentations;
 mod history;
 mod incidents;
 mod installations;

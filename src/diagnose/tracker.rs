@@ -269,10 +269,10 @@ impl FindingTracker {
         };
         let mut life = finding.life.clone();
         life.episodes.pop();
-        // A defragmentation is planned work, however often it comes.
+        // A rule of its own judges how often a member is defragmented.
         if let Some(earlier) = self.problems.iter().rfind(|problem| is_earlier(problem))
             && earlier.life.episodes.len() >= life.episodes.len()
-            && finding.key.rule != RuleId::MemberDefragmented
+            && !finding.is_single_defragmentation()
         {
             life = earlier.life.clone();
             life.episodes
@@ -305,7 +305,10 @@ impl FindingTracker {
     pub(super) fn ended(&self) -> Vec<Finding> {
         let ended = self.problems.iter().filter(|problem| {
             let time = problem.life.extent().map(|extent| time_between(extent.from, extent.to));
-            !problem.is_open() && (problem.latest.has_own_times() || time >= Some(MIN_STATE_TIME))
+            // The history has each stall, with its exact length.
+            !problem.is_open()
+                && !problem.latest.is_single_defragmentation()
+                && (problem.latest.has_own_times() || time >= Some(MIN_STATE_TIME))
         });
         ended.map(TrackedProblem::to_finding).collect()
     }

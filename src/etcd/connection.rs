@@ -281,6 +281,13 @@ impl Connection {
         }))
     }
 
+    /// Returns whether the user root exists, without which etcd does not enable authentication.
+    /// etcd 3.4 has no `AuthStatus`, and a client certificate can log in without `--user`.
+    pub(crate) async fn may_have_authentication(&self, limit: Duration) -> Result<bool, EtcdError> {
+        let reply = self.call(limit, self.client.auth_client().user_list()).await?;
+        Ok(reply.users().iter().any(|user| user == "root"))
+    }
+
     /// Calls `Maintenance.HashKV` up to `revision`, where 0 means the newest.
     /// The member reads all of its keys.
     pub async fn hash_kv(&self, revision: Revision, limit: Duration) -> Result<KvHash, EtcdError> {

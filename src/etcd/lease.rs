@@ -29,6 +29,8 @@ const PUT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Each lease needs a call of its own, so only this many are read.
 const MAX_LEASES: usize = 20;
+/// A short lease always expires soon, so it is among this many leases that expire first.
+const MAX_SEARCHED_LEASES: usize = 100;
 const MAX_KEYS: usize = 3;
 /// The limit is in characters.
 const MAX_KEY_LENGTH: usize = 100;
@@ -206,6 +208,26 @@ impl Connection {
         let first = all.leases().iter().take(MAX_LEASES).map(|lease| self.lease_view(lease.id(), limit));
         let first = try_join_all(first).await?.into_iter().flatten().collect();
         Ok(LeaseList { at, count: all.leases().len() as u64, first })
+    }
+
+    /// Returns the shortest granted time among the leases that expire first, or `None` without a lease.
+    /// The member must be the leader. `limit` applies to each call.
+    pub(crate) async fn shortest_lease(
+        &self,
+        except: Option<LeaseId>,
+        limit: Duration,
+    ) -> Result<Option<Duration>, EtcdError> {
+        let all = self.call(limit, self.leases().leases()).await?;
+        let ids =
+            all.leases().iter().map(etcd_client::LeaseStatus::id).filter(|id| Some(LeaseId(*id)) != except);
+        let calls: Vec<_> = ids
+            .take(MAX_SEARCHED_LEASES)
+            .map(|id| async move { self.call(limit, self.leases().time_to_live(id, None)).await })
+            .collect();
+        let replies = try_join_all(calls).await?;
+        // A lease that has expired since has the time 0.
+        let times = replies.iter().map(|reply| reply.granted_ttl().unsigned_abs()).filter(|ttl| *ttl > 0);
+        Ok(times.min().map(Duration::from_secs))
     }
 
     /// Returns `None` if the lease does not exist any more.

@@ -111,9 +111,8 @@ fn parse_line(line: &[u8], sample: &mut MetricsSample) -> Option<()> {
         b"etcd_debugging_mvcc_db_compaction_last" => {
             sample.compacted_at = value(rest).filter(|at| *at > 0.0).and_then(unix_time);
         }
-        b"process_cpu_seconds_total" => {
-            sample.cpu_millis = Duration::try_from_secs_f64(value(rest)?).ok()?.as_millis().try_into().ok();
-        }
+        b"process_cpu_seconds_total" => sample.cpu_millis = millis(rest),
+        b"etcd_disk_backend_defrag_duration_seconds_sum" => sample.defragmentation_millis = millis(rest),
         b"process_start_time_seconds" => sample.started_at = value(rest).and_then(unix_time),
         _ => return histogram_part(name, rest, sample),
     }
@@ -149,6 +148,11 @@ fn count_field<'a>(name: &[u8], sample: &'a mut MetricsSample) -> Option<&'a mut
         b"process_max_fds" => &mut sample.max_fds,
         _ => return None,
     })
+}
+
+/// Reads a value in seconds.
+fn millis(rest: &[u8]) -> Option<u64> {
+    Duration::try_from_secs_f64(value(rest)?).ok()?.as_millis().try_into().ok()
 }
 
 fn add(sum: &mut Option<u64>, count: u64) {

@@ -1,5 +1,6 @@
 //! Finds, reads and summarises the log of etcd.
 
+mod defragmentations;
 mod entries;
 mod follow;
 mod groups;

@@ -2,6 +2,7 @@
 
 pub mod change;
 pub mod connection;
+pub mod defragmentation;
 pub mod event;
 pub(super) mod evidence;
 pub mod fleet;
@@ -263,6 +264,15 @@ impl ClusterView {
     /// A member that is being defragmented counts, because it still takes part in Raft.
     pub fn healthy_voter_count(&self) -> usize {
         self.voters().filter(|m| m.state.is_healthy() || m.state == MemberState::Defragmenting).count()
+    }
+
+    /// Returns a text such as `2 of 3 members healthy, 1 being defragmented`.
+    pub(crate) fn describe_health(&self) -> String {
+        let health = format!("{} of {} members healthy", self.healthy_count(), self.member_count());
+        match self.members.iter().filter(|m| m.listed && m.state == MemberState::Defragmenting).count() {
+            0 => health,
+            count => format!("{health}, {count} being defragmented"),
+        }
     }
 
     /// Counts the voters that respond or are being defragmented.

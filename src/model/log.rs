@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::ids::MemberId;
+use super::ids::{Bytes, MemberId};
 use super::installation::InstallationKind;
 use super::text::UntrustedText;
 use super::units::{age, latency, thousands, time_between};
@@ -54,6 +54,19 @@ pub struct LogReport {
     pub entries: Vec<Arc<LogEntry>>,
     /// Each covers up to a minute.
     pub slow_requests: Vec<SlowRequests>,
+    /// The newest ones, oldest first. Empty for a log that the user has named.
+    pub defragmentations: Vec<LoggedDefragmentation>,
+}
+
+/// A finished defragmentation. The text log of etcd 3.4 has only its times.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LoggedDefragmentation {
+    pub started_at: Timestamp,
+    pub finished_at: Timestamp,
+    /// The db size before it.
+    pub before: Option<Bytes>,
+    pub after: Option<Bytes>,
+    pub client: Option<IpAddr>,
 }
 
 /// An error in etcd's log. `known` is `None` if its cause is unknown.

@@ -86,6 +86,9 @@ pub struct MetricsSample {
     pub max_fds: Option<u64>,
     pub started_at: Option<Timestamp>,
     pub defragmentations: Option<u64>,
+    /// `etcd_disk_backend_defrag_duration_seconds_sum`, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub defragmentation_millis: Option<u64>,
     /// `etcd_debugging_mvcc_db_compaction_last` (from 3.5 on), or `None` without a compaction since the
     /// start.
     pub compacted_at: Option<Timestamp>,

@@ -3,9 +3,10 @@
 //!
 //! [`launch`] opens the journal, takes the cluster lock and starts the engine on a [`live_cluster`]. For each
 //! step, `schedule` decides whether it is its turn, `prepare` waits for its conditions, this file sends its
-//! call, and `settle` waits for the result.
+//! call, and `settle` waits for the result. `late_move` can move the leader during the call.
 
 mod api;
+mod late_move;
 pub mod launch;
 pub mod live_cluster;
 mod prepare;
@@ -24,6 +25,7 @@ use super::call::PendingCall;
 use super::event::OperationEvent;
 use super::journal::JournalLine;
 use super::operations::defrag::checks::find_full_quota;
+use super::operations::defrag::forecast::StallForecast;
 use super::outcome::{JOURNAL_WARNING, OperationOutcome, StepOutcome, StepStats, StopPoint, StopReason};
 use super::plan::{DefragOptions, PlanRequest, StepAction};
 use super::table::properties::SafePoint;
@@ -101,9 +103,6 @@ impl<C: ClusterApi> Engine<'_, C> {
         let missed = match end {
             StepOutcome::Done => {
                 rolling.has_started |= self.step().action.is_rolling();
-                if let Some(member) = self.step().action.defragmented_member() {
-                    self.longest_stall = self.longest_stall.max(Some((unavailable, member)));
-                }
                 if let Some(reason) = self.check_stall(unavailable) {
                     rolling.finish(OperationOutcome::CheckFailed(reason));
                 }
@@ -210,7 +209,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             Err(_) => self.cluster.refresh_view(PollScope::Status).await,
         };
         if end == StepOutcome::Done && output.note.is_none() {
-            output.note = self.describe_result(before, &after);
+            output.note = self.describe_result(before, &after, unavailable);
         }
         let notes = [output.note.take(), self.journal_error.take().map(|e| format!("{JOURNAL_WARNING}{e}"))];
         let member = self.step().action.member();
@@ -221,6 +220,11 @@ impl<C: ClusterApi> Engine<'_, C> {
             note: notes.into_iter().flatten().reduce(|first, second| format!("{first}; {second}")),
             ..output
         };
+        if end == StepOutcome::Done
+            && let Some((member, size)) = self.step().action.defragmented_member().zip(stats.after)
+        {
+            self.stalls.push((member, StallForecast::from_step(unavailable, size)));
+        }
         let end = self.end_step(end, stats).await;
         let is_partial = matches!(end, StepOutcome::Failed(_))
             && match self.step().action.properties().safe_point {
@@ -244,9 +248,18 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 
     /// Returns what a compaction has freed, or why the leader was moved or not.
-    fn describe_result(&self, before: &ClusterEvidence, after: &ClusterView) -> Option<String> {
-        if let Some(LeaderChoice::Stay(note)) = self.choose_for_leader(before) {
-            return Some(note);
+    fn describe_result(
+        &self,
+        before: &ClusterEvidence,
+        after: &ClusterView,
+        stall: Duration,
+    ) -> Option<String> {
+        match self.choose_for_leader(before) {
+            Some(LeaderChoice::Stay(reason)) => return Some(format!("leader not moved ({reason})")),
+            Some(LeaderChoice::MoveIfLate(leader)) => {
+                return Some(self.late_move.describe(leader, stall, after));
+            }
+            Some(LeaderChoice::Move(_)) | None => {}
         }
         match self.step().action {
             StepAction::MoveLeader { .. } if self.is_move_before_defrag() => self.step().note.clone(),

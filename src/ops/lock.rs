@@ -183,6 +183,10 @@ impl ClusterLock {
         self.holder.revision.get().is_some()
     }
 
+    pub(super) async fn lease(&self) -> Option<LeaseId> {
+        self.holder.lease.lock().await.as_ref().map(|lease| lease.id)
+    }
+
     /// Makes sure, right before a step, that no other process holds the lock.
     /// A lock that cannot be written is no error.
     pub async fn check(&self) -> Result<(), LockError> {

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use self::conditions::Refusal;
 use self::run_options::RunOptions;
+use super::operations::defrag::forecast::StallForecast;
 use super::table::StepKind;
 use crate::model::{Bytes, ClusterEvidence, ClusterId, MemberId};
 
@@ -36,8 +37,11 @@ pub struct Step {
     /// The member that the step defragments.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member_name: Option<String>,
-    /// Duration that is expected from the last defragmentation of the member.
+    /// The expected duration of the call.
     pub estimate: Option<Duration>,
+    /// What the estimate of a defragmentation is based on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forecast: Option<StallForecast>,
     /// The db size when the plan was made.
     pub before: Option<Bytes>,
     /// The expected db size after the step.
@@ -56,6 +60,7 @@ impl Step {
             title,
             member_name: None,
             estimate: None,
+            forecast: None,
             before: None,
             after: None,
             etcdctl,

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::endpoint::task::OpenConnections;
 use super::host::reading::HostDemand;
 use super::host::{ClientReaders, HostPoller};
+use super::kubernetes::KubernetesProbe;
 use super::local::LocalPoller;
 use super::options::HUNG_TIMEOUT;
 use crate::etcd::Connection;
@@ -45,6 +46,7 @@ pub struct PollHandle {
     pub(super) open: OpenConnections,
     pub(super) host: HostPoller,
     pub(super) local: LocalPoller,
+    pub(super) kubernetes: KubernetesProbe,
 }
 
 impl PollHandle {
@@ -58,6 +60,7 @@ impl PollHandle {
             open: OpenConnections::default(),
             host: HostPoller::default(),
             local: LocalPoller::default(),
+            kubernetes: KubernetesProbe::default(),
         }
     }
 
@@ -84,6 +87,16 @@ impl PollHandle {
     pub async fn read_host(&self, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
         self.host.read(&view).await;
         self.host.attach(Arc::make_mut(&mut view));
+        view
+    }
+
+    /// Asks once whether the cluster has the keys of Kubernetes. `view` and all later views get the answer.
+    pub(crate) async fn find_kubernetes(&self, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+        let voter = view.voters().find(|m| m.state == MemberState::Ok);
+        if let Some(connection) = voter.and_then(|m| self.connection(m.endpoint.as_ref()?)) {
+            self.kubernetes.read(&connection).await;
+        }
+        self.kubernetes.attach(Arc::make_mut(&mut view));
         view
     }
 

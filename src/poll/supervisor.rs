@@ -14,6 +14,7 @@ use super::endpoint::restart::RestartDetector;
 use super::endpoint::task::{EndpointTask, OpenConnections};
 use super::handle::{PollCommand, PollHandle, PollScope};
 use super::host::HostPoller;
+use super::kubernetes::KubernetesProbe;
 use super::local::LocalPoller;
 use super::merge::Merger;
 use super::merge::divergence::DivergenceDetector;
@@ -54,6 +55,7 @@ impl ClusterPoller {
             commands,
             open: OpenConnections::default(),
             host: HostPoller::default(),
+            kubernetes: KubernetesProbe::default(),
             local: LocalPoller::new(options.local.clone(), options.dialer.clone()),
         };
         let (reports_tx, reports) = mpsc::channel(256);
@@ -67,6 +69,7 @@ impl ClusterPoller {
             open: handle.open.clone(),
             host: handle.host.clone(),
             local: handle.local.clone(),
+            kubernetes: handle.kubernetes.clone(),
             reports_tx,
             reports,
             views,
@@ -125,6 +128,7 @@ struct Supervisor {
     open: OpenConnections,
     host: HostPoller,
     local: LocalPoller,
+    kubernetes: KubernetesProbe,
     reports_tx: mpsc::Sender<EndpointReport>,
     reports: mpsc::Receiver<EndpointReport>,
     views: watch::Sender<Arc<ClusterEvidence>>,
@@ -205,6 +209,7 @@ impl Supervisor {
         self.divergence.add_conflicts(&mut view);
         self.host.attach(&mut view);
         self.local.attach(&mut view);
+        self.kubernetes.attach(&mut view);
         let is_undecided = self.former_leaders.is_undecided(view.at)
             || self.divergence.is_undecided()
             || self.merger.awaits_messages(&view);

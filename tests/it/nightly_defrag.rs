@@ -39,7 +39,7 @@ async fn leader_is_moved_after_a_slow_follower_unless_the_flag_forbids_it() {
     let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
     let job = JobHost::new(endpoints_of(&proxies));
     for (args, is_moved, note) in [
-        (&["defrag", "--yes"][..], true, "the limit is 3 s"),
+        (&["defrag", "--yes"][..], true, "leader moved first (expected stall: about"),
         (&["defrag", "--yes", "--move-leader=false"], false, "leader not moved (as requested)"),
     ] {
         let leader = cluster.leader();
@@ -62,7 +62,7 @@ async fn leader_with_a_small_db_stays() {
     let ran = JobHost::new(cluster.endpoints_text())
         .expect_exit(0, &["defrag", "--yes", "--member", &leader])
         .await;
-    assert!(ran.out.contains("leader not moved (estimated stall"), "{}", ran.all());
+    assert!(ran.out.contains("leader not moved ("), "{}", ran.all());
     assert_eq!(crate::headless::leader_name(&cluster), leader);
 }
 

@@ -83,7 +83,7 @@ async fn compaction_and_rolling_defragmentation_shrink_every_file() {
     assert_eq!(operations.len(), 2);
     assert_eq!((operations[1].steps.len(), operations[1].end.as_ref()), (4, Some(&OperationOutcome::Done)));
     assert!(operations[1].steps.iter().all(|s| s.end == Some(StepOutcome::Done)), "{operations:#?}");
-    assert_eq!(ran.history.rates.len(), 3, "{:?}", ran.history.rates);
+    assert_eq!(ran.history.defragmentations.len(), 3, "{:?}", ran.history.defragmentations);
     assert!(!operations[1].is_interrupted());
 }
 

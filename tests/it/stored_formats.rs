@@ -17,7 +17,7 @@ const DIRECTORY: &str = "tests/data/stopped-operation";
 #[test]
 fn stored_journal_is_read_and_can_be_resumed() {
     let (_, history) = history::read_all(Path::new(DIRECTORY)).remove(0);
-    assert_eq!((history.operations.len(), history.rates.len()), (3, 1), "{history:?}");
+    assert_eq!((history.operations.len(), history.defragmentations.len()), (3, 1), "{history:?}");
     for past in &history.operations {
         assert!(past.request.is_some() && past.steps.iter().all(|s| s.action.is_some()), "{past:?}");
         assert!(past.steps[0].is_started && !past.is_interrupted(), "{past:?}");

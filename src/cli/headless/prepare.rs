@@ -223,7 +223,10 @@ pub async fn add_host_evidence(
     view: Arc<ClusterEvidence>,
     request: &PlanRequest,
 ) -> Arc<ClusterEvidence> {
-    let view = poll.read_host(view).await;
+    let mut view = poll.read_host(view).await;
+    if matches!(request, PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. }) {
+        view = add_stall_evidence(poll, view).await;
+    }
     let inspecting = Box::pin(poll.inspect_host(Arc::clone(&view)));
     if request.is_member_operation() {
         return poll.probe_peer_urls(inspecting.await).await;
@@ -240,6 +243,16 @@ pub async fn add_host_evidence(
         warning!("the etcd of this host was not checked, because that takes too long");
         view
     })
+}
+
+/// Reads what the forecast of a stall and its warning need.
+async fn add_stall_evidence(poll: &PollHandle, view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+    let view = Box::pin(poll.find_kubernetes(view)).await;
+    // The log of a pod needs another call of kubectl, which can take seconds.
+    if view.connection.pods.is_some() {
+        return view;
+    }
+    timeout(INSPECTION_TIMEOUT, poll.read_host_and_logs(Arc::clone(&view))).await.unwrap_or(view)
 }
 
 /// One late response leaves the lag of a healthy voter unknown until the next poll.

@@ -18,7 +18,7 @@ use crate::dashboard::ui::fit_columns;
 use crate::model::text::printable;
 use crate::model::units::age;
 use crate::ops::engine::launch::RunningOperation;
-use crate::ops::journal::operation::{Operation, StepState};
+use crate::ops::journal::operation::{Operation, StepState, current_estimate};
 use crate::ops::{OperationEvent, Progress, StopMode, StopReason, StopRequest};
 use crate::os::activity;
 use crate::os::signals::{Signal, Signals};
@@ -246,7 +246,7 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> String
     let mut share = 0.0;
     let text = match operation.current() {
         Some((_, step, _)) => {
-            let estimate = step.estimate.filter(|e| !e.is_zero());
+            let estimate = current_estimate(&operation.steps, step, None).filter(|e| e.as_secs() > 0);
             share = match operation.progress {
                 Progress::Bytes { done, of: Some(of), .. } if of.0 > 0 => done.share_of(of).min(1.0),
                 Progress::Keys { done, of } => crate::model::keys::share(done, of).min(1.0),
@@ -256,7 +256,7 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> String
             };
             let progress = match operation.progress {
                 Progress::Unknown => {
-                    let of = step.estimate.map_or_else(String::new, |e| format!(" of ~{}", age(e)));
+                    let of = estimate.map_or_else(String::new, |e| format!(" of ~{}", age(e)));
                     format!("{}{of}", age(step_time))
                 }
                 Progress::Verifying => activity::newest().map_or_else(

@@ -42,7 +42,7 @@ pub fn format_plan(plan: &Plan) -> String {
         out.push_str(&format_checks(&[PreflightCheck::new(CheckResult::Warn, reason)], width));
     }
     if let Some(estimate) = plan.estimate().filter(|e| e.as_secs() > 0) {
-        out.push_str(&format!("about {}\n", age(estimate)));
+        out.push_str(&format!("all steps: about {}\n", age(estimate)));
     }
     out
 }
@@ -72,11 +72,14 @@ fn format_planned_steps(steps: &[StepJson<'_>]) -> String {
     for s in steps {
         let is_unknown = is_compacted && s.action.defragmented_member().is_some();
         let after = if is_unknown { "known after the compaction".to_owned() } else { or_dash(s.after) };
-        let takes = s.took_ms.map(|ms| format!("~{}", latency(Duration::from_millis(ms))));
+        let takes = match s.forecast {
+            Some(forecast) => Some(forecast.to_string()),
+            None => s.took_ms.map(|ms| format!("~{}", latency(Duration::from_millis(ms)))),
+        };
         rows.push([s.step.to_string(), s.title.to_owned(), or_dash(s.before), after, or_dash(takes)]);
         is_compacted |= matches!(s.action, StepAction::Compact { .. });
     }
-    table(&["STEP", "WHAT", "NOW", "AFTER", "TAKES"], rows, &[0, 2, 3, 4])
+    table(&["STEP", "WHAT", "NOW", "AFTER", "TAKES"], rows, &[0, 2, 3])
 }
 
 /// Returns the width of messages on standard error.

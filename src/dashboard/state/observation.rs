@@ -15,6 +15,7 @@ use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::readings::Reading;
 use crate::diagnose::{Diagnoser, Finding, FindingKey};
 use crate::lab::view::CoachView;
+use crate::model::cluster::defragmentation::Defragmentation;
 use crate::model::cluster::event::EventKind;
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::cluster::verdict::assess_cluster;
@@ -44,6 +45,8 @@ pub struct Observation {
     pub(super) announced_findings: Vec<Finding>,
     pub diagnoser: Diagnoser,
     pub readings: Vec<Reading>,
+    /// From all sources, in the order of their ends.
+    pub defragmentations: Vec<Defragmentation>,
     /// The first member reaches its quota after this time. It is `None` without a reliable forecast.
     pub time_to_quota: Option<Duration>,
     /// The largest db size of this cluster since etcdtop was started. The scale of the bars depends on it.
@@ -83,6 +86,7 @@ impl Observation {
             announced_findings: Vec::new(),
             diagnoser: Diagnoser::default(),
             readings: Vec::new(),
+            defragmentations: Vec::new(),
             time_to_quota: None,
             largest_db: Bytes(0),
             hashes: None,

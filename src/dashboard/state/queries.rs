@@ -4,3 +4,4 @@ pub(super) mod disabled_reason;
 pub(crate) mod list_rows;
 pub(crate) mod operation_progress;
 pub(crate) mod palette;
+pub(crate) mod watched_run;

@@ -7,12 +7,14 @@ use std::time::Duration;
 use itertools::Itertools;
 use jiff::{SignedDuration, Timestamp};
 
+use super::defragmentations::DefragmentationHistory;
 use super::maintenance::MaintenancePeriods;
 use super::past::PastHistory;
 use super::phases::{MemberPhase, PhaseHistory};
 use super::series::{MAX_CURRENT_LENGTH, Period, average, window, within};
 use super::store::{Detail, SignalStore, WHOLE_CLUSTER};
 use crate::diagnose::signals::{Subject, float, names};
+use crate::model::member::SLOW_AFTER;
 use crate::model::metrics::linear_fit::LinearFit;
 use crate::model::metrics::{MAX_SCRAPE_AGE, NOW, RECENT};
 use crate::model::units::{shift_time, time_between};
@@ -41,6 +43,7 @@ pub struct ClusterHistory {
     store: SignalStore,
     phases: PhaseHistory,
     maintenance: MaintenancePeriods,
+    pub(crate) defragmentations: DefragmentationHistory,
     started_at: Option<Timestamp>,
     latest: Option<Timestamp>,
     leader: Option<(MemberId, Option<Term>)>,
@@ -67,6 +70,7 @@ impl ClusterHistory {
         self.latest = Some(view.at);
         self.started_at.get_or_insert(view.at);
         self.add_states(view);
+        self.defragmentations.push(view);
         let elections = self.leader_changes.iter().map(|(at, _)| *at).collect_vec();
         self.store.push(view, &elections);
         // Without this, a cluster that replaces members often would use more and more memory.
@@ -116,6 +120,7 @@ impl ClusterHistory {
         self.store.set_clock(by, latest);
         self.phases.set_clock(by);
         self.maintenance.set_clock(by);
+        self.defragmentations.set_clock(by);
     }
 
     /// Returns the samples before a time, which is on a clock that was set ahead by `clock_ahead` since.
@@ -127,6 +132,7 @@ impl ClusterHistory {
         before.store.forget_from(at);
         before.phases.forget_from(at);
         before.maintenance.forget_from(at);
+        before.defragmentations.forget_from(at);
         before.leader_changes.retain(|(t, _)| *t < at);
         before.started_at.take_if(|t| *t >= at);
         before.recovered_at.retain(|_, t| *t < at);
@@ -187,8 +193,12 @@ impl ClusterHistory {
     /// The result is `None` if nothing is known.
     pub(crate) fn worst_phase(&self, id: MemberId, from: Timestamp, to: Timestamp) -> Option<MemberPhase> {
         let past = self.past.as_ref().zip(self.latest).filter(|(_, latest)| from <= *latest);
+        let mut stalls =
+            self.defragmentations.watched(id).filter(|known| known.is_dated() && known.stall > SLOW_AFTER);
+        let has_stall = stalls.any(|known| known.started_at() < to && from < known.to);
         past.and_then(|(past, latest)| past.phases.worst(id, from, to.min(latest)))
             .max(self.phases.worst(id, from, to))
+            .max(has_stall.then_some(MemberPhase::Defragmenting))
     }
 
     /// Returns the time that charts can show: since the first view, or since the first sample from

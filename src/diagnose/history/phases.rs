@@ -16,6 +16,7 @@ pub const COARSE_SPAN: Duration = Duration::from_secs(24 * 3_600);
 pub enum MemberPhase {
     Healthy,
     Leader,
+    Defragmenting,
     Problem,
 }
 

@@ -3,7 +3,7 @@
 use crate::advice::next_step::Action;
 use crate::diagnose::finding::{Finding, MemberKey, RuleId};
 use crate::model::member::join_labels;
-use crate::model::{AlarmKind, ClusterView, MemberView};
+use crate::model::{AlarmKind, ClusterView, MemberState, MemberView};
 
 pub(super) fn postpone_steps(view: &ClusterView, finding: &mut Finding) {
     let mut steps = finding.next.steps().iter().enumerate();
@@ -43,6 +43,8 @@ fn postpone(view: &ClusterView, action: &Action) -> Option<String> {
         "CORRUPT is disarmed"
     } else if *action == Action::Defragment && needs_all_others {
         "all members are healthy again"
+    } else if *action == Action::Defragment && view.has_member_in(MemberState::Defragmenting) {
+        return Some("wait until the running defragmentation has finished".into());
     } else {
         return None;
     };

@@ -1,5 +1,6 @@
 //! Rules about alarms, quota, disk space and old revisions.
 
+pub mod defragmentation;
 pub mod disk;
 pub mod live_keys;
 pub mod quota;

@@ -93,6 +93,7 @@ fn diagnose_case(rule: RuleId) -> Vec<Finding> {
             with_local(clean(), LocalEtcd { has_deleted_db: true, ..LocalEtcd::default() })
         }
         RuleId::DataDiffers => with_conflict(Conflict::RevisionsDiffer { member: None }),
+        RuleId::DefragmentedTooOften => return super::defragmentations::watch_job(120, 1, 300).1.findings,
         RuleId::DiskNearlyFull => with_host(clean(), 0, free_disk(63)),
         RuleId::DominantWriter => return diagnose_writes(b"/registry/pods/a/b"),
         RuleId::Fragmented => changed(|v| size(v, 0, 500 << 20, 200 << 20)),

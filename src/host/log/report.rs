@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
+use super::defragmentations::DefragmentationLog;
 use super::entries::RecentEntries;
 use super::meaning::Meanings;
 use super::member::{Entry, MemberSummary};
@@ -21,6 +22,7 @@ pub struct LogSummary {
     member: MemberSummary,
     entries: RecentEntries,
     slow_requests: Vec<SlowRequests>,
+    defragmentations: DefragmentationLog,
     /// The time of the last line that has one.
     now: Option<Timestamp>,
 }
@@ -46,6 +48,7 @@ impl LogSummary {
                 self.now = entry.at.or(self.now);
                 let at = self.now.unwrap_or_default();
                 self.entries.add(&entry, at);
+                self.defragmentations.add(&entry, at);
                 count_slow_request(&mut self.slow_requests, &entry, at);
             }
         });
@@ -62,6 +65,7 @@ impl LogSummary {
         Some(LogReport {
             entries: self.entries.to_vec(),
             slow_requests: self.slow_requests.clone(),
+            defragmentations: self.defragmentations.finished.clone(),
             ..report
         })
     }

@@ -50,7 +50,10 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
     }
     for m in &after.members {
         let Some(old) = find_same(before, m) else { continue };
-        if old.state != m.state && old.state != MemberState::Connecting && !after.is_gap() {
+        // The result of a defragmentation is an event of its own.
+        let is_defragmented = old.state == MemberState::Defragmenting && m.state.is_healthy();
+        if old.state != m.state && old.state != MemberState::Connecting && !after.is_gap() && !is_defragmented
+        {
             events.push(state_severity(m.state), EventKind::Member, m.id, state_line(old, m));
         }
         if let (Some(a), Some(b)) = (&old.status, &m.status)
@@ -176,6 +179,9 @@ const fn state_severity(state: MemberState) -> Severity {
 }
 
 fn state_line(old: &MemberView, now: &MemberView) -> String {
+    if now.state == MemberState::Defragmenting {
+        return format!("{} is being defragmented", now.label());
+    }
     let detail = now.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
     format!("{} (before: {}){detail}", now.describe_state(), old.state.label())
 }

@@ -43,6 +43,8 @@ pub struct ClusterEvidence {
     pub separate_new_members: Vec<MemberId>,
     /// Members whose peer URL has an IP address of this host.
     pub members_at_own_address: Vec<MemberId>,
+    /// Whether the cluster has the keys of an API server. Only plans and the dashboard ask for this.
+    pub has_kubernetes_keys: bool,
     /// See [`Self::of`] and [`Self::of_mut`].
     pub member_evidence: Vec<(RowIdentity, MemberEvidence)>,
 }

@@ -90,6 +90,15 @@ pub fn is_supported(release: Release, at: jiff::Timestamp) -> bool {
     true
 }
 
+/// On these releases, the leader is not moved during its defragmentation.
+pub const FORMER_LEADER_REVOKES_LEASES: Defect = Defect {
+    what: "a former leader can revoke leases that are alive",
+    since: Release(3, 4, 0),
+    fixed_in: &[Release(3, 4, 31), Release(3, 5, 13)],
+    condition: DefectCondition::Other("with leases"),
+    source: "etcd#15247",
+};
+
 /// The most harmful defect comes first.
 pub const DEFECTS: &[Defect] = &[
     Defect {
@@ -169,13 +178,7 @@ pub const DEFECTS: &[Defect] = &[
         condition: DefectCondition::Always,
         source: "changelog 3.5.13, 3.5.18",
     },
-    Defect {
-        what: "a former leader can revoke leases that are alive",
-        since: Release(3, 5, 0),
-        fixed_in: &[Release(3, 5, 13)],
-        condition: DefectCondition::Other("with leases"),
-        source: "changelog 3.5.13",
-    },
+    FORMER_LEADER_REVOKES_LEASES,
     Defect {
         what: "renewing a revoked lease reports success",
         since: Release(3, 4, 0),

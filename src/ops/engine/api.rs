@@ -6,11 +6,13 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
+use super::late_move::LateMove;
 use crate::etcd::{EtcdError, Permit};
 use crate::model::{ClusterEvidence, MemberId, RecordMark};
 use crate::ops::event::{Progress, StopRequest};
 use crate::ops::lock::LockError;
 use crate::ops::lock::announcement::Announcement;
+use crate::ops::operations::defrag::leader::LateMoveObstacle;
 use crate::ops::outcome::StepStats;
 use crate::ops::plan::StepAction;
 
@@ -34,7 +36,7 @@ impl CallResult {
 /// The cluster that a plan is carried out on.
 pub trait ClusterApi: Send {
     /// A verified connection to the member that carries an action out.
-    type Target: Send;
+    type Target: Send + Sync;
     /// A record that tells the cluster from another one with the same id. `None` if no member returns one.
     fn record_mark(&mut self) -> impl Future<Output = Option<RecordMark>> + Send;
     /// Polls the members, and returns only what they reported after this call began.
@@ -52,6 +54,13 @@ pub trait ClusterApi: Send {
         &mut self,
         action: &StepAction,
     ) -> impl Future<Output = Result<Self::Target, EtcdError>> + Send;
+    /// Prepares a move from the leader behind `target`, for the time of its defragmentation.
+    fn prepare_late_move(
+        &mut self,
+        target: &Self::Target,
+        to: MemberId,
+    ) -> impl Future<Output = Result<LateMove, LateMoveObstacle>> + Send;
+
     /// Sends an action and waits for the response. `stop` ends an action of many calls between two of them.
     fn execute(
         &mut self,

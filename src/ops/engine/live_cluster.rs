@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::api::{CallResult, ClusterApi, PollScope};
+use super::late_move::LateMove;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
 use crate::model::{
     ClusterEvidence, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView, RecordMark,
@@ -17,6 +18,7 @@ use crate::ops::dispatch;
 use crate::ops::event::{Progress, StopRequest};
 use crate::ops::lock::announcement::Announcement;
 use crate::ops::lock::{ClusterLock, LockError, STALL_TTL, reachable_voters};
+use crate::ops::operations::defrag::leader::LateMoveObstacle;
 use crate::ops::operations::member::call::verify_member_list;
 use crate::ops::operations::member::checks::is_applied;
 use crate::ops::operations::recovery::cause::add_nospace_cause;
@@ -262,6 +264,20 @@ impl ClusterApi for LiveCluster {
             }
         }
         Ok(CallTarget::Member(member, Box::new(connection)))
+    }
+
+    async fn prepare_late_move(
+        &mut self,
+        target: &CallTarget,
+        to: MemberId,
+    ) -> Result<LateMove, LateMoveObstacle> {
+        let CallTarget::Member(from, connection) = target else { return Err(LateMoveObstacle::NoResponse) };
+        let own_lease = match &self.lock {
+            Some(lock) => lock.lease().await,
+            None => None,
+        };
+        Box::pin(LateMove::prepare(Connection::clone(connection), self.poll.clone(), *from, to, own_lease))
+            .await
     }
 
     async fn execute(

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::api::{ClusterApi, PollScope};
+use super::late_move::LateMoveState;
+use super::schedule::LeaderChoice;
 use super::state::{Engine, MAX_REORDERS, WaitError};
 use crate::etcd::EtcdError;
 use crate::model::units::{age, thousands};
@@ -11,6 +13,7 @@ use crate::model::{ClusterEvidence, ClusterView};
 use crate::ops::dispatch;
 use crate::ops::lock::announcement::AnnouncedState;
 use crate::ops::operations::defrag::checks::{find_full_disk, snapshot_of};
+use crate::ops::operations::defrag::leader::{LateMoveObstacle, check_late_move};
 use crate::ops::operations::delete::plan::has_keys_to_delete;
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::member::checks::{check_learner, member_at};
@@ -120,9 +123,29 @@ impl<C: ClusterApi> Engine<'_, C> {
                 return Ok(PreparedStep { target: Err(error), view: before, until: preparation.deadline });
             }
         };
+        self.late_move = self.prepare_late_move(&target, &before).await;
         let until = self.cluster.clock() + max_view_age(&before);
-        self.check_last_poll(&step, until, preparation).await?;
+        self.check_last_poll(&step, &before, until, preparation).await?;
         Ok(PreparedStep { target: Ok(target), view: before, until })
+    }
+
+    async fn prepare_late_move(&mut self, target: &C::Target, view: &ClusterEvidence) -> LateMoveState {
+        let Some(LeaderChoice::MoveIfLate(leader)) = self.choose_for_leader(view) else {
+            return LateMoveState::Unused;
+        };
+        if let Err(obstacle) = check_late_move(view, leader) {
+            return LateMoveState::Impossible(obstacle);
+        }
+        let step = self
+            .move_to_best_voter(view, leader)
+            .filter(|step| hazards::check_before(&self.plan, &step.action, view) == Condition::Met);
+        let Some(to) = step.and_then(|step| step.action.member()) else {
+            return LateMoveState::Impossible(LateMoveObstacle::TooFewVoters);
+        };
+        match self.cluster.prepare_late_move(target, to).await {
+            Ok(late_move) => LateMoveState::Ready(Box::new(late_move)),
+            Err(obstacle) => LateMoveState::Impossible(obstacle),
+        }
     }
 
     /// Polls until the conditions of the step are met.
@@ -177,6 +200,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     async fn check_last_poll(
         &mut self,
         step: &Step,
+        before: &ClusterView,
         until: Duration,
         preparation: &Preparation,
     ) -> Result<(), Obstacle> {
@@ -186,6 +210,10 @@ impl<C: ClusterApi> Engine<'_, C> {
         }
         if let Some(reason) = find_full_disk(&step.action, &view) {
             return Err(WaitError::NotMet(reason).into());
+        }
+        // A member that has become the leader meanwhile has no late move yet.
+        if view.leader != before.leader && self.choose_for_leader(&view).is_some() {
+            return Err(Obstacle::Temporary);
         }
         // After a long wait the connection may be lost.
         if self.cluster.clock() > until {

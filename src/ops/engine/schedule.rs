@@ -5,25 +5,25 @@ use std::time::Duration;
 
 use super::api::{ClusterApi, PollScope};
 use super::state::{Engine, WaitError};
-use crate::model::units::{age, latency, short_duration};
+use crate::model::units::{age, short_duration};
 use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberView};
-use crate::ops::journal::history::defragmentation_work;
 use crate::ops::lock::announcement::AnnouncedState;
 use crate::ops::operations::defrag::checks::{check_before, snapshot_of};
-use crate::ops::operations::defrag::leader::{MAX_LEADER_STALL, can_move_leader};
+use crate::ops::operations::defrag::forecast::StallForecast;
+use crate::ops::operations::defrag::leader::{can_move_leader, should_move_first};
 use crate::ops::operations::move_leader::move_to_best_voter;
 use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::conditions::Condition;
 use crate::ops::plan::{DefragOptions, OnStepFailure, Plan, PlanRequest, Step, StepAction};
 use crate::ops::table::StepKind;
 
-/// Bytes a second, for a member that was never measured: a quarter of the rate in our benchmarks.
-const ASSUMED_RATE: f64 = 50.0 * 1024.0 * 1024.0;
-
 pub(super) enum LeaderChoice {
     /// The note of the step has the reason.
     Move(Box<Step>),
-    Stay(String),
+    /// This leader stays, unless its stall becomes long.
+    MoveIfLate(MemberId),
+    /// With the reason.
+    Stay(&'static str),
 }
 
 #[derive(Debug, Default)]
@@ -135,7 +135,12 @@ impl<C: ClusterApi> Engine<'_, C> {
         }
         let spent = self.cluster.clock().saturating_sub(self.started_at);
         let left = self.timeouts.total_timeout.map(|total| total.saturating_sub(spent));
-        let Some((estimate, left)) = self.step().estimate.zip(left) else { return Ok(()) };
+        let estimate = match self.forecast(None) {
+            // A guess must not keep a job from its work.
+            Some(forecast) => forecast.is_measured().then_some(forecast.time),
+            None => self.step().estimate,
+        };
+        let Some((estimate, left)) = estimate.zip(left) else { return Ok(()) };
         if estimate <= left {
             return Ok(());
         }
@@ -208,44 +213,40 @@ impl<C: ClusterApi> Engine<'_, C> {
         if view.leader != Some(leader) || view.voter_count() < 2 {
             return None;
         }
-        let (should_move, mut reason) = match self.plan.request.leader_move() {
-            Some(choice) => (choice, "as requested".to_owned()),
-            None => self.judge_stall(view, leader),
-        };
-        if should_move {
-            // The user may have excluded a member for its full disk. A slow disk is the next worst.
-            let slowest = self.longest_stall.map(|(_, member)| member);
-            let avoided = match &self.plan.request {
-                PlanRequest::Defragment(options) if !options.excluded.is_empty() => &options.excluded,
-                _ => slowest.as_slice(),
-            };
-            match move_to_best_voter(view, leader, &self.plan.different_data, avoided) {
-                Some(step) if can_move_leader(view) => {
-                    let note = Some(format!("leader moved ({reason})"));
-                    return Some(LeaderChoice::Move(Box::new(Step { note, ..step })));
-                }
-                _ => reason = "too few voters respond to this host".into(),
+        let previous = self.steps[..self.current].last().map(|step| &step.action);
+        let has_move_failed =
+            matches!(previous, Some(StepAction::MoveLeader { from, .. }) if *from == leader);
+        let forecast = self.forecast(view.member(leader).and_then(MemberView::in_use))?;
+        let reason = match self.plan.request.leader_move() {
+            Some(false) => return Some(LeaderChoice::Stay("as requested")),
+            Some(true) => "as requested".into(),
+            None if has_move_failed || !should_move_first(forecast) => {
+                return Some(LeaderChoice::MoveIfLate(leader));
             }
-        }
-        Some(LeaderChoice::Stay(format!("leader not moved ({reason})")))
+            None => format!("expected stall: {}", forecast.describe_time()),
+        };
+        let Some(step) = self.move_to_best_voter(view, leader).filter(|_| can_move_leader(view)) else {
+            return Some(LeaderChoice::Stay("too few voters respond to this host"));
+        };
+        let note = Some(format!("leader moved first ({reason})"));
+        Some(LeaderChoice::Move(Box::new(Step { note, ..step })))
     }
 
-    /// Returns whether the leader must be moved by default, and the reason.
-    fn judge_stall(&self, view: &ClusterView, leader: MemberId) -> (bool, String) {
-        let previous = self.steps[..self.current].last().map(|step| &step.action);
-        if matches!(previous, Some(StepAction::MoveLeader { from, .. }) if *from == leader) {
-            return (false, "the move did not work".into());
-        }
-        let estimate = estimate_stall(self.step(), view.member(leader));
-        // An earlier run may have measured that the leader is slower than the followers.
-        let (stall, source) = match self.longest_stall {
-            Some((stall, _)) if self.step().estimate.is_none() || stall >= estimate => {
-                (stall, "a follower took")
-            }
-            _ => (estimate, "estimated stall"),
+    /// Returns the stall that the current step is expected to cause, if it is a defragmentation.
+    fn forecast(&self, in_use: Option<Bytes>) -> Option<StallForecast> {
+        let planned = self.step().forecast?;
+        let finished: Vec<_> = self.stalls.iter().map(|(_, stall)| *stall).collect();
+        Some(planned.update(in_use.unwrap_or(planned.in_use), &finished))
+    }
+
+    pub(super) fn move_to_best_voter(&self, view: &ClusterEvidence, leader: MemberId) -> Option<Step> {
+        // The user may have excluded a member for its full disk. A slow disk is the next worst.
+        let slowest = self.stalls.iter().max_by_key(|(_, stall)| stall.time).map(|(member, _)| *member);
+        let avoided = match &self.plan.request {
+            PlanRequest::Defragment(options) if !options.excluded.is_empty() => &options.excluded,
+            _ => slowest.as_slice(),
         };
-        let limit = short_duration(MAX_LEADER_STALL);
-        (stall > MAX_LEADER_STALL, format!("{source} {}, the limit is {limit}", latency(stall)))
+        move_to_best_voter(view, leader, &self.plan.different_data, avoided)
     }
 
     /// Returns a new order of the remaining steps, if the current one defragments the leader too early:
@@ -262,14 +263,4 @@ impl<C: ClusterApi> Engine<'_, C> {
         steps.insert(0, *step);
         self.reason_to_skip(view).is_none().then_some(steps)
     }
-}
-
-/// Uses the current size in use, because a compaction may have lowered it since the plan.
-fn estimate_stall(step: &Step, member: Option<&MemberView>) -> Duration {
-    let rate = match step.estimate.zip(step.after) {
-        Some((time, in_use)) => defragmentation_work(in_use) / time.as_secs_f64(),
-        None => ASSUMED_RATE,
-    };
-    let in_use = member.and_then(MemberView::in_use).or(step.before).unwrap_or_default();
-    Duration::try_from_secs_f64(defragmentation_work(in_use) / rate).unwrap_or(Duration::MAX)
 }

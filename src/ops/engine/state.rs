@@ -1,11 +1,13 @@
 //! The state of the engine, and the polls, waits and reports that all its parts use.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
 use super::api::{CallResult, ClusterApi, PollScope};
+use super::late_move::LateMoveState;
 use crate::etcd::{EtcdError, Permit};
 use crate::model::units::age;
 use crate::model::{ClusterEvidence, MemberId};
@@ -13,6 +15,7 @@ use crate::ops::event::{EngineTimeouts, OperationEvent, Progress, StopMode, Stop
 use crate::ops::journal::{JournalError, JournalLine, JournalWriter};
 use crate::ops::lock::LockError;
 use crate::ops::lock::announcement::{AnnouncedState, AnnouncedStep, Announcement};
+use crate::ops::operations::defrag::forecast::StallForecast;
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats, StopReason};
 use crate::ops::plan::conditions::{Condition, MAX_LAG, lag};
 use crate::ops::plan::guard::ConfirmedPlan;
@@ -42,8 +45,9 @@ pub struct Engine<'a, C> {
     pub(super) after_compaction: Option<Arc<ClusterEvidence>>,
     /// The members may still count pages as in use that the plan's compaction has freed.
     pub(super) is_in_use_stale: bool,
-    /// The longest defragmentation of this operation, and its member.
-    pub(super) longest_stall: Option<(Duration, MemberId)>,
+    /// What the finished defragmentations of this operation have measured.
+    pub(super) stalls: Vec<(MemberId, StallForecast)>,
+    pub(super) late_move: LateMoveState,
     /// The first failed write of the journal, until a step has reported it.
     pub(super) journal_error: Option<JournalError>,
     pub(super) has_journal_failed: bool,
@@ -107,7 +111,8 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
             progress,
             after_compaction: None,
             is_in_use_stale: false,
-            longest_stall: None,
+            stalls: Vec::new(),
+            late_move: LateMoveState::Unused,
             journal_error: None,
             has_journal_failed: false,
             waiting_reason: String::new(),
@@ -158,14 +163,12 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
     /// Only [`StopMode::Abandon`] ends the wait for any other.
     pub(super) async fn call(&mut self, target: C::Target) -> CallResult {
         let mut stop = self.stop.clone();
-        let action = &self.steps[self.current].action;
+        let action = self.step().action.clone();
         let sent_at = self.cluster.clock();
-        let timeout = self.timeouts.call_timeout;
-        let call = self.cluster.execute(target, &self.permit, action, timeout, &self.progress, &self.stop);
         let min_mode = if action.changes_cluster() { StopMode::Abandon } else { StopMode::AtOnce };
         let reason = tokio::select! {
             biased;
-            called = call => return called,
+            called = Box::pin(self.execute(target)) => return called,
             reason = stop_requested(&mut stop, min_mode) => reason.to_string(),
         };
         let outcome = if action.changes_cluster() {
@@ -175,6 +178,35 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
             self.cluster.cancel().await.ok_or(EtcdError::Cancelled { reason })
         };
         CallResult { via: None, duration: self.cluster.clock().saturating_sub(sent_at), outcome }
+    }
+
+    /// Sends the call of the step, and its late move if that becomes due. Waits for both responses.
+    async fn execute(&mut self, target: C::Target) -> CallResult {
+        let (called, written) = {
+            let action = &self.steps[self.current].action;
+            let timeout = self.timeouts.call_timeout;
+            let mut call =
+                pin!(self.cluster.execute(target, &self.permit, action, timeout, &self.progress, &self.stop));
+            let Some(late_move) = self.late_move.take_ready() else { return call.await };
+            let after = tokio::select! {
+                biased;
+                called = &mut call => return called,
+                after = late_move.wait() => after,
+            };
+            let event = OperationEvent::LeaderMoveSent {
+                step: self.current,
+                to: late_move.to,
+                title: late_move.title(after),
+            };
+            (self.report)(event.clone());
+            let line = JournalLine::from_event(jiff::Timestamp::now(), &self.plan.id, &self.steps, &event);
+            let sending = late_move.send(&self.permit, self.journal.append(line));
+            let (called, (written, moved)) = tokio::join!(call, sending);
+            self.late_move = LateMoveState::Sent { after, error: moved.err() };
+            (called, written)
+        };
+        self.check_journal(written);
+        called
     }
 
     pub(super) async fn skip(&mut self, reason: &str) -> StepOutcome {
@@ -300,6 +332,7 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
             after,
             started_at,
             duration_ms,
+            source: None,
         });
         if is_done && let Some(next) = self.pending().first() {
             self.send_announcement(&format!("waiting to {}", next.title), None).await;

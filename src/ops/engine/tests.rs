@@ -33,6 +33,14 @@ macro_rules! without_lock {
         }
 
         async fn release_lock(&mut self) {}
+
+        async fn prepare_late_move(
+            &mut self,
+            _: &Self::Target,
+            _: crate::model::MemberId,
+        ) -> Result<late_move::LateMove, crate::ops::operations::defrag::leader::LateMoveObstacle> {
+            Err(crate::ops::operations::defrag::leader::LateMoveObstacle::NoLease)
+        }
     };
 }
 

@@ -15,7 +15,8 @@ use serde_json::Value;
 use super::format::{CONFIRMED, JournalHeader, if_readable};
 use super::host::{host_id, lock_holder, lock_of, path_of, snapshot_lock_of};
 use super::operation::{Operation, StepState};
-use crate::model::{Bytes, ClusterId, MemberId, RecordMark};
+use crate::model::cluster::defragmentation::{Defragmentation, StallSource};
+use crate::model::{ClusterId, MemberId, RecordMark};
 use crate::ops::event::OperationEvent;
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::plan::run_options::RunOptions;
@@ -25,6 +26,8 @@ use crate::os::files;
 
 /// Longest wait for the disk of the last snapshot, which can be on a server that does not respond.
 pub(in crate::ops) const FILE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A month of nightly runs on three members.
+const MAX_DEFRAGMENTATIONS: usize = 90;
 
 /// The summary of an operation in the journal. Recordings store it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -202,8 +205,8 @@ impl StoredOperation {
 pub struct OperationHistory {
     /// The oldest one is first.
     pub operations: Vec<PastOperation>,
-    /// Bytes a second that each member wrote in its last defragmentation.
-    pub rates: BTreeMap<MemberId, f64>,
+    /// The newest finished defragmentations, oldest first.
+    pub defragmentations: Vec<Defragmentation>,
     pub last_snapshot: Option<Timestamp>,
     #[serde(skip)]
     pub last_snapshot_file: Option<PathBuf>,
@@ -261,25 +264,35 @@ impl OperationHistory {
             operation.place_step(*step, Some(action))?;
             if *end == StepOutcome::Done {
                 self.learn(operation.plan.selector().to_owned(), at, action, stats.clone());
+                if let Some(member) = action.defragmented_member()
+                    && let Some(time) = operation.times.iter().find(|time| time.step == *step)
+                {
+                    self.add_defragmentation(member, time.started_at, stats);
+                }
             }
         }
         operation.fold(event, at);
         Some(())
     }
 
-    /// Keeps what later plans need of a step: how fast the member defragments, the last snapshot, and members
-    /// with different data.
+    fn add_defragmentation(&mut self, member: MemberId, started_at: Timestamp, stats: &StepStats) {
+        let Some(Ok(finished_at)) = stats.took_ms.map(|ms| started_at.checked_add(Duration::from_millis(ms)))
+        else {
+            return;
+        };
+        if self.defragmentations.len() == MAX_DEFRAGMENTATIONS {
+            self.defragmentations.remove(0);
+        }
+        let step = Defragmentation::new(member, started_at, finished_at, StallSource::Journal);
+        self.defragmentations.push(Defragmentation { before: stats.before, after: stats.after, ..step });
+    }
+
+    /// Keeps what later plans need of a step: the last snapshot, and members with different data.
     fn learn(&mut self, selector: String, at: Timestamp, action: &StepAction, stats: StepStats) {
         match action {
             StepAction::Snapshot { .. } => {
                 self.last_snapshot = Some(at);
                 self.last_snapshot_file = stats.file;
-            }
-            StepAction::Defragment { member } => {
-                if let (Some(after), Some(took_ms @ 1..)) = (stats.after, stats.took_ms) {
-                    let rate = defragmentation_work(after) / Duration::from_millis(took_ms).as_secs_f64();
-                    self.rates.insert(*member, rate);
-                }
             }
             StepAction::HashCheck => {
                 let Some(check) = stats.hashes else { return };
@@ -295,12 +308,6 @@ impl OperationHistory {
             _ => {}
         }
     }
-}
-
-/// Returns the bytes that count for the time of a defragmentation.
-/// The time for a small db does not depend on its size.
-pub(in crate::ops) fn defragmentation_work(in_use: Bytes) -> f64 {
-    in_use.max(Bytes(16 << 20)).as_f64()
 }
 
 /// Returns whether a file surely does not exist. A disk that hangs does not tell.

@@ -5,8 +5,9 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::model::MemberId;
+use crate::model::{Bytes, MemberId};
 use crate::ops::event::{OperationEvent, Progress};
+use crate::ops::operations::defrag::forecast::StallForecast;
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::recovery::cause::HOW_TO_FIND;
 use crate::ops::outcome::{JOURNAL_WARNING, OperationOutcome, StepOutcome, StepStats, step_line};
@@ -300,4 +301,31 @@ impl<P, S: From<Step>> Operation<P, S> {
             time.finished_at = Some(exact.unwrap_or(at));
         }
     }
+}
+
+/// Returns the expected duration of one of `steps`, with what the finished ones have measured.
+/// `in_use` is the size in use of its member now, if that is known. A mere guess gives `None`.
+pub(crate) fn current_estimate(
+    steps: &[(Step, StepState)],
+    step: &Step,
+    in_use: Option<Bytes>,
+) -> Option<Duration> {
+    let forecast = match (step.forecast, step.estimate) {
+        (Some(forecast), _) => forecast,
+        // The step of another tool has no plan.
+        (None, None) => StallForecast::from_size(in_use?),
+        (None, estimate) => return estimate,
+    };
+    let mut finished = Vec::new();
+    for (other, state) in steps {
+        if let StepState::Ended(StepOutcome::Done, stats) = state
+            && other.action.kind() == StepKind::Defragment
+            && let Some((took_ms, size)) = stats.took_ms.zip(stats.after)
+        {
+            finished.push(StallForecast::from_step(Duration::from_millis(took_ms), size));
+        }
+    }
+    let forecast = forecast.update(in_use.unwrap_or(forecast.in_use), &finished);
+    // A single number would make a range look exact.
+    forecast.is_measured().then_some(forecast.time)
 }

@@ -9,6 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use super::history::{OperationHistory, PastStep};
 use crate::config::env;
+use crate::diagnose::history::defragmentations::DefragmentationHistory;
 use crate::etcd::{Connection, EtcdError};
 use crate::host::host_name;
 use crate::model::text::printable;
@@ -101,6 +102,13 @@ impl OtherOperation {
     pub(crate) fn defragmented_member(&self, view: &ClusterView) -> Option<MemberId> {
         let mut members = self.announcement.defragmentations.iter().map(|step| step.member);
         members.find(|id| view.member(*id).is_some_and(|m| m.state == MemberState::Defragmenting))
+    }
+
+    /// Records that the defragmentations of its members are planned now.
+    pub(crate) fn mark_planned(&self, history: &mut DefragmentationHistory, now: Timestamp) {
+        for step in &self.announcement.defragmentations {
+            history.mark_planned(step.member, now);
+        }
     }
 
     /// Returns since when it loads the cluster, at the latest since `last_poll`.

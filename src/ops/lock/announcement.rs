@@ -5,8 +5,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::model::cluster::defragmentation::{Defragmentation, DefragmentationState};
 use crate::model::{Bytes, MemberId};
 use crate::ops::journal::operation::{StepState, StepTime};
+use crate::ops::operations::defrag::forecast::{ForecastSource, StallForecast};
 use crate::ops::outcome::{StepOutcome, StepStats};
 use crate::ops::plan::{Step, StepAction};
 
@@ -44,17 +46,37 @@ pub struct AnnouncedStep {
     pub started_at: Option<Timestamp>,
     /// The duration of the call in milliseconds, or the expected one.
     pub duration_ms: Option<u64>,
+    /// What the expected duration is based on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<ForecastSource>,
 }
 
 impl AnnouncedStep {
     pub(in crate::ops) const fn new(member: MemberId, state: AnnouncedState) -> Self {
-        Self { member, state, before: None, after: None, started_at: None, duration_ms: None }
+        Self { member, state, before: None, after: None, started_at: None, duration_ms: None, source: None }
     }
 
     pub(in crate::ops) fn pending(step: &Step) -> Option<Self> {
         let duration_ms = step.estimate.as_ref().map(Duration::as_millis).and_then(|ms| ms.try_into().ok());
         let announced = Self::new(step.action.defragmented_member()?, AnnouncedState::Pending);
-        Some(Self { before: step.before, after: step.after, duration_ms, ..announced })
+        let source = step.forecast.map(|forecast| forecast.source);
+        Some(Self { before: step.before, after: step.after, duration_ms, source, ..announced })
+    }
+
+    /// Returns what another tool would have announced.
+    pub(crate) fn from_watched(watched: &Defragmentation) -> Self {
+        let state = match watched.state {
+            DefragmentationState::Running => AnnouncedState::Running,
+            DefragmentationState::Done => AnnouncedState::Done,
+            DefragmentationState::Unfinished => AnnouncedState::Missed,
+        };
+        Self {
+            before: watched.before,
+            after: watched.after,
+            started_at: Some(watched.started_at()),
+            duration_ms: if watched.is_running() { None } else { watched.stall.as_millis().try_into().ok() },
+            ..Self::new(watched.member, state)
+        }
     }
 
     /// Returns the step as the other process has it, without texts. `now` replaces an unknown start.
@@ -68,7 +90,12 @@ impl AnnouncedStep {
             AnnouncedState::Missed => StepState::Ended(StepOutcome::Skipped(String::new()), stats),
         };
         let step = Step::new(StepAction::Defragment { member }, String::new(), String::new());
-        (Step { before, after, estimate: duration_ms.map(Duration::from_millis), ..step }, step_state)
+        let estimate = duration_ms.map(Duration::from_millis);
+        let forecast = match (estimate, after, self.source) {
+            (Some(time), Some(in_use), Some(source)) => Some(StallForecast { time, in_use, source }),
+            _ => None,
+        };
+        (Step { before, after, estimate, forecast, ..step }, step_state)
     }
 
     /// Returns the times of the call, for the step with this index.

@@ -1,6 +1,7 @@
 //! Rolling defragmentation: one voter at a time, the leader last.
 
 pub(in crate::ops) mod checks;
+pub mod forecast;
 pub(crate) mod leader;
 pub(in crate::ops) mod plan;
 pub mod rule;
@@ -18,7 +19,7 @@ pub struct DefragOptions {
     pub members: Vec<MemberId>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub excluded: Vec<MemberId>,
-    /// Whether the leader is moved before its defragmentation. `None` moves it if its stall will be long.
+    /// Whether the leader is moved before its defragmentation. For `None`, see [`leader`].
     pub move_leader: Option<bool>,
     /// Defragment only members for which this is true when it is their turn.
     pub rule: Option<DefragRule>,

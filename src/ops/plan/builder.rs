@@ -1,6 +1,5 @@
 //! What a plan is made from, and the builder to which each operation adds its steps and checks. No I/O.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,6 +13,7 @@ use super::run_options::RunOptions;
 use super::{CheckResult, OnStepFailure, Plan, PlanId, PlanRequest, PreflightCheck, Step, StepAction};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::Finding;
+use crate::diagnose::history::defragmentations::DefragmentationHistory;
 use crate::etcd::EtcdError;
 use crate::model::{ClusterEvidence, ClusterId, MemberId, MemberState, MemberView};
 use crate::ops::table::StepKind;
@@ -27,8 +27,7 @@ pub struct PlanInput {
     pub cluster_name: String,
     /// See [`Plan::endpoints`].
     pub endpoints: String,
-    /// Bytes a second that each member wrote in its last defragmentation.
-    pub rates: BTreeMap<MemberId, f64>,
+    pub defragmentations: DefragmentationHistory,
     /// The last snapshot of this cluster that is known on this host.
     pub last_snapshot: Option<Timestamp>,
     pub last_snapshot_file: Option<PathBuf>,

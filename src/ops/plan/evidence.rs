@@ -21,7 +21,7 @@ impl PlanInput {
             self.last_snapshot = Some(at);
             self.last_snapshot_file = file.map(Path::to_owned);
         }
-        self.rates.clone_from(&journal.rates);
+        self.defragmentations.journal.clone_from(&journal.defragmentations);
         self.different_data.extend(&journal.different_data);
         self
     }

@@ -4,6 +4,8 @@
 //! The conditions of an operation cover what only that operation needs, such as a quorum or enough disk
 //! space.
 
+use std::time::Duration;
+
 use itertools::Itertools;
 use strum::IntoEnumIterator;
 
@@ -13,6 +15,7 @@ use super::conditions::{
 };
 use super::{Plan, StepAction};
 use crate::advice::next_step::NextStep;
+use crate::diagnose::Unit;
 use crate::diagnose::repair::advise_on_learner;
 use crate::diagnose::{Finding, MemberKey, RuleId};
 use crate::model::cluster::verdict::conflict_line;
@@ -263,6 +266,23 @@ fn find(input: &PlanInput) -> Vec<FoundHazard> {
         }
     }
     found
+}
+
+/// Returns how long an fsync of a member takes, if a finding calls its disk slow now.
+pub(in crate::ops) fn find_slow_sync(input: &PlanInput, m: &MemberView) -> Option<Duration> {
+    /// etcd logs a slow fsync from this time on.
+    const LOGGED_SYNC: Duration = Duration::from_secs(1);
+    let findings = input.findings.iter().flat_map(Finding::parts).filter(|f| {
+        Hazard::of(f) == Some(Hazard::SlowDisk)
+            && f.life.ended_at().is_none()
+            && f.members.contains(&MemberKey::of(m))
+    });
+    let times = findings.filter_map(|f| match f.measurement {
+        Some(measured) if measured.unit == Unit::Seconds => Duration::try_from_secs_f64(measured.value).ok(),
+        _ => Some(LOGGED_SYNC),
+    });
+    // A commit has several calls of fsync.
+    times.min()
 }
 
 /// Returns the column of a step, and its own members. `leader` is the leader when the step runs.

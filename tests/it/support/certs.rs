@@ -56,18 +56,23 @@ impl TestCerts {
         })
     }
 
+    /// Issues a client certificate that logs in as a user of etcd.
+    pub fn issue_to_user(&self, user: &str) -> CertPair {
+        self.issue_with(user, &[], |params| params.distinguished_name.push(rcgen::DnType::CommonName, user))
+    }
+
     fn issue_with(
         &self,
         file: &str,
         names: &[&str],
-        set_expiry: impl FnOnce(&mut CertificateParams),
+        change: impl FnOnce(&mut CertificateParams),
     ) -> CertPair {
         let names: Vec<String> = names.iter().map(|n| (*n).to_owned()).collect();
         let mut params = CertificateParams::new(names).unwrap();
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.not_before = rcgen::date_time_ymd(2020, 1, 1);
-        set_expiry(&mut params);
+        change(&mut params);
         let key = KeyPair::generate().unwrap();
         let cert = params.signed_by(&key, &self.issuer).unwrap();
         let at = |suffix: &str| self.dir.path().join(format!("{file}{suffix}"));

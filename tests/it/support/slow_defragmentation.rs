@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use super::cluster::TestCluster;
 use super::{wait_for, wait_for_async};
 
-const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/support/slow_defragmentation.c");
+const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tools/staging/services/slow_defrag.c");
 
 /// Stalls the next defragmentation of a member until this is dropped. Raft and `/metrics` go on.
 ///
@@ -21,13 +21,13 @@ pub struct SlowDefragmentation {
 }
 
 impl SlowDefragmentation {
-    /// The member must run. After a restart, it may not stall.
+    /// Needs root. [`super::stalled_defragmentation`] does not, but it needs a proxy without TLS.
     pub fn new(cluster: &TestCluster, member: usize) -> Self {
+        super::require_test_rest("root");
         let directory = tempfile::tempdir().unwrap();
         let program = directory.path().join("slow_defragmentation");
         assert!(Command::new("cc").args([SOURCE, "-o"]).arg(&program).status().unwrap().success());
         let lock_holder = Command::new(program)
-            .arg(cluster.members()[member].pid().unwrap().to_string())
             .arg(etcdtop::lab::db_directories(cluster).nth(member).unwrap())
             .stdin(Stdio::piped())
             .stdout(File::create(directory.path().join("output")).unwrap())
@@ -43,7 +43,7 @@ impl SlowDefragmentation {
 
     /// Waits until the member is stalled.
     pub async fn wait(&self) {
-        wait_for_async("a stalled defragmentation", || self.has_printed("locked").then_some(())).await;
+        wait_for_async("a stalled defragmentation", || self.has_printed("stalled").then_some(())).await;
     }
 
     fn has_printed(&self, word: &str) -> bool {
@@ -53,7 +53,7 @@ impl SlowDefragmentation {
 
 impl Drop for SlowDefragmentation {
     fn drop(&mut self) {
-        // `wait` closes the standard input. A signal could leave etcd stopped.
+        // `wait` closes the standard input.
         let _ = self.lock_holder.wait();
     }
 }

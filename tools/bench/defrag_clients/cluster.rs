@@ -19,7 +19,7 @@ use super::{Case, Setup};
 /// The name of the user and of its role, and its password.
 const ROOT: &str = "root";
 /// The lab takes the same lock, but on a busy machine etcd is often faster.
-const LOCK_HOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/support/slow_defragmentation.c");
+const LOCK_HOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tools/staging/services/slow_defrag.c");
 const DB_MIB: usize = 1;
 /// The part of a stall in which the lock is not held: the copy, and the wait for bbolt's next try, up to 50 ms.
 const COPY_TIME: Duration = Duration::from_millis(40);
@@ -79,13 +79,8 @@ impl SlowCluster {
         );
         for (member, directory) in db_directories(&self.sandbox).enumerate() {
             let Some(stall) = self.planned_stall(member) else { continue };
-            let pid = self.sandbox.members()[member].pid().ok_or_eyre("a member has exited")?;
-            let mut holder = Command::new(&program)
-                .arg(pid.to_string())
-                .arg(directory)
-                .stdin(Stdio::piped())
-                .stdout(Stdio::piped())
-                .spawn()?;
+            let mut holder =
+                Command::new(&program).arg(directory).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
             let mut lines = BufReader::new(holder.stdout.take().ok_or_eyre("no output")?).lines();
             lines.next_line().await?.ok_or_eyre("the lock holder has exited")?;
             tokio::spawn(async move {

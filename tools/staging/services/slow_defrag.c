@@ -1,40 +1,47 @@
-/* While /run/slow-defrag exists, each defragmentation takes 20 s longer. src/lab/slow_defrag.rs explains the lock.
-   A script that polls would miss the temporary file of a small db. */
+// usage: slow_defrag DIRECTORY
+//
+// Keeps etcd from opening its next db.tmp.* in this directory, until standard input is closed. Needs root.
+// Prints "ready" when it watches the directory, and "stalled" when etcd waits.
+// Staging, the tests and the benchmarks use it.
+#define _GNU_SOURCE
+#include <err.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <poll.h>
+#include <stdio.h>
 #include <string.h>
+#include <sys/fanotify.h>
 #include <sys/file.h>
-#include <sys/inotify.h>
 #include <unistd.h>
 
-static const char directory[] = "/var/lib/etcd/member/snap";
-
-static int is_slow(void) { return access("/run/slow-defrag", F_OK) == 0; }
-
-static void hold_lock(const char *name) {
-  int file = open(name, O_RDONLY);
-  if (file < 0) return;
-  flock(file, LOCK_EX);
-  for (int seconds = 0; seconds < 20 && is_slow(); seconds++) sleep(1);
-  close(file);
+static int is_temporary_db(int file) {
+    char link[64];
+    char path[PATH_MAX] = "";
+    snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+    return readlink(link, path, sizeof path - 1) > 0 && strstr(path, "/db.tmp");
 }
 
-int main(void) {
-  _Alignas(struct inotify_event) char buffer[sizeof(struct inotify_event) + NAME_MAX + 1];
-  struct pollfd events = {.fd = inotify_init(), .events = POLLIN};
-  if (events.fd < 0) return 1;
-  for (;;) {
-    /* A restore replaces the directory. */
-    inotify_add_watch(events.fd, directory, IN_CREATE);
-    if (poll(&events, 1, 1000) < 1) continue;
-    ssize_t size = read(events.fd, buffer, sizeof buffer);
-    if (!is_slow() || chdir(directory)) continue;
-    for (ssize_t at = 0; at < size;) {
-      struct inotify_event *event = (void *)(buffer + at);
-      if (event->len && strncmp(event->name, "db.tmp", 6) == 0) hold_lock(event->name);
-      at += sizeof *event + event->len;
+int main(int argc, char **argv) {
+    if (argc != 2) errx(2, "usage: slow_defrag DIRECTORY");
+    int watch = fanotify_init(FAN_CLASS_CONTENT, O_RDONLY);
+    if (watch < 0) err(1, "fanotify, which needs root");
+    if (fanotify_mark(watch, FAN_MARK_ADD, FAN_OPEN_PERM | FAN_EVENT_ON_CHILD, AT_FDCWD, argv[1])) err(1, "%s", argv[1]);
+    dprintf(STDOUT_FILENO, "ready\n");
+
+    struct pollfd inputs[] = {{STDIN_FILENO, POLLIN, 0}, {watch, POLLIN, 0}};
+    struct fanotify_event_metadata event;
+    for (;;) {
+        poll(inputs, 2, -1);
+        if (inputs[0].revents || read(watch, &event, sizeof event) < 0) return 0;
+        if (is_temporary_db(event.fd)) break;
+        struct fanotify_response allow = {event.fd, FAN_ALLOW};
+        if (write(watch, &allow, sizeof allow) < 0) warn("fanotify");
+        close(event.fd);
     }
-    if (chdir("/")) return 1;
-  }
+    // The kernel holds etcd in open() until the watch is closed. Then bbolt waits for this lock.
+    flock(event.fd, LOCK_EX);
+    close(watch);
+    dprintf(STDOUT_FILENO, "stalled\n");
+    poll(inputs, 1, -1);
+    return 0;
 }

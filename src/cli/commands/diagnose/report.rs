@@ -162,7 +162,7 @@ impl<'k> DiagnosisReport<'k> {
         // A monitoring system shows only the first line, so in a pipe that line has the cause.
         let is_cause_below = output_width().is_some() && self.findings.iter().any(Finding::is_problem);
         let start = format!("{}  {}", self.verdict.headline, self.name);
-        let health = format!("{} of {} members healthy", view.healthy_count(), view.member_count());
+        let health = view.describe_health();
         let has_members = view.member_count() > 0 && view.has_responses();
         let mut out = match view.leader {
             Some(leader) if has_members && (is_serving || is_cause_below) => {

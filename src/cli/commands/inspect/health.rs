@@ -50,6 +50,8 @@ pub struct MemberHealth {
     /// The member does not count: this host cannot reach it, or it is a learner that was never started.
     #[serde(skip)]
     is_exempt: bool,
+    #[serde(skip)]
+    state: MemberState,
 }
 
 pub struct Health {
@@ -110,6 +112,11 @@ async fn time_read(dialer: &Dialer, endpoint: &Endpoint) -> Result<Duration, Etc
 }
 
 impl MemberHealth {
+    /// The verdict judges a defragmentation, so the read that it blocks does not count again.
+    fn is_working(&self) -> bool {
+        self.healthy || self.state == MemberState::Defragmenting
+    }
+
     fn new(m: &MemberView) -> Self {
         Self {
             id: m.id,
@@ -122,6 +129,7 @@ impl MemberHealth {
             label: m.label(),
             read_time: None,
             is_learner: m.learner,
+            state: m.state,
             is_exempt: m.state == MemberState::OutOfReach || m.learner && m.state == MemberState::Unstarted,
         }
     }
@@ -137,8 +145,10 @@ impl Health {
     pub fn status(&self) -> PluginStatus {
         match self.verdict.kind {
             _ if self.members.iter().all(|m| m.is_exempt) => PluginStatus::Unknown,
-            _ if !self.members.iter().any(|m| m.healthy && !m.is_learner) => PluginStatus::Critical,
-            VerdictKind::Healthy if self.members.iter().all(|m| m.healthy || m.is_exempt) => PluginStatus::Ok,
+            _ if !self.members.iter().any(|m| m.is_working() && !m.is_learner) => PluginStatus::Critical,
+            VerdictKind::Healthy if self.members.iter().all(|m| m.is_working() || m.is_exempt) => {
+                PluginStatus::Ok
+            }
             VerdictKind::Healthy | VerdictKind::Warning | VerdictKind::Degraded => PluginStatus::Warning,
             _ => PluginStatus::Critical,
         }
@@ -149,6 +159,7 @@ impl Health {
             let health = match m {
                 MemberHealth { healthy: true, .. } => "healthy",
                 MemberHealth { is_exempt: true, .. } => "unknown",
+                MemberHealth { state: MemberState::Defragmenting, .. } => m.state.label(),
                 _ => "unhealthy",
             };
             vec![
@@ -180,7 +191,7 @@ impl Health {
         // Members may be healthy and still refuse the read, for example without a user.
         let is_served = matches!(self.verdict.kind, VerdictKind::Healthy | VerdictKind::Warning);
         let failed: Vec<_> =
-            self.members.iter().filter(|m| is_served && !m.healthy && !m.is_exempt).collect();
+            self.members.iter().filter(|m| is_served && !m.is_working() && !m.is_exempt).collect();
         let Some(first) = failed.first() else { return verdict_line(&self.verdict) };
         let error = first.error.as_ref().map_or_else(String::new, |e| format!(": {}", printable(e)));
         if failed.len() == self.members.len() {

@@ -201,9 +201,7 @@ fn format_table(name: &str, view: &ClusterView, verdict: &Verdict, width: Option
     }
     out.push_str(&fitted_sentence(&verdict_line(verdict), width));
     if let (Some(n), VerdictKind::Healthy) = (view.tolerated_failures(), verdict.kind) {
-        let healthy = view.healthy_count();
-        let total = view.member_count();
-        out.push_str(&format!("{healthy} of {total} members healthy, {}\n", tolerated_failures_text(n)));
+        out.push_str(&format!("{}, {}\n", view.describe_health(), tolerated_failures_text(n)));
     }
     out
 }

@@ -22,6 +22,8 @@ pub struct OperationsState {
     /// The cluster lock had this status when it was read last. Recordings do not contain it.
     pub lock: LockStatus,
     pub follow_up: OperationFollowUp,
+    /// When the user has last closed the result of another tool's defragmentation.
+    pub run_closed_at: Option<Timestamp>,
 }
 
 /// Returns whether members or the cluster fail. Other critical findings, such as slow disks or failing

@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::watched_run::WatchedRun;
 use crate::dashboard::state::{Observation, State};
 use crate::diagnose::history::series::after;
 use crate::diagnose::signals::names;
 use crate::model::units::time_between;
 use crate::model::{Bytes, MemberId};
 use crate::ops::Progress;
-use crate::ops::journal::operation::{Operation, StepState, StepTime};
+use crate::ops::journal::operation::{Operation, StepState, StepTime, current_estimate};
 use crate::ops::journal::other_operation::OtherOperation;
+use crate::ops::lock::announcement::AnnouncedStep;
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::{Step, StepAction};
 
@@ -97,17 +99,27 @@ impl OperationProgress {
     pub fn of_other(observation: &Observation, other: &OtherOperation) -> Option<Self> {
         let now = observation.data_time;
         let announced = &other.announcement.defragmentations;
-        let steps: Vec<_> = announced.iter().map(|step| step.to_step(now)).collect();
-        let times: Vec<_> = announced.iter().enumerate().filter_map(|(i, step)| step.time(i)).collect();
         let started_at = other.since.unwrap_or(now).min(now);
-        let known = KnownSteps {
-            steps: &steps,
-            times: &times,
-            progress: Progress::Unknown,
-            started_at,
-            ended_at: None,
-        };
-        (!steps.is_empty()).then(|| Self::from_steps(observation, &known))
+        (!announced.is_empty()).then(|| Self::from_announced(observation, announced, started_at, None))
+    }
+
+    /// Returns the progress of another tool. Its next steps are unknown.
+    pub fn of_watched(observation: &Observation, run: &WatchedRun) -> Self {
+        let steps: Vec<_> = run.steps.iter().map(AnnouncedStep::from_watched).collect();
+        Self::from_announced(observation, &steps, run.started_at, run.finished_at)
+    }
+
+    fn from_announced(
+        observation: &Observation,
+        announced: &[AnnouncedStep],
+        started_at: Timestamp,
+        ended_at: Option<Timestamp>,
+    ) -> Self {
+        let steps: Vec<_> = announced.iter().map(|step| step.to_step(observation.data_time)).collect();
+        let times: Vec<_> = announced.iter().enumerate().filter_map(|(i, step)| step.time(i)).collect();
+        let known =
+            KnownSteps { steps: &steps, times: &times, progress: Progress::Unknown, started_at, ended_at };
+        Self::from_steps(observation, &known)
     }
 
     fn from_steps(observation: &Observation, operation: &KnownSteps<'_>) -> Self {
@@ -116,15 +128,9 @@ impl OperationProgress {
         let is_running = ended_at.is_none();
         let mut this =
             Self { steps: Vec::new(), started_at, elapsed, expected: Some(elapsed), is_running, progress };
-        let rate = defragmentation_rate(operation);
         for (i, (step, step_state)) in operation.steps.iter().enumerate() {
             let (before, after) = sizes(observation, operation, i);
-            let estimate = match (&step.action, rate, after) {
-                (StepAction::Defragment { .. }, Some(rate), Some(after)) => {
-                    Duration::try_from_secs_f64(after.as_f64() / rate).ok()
-                }
-                _ => estimate(operation, step, step_state),
-            };
+            let estimate = estimate(operation, step, step_state, after);
             let span = match operation.times.iter().find(|time| time.step == i) {
                 Some(time) => {
                     let from = time_between(started_at, time.started_at);
@@ -234,7 +240,7 @@ impl OperationProgress {
     }
 }
 
-/// Returns the defragmentations that the screen shows: the running ones of this process or of another one, or
+/// Returns the defragmentations that the screen shows: the running ones of any process or tool, or
 /// the last ones until their result was read.
 pub fn shown_defragmentations(state: &State) -> Option<OperationProgress> {
     let operations = &state.shown.operations;
@@ -243,6 +249,9 @@ pub fn shown_defragmentations(state: &State) -> Option<OperationProgress> {
         && let Some(progress) = OperationProgress::of_other(&state.shown, &other)
     {
         return Some(progress);
+    }
+    if let Some(run) = WatchedRun::on_screen(state) {
+        return Some(OperationProgress::of_watched(&state.shown, &run));
     }
     let own = operations.on_screen(state.screen).filter(|own| own.has_defragmentation())?;
     Some(OperationProgress::new(&state.shown, own))
@@ -283,25 +292,17 @@ fn sizes(
     (size.max(of.before), if is_compaction_left { None } else { in_use })
 }
 
-/// Returns the bytes per second of the slowest member that this operation has defragmented.
-fn defragmentation_rate(operation: &KnownSteps<'_>) -> Option<f64> {
-    let rates = operation.steps.iter().filter_map(|(step, state)| match state {
-        StepState::Ended(StepOutcome::Done, stats) => {
-            step.action.defragmented_member()?;
-            let took = Duration::from_millis(stats.took_ms.filter(|ms| *ms > 0)?);
-            Some(stats.after.filter(|size| size.0 > 0)?.as_f64() / took.as_secs_f64())
-        }
-        _ => None,
-    });
-    rates.reduce(f64::min)
-}
-
 /// Returns whether the step is over as soon as the members have agreed on it.
 const fn is_instant(action: &StepAction) -> bool {
     matches!(action, StepAction::MoveLeader { .. } | StepAction::Disarm { .. } | StepAction::TestWrite { .. })
 }
 
-fn estimate(operation: &KnownSteps<'_>, step: &Step, state: &StepState) -> Option<Duration> {
+fn estimate(
+    operation: &KnownSteps<'_>,
+    step: &Step,
+    state: &StepState,
+    in_use: Option<Bytes>,
+) -> Option<Duration> {
     match (&step.action, state, operation.progress) {
         (action, ..) if is_instant(action) => Some(Duration::ZERO),
         (
@@ -309,7 +310,7 @@ fn estimate(operation: &KnownSteps<'_>, step: &Step, state: &StepState) -> Optio
             StepState::Running(_),
             Progress::Bytes { of: Some(of), per_second: Some(rate), .. },
         ) if rate.0 > 0 => Duration::try_from_secs_f64(of.as_f64() / rate.as_f64()).ok(),
-        _ => step.estimate,
+        _ => current_estimate(operation.steps, step, in_use),
     }
 }
 
@@ -351,7 +352,10 @@ mod tests {
     #[test]
     fn very_long_estimates_of_a_recording_do_not_overflow() {
         let mut operation = running_defrag();
-        operation.steps.iter_mut().for_each(|(step, _)| step.estimate = Some(Duration::MAX));
+        for (step, _) in &mut operation.steps {
+            step.estimate = Some(Duration::MAX);
+            step.forecast = None;
+        }
         let progress = OperationProgress::new(&state_with(healthy(3)).shown, &operation);
         assert_eq!(progress.expected, Some(Duration::MAX));
     }

@@ -13,6 +13,7 @@ use crate::dashboard::state::message::{LabRequest, SnapshotTask};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::overlay::confirmation::next_field;
 use crate::dashboard::state::panes::fleet::FleetAccess;
+use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::dashboard::state::screen::SCREENS;
 use crate::dashboard::state::{ActionId, Effect, Screen, State};
 use crate::diagnose::Pane;
@@ -124,6 +125,8 @@ fn back(state: &mut State) {
     } else if state.screen == Screen::Overview && has_result {
         // The user has read the result. The Log screen still shows it.
         state.shown.operations.follow_up.is_read = true;
+    } else if WatchedRun::on_screen(state).is_some_and(|run| run.finished_at.is_some()) {
+        state.shown.operations.run_closed_at = Some(state.shown.view.at);
     } else if !state.filter().is_empty() {
         list::clear_filter(state);
     } else if state.screen == Screen::Overview && state.session.fleet_access == FleetAccess::OpenedFromFleet {

@@ -7,6 +7,7 @@ use jiff::SignedDuration;
 use super::plan_dialog::recovery_plan;
 use crate::dashboard::state::State;
 use crate::dashboard::state::observation::operations::is_outage;
+use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::diagnose::{Finding, FindingKey, RuleId};
 use crate::model::cluster::event::EventKind;
 use crate::model::units::{span, time_between};
@@ -52,10 +53,12 @@ fn is_known(key: &FindingKey, known: &[FindingKey]) -> bool {
 pub(super) fn on_view(state: &mut State) {
     let is_running = state.shown.operations.running().is_some();
     let critical = critical_findings(state);
+    let is_outdated = has_newer_run(state);
     let follow_up = &mut state.shown.operations.follow_up;
     if !is_running {
         // An old success must not cover a new outage.
-        follow_up.is_read |= critical.iter().any(|key| !is_known(key, &follow_up.known_findings));
+        follow_up.is_read |=
+            is_outdated || critical.iter().any(|key| !is_known(key, &follow_up.known_findings));
         follow_up.known_findings.retain(|key| critical.contains(key));
         watch_alarm(state);
     }
@@ -63,6 +66,16 @@ pub(super) fn on_view(state: &mut State) {
     let needs_recovery = !is_running && state.shown.verdict.kind == VerdictKind::ReadOnly;
     let plan = if needs_recovery { recovery_plan(state) } else { None };
     state.shown.operations.follow_up.recovery_plan = plan.map(Box::new);
+}
+
+/// Returns whether another tool has started to defragment since our last operation has succeeded.
+fn has_newer_run(state: &State) -> bool {
+    let Some(Operation { end: Some((OperationOutcome::Done, ended_at)), .. }) =
+        &state.shown.operations.operation
+    else {
+        return false;
+    };
+    WatchedRun::find(&state.shown).is_some_and(|run| run.started_at > *ended_at)
 }
 
 /// Moves the time of the recovery with the host's clock.

@@ -141,6 +141,7 @@ fn evidence(state: &State) -> PlanInput {
     let input = PlanInput {
         view: view.clone(),
         findings: findings.iter().chain(ended_findings).cloned().chain(diagnoser.hidden_findings()).collect(),
+        defragmentations: diagnoser.history.defragmentations.clone(),
         cluster_name: state.session.cluster_name(view.cluster_id),
         endpoints: state.session.endpoints.clone(),
         test_key: state.session.proof_key.clone(),

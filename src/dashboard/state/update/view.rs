@@ -58,6 +58,7 @@ pub(super) fn on_view(state: &mut State, mut view: Arc<ClusterEvidence>) {
     state.shown.ended_findings = diagnosis.just_ended(view.at);
     let Diagnosis { verdict, findings, signals, .. } = diagnosis;
     state.shown.readings = signals;
+    state.shown.defragmentations = state.shown.history().defragmentations.list(&view);
     state.shown.time_to_quota = diagnose::history::forecast::time_to_quota(&view, state.shown.history());
     // The first view after a gap shows what has changed during the gap.
     let before = state.shown.before_gap.take().unwrap_or_else(|| Arc::clone(&state.shown.view));
@@ -76,6 +77,9 @@ pub(super) fn on_view(state: &mut State, mut view: Arc<ClusterEvidence>) {
                 events.push(finding_event(&view, &f.key, f.severity, f.line()));
             }
         }
+    }
+    for event in maintenance::defragmentation_events(&state.shown, &view) {
+        add_event(state, event);
     }
     for mut event in ends.into_iter().chain(events) {
         if maintenance::is_caused_by_operation(&state.shown, &view, &event) {
@@ -144,9 +148,8 @@ fn findings_in_verdict_event<'a>(events: &[Event], findings: &'a [Finding]) -> V
 }
 
 /// The timeline already shows the findings of these rules as changes of members, verdict or alarms.
-const RULES_WITH_OWN_EVENTS: [RuleId; 7] = [
+const RULES_WITH_OWN_EVENTS: [RuleId; 6] = [
     RuleId::MemberNotServing,
-    RuleId::MemberDefragmented,
     RuleId::Unreachable,
     RuleId::QuorumLost,
     RuleId::NoLeader,
@@ -180,7 +183,9 @@ const fn finding_event(view: &ClusterView, key: &FindingKey, severity: Severity,
 fn announce_findings<'a>(state: &mut State, findings: &'a [Finding]) -> Vec<&'a Finding> {
     let announced = &mut state.shown.announced_findings;
     let mut appeared = Vec::new();
-    for f in findings.iter().filter(|f| f.is_problem() && !RULES_WITH_OWN_EVENTS.contains(&f.key.rule)) {
+    for f in findings.iter().filter(|f| {
+        f.is_problem() && !f.is_single_defragmentation() && !RULES_WITH_OWN_EVENTS.contains(&f.key.rule)
+    }) {
         if announced.extract_if(.., |old| old.key == f.key).count() == 0 {
             appeared.push(f);
         }

@@ -287,9 +287,9 @@ impl<'a> TimeAxis<'a> {
         }
     }
 
-    /// Returns whether the member had a problem at any time on the axis.
+    /// Returns whether the member had a problem or a stall at any time on the axis.
     pub fn has_problem(&self, member: MemberId) -> bool {
-        self.history.worst_phase(member, self.time_at(0), self.end) == Some(MemberPhase::Problem)
+        self.history.worst_phase(member, self.time_at(0), self.end) >= Some(MemberPhase::Defragmenting)
     }
 
     /// Draws the name of a member, with a mark if it is the leader.
@@ -316,6 +316,7 @@ impl<'a> TimeAxis<'a> {
             let (symbol, style) = match self.history.worst_phase(member, from, to) {
                 Some(MemberPhase::Leader) => (leader, theme.accent),
                 Some(MemberPhase::Healthy) => (healthy, theme.ok),
+                Some(MemberPhase::Defragmenting) => (canvas.glyphs.no_response, theme.warning),
                 Some(MemberPhase::Problem) => (problem, theme.critical),
                 None => continue,
             };

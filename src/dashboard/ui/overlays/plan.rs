@@ -1,6 +1,6 @@
 //! The dialog of a plan: its effect, steps, options, checks, and the name that confirms it.
 
-use itertools::Itertools;
+use itertools::{Itertools, izip};
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
@@ -13,13 +13,13 @@ use crate::dashboard::ui::panes::recovery_plan;
 use crate::dashboard::ui::widgets::bar;
 use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::dashboard::ui::widgets::labels::{MAX_NAME_WIDTH, count, fit_name};
-use crate::model::Bytes;
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::printable;
 use crate::model::units::{age, thousands, time_between};
+use crate::model::{Bytes, Role};
 use crate::ops::dispatch::dialog_title;
-use crate::ops::operations::defrag::leader::MAX_LEADER_STALL;
-use crate::ops::plan::{CheckResult, PlanRequest, StepAction, VerifyLevel};
+use crate::ops::operations::defrag::leader::should_move_first;
+use crate::ops::plan::{CheckResult, Plan, PlanRequest, Step, StepAction, VerifyLevel};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::Scope;
 
@@ -102,11 +102,15 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
         _ => None,
     });
     let defragmented = plan.steps.iter().filter(|s| s.action.defragmented_member().is_some()).collect_vec();
-    let waits = match defragmented[..] {
-        [only] => {
-            format!("{} does not respond meanwhile.", only.member_name.as_deref().unwrap_or("The member"))
-        }
-        _ => "Each member stops responding during its step.".to_owned(),
+    let subject = match defragmented[..] {
+        [only] => only.member_name.as_deref().unwrap_or("The member"),
+        _ => "One member at a time",
+    };
+    // Without a row for each member, the sentence has the longest time.
+    let longest = defragmented.iter().filter_map(|step| step.forecast).max_by_key(|stall| stall.longest());
+    let waits = match longest {
+        Some(forecast) if !has_member_rows(plan) => format!("{subject} does not respond ({forecast})."),
+        _ => format!("{subject} does not respond meanwhile."),
     };
     let sentences = match (&plan.request, compaction) {
         _ if plan.steps.is_empty() && dialog.empty_field().is_none() => Vec::new(),
@@ -124,7 +128,10 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
         }
         (PlanRequest::Defragment(_), None) if !defragmented.is_empty() => {
             let reclaimed = defragmented.iter().filter_map(|s| Some(s.before?.saturating_sub(s.after?).0));
-            vec![format!("Reclaims about {}. {waits}", Bytes(reclaimed.fold(0, u64::saturating_add)))]
+            match reclaimed.fold(0, u64::saturating_add) {
+                0 => vec![format!("Reclaims nothing. {waits}")],
+                size => vec![format!("Reclaims about {}. {waits}", Bytes(size))],
+            }
         }
         (PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. }, Some(_)) => {
             vec!["Removes old revisions for good, and cancels the watchers that need them.".into(), waits]
@@ -217,16 +224,18 @@ fn keys(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>) -> Vec<(&'static str, &'
 
 /// The longest bar of a member.
 const BAR_WIDTH: u16 = 18;
+const MIN_BAR_WIDTH: u16 = 6;
+const ROLE_WIDTH: u16 = 10;
+/// The number of a step, and the gaps between the columns.
+const FIXED_WIDTH: u16 = 11;
 
 /// The steps of a plan. Similar ones share a row, and a step that an option already shows has none.
 /// Skipped steps come last.
 fn step_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> Vec<Row> {
     let plan = &dialog.plan;
     let theme = canvas.theme;
-    let is_rolling =
-        plan.steps.iter().all(|s| s.action.is_rolling() || s.action.kind() == StepKind::Snapshot);
     let mut rows = match plan.request {
-        PlanRequest::Defragment(_) if is_rolling => member_rows(dialog, canvas, columns),
+        _ if has_member_rows(plan) => member_rows(dialog, canvas, columns),
         PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. } => {
             table(canvas, &recovery_plan::steps(&dialog.evidence.view, plan), columns)
         }
@@ -261,7 +270,13 @@ fn table(canvas: &ThemedBuffer<'_>, steps: &[(String, String)], columns: u16) ->
     rows
 }
 
-/// Returns a row for each member: its number, name, role, db size before and after, and a bar.
+fn has_member_rows(plan: &Plan) -> bool {
+    matches!(plan.request, PlanRequest::Defragment(_))
+        && plan.steps.iter().all(|s| s.action.is_rolling() || s.action.kind() == StepKind::Snapshot)
+}
+
+/// Returns a row for each member: its number, name, db size before and after, and stall.
+/// Its role and a bar are added if they fit. Otherwise the leader has a mark.
 fn member_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> Vec<Row> {
     let theme = canvas.theme;
     let glyphs = canvas.glyphs;
@@ -271,24 +286,43 @@ fn member_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> 
         steps.iter().filter_map(|s| Some((view.member(s.action.defragmented_member()?)?, s))).collect_vec();
     let names = members.iter().map(|(m, _)| width(&m.label())).max().unwrap_or(0).min(MAX_NAME_WIDTH);
     let largest = members.iter().filter_map(|(_, step)| step.before).max().unwrap_or_default();
+    let texts = members.iter().map(|(_, step)| step_texts(step, glyphs.dash)).collect_vec();
+    let widths = [0, 1, 2].map(|i| texts.iter().map(|texts| width(&texts[i])).max().unwrap_or(0));
+    let room = columns.saturating_sub(FIXED_WIDTH + width(glyphs.arrow) + names + widths.iter().sum::<u16>());
+    let length = room.saturating_sub(ROLE_WIDTH + 2).min(BAR_WIDTH);
     let mut rows = Vec::new();
-    for (number, (m, step)) in (1..).zip(members) {
-        let [before, after] =
-            [step.before, step.after].map(|size| size.map_or(glyphs.dash.into(), |size| size.to_string()));
-        let role = m.role.label().unwrap_or_default();
+    for (number, (m, step), [before, after, stall]) in izip!(1.., members, texts) {
+        let role = match m.role {
+            role if room >= ROLE_WIDTH => format!("  {:<8}  ", role.label().unwrap_or_default()),
+            Role::Leader => format!(" {} ", glyphs.leader),
+            _ => "   ".into(),
+        };
+        let indent = " ".repeat((widths[0] - width(&before)).into());
         let mut row = vec![
             (format!("  {number}  "), theme.muted),
             (glyphs.pad(&fit_name(&view.members, &m.label(), names, glyphs), names), theme.strong),
-            (format!("  {role:<8}  {before:>8} {} {after:<8}  ", glyphs.arrow), theme.text),
+            (
+                format!("{role}{indent}{before} {} {}  ", glyphs.arrow, glyphs.pad(&after, widths[1])),
+                theme.text,
+            ),
         ];
-        let room = columns.saturating_sub(row.iter().map(|(text, _)| width(text)).sum());
-        let length = room.min(BAR_WIDTH);
-        let kept = bar::cells(step.after.or(step.before).unwrap_or_default().share_of(largest), length);
-        let allocated = bar::cells(step.before.unwrap_or_default().share_of(largest), length);
-        row.extend(bar::segments(theme, glyphs, [kept, allocated, length]));
+        if length >= MIN_BAR_WIDTH {
+            let kept = bar::cells(step.after.or(step.before).unwrap_or_default().share_of(largest), length);
+            let allocated = bar::cells(step.before.unwrap_or_default().share_of(largest), length);
+            row.extend(bar::segments(theme, glyphs, [kept, allocated, length]));
+            row.push(("  ".into(), theme.text));
+        }
+        row.push((stall, theme.text));
         rows.push(row);
     }
     rows
+}
+
+/// Returns the db size before and after a step, and its stall.
+fn step_texts(step: &Step, unknown: &str) -> [String; 3] {
+    let [before, after] =
+        [step.before, step.after].map(|size| size.map_or(unknown.into(), |size| size.to_string()));
+    [before, after, step.forecast.map(|forecast| forecast.to_string()).unwrap_or_default()]
 }
 
 const LABEL_WIDTH: u16 = 11;
@@ -346,10 +380,7 @@ fn option_row(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, field: PlanField) 
         }
         (PlanField::Verify, _) => ("Verify", choice("fast", "the checksum, and a few pages".into())),
         (PlanField::MoveLeader, request) => match request.leader_move() {
-            None => (
-                "Leader",
-                choice("auto", format!("is moved if its step will take over {}", age(MAX_LEADER_STALL))),
-            ),
+            None => ("Leader", choice("auto", leader_hint(dialog).into())),
             Some(true) => ("Leader", choice("move", "a few writes can fail".into())),
             Some(false) => ("Leader", choice("stay", "short leases can expire".into())),
         },
@@ -377,6 +408,16 @@ fn text_field(
         row.push((format!("{gap}{example}"), canvas.theme.muted));
     }
     Some(row)
+}
+
+fn leader_hint(dialog: &PlanDialog) -> &'static str {
+    let leader = dialog.evidence.view.leader;
+    let step = dialog.plan.steps.iter().find(|step| step.action.defragmented_member() == leader);
+    match step.and_then(|step| step.forecast) {
+        // The steps before it can still correct a guess.
+        Some(forecast) if forecast.is_measured() && should_move_first(forecast) => "moves first",
+        _ => "moves if its stall is long",
+    }
 }
 
 fn snapshot_hint(dialog: &PlanDialog) -> String {

@@ -114,7 +114,11 @@ fn describe(step: &Step, glyphs: &Glyphs) -> String {
         (Some(before), None) => format!(", {before}"),
         _ => step.note.as_ref().map_or_else(String::new, |note| format!(", {note}")),
     };
-    let estimate = step.estimate.map_or_else(String::new, |d| format!(", {}", about(d)));
+    let estimate = match (step.forecast, step.estimate) {
+        (Some(forecast), _) => format!(", {forecast}"),
+        (None, Some(time)) => format!(", {}", about(time)),
+        (None, None) => String::new(),
+    };
     format!("{}{sizes}{estimate}", step.title)
 }
 

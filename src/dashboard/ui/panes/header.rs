@@ -7,6 +7,7 @@ use ratatui::layout::Rect;
 use super::operation;
 use super::worst_finding::{self, INDENT, explained_finding, worst_problem};
 use crate::dashboard::state::queries::operation_progress::OperationProgress;
+use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::dashboard::state::update::AGE_STEP;
 use crate::dashboard::state::{Observation, Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, top, width, wrap_to};
@@ -110,6 +111,7 @@ fn draw_subject(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let operations = &state.shown.operations;
     let own = operations.on_screen(state.screen);
     let other = if operations.running().is_none() { operations.elsewhere() } else { None };
+    let watched = WatchedRun::on_screen(state);
     if let Some(finding) = explained_finding(state) {
         let used = worst_finding::draw(state, canvas, area, finding);
         if let Some(ended) = own
@@ -121,13 +123,14 @@ fn draw_subject(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         && let Some(ended) = long_result(state, area.width)
     {
         operation::draw_result_line(state, canvas, area, ended);
-    } else if own.is_some() || other.is_some() {
+    } else if own.is_some() || other.is_some() || watched.is_some() {
         let has_findings_pane = state.screen == Screen::Overview && operation::of_members(state).is_none();
         let finding = if has_findings_pane { None } else { worst_problem(state) };
         let mut used = area.height.saturating_sub(finding.is_some().into());
-        match other {
-            Some(other) => draw_other_operation(state, canvas, top(area, used), &other),
-            None => used = operation::draw_header(state, canvas, area),
+        match (other, watched) {
+            (None, Some(run)) => used = operation::draw_watched(state, canvas, area, &run),
+            (Some(other), _) => draw_other_operation(state, canvas, top(area, used), &other),
+            (None, None) => used = operation::draw_header(state, canvas, area),
         }
         if let Some(finding) = finding {
             worst_finding::draw_line(canvas, below(area, used), finding);

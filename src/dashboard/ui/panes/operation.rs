@@ -8,6 +8,7 @@ mod steps;
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::queries::operation_progress::{OperationProgress, shown_defragmentations};
+use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::dashboard::state::{Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16, top};
 use crate::model::MemberView;
@@ -15,8 +16,8 @@ use crate::model::units::{latency, time_between};
 use crate::ops::journal::operation::Operation;
 
 pub use header::{
-    draw as draw_header, draw_position, draw_result_line, height as header_height, reclaimed, stop_point,
-    without_cluster,
+    draw as draw_header, draw_position, draw_result_line, draw_watched, height as header_height, reclaimed,
+    stop_point, without_cluster,
 };
 
 /// The log keeps a heading and its newest lines.
@@ -60,7 +61,17 @@ pub fn draw_defragmentations(
             draw_log(state, canvas, rest, operation);
         }
         Some(operation) => draw_log(state, canvas, rest, operation),
-        None => {}
+        None => draw_watched_steps(state, canvas, rest),
+    }
+}
+
+/// Draws the finished steps of another tool, the newest first.
+fn draw_watched_steps(state: &State, canvas: &mut ThemedBuffer<'_>, mut area: Rect) {
+    let Some(run) = WatchedRun::on_screen(state) else { return };
+    for step in run.steps.iter().rev().filter(|step| !step.is_running()).take(area.height.into()) {
+        let line = format!("{} {}", state.shown.view.name_of(step.member), step.describe());
+        let mark = (canvas.glyphs.note, canvas.theme.muted);
+        area = canvas.timed_text(area, &state.format_event_time(step.to), mark, &line);
     }
 }
 

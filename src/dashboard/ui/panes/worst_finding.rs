@@ -5,6 +5,7 @@ use ratatui::layout::Rect;
 use crate::advice::next_step::{Action, NextStep, Reader};
 use crate::dashboard::state::observation::operations::is_outage;
 use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
+use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::dashboard::state::{ActionId, State, action_of};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16, top, width, wrap, wrap_to};
 use crate::dashboard::ui::widgets::labels::possible_key;
@@ -25,6 +26,7 @@ pub fn explained_finding(state: &State) -> Option<&Finding> {
     let operations = &state.shown.operations;
     // The operation of another process cannot go on in an outage, and may have ended unseen.
     if operations.running().is_some()
+        || WatchedRun::on_screen(state).is_some()
         || operations.elsewhere().is_some() && state.shown.view.outage().is_none()
     {
         return None;
@@ -48,8 +50,11 @@ fn has_unpolled_operation(state: &State) -> bool {
     operation.is_some_and(|operation| operation.end.as_ref().is_none_or(|(_, at)| state.shown.view.at <= *at))
 }
 
-/// Returns whether a running defragmentation is the next step of this finding. Its progress then says more.
+/// Returns whether a running defragmentation is this finding or its next step. Its progress then says more.
 pub fn is_being_repaired(state: &State, finding: &Finding) -> bool {
+    if finding.is_single_defragmentation() {
+        return WatchedRun::on_screen(state).is_some();
+    }
     (finding.key.rule == RuleId::Fragmented || finding.next.action() == Some(&Action::Defragment))
         && shown_defragmentations(state)
             .is_some_and(|progress| progress.is_running || has_unpolled_operation(state))

@@ -14,7 +14,10 @@ use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::plan::PlanRequest;
 use crate::ops::plan::planner::{self, PlanInput};
 use crate::recording::RecordingEntry;
-use crate::testing::{aws_cluster, defrag_plan, delete_request, running_defrag, test_time, with_state};
+use crate::testing::{
+    AWS_NAMES, aws_cluster, defrag_plan, delete_request, running_defrag, test_time, view_with_job,
+    with_names, with_state,
+};
 
 const SIZES: [(u64, u64); 3] = [(438, 281), (657, 281), (1_311, 281)];
 /// When each member is defragmented, in milliseconds.
@@ -377,4 +380,43 @@ fn selected_member_gets_the_typed_peer_url() {
     let (step, id) =
         (&s.shown.operations.running().unwrap().plan.steps[0], s.shown.view.members[1].id.unwrap());
     assert_eq!(step.etcdctl, format!("etcdctl member update {id} --peer-urls=https://10.0.0.4:2380"));
+}
+
+fn watching_another_tool(end: u64) -> State {
+    let mut s = state(&[]);
+    for second in 0..=end {
+        send(
+            &mut s,
+            RecordingEntry::View(Arc::new(with_names(view_with_job(second, 86_400, 900), &AWS_NAMES))),
+        );
+    }
+    s
+}
+
+#[test]
+fn defragmentation_of_another_tool_has_steps_and_a_result() {
+    insta::assert_snapshot!("another_tool_running_80x24", text(&mut watching_another_tool(21), 80, 24));
+    let mut s = watching_another_tool(40);
+    insta::assert_snapshot!("another_tool_done_80x24", text(&mut s, 80, 24));
+    press(&mut s, "esc");
+    insta::assert_snapshot!("another_tool_closed_120x40", text(&mut s, 120, 40));
+    assert!(!text(&mut watching_another_tool(100), 80, 24).contains("Defragmentation by"));
+}
+
+#[test]
+fn no_finding_advises_a_defragmentation_during_that_of_another_tool() {
+    assert!(text(&mut watching_another_tool(9), 120, 40).contains("press D"));
+    for second in 11..40 {
+        let shown = text(&mut watching_another_tool(second), 120, 40);
+        assert!(shown.contains("Defragmentation by another client") && !shown.contains("press D"), "{shown}");
+    }
+}
+
+#[test]
+fn plan_has_the_stalls_that_were_watched() {
+    let mut s = watching_another_tool(40);
+    press(&mut s, "D");
+    let shown = text(&mut s, 80, 24);
+    assert_eq!(shown.matches("about 7 s, from metrics").count(), 3, "{shown}");
+    assert!(shown.contains("moves first"), "{shown}");
 }

@@ -55,15 +55,6 @@ pub const RULES: &[Rule] = &[
         pane: Pane::Log,
         find: unhealthy_members,
     },
-    Rule {
-        id: RuleId::MemberDefragmented,
-        meaning: "A member responds to no client while it is being defragmented, but it still votes. Its \
-            clients wait or use another member, and the cluster tolerates one failure less until it ends.",
-        past: Past::OfMembers("did not respond during a defragmentation by another client"),
-        onset: Onset::Immediate,
-        pane: Pane::MemberDetails,
-        find: defragmented_elsewhere,
-    },
 ];
 
 const HUNG_AFTER_START: &str =
@@ -350,14 +341,4 @@ fn member_evidence(view: &ClusterEvidence, m: &MemberView) -> Vec<String> {
     }
     evidence.extend(pod::evidence(view, m));
     evidence
-}
-
-/// Another client defragments the member. While etcdtop itself does, the screen shows it.
-fn defragmented_elsewhere(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let failing = input.view.members.iter().filter(|m| m.state == MemberState::Defragmenting);
-    for m in failing.filter(|m| m.id.is_none() || m.id != input.sources.defragmented_by_us) {
-        let line = statement![m, " does not respond: another client defragments it"];
-        let f = found.add(Severity::Warning, m.id, line, "wait: it responds again after that");
-        f.evidence.extend(m.detail.as_ref().map(ToString::to_string));
-    }
 }

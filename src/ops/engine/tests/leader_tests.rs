@@ -32,7 +32,7 @@ fn leader_is_defragmented_although_its_automatic_move_fails() {
     });
     let (end, log, events) = run_plan(&request, view, vec![(1, SimFault::RefusedCall)]);
     assert_eq!((end, log.defragmented), (OperationOutcome::Done, vec![0]));
-    assert!(format!("{events:?}").contains("leader not moved (the move did not work)"), "{events:?}");
+    assert!(format!("{events:?}").contains("leader not moved (its stall was short)"), "{events:?}");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use jiff::Timestamp;
 
 use super::*;
+use crate::model::cluster::defragmentation::{Defragmentation, StallSource};
 use crate::model::{Alarm, AlarmKind, MemberId, MemberState, Role};
 use crate::ops::outcome::StepStats;
 use crate::ops::plan::guard::{AccessMode, confirm};
@@ -445,14 +446,17 @@ pub(super) fn try_run_plan(
     for m in &mut view.members {
         m.metrics_mut().defragmentations = Some(0);
     }
-    // A member defragments 1 GiB a second.
-    let rates = view.members.iter().filter_map(|m| Some((m.id?, f64::from(1 << 30)))).collect();
-    let input = PlanInput {
-        rates,
+    let mut input = PlanInput {
         last_snapshot: Some(test_time()),
         options: options.clone(),
         ..PlanInput::new(&view, "prod", "k")
     };
+    // A member defragments 1 GiB a second.
+    for id in view.members.iter().filter_map(|m| m.id) {
+        let last =
+            Defragmentation::new(id, test_time() - Duration::from_secs(2), test_time(), StallSource::Journal);
+        input.defragmentations.journal.push(Defragmentation { after: Some(Bytes(2 << 30)), ..last });
+    }
     let plan = planner::plan(request, &input).map_err(|e| e.to_string())?;
     let targets: Vec<_> = plan
         .steps

@@ -1,4 +1,5 @@
 use super::*;
+use crate::model::Bytes;
 use crate::model::{AlarmKind, ClusterEvidence, Revision};
 use crate::ops::dispatch::remaining_request;
 use crate::ops::operations::defrag::DefragOptions;
@@ -48,11 +49,8 @@ fn interrupted_operation_resumes_with_pending_members() {
         panic!("{open:?}")
     };
     assert_eq!(members, [view.members[2].id.unwrap(), view.members[0].id.unwrap()]);
-    assert_eq!(
-        history.rates.values().collect::<Vec<_>>(),
-        [&f64::from(8 << 20)],
-        "4,000 bytes count as 16 MiB"
-    );
+    let stalls: Vec<_> = history.defragmentations.iter().map(|known| (known.stall, known.after)).collect();
+    assert_eq!(stalls, [(Duration::from_secs(2), Some(Bytes(4_000)))]);
 }
 
 /// A skipped step has no start in the journal, and its number can differ from the plan.

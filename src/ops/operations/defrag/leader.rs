@@ -1,17 +1,35 @@
-//! The rule for moving the leader before its defragmentation.
+//! The rules for moving the leader because of its defragmentation. No I/O.
 //!
 //! A move fails the writes that are on their way to the leader. A leader that stalls renews no lease.
-//! So by default the leader is moved only if its stall will be long.
+//! So by default the leader is moved first only if a long stall is expected. Otherwise it gets a late move:
+//! etcd accepts `MoveLeader` during the defragmentation. `docs/reference/benchmarks.md` has the measurements.
 
 use std::time::Duration;
 
-use crate::model::ClusterView;
-use crate::model::units::short_duration;
+use super::forecast::StallForecast;
+use crate::model::cluster::defragmentation::LONG_STALL;
+use crate::model::cluster::upgrade::release_of;
+use crate::model::version::known_defects::FORMER_LEADER_REVOKES_LEASES;
+use crate::model::{ClusterEvidence, ClusterView, MemberId};
 use crate::ops::plan::builder::PlanBuilder;
+use crate::ops::plan::conditions::{Condition, check_member};
 use crate::ops::table::StepKind;
 
-/// The longest stall for which the leader stays. The measurements are in `docs/reference/benchmarks.md`.
-pub const MAX_LEADER_STALL: Duration = Duration::from_secs(3);
+/// Why the leader is not moved during its defragmentation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+pub enum LateMoveObstacle {
+    #[strum(to_string = "no client has a lease")]
+    NoLease,
+    /// etcd checks the rights of `MoveLeader` in its db, which the defragmentation has locked.
+    #[strum(to_string = "with authentication, it can only be moved first")]
+    Authentication,
+    #[strum(to_string = "with this release of etcd, it can only be moved first")]
+    OldRelease,
+    #[strum(to_string = "too few other voters are known to be healthy")]
+    TooFewVoters,
+    #[strum(to_string = "it did not say whether authentication is on")]
+    NoResponse,
+}
 
 impl PlanBuilder<'_> {
     /// A plan for a follower has the rule too, because the member can become the leader before its turn.
@@ -22,11 +40,14 @@ impl PlanBuilder<'_> {
         if !can_move_leader(&self.input.view) {
             return self.add_consequence("This host cannot move the leader.");
         }
-        let limit = short_duration(MAX_LEADER_STALL);
         self.add_consequence(match self.plan.request.leader_move() {
             Some(true) => "The leader is moved before its defragmentation. A few writes can fail.".into(),
             Some(false) => "The leader is not moved. Short leases can expire during its turn.".into(),
-            None => format!("The leader is moved first only if it would stall for more than {limit}."),
+            None => format!(
+                "The leader is moved first if a stall above {} s is expected. Otherwise it can be moved \
+                 during its stall, to save the leases of clients.",
+                LONG_STALL.as_secs()
+            ),
         });
     }
 }
@@ -34,4 +55,68 @@ impl PlanBuilder<'_> {
 /// A move is confirmed only when a quorum reports the new leader to this host.
 pub fn can_move_leader(view: &ClusterView) -> bool {
     view.healthy_voter_count() >= view.quorum().unwrap_or_default().max(2)
+}
+
+pub fn should_move_first(forecast: StallForecast) -> bool {
+    forecast.longest() > LONG_STALL
+}
+
+/// Checks the conditions of a late move that the view shows.
+pub fn check_late_move(view: &ClusterEvidence, leader: MemberId) -> Result<(), LateMoveObstacle> {
+    let release = view.member(leader).and_then(release_of);
+    if release.is_none_or(|release| FORMER_LEADER_REVOKES_LEASES.affects(release)) {
+        return Err(LateMoveObstacle::OldRelease);
+    }
+    // The stalled member may step down and then cast no vote, so the others must elect the leader alone.
+    let others = view.voters().filter(|m| m.id != Some(leader) && check_member(view, m) == Condition::Met);
+    if Some(others.count()) < view.quorum() {
+        return Err(LateMoveObstacle::TooFewVoters);
+    }
+    Ok(())
+}
+
+/// Returns for how long the leader may stall before it is moved.
+///
+/// etcd's client renews a lease of 5 s every 2 s, so the election must be over after 3 s. With 2.25 s there
+/// is time for it, and an ordinary stall of 2 s needs no move.
+pub fn late_move_delay(shortest_lease: Duration) -> Duration {
+    (shortest_lease / 100 * 45).min(LONG_STALL)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::MemberState;
+    use crate::testing::{healthy, with_state};
+
+    #[test]
+    fn late_move_needs_a_fixed_release() {
+        for (version, is_fixed) in [
+            ("3.4.30", false),
+            ("3.4.31", true),
+            ("3.5.12", false),
+            ("3.5.13", true),
+            ("3.6.0", true),
+            ("?", false),
+        ] {
+            let mut view = healthy(3);
+            view.members[0].status.as_mut().unwrap().version = version.into();
+            assert_eq!(check_late_move(&view, view.leader.unwrap()).is_ok(), is_fixed, "{version}");
+        }
+    }
+
+    #[test]
+    fn late_move_needs_a_quorum_without_the_leader() {
+        for (voters, failed, is_possible) in
+            [(2, 0, false), (3, 0, true), (3, 1, false), (5, 1, true), (5, 2, false)]
+        {
+            let view =
+                (1..=failed).fold(healthy(voters), |view, i| with_state(view, i, MemberState::Hung, ""));
+            assert_eq!(
+                check_late_move(&view, view.leader.unwrap()).is_ok(),
+                is_possible,
+                "{voters}, {failed}"
+            );
+        }
+    }
 }

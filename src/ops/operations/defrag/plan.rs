@@ -8,6 +8,7 @@ use itertools::Itertools;
 
 use super::DefragOptions;
 use super::checks::{FREE_DISK_SPACE, can_defragment, find_full_quota};
+use super::forecast::StallForecast;
 use super::rule::DefragRule;
 use crate::advice::cluster::advise_on_hidden;
 use crate::advice::next_step::NextStep;
@@ -18,14 +19,19 @@ use crate::model::version::known_defects::{DEFECTS, DefectCondition};
 use crate::model::{
     Bytes, ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, Quota, Revision, Role,
 };
-use crate::ops::journal::history::{PastOperation, PastStep, defragmentation_work};
+use crate::ops::journal::history::{PastOperation, PastStep};
 use crate::ops::operations::compact::COMPACTION_IS_FINAL;
 use crate::ops::plan::builder::{PlanBuilder, PlanError, member_confirmation_name};
 use crate::ops::plan::conditions::{
     Condition, MAX_LAG, all, command_step, diagnose, has_leader, lag, no_corrupt, wait_or_diagnose,
 };
+use crate::ops::plan::hazards::find_slow_sync;
 use crate::ops::plan::{OnStepFailure, PlanRequest, Step, StepAction, etcdctl_for_member};
 use crate::ops::table::StepKind;
+
+/// A controller exits if it cannot renew its lease for 10 s (`--leader-elect-renew-deadline`).
+/// A forecast is not exact, so the warning starts earlier.
+const KUBERNETES_STALL: Duration = Duration::from_secs(8);
 
 impl<'a> PlanBuilder<'a> {
     /// Returns the voters to defragment, in order: the smallest file first, the leader last.
@@ -325,26 +331,37 @@ impl<'a> PlanBuilder<'a> {
     }
 
     pub fn defragment_steps(&mut self, targets: &[&'a MemberView]) {
+        let history = &self.input.defragmentations;
+        // After a restart of etcd, only the journal may know the last defragmentation.
+        let past = [history.list(&self.input.view), history.journal.clone()].concat();
         for m in targets {
             let Some(id) = m.id else { continue };
-            let in_use = m.in_use();
+            let forecast = StallForecast::new(m, &past, find_slow_sync(self.input, m));
             let title = format!("defragment {}", m.label());
             let etcdctl = etcdctl_for_member(&self.input.view, id, "defrag");
             self.plan.steps.push(Step {
-                estimate: self.estimate(id, in_use),
+                estimate: Some(forecast.time),
+                forecast: Some(forecast),
                 before: m.db_size(),
-                after: in_use,
+                after: m.in_use(),
                 member_name: Some(m.label()),
                 ..Step::new(StepAction::Defragment { member: id }, title, etcdctl)
             });
         }
+        self.kubernetes_check();
     }
 
-    /// Estimates the time from the rate of the last defragmentation of this member, or else of any.
-    fn estimate(&self, id: MemberId, in_use: Option<Bytes>) -> Option<Duration> {
-        let rates = &self.input.rates;
-        let rate = rates.get(&id).or_else(|| rates.values().next()).filter(|r| **r > 0.0)?;
-        Duration::try_from_secs_f64(defragmentation_work(in_use?) / rate).ok()
+    fn kubernetes_check(&mut self) {
+        let view = &self.input.view;
+        let is_of_kubernetes = view.has_kubernetes_keys || view.installation().kind.is_control_plane();
+        let longest = self.plan.steps.iter().filter_map(|step| Some(step.forecast?.longest())).max();
+        // Under NOSPACE no controller can renew its lease anyway.
+        if is_of_kubernetes && longest >= Some(KUBERNETES_STALL) && !view.has_no_space() {
+            self.warn(
+                "after 10 s, Kubernetes controllers can lose their lease and restart. Running pods are not \
+                 affected. Choose a quiet time",
+            );
+        }
     }
 
     /// The engine checks again before each defragmentation. So a plan whose other steps help is not blocked.
@@ -481,6 +498,19 @@ mod tests {
         assert!(named.missing[0].starts_with(&named.skipped[0]), "{:?}", named.missing);
         for left_out in [plan(vec![id(3), id(4)], vec![id(4)]), plan(Vec::new(), Vec::new())] {
             assert!(left_out.missing.is_empty(), "{:?}", left_out.missing);
+        }
+    }
+
+    #[test]
+    fn long_stall_gets_one_warning_on_kubernetes() {
+        for (has_kubernetes_keys, mib, warnings) in [(true, 1_000, 1), (true, 100, 0), (false, 1_000, 0)] {
+            let mut view = ClusterEvidence { has_kubernetes_keys, ..healthy(3) };
+            for m in &mut view.members {
+                m.status.as_mut().unwrap().db_size_in_use = Some(Bytes(mib << 20));
+            }
+            let plan = defrag_plan(&view, &PlanRequest::Defragment(DefragOptions::default()));
+            let results = plan.checks.iter().filter(|c| c.line.contains("Kubernetes")).map(|c| c.result);
+            assert_eq!(results.collect_vec(), vec![CheckResult::Warn; warnings]);
         }
     }
 

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 
 use crate::dashboard::state::Observation;
 use crate::diagnose::history::maintenance::CATCH_UP_TIME;
+use crate::model::cluster::defragmentation::DefragmentationState;
 use crate::model::cluster::event::EventKind;
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, ClusterView, Event, MemberId, MemberState, MemberView, Role, Severity};
@@ -30,6 +31,7 @@ struct Maintenance {
 
 /// Records the time of an operation in the history, and returns `view` with the states that it explains.
 pub(super) fn explain_states(shown: &mut Observation, view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+    mark_planned(shown, view.at);
     let mut view = with_own_defragmentation(shown, view);
     let Some(maintenance) = other_operation(shown, &view).or_else(|| own_operation(shown, view.at)) else {
         return view;
@@ -50,6 +52,39 @@ pub(super) fn explain_states(shown: &mut Observation, view: Arc<ClusterEvidence>
         }
     }
     view
+}
+
+/// Tells the history which defragmentations are steps of etcdtop, in this process or another.
+fn mark_planned(shown: &mut Observation, now: Timestamp) {
+    let operations = &shown.operations;
+    let history = &mut shown.diagnoser.history.defragmentations;
+    history.journal.clone_from(&operations.history.defragmentations);
+    if let Some(other) = operations.elsewhere() {
+        other.mark_planned(history, now);
+    }
+    let Some(own) = &operations.operation else { return };
+    for time in &own.times {
+        if let Some(member) = own.steps.get(time.step).and_then(|(step, _)| step.action.defragmented_member())
+        {
+            history.mark_planned(member, time.finished_at.unwrap_or(now));
+        }
+    }
+}
+
+/// Returns an event for each defragmentation whose result `view` has shown.
+pub(super) fn defragmentation_events(shown: &Observation, view: &ClusterView) -> Vec<Event> {
+    let mut events = Vec::new();
+    for known in shown.history().defragmentations.just_measured() {
+        let is_done = known.state == DefragmentationState::Done;
+        events.push(Event {
+            at: view.at,
+            severity: if is_done { Severity::Note } else { Severity::Warning },
+            kind: EventKind::Member,
+            member: Some(known.member),
+            line: format!("{} {}", view.name_of(known.member), known.describe()),
+        });
+    }
+    events
 }
 
 /// The time before the first step and after the last one counts too, because the cluster lock is written

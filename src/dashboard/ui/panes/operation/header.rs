@@ -8,6 +8,7 @@ use ratatui::style::Style;
 use super::instructions;
 use crate::dashboard::state::observation::snapshot_directory::name_of;
 use crate::dashboard::state::queries::operation_progress::{OperationProgress, StepProgress};
+use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width, wrap, wrap_to};
 use crate::dashboard::ui::theme::Theme;
@@ -73,6 +74,29 @@ pub fn draw_summary(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, op
         theme.muted,
     );
     to_u16(lines.len()).max(ROWS)
+}
+
+/// Draws the progress or the result of another tool. Returns the number of used rows.
+pub fn draw_watched(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, run: &WatchedRun) -> u16 {
+    let theme = canvas.theme;
+    let progress = OperationProgress::of_watched(&state.shown, run);
+    let client = run.client().map_or_else(|| "another client".into(), |client| client.to_string());
+    let x = canvas.text(area, 1, &format!("Defragmentation by {client}"), theme.strong) + 2;
+    let done = progress.defragmentations().filter(|step| step.is_done()).count();
+    let members = format!("{done} of {} done", state.shown.view.voter_count().max(done));
+    let time = short_duration(progress.elapsed);
+    if progress.is_running {
+        canvas.text(area, x, &format!("running for {time}, {members}"), theme.accent);
+    } else {
+        let style = if done == progress.steps.len() { theme.ok } else { theme.warning };
+        canvas.text(area, x, &format!("{members} in {time}"), style);
+        canvas.right(Rect { width: area.width.saturating_sub(1), ..area }, &close_key(state), theme.accent);
+    }
+    if done > 0 {
+        let longest = longest_silence(state, &progress).unwrap_or_default();
+        canvas.text(row(area, 1), 1, &format!("{} reclaimed, {longest}", progress.reclaimed()), theme.text);
+    }
+    ROWS
 }
 
 fn result_style(theme: &Theme, end: &OperationOutcome, operation: &Operation) -> Style {
@@ -267,9 +291,11 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
         ];
         parts.extend(texts.map(|text| printable(&text).into_owned()));
     }
-    if let Some((silence, member)) = progress.longest_silence() {
-        let name = state.shown.view.name_of(member);
-        parts.push(format!("longest time without response {} ({name})", latency(silence)));
-    }
+    parts.extend(longest_silence(state, &progress));
     parts
+}
+
+fn longest_silence(state: &State, progress: &OperationProgress) -> Option<String> {
+    let (silence, member) = progress.longest_silence()?;
+    Some(format!("longest time without response {} ({})", latency(silence), state.shown.view.name_of(member)))
 }

@@ -1,0 +1,126 @@
+//! Rules about the defragmentations of other tools.
+
+use std::time::Duration;
+
+use itertools::Itertools;
+use jiff::Timestamp;
+
+use crate::advice::next_step::NextStep;
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::statement::{Part, statement};
+use crate::diagnose::finding::{MemberKey, Onset, Pane, RuleId};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details};
+use crate::model::cluster::defragmentation::{Defragmentation, LONG_STALL};
+use crate::model::metrics::RECENT;
+use crate::model::units::{latency, time_between};
+use crate::model::{Bytes, MemberId, MemberState, Severity};
+
+pub const RULES: &[Rule] = &[
+    Rule {
+        id: RuleId::MemberDefragmented,
+        meaning: "A member responds to no client while it is being defragmented, but it still votes. Its \
+            clients wait or use another member. If several voters are defragmented at once, they may find none.",
+        past: Past::OfMembers("did not respond during a defragmentation by another client"),
+        onset: Onset::Immediate,
+        pane: Pane::MemberDetails,
+        find: running,
+    },
+    Rule {
+        id: RuleId::DefragmentedTooOften,
+        meaning: "Each defragmentation blocks its member, also if it reclaims nothing. etcd uses the free \
+            pages of its file again, so a defragmentation helps only if much of the file is free.",
+        past: Past::Sentence("defragmentations kept blocking clients"),
+        onset: Onset::Immediate,
+        pane: Pane::Explanation,
+        find: repeated,
+    },
+];
+
+const MIN_REPEATS: u32 = 3;
+/// OpenShift does not defragment a db that is smaller than this.
+const MIN_GAIN: Bytes = Bytes(100 << 20);
+/// A job has stopped if it has missed a run, and at least this time has passed.
+const MIN_PAUSE: Duration = Duration::from_secs(60);
+
+fn running(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let members = input.view.members.iter().filter(|m| m.state == MemberState::Defragmenting).collect_vec();
+    // An endpoint without an id can lead to one of these voters.
+    let voters = members.iter().copied().filter(|m| m.is_voter()).collect_vec();
+    if voters.len() > 1 {
+        let place = Part::place(input.view, voters.iter().copied());
+        let line = statement!["defragmentations run at the same time", place.clone()];
+        let next = NextStep::from("wait, and restart no member")
+            .then("change the jobs, so that they defragment one member at a time");
+        let f = found.add(Severity::Warning, None, line, next);
+        f.past_statement = statement!["defragmentations ran at the same time", place];
+        f.key.subject = Some("several voters".into());
+        f.members = voters.iter().map(|m| MemberKey::of(m)).collect();
+        f.evidence = details(voters);
+        return;
+    }
+    for m in members.into_iter().filter(|m| m.id.is_none() || m.id != input.sources.defragmented_by_us) {
+        let line = statement![m, " does not respond: another client defragments it"];
+        let f = found.add(Severity::Warning, m.id, line, "wait: it responds again after that");
+        f.evidence.extend(m.detail.as_ref().map(ToString::to_string));
+    }
+}
+
+fn repeated(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let view = input.view;
+    let all = input.history.defragmentations.list(view);
+    let mut members = Vec::new();
+    let mut stalls = Vec::<&Defragmentation>::new();
+    for m in &view.members {
+        if let Some(series) = m.id.and_then(|id| find_series(&all, id, view.at)) {
+            members.push(m);
+            stalls.extend(series);
+        }
+    }
+    let Some(longest) = stalls.iter().map(|known| known.stall).max() else { return };
+    let line = statement![
+        format!("repeated defragmentations block clients for up to {}", latency(longest)),
+        Part::place(view, members.iter().copied())
+    ];
+    let find = match stalls.iter().find_map(|known| known.client) {
+        Some(client) => format!("find the job that connects from {client}"),
+        None => "find the job: a cron job, a timer or an operator".into(),
+    };
+    let next = NextStep::from(find).then("let it run only when much of the db is reclaimable");
+    let f = found.add(Severity::Warning, None, line, next);
+    f.members = members.into_iter().map(MemberKey::of).collect();
+    for series in stalls.chunk_by(|a, b| a.member == b.member) {
+        let count = series.iter().map(|known| known.count).fold(0, u32::saturating_add);
+        let gain = match series[0].reclaimed() {
+            Some(size) => format!("the last one reclaimed {size}"),
+            None => "their gain is unknown".into(),
+        };
+        f.evidence.push(format!("{}: {count} within an hour; {gain}", view.name_of(series[0].member)));
+    }
+}
+
+/// Returns the long stalls of a member since the last useful one, the newest first.
+/// The result is `None` if they are few, or have stopped.
+fn find_series(all: &[Defragmentation], id: MemberId, now: Timestamp) -> Option<Vec<&Defragmentation>> {
+    let mut series = Vec::new();
+    for known in all.iter().rev().filter(|known| known.member == id && !known.is_planned) {
+        if known.is_running() || known.stall <= LONG_STALL || time_between(known.from, now) > RECENT {
+            continue;
+        }
+        series.push(known);
+        if is_useful(known) {
+            break;
+        }
+    }
+    let count = series.iter().map(|known| known.count).fold(0, u32::saturating_add);
+    if count < MIN_REPEATS {
+        return None;
+    }
+    let newest = series.first()?;
+    let interval = time_between(series.last()?.from, newest.to) / (count - 1);
+    (time_between(newest.to, now) <= MIN_PAUSE.max(2 * interval)).then_some(series)
+}
+
+fn is_useful(known: &Defragmentation) -> bool {
+    let (Some(gain), Some(before)) = (known.reclaimed(), known.before) else { return false };
+    gain >= MIN_GAIN && gain.share_of(before) >= 0.1
+}

@@ -1,0 +1,104 @@
+//! The defragmentations of other tools: what is listed, and when they are a problem.
+
+use std::time::Duration;
+
+use itertools::Itertools;
+
+use crate::diagnose::{Diagnoser, Diagnosis, RuleId, Sources, list_recent_events};
+use crate::model::cluster::defragmentation::{Defragmentation, StallSource};
+use crate::model::{ClusterEvidence, MemberState, VerdictKind};
+use crate::testing::{test_time, view_with_job, with_state};
+
+pub(super) fn watch_job(interval: u64, gain_mib: u64, end: u64) -> (Diagnoser, Diagnosis) {
+    let mut diagnoser = Diagnoser::default();
+    for second in 0..end {
+        diagnoser.follow(&view_with_job(second, interval, gain_mib), &Sources::default());
+    }
+    let diagnosis = diagnoser.follow(&view_with_job(end, interval, gain_mib), &Sources::default());
+    (diagnoser, diagnosis)
+}
+
+fn recent_stalls(diagnoser: &Diagnoser, view: &ClusterEvidence) -> Vec<String> {
+    let diagnosis = diagnoser.conclude(view, &Sources::default());
+    let events = list_recent_events(view, &diagnoser.history, &diagnosis, &[]);
+    events
+        .iter()
+        .filter(|e| e.text.contains("defragment"))
+        .map(|e| format!("{} {}", e.member, e.text))
+        .collect()
+}
+
+#[test]
+fn nightly_run_is_listed_once_and_only_our_step_is_planned() {
+    let (mut diagnoser, diagnosis) = watch_job(86_400, 1, 40);
+    assert_eq!((diagnosis.verdict.kind, diagnosis.ended), (VerdictKind::Healthy, Vec::new()));
+    let view = view_with_job(40, 86_400, 1);
+    // The second step belongs to another cluster with the same id.
+    for (index, start) in [(1, 17), (2, 2)] {
+        let [from, to] = [start, start + 7].map(|second| test_time() + Duration::from_secs(second));
+        let step = Defragmentation::new(view.members[index].id.unwrap(), from, to, StallSource::Journal);
+        diagnoser.history.defragmentations.journal.push(step);
+    }
+    assert_eq!(
+        recent_stalls(&diagnoser, &view),
+        [
+            "m1 defragmented in 7.0 s: 401 MiB to 400 MiB",
+            "m2 defragmented in 7.0 s: 401 MiB to 400 MiB (planned)",
+            "m3 defragmented in 7.0 s: 401 MiB to 400 MiB",
+        ]
+    );
+}
+
+#[test]
+fn third_long_stall_without_gain_is_a_warning() {
+    for (gain_mib, end, expected) in
+        [(1, 170, VerdictKind::Healthy), (1, 290, VerdictKind::Warning), (150, 290, VerdictKind::Healthy)]
+    {
+        assert_eq!(watch_job(120, gain_mib, end).1.verdict.kind, expected, "{gain_mib} MiB, {end} s");
+    }
+}
+
+#[test]
+fn warning_ends_when_the_job_has_stopped() {
+    let (mut diagnoser, _) = watch_job(120, 1, 290);
+    for (pause, expected) in [(200, VerdictKind::Warning), (300, VerdictKind::Healthy)] {
+        let mut view = view_with_job(290, 120, 1);
+        view.at += Duration::from_secs(pause);
+        assert_eq!(diagnoser.follow(&view, &Sources::default()).verdict.kind, expected, "{pause} s");
+    }
+}
+
+#[test]
+fn command_finds_the_job_in_the_counters_only_if_they_prove_its_time() {
+    let mut view = view_with_job(290, 120, 1);
+    let findings = Diagnoser::once(&view, &Sources::default()).findings;
+    assert_eq!(findings.iter().map(|f| f.key.rule).collect_vec(), [RuleId::DefragmentedTooOften]);
+    for m in &mut view.members {
+        m.metrics_mut().started_at = Some(test_time() - Duration::from_secs(3 * 86_400));
+    }
+    assert_eq!(Diagnoser::once(&view, &Sources::default()).findings, []);
+}
+
+#[test]
+fn two_voters_at_once_are_one_warning_also_if_one_is_ours() {
+    let view = with_state(view_with_job(12, 120, 1), 1, MemberState::Defragmenting, "why");
+    let sources = Sources { defragmented_by_us: view.members[0].id, ..Sources::default() };
+    let Diagnosis { verdict, findings, .. } = Diagnoser::once(&view, &sources);
+    assert_eq!((verdict.kind, findings.len()), (VerdictKind::Warning, 1));
+    assert!(verdict.reason.starts_with("defragmentations run at the same time on m1"), "{verdict:?}");
+}
+
+#[test]
+fn stall_that_etcd_does_not_count_is_unfinished() {
+    let (mut diagnoser, _) = watch_job(120, 1, 14);
+    // The same times without a job.
+    let mut view = view_with_job(0, 120, 1);
+    for second in [15, 16] {
+        view.at = test_time() + Duration::from_secs(second);
+        view.members[0].status_at = Some(view.at);
+        view.members[0].metrics_at = Some(view.at);
+        view.members[0].metrics_requested_at = Some(view.at);
+        diagnoser.follow(&view, &Sources::default());
+    }
+    assert_eq!(recent_stalls(&diagnoser, &view), ["m1 stalled for 5.0 s in an unfinished defragmentation"]);
+}

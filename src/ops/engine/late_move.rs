@@ -1,0 +1,138 @@
+//! Moves the leader during its own defragmentation, before the leases of clients expire.
+//!
+//! The member answers no `Status` then. So the move is prepared before the call, on the same connection.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::etcd::{Connection, EtcdError, LeaseId, Permit};
+use crate::model::cluster::defragmentation::LONG_STALL;
+use crate::model::units::latency;
+use crate::model::{ClusterView, MemberId};
+use crate::ops::operations::defrag::leader::{LateMoveObstacle, check_late_move, late_move_delay};
+use crate::poll::PollHandle;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// For a cluster whose leases cannot be listed, for example because there are too many.
+const ASSUMED_LEASE: Duration = Duration::from_secs(5);
+/// The journal can be on the disk that the defragmentation keeps busy.
+const JOURNAL_TIMEOUT: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A move that is sent at most once, if the defragmentation takes too long.
+#[derive(Debug)]
+pub struct LateMove {
+    connection: Connection,
+    poll: PollHandle,
+    from: MemberId,
+    pub(super) to: MemberId,
+    delay: Duration,
+}
+
+/// The late move of the current step.
+#[derive(Debug, Default)]
+pub(super) enum LateMoveState {
+    /// The step needs none, or its call has returned first.
+    #[default]
+    Unused,
+    Impossible(LateMoveObstacle),
+    Ready(Box<LateMove>),
+    Sent {
+        after: Duration,
+        error: Option<EtcdError>,
+    },
+}
+
+impl LateMove {
+    /// Asks the leader `from` for its users and leases. `own_lease` is that of the cluster lock.
+    pub(super) async fn prepare(
+        connection: Connection,
+        poll: PollHandle,
+        from: MemberId,
+        to: MemberId,
+        own_lease: Option<LeaseId>,
+    ) -> Result<Self, LateMoveObstacle> {
+        let lease = match connection.shortest_lease(own_lease, READ_TIMEOUT).await {
+            Ok(shortest) => shortest.ok_or(LateMoveObstacle::NoLease)?,
+            Err(_) => ASSUMED_LEASE,
+        };
+        match connection.may_have_authentication(READ_TIMEOUT).await {
+            Ok(false) => Ok(Self { connection, poll, from, to, delay: late_move_delay(lease) }),
+            Ok(true) => Err(LateMoveObstacle::Authentication),
+            Err(_) => Err(LateMoveObstacle::NoResponse),
+        }
+    }
+
+    /// Waits until the move is due and safe. Returns the time of that wait.
+    pub(super) async fn wait(&self) -> Duration {
+        let started_at = Instant::now();
+        sleep(self.delay).await;
+        while !self.is_safe() {
+            sleep(CHECK_INTERVAL).await;
+        }
+        started_at.elapsed()
+    }
+
+    /// A move to a member that has failed since would block all writes for an election timeout.
+    fn is_safe(&self) -> bool {
+        let view = self.poll.view();
+        view.leader == Some(self.from)
+            && view.member(self.to).is_some_and(|m| m.state.is_healthy())
+            && check_late_move(&view, self.from).is_ok()
+    }
+
+    /// Returns the line for the log of the operation.
+    pub(super) fn title(&self, after: Duration) -> String {
+        let view = self.poll.view();
+        let [from, to] = [self.from, self.to].map(|id| view.name_of(id));
+        format!("move leader to {to}: {from} has stalled for {}", latency(after))
+    }
+
+    /// Sends the move after `journaling`, or during it if the disk is slow. Returns the results of both.
+    pub(super) async fn send<T>(
+        self,
+        permit: &Permit,
+        journaling: impl Future<Output = T>,
+    ) -> (T, Result<(), EtcdError>) {
+        let mut journaling = pin!(journaling);
+        let call = Box::pin(self.connection.move_leader(permit, self.to));
+        match timeout(JOURNAL_TIMEOUT, &mut journaling).await {
+            Ok(written) => (written, call.await),
+            Err(_) => tokio::join!(journaling, call),
+        }
+    }
+}
+
+impl LateMoveState {
+    /// Returns the prepared move only once.
+    pub(super) fn take_ready(&mut self) -> Option<Box<LateMove>> {
+        match std::mem::take(self) {
+            Self::Ready(late_move) => Some(late_move),
+            other => {
+                *self = other;
+                None
+            }
+        }
+    }
+
+    /// Returns the note of the step that has defragmented the leader `member`.
+    /// A move can work although its call has timed out, so `view` says which member leads now.
+    pub(super) fn describe(&self, member: MemberId, stall: Duration, view: &ClusterView) -> String {
+        let new_leader = view.leader.filter(|id| *id != member).map(|id| view.name_of(id));
+        match (self, new_leader) {
+            (Self::Sent { after, .. }, Some(name)) => {
+                format!("leader moved to {name} after {}", latency(*after))
+            }
+            (Self::Sent { error: Some(error), .. }, None) => {
+                format!("leader not moved (the move failed: {error})")
+            }
+            (Self::Sent { error: None, .. }, None) => "the move of the leader did not last".into(),
+            (_, Some(name)) => format!("{name} became the leader meanwhile"),
+            _ if stall <= LONG_STALL => "leader not moved (its stall was short)".into(),
+            (Self::Impossible(obstacle), None) => format!("leader not moved ({obstacle})"),
+            (Self::Unused | Self::Ready(_), None) => "leader not moved".into(),
+        }
+    }
+}

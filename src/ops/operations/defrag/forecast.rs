@@ -1,0 +1,197 @@
+//! For how long a member will not respond during its defragmentation. No I/O.
+//!
+//! A plan chooses a [`StallForecast`] for each member. The plan, the progress on screen and the choice for
+//! the leader all get their times from [`StallForecast::update`].
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::cluster::defragmentation::{Defragmentation, DefragmentationState, StallSource};
+use crate::model::{Bytes, MemberView};
+
+/// Bytes a second, for a member that was never measured. Our benchmarks reach up to twice as much.
+const USUAL_RATE: f64 = 100.0 * 1024.0 * 1024.0;
+/// The time for a smaller db does not depend on its size. bbolt also grows a file in such steps.
+const MIN_WORK: Bytes = Bytes(16 << 20);
+/// Calls of fsync for an empty db: etcd commits the old file, and creates, commits and opens the new one.
+const MIN_SYNCS: u64 = 8;
+/// etcd commits after 10,000 keys (`defragLimit`), and bbolt calls fsync twice for a commit.
+const KEYS_PER_SYNC: u64 = 5_000;
+
+/// What a forecast is based on. The names are those of JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "snake_case")]
+pub enum ForecastSource {
+    #[strum(to_string = "from journal")]
+    Journal,
+    #[strum(to_string = "from its log")]
+    Log,
+    #[strum(to_string = "from metrics")]
+    Metrics,
+    /// A member that the same operation has defragmented.
+    #[strum(to_string = "as another member")]
+    OtherMember,
+    #[strum(to_string = "by its size")]
+    Size,
+    #[strum(to_string = "slow disk")]
+    SlowDisk,
+}
+
+/// The most likely stall of a member at one size in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StallForecast {
+    pub time: Duration,
+    pub in_use: Bytes,
+    pub source: ForecastSource,
+}
+
+impl StallForecast {
+    /// Chooses the best evidence. `slow_sync` is the time of an fsync, if a finding calls the disk slow.
+    pub fn new(m: &MemberView, past: &[Defragmentation], slow_sync: Option<Duration>) -> Self {
+        let in_use = m.in_use().or(m.db_size()).unwrap_or_default();
+        let forecast = Self::from_past(m, past, in_use).unwrap_or_else(|| Self::from_size(in_use));
+        let Some(sync) = slow_sync else { return forecast };
+        let keys = m.metrics.as_ref().and_then(|sample| sample.keys).unwrap_or_default();
+        let syncs =
+            u32::try_from(MIN_SYNCS + in_use.0 / MIN_WORK.0 + keys / KEYS_PER_SYNC).unwrap_or(u32::MAX);
+        let time = Self::from_size(in_use).time.saturating_add(sync.saturating_mul(syncs));
+        if time > forecast.time { Self { time, in_use, source: ForecastSource::SlowDisk } } else { forecast }
+    }
+
+    pub fn from_size(in_use: Bytes) -> Self {
+        Self { time: seconds(work(in_use) / USUAL_RATE), in_use, source: ForecastSource::Size }
+    }
+
+    /// Returns the measurement of a finished step, for the other members of its operation.
+    pub const fn from_step(time: Duration, in_use: Bytes) -> Self {
+        Self { time, in_use, source: ForecastSource::OtherMember }
+    }
+
+    /// Uses the last defragmentation. If counters do not show which one that was, the longest counts.
+    fn from_past(m: &MemberView, past: &[Defragmentation], in_use: Bytes) -> Option<Self> {
+        let own =
+            past.iter().filter(|old| Some(old.member) == m.id && old.state == DefragmentationState::Done);
+        let last_start = own.clone().map(|old| old.from).max()?;
+        let last = own.filter(|old| old.to >= last_start).max_by_key(|old| old.stall)?;
+        let source = match last.source {
+            StallSource::Journal => ForecastSource::Journal,
+            StallSource::Log => ForecastSource::Log,
+            StallSource::Metrics | StallSource::Polls => ForecastSource::Metrics,
+        };
+        // A short stall of a much smaller db says nothing about this one.
+        let may_have_grown = last.after.is_none_or(|then| work(in_use) > 4.0 * work(then));
+        if may_have_grown && in_use > MIN_WORK && last.stall < Self::from_size(in_use).time / 8 {
+            return None;
+        }
+        Some(Self { time: last.stall, in_use: last.after.unwrap_or(in_use), source }.update(in_use, &[]))
+    }
+
+    /// Returns the forecast for the size in use now, which a compaction may have lowered.
+    /// A `finished` step of the same operation replaces a guess by the size, and a shorter time.
+    #[must_use]
+    pub fn update(self, in_use: Bytes, finished: &[Self]) -> Self {
+        let own = self.scale(in_use);
+        match finished.iter().map(|step| step.scale(in_use)).max_by_key(|step| step.time) {
+            Some(other) if other.time > own.time || own.source == ForecastSource::Size => other,
+            _ => own,
+        }
+    }
+
+    fn scale(self, in_use: Bytes) -> Self {
+        Self { time: seconds(self.time.as_secs_f64() * work(in_use) / work(self.in_use)), in_use, ..self }
+    }
+
+    pub const fn is_measured(self) -> bool {
+        !matches!(self.source, ForecastSource::Size | ForecastSource::SlowDisk)
+    }
+
+    /// Returns the upper end of the range. A guess can be wrong by a factor of two.
+    pub const fn longest(self) -> Duration {
+        if self.is_measured() { self.time } else { self.time.saturating_mul(2) }
+    }
+
+    /// Returns a text such as `about 17 s` or `11 to 43 s`.
+    pub fn describe_time(self) -> String {
+        let longest = self.longest().as_secs_f64();
+        let (unit, name) = if longest < 180.0 { (1.0, "s") } else { (60.0, "min") };
+        let high = (longest / unit).round();
+        let low = (longest / 4.0 / unit).round();
+        if longest < 1.0 {
+            "under 1 s".into()
+        } else if self.is_measured() {
+            format!("about {high} {name}")
+        } else if low < 1.0 {
+            format!("up to {high} {name}")
+        } else {
+            format!("{low} to {high} {name}")
+        }
+    }
+}
+
+/// A text such as `about 17 s, from its log`.
+impl fmt::Display for StallForecast {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}, {}", self.describe_time(), self.source)
+    }
+}
+
+fn work(in_use: Bytes) -> f64 {
+    in_use.max(MIN_WORK).as_f64()
+}
+
+/// A member can report absurd values, and plans add their times up.
+fn seconds(value: f64) -> Duration {
+    Duration::from_secs_f64(value.min(86_400.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{healthy, test_time};
+
+    fn member(mib: u64) -> MemberView {
+        let mut m = healthy(1).members.remove(0);
+        m.status.as_mut().unwrap().db_size_in_use = Some(Bytes(mib << 20));
+        m
+    }
+
+    fn past(source: StallSource, hours_ago: u64, millis: u64, mib: Option<u64>) -> Defragmentation {
+        let to = test_time() - Duration::from_secs(hours_ago * 3_600);
+        let old = Defragmentation::new(member(0).id.unwrap(), to - Duration::from_millis(millis), to, source);
+        Defragmentation { after: mib.map(|mib| Bytes(mib << 20)), ..old }
+    }
+
+    #[test]
+    fn forecast_names_its_best_source() {
+        use StallSource::{Journal, Log, Metrics};
+        let yesterday = past(Journal, 24, 8_000, Some(1_000));
+        let this_week =
+            Defragmentation { from: past(Log, 168, 0, None).to, ..past(Metrics, 0, 30_000, None) };
+        let failed = Defragmentation { state: DefragmentationState::Unfinished, ..past(Log, 1, 5_000, None) };
+        for (past, slow_sync, expected) in [
+            (vec![], None, "10 to 40 s, by its size"),
+            (vec![yesterday], None, "about 16 s, from journal"),
+            (vec![yesterday, failed], None, "about 16 s, from journal"),
+            (vec![yesterday, past(Log, 1, 7_000, Some(2_000))], None, "about 7 s, from its log"),
+            (vec![yesterday, this_week], None, "about 30 s, from metrics"),
+            (vec![past(Journal, 1, 15, Some(1))], None, "10 to 40 s, by its size"),
+            (vec![past(Metrics, 1, 15, None)], None, "10 to 40 s, by its size"),
+            (vec![yesterday], Some(Duration::from_millis(500)), "43 to 173 s, slow disk"),
+        ] {
+            assert_eq!(StallForecast::new(&member(2_000), &past, slow_sync).to_string(), expected);
+        }
+    }
+
+    #[test]
+    fn fast_member_replaces_only_a_guess_by_the_size() {
+        let in_use = Bytes(1 << 30);
+        let [fast, slow] = [1, 60].map(|time| StallForecast::from_step(Duration::from_secs(time), in_use));
+        for source in [ForecastSource::Size, ForecastSource::SlowDisk, ForecastSource::Log] {
+            let own = StallForecast { time: Duration::from_secs(10), in_use, source };
+            assert_eq!(own.update(in_use, &[fast]), if source == ForecastSource::Size { fast } else { own });
+            assert_eq!(own.update(in_use, &[slow, fast]), slow);
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Only the leader is slow, and nothing shows that before its defragmentation.
+
+use std::time::Duration;
+
+use crate::support::operate::fill;
+use crate::support::stalled_defragmentation::StalledDefragmentation;
+use etcd_client::Client;
+use etcdtop::sandbox::SandboxOptions;
+use serde_json::Value;
+
+use crate::cli::json;
+use crate::support::certs::TestCerts;
+use crate::support::cluster::{TestCluster, test_each_version};
+use crate::support::held_call::HeldCall;
+use crate::support::job::{JobHost, RunningProgram};
+use crate::support::proxy::{behind_proxies, endpoints_of};
+use crate::support::slow_defragmentation::SlowDefragmentation;
+use crate::support::wait_for_async;
+
+/// Longer than the longest wait for a late move. A busy machine only makes the stall longer.
+const STALL: Duration = Duration::from_secs(5);
+
+/// Starts to defragment the leader, and waits until it stalls.
+async fn stall_leader(
+    cluster: &TestCluster,
+    leader: usize,
+    job: &JobHost,
+    flags: &[&str],
+) -> (RunningProgram, SlowDefragmentation) {
+    let stall = SlowDefragmentation::new(cluster, leader);
+    let args = [&["defrag", "--yes", "--member", &cluster.members()[leader].name], flags].concat();
+    let mut running = job.start(&args);
+    running.while_running(stall.wait()).await;
+    (running, stall)
+}
+
+/// Returns the note of the step, and the number of late moves in the journal.
+async fn finish(running: RunningProgram, job: &JobHost) -> (String, usize) {
+    let (code, last, err) = running.wait_for_exit().await;
+    assert_eq!(code, 0, "{err}");
+    let moves = job.journal().iter().filter(|line| is_late_move(line)).count();
+    (last["steps"][0]["note"].as_str().unwrap().to_owned(), moves)
+}
+
+fn is_late_move(line: &Value) -> bool {
+    line["event"] == "leader_move_sent"
+}
+
+async fn assert_leader_stays(cluster: &TestCluster, leader: usize, flags: &[&str], reason: &str) -> JobHost {
+    let job = JobHost::new(cluster.endpoints_text());
+    let (running, stall) = stall_leader(cluster, leader, &job, flags).await;
+    tokio::time::sleep(STALL).await;
+    drop(stall);
+    let (note, moves) = finish(running, &job).await;
+    assert!(note.starts_with(&format!("leader not moved ({reason}")) && moves == 0, "{moves}: {note}");
+    job
+}
+
+async fn check_late_move(version: &str) {
+    let (cluster, proxies) =
+        behind_proxies(SandboxOptions { version: Some(version.into()), ..SandboxOptions::default() }).await;
+    fill(&cluster, 24, 1, 512);
+    let leader = cluster.leader();
+    let mut follower = Client::connect([cluster.endpoints()[cluster.follower()].raw()], None).await.unwrap();
+    let lease = follower.lease_grant(600, None).await.unwrap().id();
+    if version == "3.4" {
+        assert_leader_stays(&cluster, leader, &[], "with this release").await;
+        return;
+    }
+    let job = JobHost::new(endpoints_of(&proxies));
+    let call = HeldCall::new(&proxies, "Defragment");
+    let mut running = job.start(&["defrag", "--yes", "--member", &cluster.members()[leader].name]);
+    let stall = running.while_running(StalledDefragmentation::from_call(&cluster, call)).await;
+    running.wait_for_event("the late move", is_late_move).await;
+    let has_leader = |i| cluster.metrics(i).is_some_and(|text| text.contains("\netcd_server_is_leader 1"));
+    let new = wait_for_async("a new leader", || (0..3).find(|i| *i != leader && has_leader(*i))).await;
+    // The old leader still stalls. After a write, it would renew no lease.
+    let mut client = Client::connect([cluster.endpoints()[new].raw()], None).await.unwrap();
+    client.put("a", "b", None).await.unwrap();
+    follower.lease_keep_alive(lease).await.unwrap();
+    drop(stall);
+    let (note, moves) = finish(running, &job).await;
+    let expected = format!("leader moved to {} after", cluster.members()[new].name);
+    assert!(note.starts_with(&expected) && moves == 1, "{moves}: {note}");
+}
+
+test_each_version!(lease_is_renewed_while_the_old_leader_stalls, check_late_move);
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: needs root"]
+async fn leader_stays_without_a_lease_and_the_next_plan_knows_its_stall() {
+    let cluster = TestCluster::new().await;
+    let leader = cluster.leader();
+    let job = assert_leader_stays(&cluster, leader, &[], "no client has a lease").await;
+    let plan = json(&job.expect_exit(0, &["defrag", "--dry-run", "-o", "json"]).await);
+    let measured = job.journal().into_iter().find(|line| line["event"] == "step_answered").unwrap();
+    assert_eq!(plan["steps"][0]["forecast_source"], "size", "{plan}");
+    assert_eq!(plan["steps"][2]["forecast_source"], "journal", "{plan}");
+    assert_eq!(plan["steps"][2]["took_ms"], measured["took_ms"], "{plan}");
+    // Another host has no journal, and learns it from etcd.
+    let ran = JobHost::new(cluster.endpoints_text()).expect_exit(0, &["defrag", "--yes"]).await;
+    assert!(ran.out.contains("leader moved first (expected stall: about"), "{}", ran.all());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: needs root"]
+async fn leader_stays_if_the_flag_says_so() {
+    let cluster = TestCluster::new().await;
+    cluster.etcdctl(&["lease", "grant", "600"]);
+    assert_leader_stays(&cluster, cluster.leader(), &["--move-leader=false"], "as requested").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: needs root"]
+async fn leader_stays_if_a_certificate_authenticates_without_a_password() {
+    let certs = TestCerts::new();
+    let cluster =
+        TestCluster::start(SandboxOptions { tls: Some(certs.mutual_tls().0), ..SandboxOptions::default() })
+            .await;
+    let leader = cluster.leader();
+    for command in ["lease grant 600", "user add root:x", "user grant-role root root", "auth enable"] {
+        cluster.etcdctl(&command.split(' ').collect::<Vec<_>>());
+    }
+    let root = certs.issue_to_user("root");
+    let flags = [("cacert", certs.ca()), ("cert", root.cert), ("key", root.key)]
+        .map(|(flag, file)| format!("--{flag}={}", file.display()));
+    assert_leader_stays(&cluster, leader, &flags.each_ref().map(String::as_str), "with authentication").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: needs root"]
+async fn move_without_a_response_is_sent_once_and_does_not_fail_the_run() {
+    let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
+    cluster.etcdctl(&["lease", "grant", "600"]);
+    let job = JobHost::new(endpoints_of(&proxies));
+    let mut call = HeldCall::new(&proxies, "MoveLeader");
+    let (mut running, stall) = stall_leader(&cluster, cluster.leader(), &job, &[]).await;
+    running.while_running(call.wait()).await;
+    drop(stall);
+    let (note, moves) = finish(running, &job).await;
+    assert!(note.starts_with("leader not moved (the move failed") && moves == 1, "{moves}: {note}");
+}
