@@ -16,7 +16,7 @@ pub(super) fn combine(input: &Evidence<'_>, found: Vec<Finding>) -> Vec<Finding>
     let mut findings = merge(input.view, found);
     observations::add_observations(input, &mut findings);
     for finding in &mut findings {
-        postpone::postpone_steps(input.view, finding);
+        postpone::postpone_steps(input, finding);
     }
     outage::fold_outage(input.view, &mut findings);
     findings

@@ -17,6 +17,8 @@ use crate::model::metrics::RECENT;
 use crate::model::units::{latency, time_between};
 use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView};
 
+/// More defragmentations of one member share a row, so that a frequent job hides no other event.
+const MAX_DEFRAGMENTATION_ROWS: usize = 2;
 /// Members that start within less time were down together.
 const MIN_TURN: Duration = Duration::from_millis(500);
 /// From the stop of a member to its next start.
@@ -74,16 +76,7 @@ pub fn list_recent_events(
         };
         all.extend(started_at.map(|at| RecentEvent::new(at, m.label(), text.into())));
     }
-    for known in history.defragmentations.list(view) {
-        if known.is_running() || time_between(known.from, view.at) > RECENT {
-            continue;
-        }
-        let first_at = if known.is_dated() { known.to } else { known.from };
-        all.push(RecentEvent {
-            first_at,
-            ..RecentEvent::new(known.to, view.name_of(known.member), known.describe())
-        });
-    }
+    all.extend(from_defragmentations(view, history));
     for (at, id) in history.leader_changes() {
         let cause = if history.has_maintenance_at(at) { " (during our operation)" } else { "" };
         all.push(RecentEvent::new(at, view.name_of(id), format!("became the leader{cause}")));
@@ -109,6 +102,32 @@ pub fn list_recent_events(
         folded.push(event);
     }
     folded
+}
+
+fn from_defragmentations(view: &ClusterEvidence, history: &ClusterHistory) -> Vec<RecentEvent> {
+    let mut all = history.defragmentations.list(view);
+    all.retain(|known| !known.is_running() && time_between(known.from, view.at) <= RECENT);
+    let mut events = Vec::new();
+    for known in &all {
+        let similar = all.iter().filter(|other| {
+            other.member == known.member && other.state == known.state && other.is_planned == known.is_planned
+        });
+        let stalls = similar.map(|other| other.stall).sorted().collect_vec();
+        let mut event = RecentEvent::new(known.to, view.name_of(known.member), known.describe());
+        if let [shortest, .., longest] = stalls[..]
+            && stalls.len() > MAX_DEFRAGMENTATION_ROWS
+        {
+            let range = [shortest, longest].map(latency).iter().dedup().join(" to ");
+            let planned = if known.is_planned { "planned " } else { "" };
+            event.text = format!("stalled for {range} in a {planned}defragmentation");
+            event.count = known.count.into();
+            event.first_at = known.from;
+        } else if !known.is_dated() {
+            event.text += &format!(", some time after {}", known.from.strftime("%T"));
+        }
+        events.push(event);
+    }
+    events
 }
 
 /// Returns whether a finding covers this member at this time.

@@ -90,14 +90,16 @@ impl PollHandle {
         view
     }
 
-    /// Asks once whether the cluster has the keys of Kubernetes. `view` and all later views get the answer.
-    pub(crate) async fn find_kubernetes(&self, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-        let voter = view.voters().find(|m| m.state == MemberState::Ok);
-        if let Some(connection) = voter.and_then(|m| self.connection(m.endpoint.as_ref()?)) {
-            self.kubernetes.read(&connection).await;
+    /// Asks whether the cluster has the keys of Kubernetes, unless that is known. Later views get the answer.
+    pub(crate) async fn find_kubernetes(&self) -> bool {
+        let view = self.view();
+        let voter = view.voters().filter(|m| m.state.is_healthy()).min_by_key(|m| m.latency);
+        if self.kubernetes.answer().is_none()
+            && let Some(connection) = voter.and_then(|m| self.connection(m.endpoint.as_ref()?))
+        {
+            Box::pin(self.kubernetes.read(&connection)).await;
         }
-        self.kubernetes.attach(Arc::make_mut(&mut view));
-        view
+        self.kubernetes.answer() == Some(true)
     }
 
     /// Like [`Self::read_host`], with the logs of these members, or of the pods.

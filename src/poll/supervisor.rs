@@ -209,7 +209,7 @@ impl Supervisor {
         self.divergence.add_conflicts(&mut view);
         self.host.attach(&mut view);
         self.local.attach(&mut view);
-        self.kubernetes.attach(&mut view);
+        view.has_kubernetes_keys = self.kubernetes.answer() == Some(true);
         let is_undecided = self.former_leaders.is_undecided(view.at)
             || self.divergence.is_undecided()
             || self.merger.awaits_messages(&view);

@@ -10,12 +10,12 @@ use serde_json::Value;
 
 use crate::cli::json;
 use crate::support::certs::TestCerts;
-use crate::support::cluster::{TestCluster, test_each_version};
+use crate::support::cluster::{NEWEST, TestCluster};
 use crate::support::held_call::HeldCall;
 use crate::support::job::{JobHost, RunningProgram};
 use crate::support::proxy::{behind_proxies, endpoints_of};
 use crate::support::slow_defragmentation::SlowDefragmentation;
-use crate::support::wait_for_async;
+use crate::support::{wait_for_async, wait_timeout};
 
 /// Longer than the longest wait for a late move. A busy machine only makes the stall longer.
 const STALL: Duration = Duration::from_secs(5);
@@ -63,10 +63,6 @@ async fn check_late_move(version: &str) {
     let leader = cluster.leader();
     let mut follower = Client::connect([cluster.endpoints()[cluster.follower()].raw()], None).await.unwrap();
     let lease = follower.lease_grant(600, None).await.unwrap().id();
-    if version == "3.4" {
-        assert_leader_stays(&cluster, leader, &[], "with this release").await;
-        return;
-    }
     let job = JobHost::new(endpoints_of(&proxies));
     let call = HeldCall::new(&proxies, "Defragment");
     let mut running = job.start(&["defrag", "--yes", "--member", &cluster.members()[leader].name]);
@@ -77,14 +73,34 @@ async fn check_late_move(version: &str) {
     // The old leader still stalls. After a write, it would renew no lease.
     let mut client = Client::connect([cluster.endpoints()[new].raw()], None).await.unwrap();
     client.put("a", "b", None).await.unwrap();
-    follower.lease_keep_alive(lease).await.unwrap();
+    tokio::time::timeout(wait_timeout(), follower.lease_keep_alive(lease)).await.unwrap().unwrap();
     drop(stall);
     let (note, moves) = finish(running, &job).await;
     let expected = format!("leader moved to {} after", cluster.members()[new].name);
     assert!(note.starts_with(&expected) && moves == 1, "{moves}: {note}");
 }
 
-test_each_version!(lease_is_renewed_while_the_old_leader_stalls, check_late_move);
+#[tokio::test(flavor = "multi_thread")]
+async fn lease_is_renewed_while_the_old_leader_stalls() {
+    Box::pin(check_late_move(NEWEST)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: older etcd"]
+async fn late_move_works_on_older_versions() {
+    for version in ["3.5", "3.6"] {
+        Box::pin(check_late_move(version)).await;
+    }
+}
+
+/// The etcd 3.4 of the tests is older than 3.4.31.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: older etcd"]
+async fn leader_that_could_revoke_live_leases_stays() {
+    let cluster = TestCluster::with_version("3.4").await;
+    cluster.etcdctl(&["lease", "grant", "600"]);
+    assert_leader_stays(&cluster, cluster.leader(), &[], "with this release").await;
+}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-rest: needs root"]

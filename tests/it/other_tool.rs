@@ -40,7 +40,7 @@ async fn watch_another_tool(version: &str) {
     p.keys("\x1b");
     let shown = p.wait_until("the event", |s| s.contains("EVENTS") && s.contains("m2 defragmented in"));
     assert!(shown.contains('▓') && !shown.contains("planned"), "{shown}");
-    p.open_plan("D", "Kubernetes controllers can lose their lease");
+    p.open_plan("D", "can make Kubernetes controllers restart");
 
     let job = JobHost::new(cluster.endpoints_text());
     let report = json(&job.run(&["diagnose", "--for", "0s", "-o", "json"]).await);
@@ -57,18 +57,25 @@ async fn commands_and_dashboard_agree_during_a_defragmentation() {
     let cluster = TestCluster::new().await;
     let leader = cluster.leader();
     let [first, second] = [1, 2].map(|i| (leader + i) % 3);
-    let stalls = [first, second].map(|member| SlowDefragmentation::new(&cluster, member));
+    let [own_stall, _other_stall] = [first, second].map(|member| SlowDefragmentation::new(&cluster, member));
     let p = Pty::with_env(120, 40, &["--endpoints", &cluster.endpoints_text()], &[]);
     p.wait("HEALTHY");
     let monitor = JobHost::new(cluster.endpoints_text()).with_slow_clock();
     let job = JobHost::new(cluster.endpoints_text());
     let mut running = job.start(&["defrag", "--yes", "--member", &cluster.members()[first].name]);
-    running.while_running(stalls[0].wait()).await;
+    running.while_running(own_stall.wait()).await;
     p.wait_until("planned work", |s| s.contains("HEALTHY") && s.contains("▸ defragmenting"));
     assert_commands_agree(&monitor, 0, "healthy").await;
 
     let mut client = Client::connect([cluster.endpoints()[second].raw()], None).await.unwrap();
     tokio::spawn(async move { client.defragment().await });
     p.wait_until("two voters at once", |s| s.contains("WARNING") && s.contains("run at the same time"));
+    assert_commands_agree(&monitor, 1, "warning").await;
+
+    drop(own_stall);
+    assert_eq!(running.wait_for_exit().await.0, 0);
+    p.wait_until("only the other tool", |s| {
+        s.contains("WARNING") && s.contains("Defragmentation by another")
+    });
     assert_commands_agree(&monitor, 1, "warning").await;
 }

@@ -246,8 +246,8 @@ pub async fn add_host_evidence(
 }
 
 /// Reads what the forecast of a stall and its warning need.
-async fn add_stall_evidence(poll: &PollHandle, view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-    let view = Box::pin(poll.find_kubernetes(view)).await;
+async fn add_stall_evidence(poll: &PollHandle, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+    Arc::make_mut(&mut view).has_kubernetes_keys = poll.find_kubernetes().await;
     // The log of a pod needs another call of kubectl, which can take seconds.
     if view.connection.pods.is_some() {
         return view;

@@ -33,7 +33,6 @@ async fn read_after_each_poll(
 ) {
     let mut read_at = Instant::now();
     let mut free_at_revision = None;
-    let mut is_first_read = true;
     while views.changed().await.is_ok() {
         let (revision, has_leader) = {
             let view = views.borrow_and_update();
@@ -54,9 +53,7 @@ async fn read_after_each_poll(
         if result.is_ok() {
             read_at = Instant::now();
             // Plans need this too, and the lock has shown that the user may read keys.
-            if std::mem::take(&mut is_first_read) {
-                Box::pin(poll.find_kubernetes(poll.view())).await;
-            }
+            poll.find_kubernetes().await;
         }
         if result.is_ok() || read_at.elapsed() > MAX_AGE {
             let new = result.unwrap_or(LockStatus::Unknown);

@@ -12,7 +12,7 @@ use crate::dashboard::state::panes::fleet::FleetAccess;
 use crate::dashboard::state::screen::{SCREENS, Screen};
 use crate::dashboard::state::{ActionId, State, action_of};
 use crate::model::cluster::verdict::assess_cluster;
-use crate::model::{MemberView, VerdictKind};
+use crate::model::{MemberState, MemberView, VerdictKind};
 
 pub const HEIGHT: u16 = 2;
 /// The count includes the key for help. More keys would hide the important ones.
@@ -114,6 +114,11 @@ fn can_help(state: &State, action: &Action) -> bool {
         _ if action.group != Group::Change => true,
         ActionId::Snapshot => verdict != VerdictKind::Unreachable,
         _ if state.shown.view.outage().is_some() => false,
+        ActionId::Defragment | ActionId::RollingDefrag
+            if state.shown.view.has_member_in(MemberState::Defragmenting) =>
+        {
+            false
+        }
         ActionId::Compact | ActionId::Defragment | ActionId::RollingDefrag => {
             !matches!(assess_cluster(&state.shown.view).kind, VerdictKind::Degraded | VerdictKind::Corrupt)
         }

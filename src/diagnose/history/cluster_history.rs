@@ -14,7 +14,6 @@ use super::phases::{MemberPhase, PhaseHistory};
 use super::series::{MAX_CURRENT_LENGTH, Period, average, window, within};
 use super::store::{Detail, SignalStore, WHOLE_CLUSTER};
 use crate::diagnose::signals::{Subject, float, names};
-use crate::model::member::SLOW_AFTER;
 use crate::model::metrics::linear_fit::LinearFit;
 use crate::model::metrics::{MAX_SCRAPE_AGE, NOW, RECENT};
 use crate::model::units::{shift_time, time_between};
@@ -194,7 +193,7 @@ impl ClusterHistory {
     pub(crate) fn worst_phase(&self, id: MemberId, from: Timestamp, to: Timestamp) -> Option<MemberPhase> {
         let past = self.past.as_ref().zip(self.latest).filter(|(_, latest)| from <= *latest);
         let mut stalls =
-            self.defragmentations.watched(id).filter(|known| known.is_dated() && known.stall > SLOW_AFTER);
+            self.defragmentations.watched(id).filter(|known| known.is_dated() && known.is_noticeable());
         let has_stall = stalls.any(|known| known.started_at() < to && from < known.to);
         past.and_then(|(past, latest)| past.phases.worst(id, from, to.min(latest)))
             .max(self.phases.worst(id, from, to))

@@ -17,6 +17,8 @@ use crate::model::{Bytes, ClusterEvidence, MemberId, MemberState, MemberView};
 
 /// For each member. A job that runs each minute fills this in an hour.
 const MAX_COUNT: usize = 60;
+/// The longest pause between two members in one run. OpenShift waits for 36 s.
+pub const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// Two sources can differ by this much about the time of one defragmentation.
 const TOLERANCE: Duration = Duration::from_secs(2);
 
@@ -75,6 +77,14 @@ impl DefragmentationHistory {
 
     pub(crate) fn just_measured(&self) -> &[Defragmentation] {
         &self.just_measured
+    }
+
+    /// Returns whether another tool has just stalled a member, and may go on with the next one.
+    pub(crate) fn is_other_tool_active(&self, now: Timestamp) -> bool {
+        let mut all = self.members.keys().flat_map(|id| self.watched(*id));
+        all.any(|known| {
+            !known.is_planned && known.is_noticeable() && time_between(known.to, now) <= MAX_PAUSE
+        })
     }
 
     /// Returns those of a member that this run of etcdtop has watched.
@@ -200,6 +210,7 @@ impl MemberDefragmentations {
         if let Some(at) = finished_at.filter(|at| *at > last.at) {
             counted.to = counted.to.min(at);
         }
+        counted.before = open.and_then(|open| open.before).or(counted.before);
         counted.after = open.and_then(|open| open.after).or(counted.after);
         counted.is_planned = self.planned_at >= Some(counted.from);
         Some(counted)
@@ -239,7 +250,7 @@ fn count_between(id: MemberId, last: &Scrape, scrape: &Scrape) -> Option<Defragm
     let count = u32::try_from(new.defragmentations? - old.defragmentations?).ok()?;
     let millis = new.defragmentation_millis?.checked_sub(old.defragmentation_millis?)?;
     let stall = Duration::from_millis(millis) / count;
-    let from = last.at.checked_sub(stall).ok()?;
+    let from = if old.defrag_inflight == Some(false) { last.at } else { last.at.checked_sub(stall).ok()? };
     let mut counted =
         Defragmentation { count, stall, ..Defragmentation::new(id, from, scrape.at, StallSource::Metrics) };
     // Over a longer time, the writes of clients hide the gain.
@@ -258,13 +269,10 @@ fn add_journal(all: &mut Vec<Defragmentation>, journal: &[Defragmentation]) {
 
 /// Puts `exact` in the place of the same defragmentation from another source. Returns false if there is none.
 fn replace(all: &mut Vec<Defragmentation>, exact: Defragmentation) -> bool {
-    let candidates = all.iter_mut().filter(|known| {
-        known.member == exact.member
-            && known.source != exact.source
-            && time_between(exact.to, known.from) <= TOLERANCE
-            && time_between(known.to, exact.to) <= TOLERANCE
-    });
-    let Some(known) = candidates.min_by_key(|known| known.to) else { return false };
+    let candidates =
+        all.iter_mut().filter(|known| known.member == exact.member && known.source != exact.source);
+    let nearest = candidates.min_by_key(|known| (distance(known, exact.to), known.to));
+    let Some(known) = nearest.filter(|known| distance(known, exact.to) <= TOLERANCE) else { return false };
     if known.count > 1 {
         let rest = known.stall.saturating_mul(known.count).saturating_sub(exact.stall);
         known.count -= 1;
@@ -279,4 +287,9 @@ fn replace(all: &mut Vec<Defragmentation>, exact: Defragmentation) -> bool {
         };
     }
     true
+}
+
+/// Returns zero if `at` is within the time of a defragmentation.
+fn distance(known: &Defragmentation, at: Timestamp) -> Duration {
+    time_between(at, known.from).max(time_between(known.to, at))
 }

@@ -1,13 +1,15 @@
 //! Keeps a finding from advising a step that an incident blocks, or makes dangerous.
 
 use crate::advice::next_step::Action;
+use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Finding, MemberKey, RuleId};
 use crate::model::member::join_labels;
-use crate::model::{AlarmKind, ClusterView, MemberState, MemberView};
+use crate::model::{AlarmKind, MemberState, MemberView};
 
-pub(super) fn postpone_steps(view: &ClusterView, finding: &mut Finding) {
+pub(super) fn postpone_steps(input: &Evidence<'_>, finding: &mut Finding) {
+    let view = input.view;
     let mut steps = finding.next.steps().iter().enumerate();
-    if let Some((index, later)) = steps.find_map(|(i, step)| Some((i, postpone(view, step.action()?)?))) {
+    if let Some((index, later)) = steps.find_map(|(i, step)| Some((i, postpone(input, step.action()?)?))) {
         finding.next.replace_from(index, later);
     }
     let failed: Vec<_> = view.voters().filter(|m| m.state.has_failed()).collect();
@@ -19,7 +21,8 @@ pub(super) fn postpone_steps(view: &ClusterView, finding: &mut Finding) {
 }
 
 /// Returns the step in place of an action whose plan is blocked now.
-fn postpone(view: &ClusterView, action: &Action) -> Option<String> {
+fn postpone(input: &Evidence<'_>, action: &Action) -> Option<String> {
+    let view = input.view;
     let verb = match action {
         Action::Compact(_) => "compact",
         Action::Defragment => "defragment",
@@ -45,6 +48,8 @@ fn postpone(view: &ClusterView, action: &Action) -> Option<String> {
         "all members are healthy again"
     } else if *action == Action::Defragment && view.has_member_in(MemberState::Defragmenting) {
         return Some("wait until the running defragmentation has finished".into());
+    } else if *action == Action::Defragment && input.history.defragmentations.is_other_tool_active(view.at) {
+        return Some("wait a minute: another client may go on defragmenting".into());
     } else {
         return None;
     };

@@ -102,3 +102,21 @@ fn stall_that_etcd_does_not_count_is_unfinished() {
     }
     assert_eq!(recent_stalls(&diagnoser, &view), ["m1 stalled for 5.0 s in an unfinished defragmentation"]);
 }
+
+#[test]
+fn all_voters_at_once_are_critical() {
+    let view =
+        (1..3).fold(view_with_job(12, 120, 1), |view, i| with_state(view, i, MemberState::Defragmenting, ""));
+    assert_eq!(Diagnoser::once(&view, &Sources::default()).verdict.kind, VerdictKind::Critical);
+}
+
+#[test]
+fn rare_job_with_an_unknown_gain_is_no_warning() {
+    assert_eq!(Diagnoser::once(&view_with_job(1_900, 900, 1), &Sources::default()).findings, []);
+}
+
+#[test]
+fn frequent_job_has_one_row_for_each_member() {
+    let rows = recent_stalls(&watch_job(60, 150, 220).0, &view_with_job(220, 60, 150));
+    assert_eq!(rows, [1, 2, 3].map(|i| format!("m{i} stalled for 7.0 s in a defragmentation")));
+}

@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::model::member::SLOW_AFTER;
 use crate::model::units::{latency, time_between};
 use crate::model::{Bytes, MemberId};
 
@@ -84,6 +85,11 @@ impl Defragmentation {
     /// Returns whether its time is known well enough for a chart.
     pub fn is_dated(&self) -> bool {
         time_between(self.from, self.to).saturating_sub(self.stall) <= MAX_UNCERTAINTY
+    }
+
+    /// Returns whether it has made its member slow, or worse.
+    pub fn is_noticeable(&self) -> bool {
+        self.is_running() || self.stall > SLOW_AFTER
     }
 
     /// Returns the latest possible start.

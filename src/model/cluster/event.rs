@@ -50,8 +50,9 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
     }
     for m in &after.members {
         let Some(old) = find_same(before, m) else { continue };
-        // The result of a defragmentation is an event of its own.
-        let is_defragmented = old.state == MemberState::Defragmenting && m.state.is_healthy();
+        // With metrics, the result of a defragmentation is an event of its own.
+        let is_defragmented =
+            old.state == MemberState::Defragmenting && m.state.is_healthy() && m.metrics.is_some();
         if old.state != m.state && old.state != MemberState::Connecting && !after.is_gap() && !is_defragmented
         {
             events.push(state_severity(m.state), EventKind::Member, m.id, state_line(old, m));

@@ -11,10 +11,10 @@ use crate::etcd::{Connection, EtcdError, LeaseId, Permit};
 use crate::model::cluster::defragmentation::LONG_STALL;
 use crate::model::units::latency;
 use crate::model::{ClusterView, MemberId};
-use crate::ops::operations::defrag::leader::{LateMoveObstacle, check_late_move, late_move_delay};
+use crate::ops::operations::defrag::leader::{LateMoveObstacle, is_late_move_safe, late_move_delay};
 use crate::poll::PollHandle;
 
-const READ_TIMEOUT: Duration = Duration::from_secs(3);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// For a cluster whose leases cannot be listed, for example because there are too many.
 const ASSUMED_LEASE: Duration = Duration::from_secs(5);
 /// The journal can be on the disk that the defragmentation keeps busy.
@@ -46,7 +46,7 @@ pub(super) enum LateMoveState {
 }
 
 impl LateMove {
-    /// Asks the leader `from` for its users and leases. `own_lease` is that of the cluster lock.
+    /// Reads the users, and the leases of the leader `from`. `own_lease` is that of the cluster lock.
     pub(super) async fn prepare(
         connection: Connection,
         poll: PollHandle,
@@ -58,7 +58,10 @@ impl LateMove {
             Ok(shortest) => shortest.ok_or(LateMoveObstacle::NoLease)?,
             Err(_) => ASSUMED_LEASE,
         };
-        match connection.may_have_authentication(READ_TIMEOUT).await {
+        // The response waits until the member has applied the call, and the leader may be slow.
+        let endpoint = poll.view().member(to).and_then(|m| m.endpoint.clone());
+        let follower = endpoint.and_then(|endpoint| poll.connection(&endpoint));
+        match follower.as_ref().unwrap_or(&connection).may_have_authentication(READ_TIMEOUT).await {
             Ok(false) => Ok(Self { connection, poll, from, to, delay: late_move_delay(lease) }),
             Ok(true) => Err(LateMoveObstacle::Authentication),
             Err(_) => Err(LateMoveObstacle::NoResponse),
@@ -69,18 +72,10 @@ impl LateMove {
     pub(super) async fn wait(&self) -> Duration {
         let started_at = Instant::now();
         sleep(self.delay).await;
-        while !self.is_safe() {
+        while !is_late_move_safe(&self.poll.view(), self.from, self.to) {
             sleep(CHECK_INTERVAL).await;
         }
         started_at.elapsed()
-    }
-
-    /// A move to a member that has failed since would block all writes for an election timeout.
-    fn is_safe(&self) -> bool {
-        let view = self.poll.view();
-        view.leader == Some(self.from)
-            && view.member(self.to).is_some_and(|m| m.state.is_healthy())
-            && check_late_move(&view, self.from).is_ok()
     }
 
     /// Returns the line for the log of the operation.
@@ -132,7 +127,25 @@ impl LateMoveState {
             (_, Some(name)) => format!("{name} became the leader meanwhile"),
             _ if stall <= LONG_STALL => "leader not moved (its stall was short)".into(),
             (Self::Impossible(obstacle), None) => format!("leader not moved ({obstacle})"),
-            (Self::Unused | Self::Ready(_), None) => "leader not moved".into(),
+            (Self::Unused | Self::Ready(_), None) => {
+                "leader not moved (the other voters were not ready)".into()
+            }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_decide_whether_a_move_without_a_response_has_worked() {
+        let mut view = crate::testing::healthy(3);
+        let member = view.leader.unwrap();
+        let after = Duration::from_secs(3);
+        let sent = LateMoveState::Sent { after, error: Some(EtcdError::Timeout { after }) };
+        assert!(sent.describe(member, after, &view).starts_with("leader not moved (the move failed"));
+        view.leader = view.members[2].id;
+        assert_eq!(sent.describe(member, after, &view), "leader moved to m3 after 3.0 s");
     }
 }

@@ -136,7 +136,8 @@ impl<C: ClusterApi> Engine<'_, C> {
         let spent = self.cluster.clock().saturating_sub(self.started_at);
         let left = self.timeouts.total_timeout.map(|total| total.saturating_sub(spent));
         let estimate = match self.forecast(None) {
-            // A guess must not keep a job from its work.
+            // A guess, or a size from before the compaction, must not keep a job from its work.
+            Some(_) if self.after_compaction.is_some() && self.stalls.is_empty() => None,
             Some(forecast) => forecast.is_measured().then_some(forecast.time),
             None => self.step().estimate,
         };
@@ -236,7 +237,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     fn forecast(&self, in_use: Option<Bytes>) -> Option<StallForecast> {
         let planned = self.step().forecast?;
         let finished: Vec<_> = self.stalls.iter().map(|(_, stall)| *stall).collect();
-        Some(planned.update(in_use.unwrap_or(planned.in_use), &finished))
+        Some(planned.update(in_use, &finished))
     }
 
     pub(super) fn move_to_best_voter(&self, view: &ClusterEvidence, leader: MemberId) -> Option<Step> {

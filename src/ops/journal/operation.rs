@@ -325,7 +325,7 @@ pub(crate) fn current_estimate(
             finished.push(StallForecast::from_step(Duration::from_millis(took_ms), size));
         }
     }
-    let forecast = forecast.update(in_use.unwrap_or(forecast.in_use), &finished);
+    let forecast = forecast.update(in_use, &finished);
     // A single number would make a range look exact.
     forecast.is_measured().then_some(forecast.time)
 }

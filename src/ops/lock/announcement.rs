@@ -91,10 +91,8 @@ impl AnnouncedStep {
         };
         let step = Step::new(StepAction::Defragment { member }, String::new(), String::new());
         let estimate = duration_ms.map(Duration::from_millis);
-        let forecast = match (estimate, after, self.source) {
-            (Some(time), Some(in_use), Some(source)) => Some(StallForecast { time, in_use, source }),
-            _ => None,
-        };
+        let forecast =
+            estimate.zip(self.source).map(|(time, source)| StallForecast { time, in_use: after, source });
         (Step { before, after, estimate, forecast, ..step }, step_state)
     }
 

@@ -104,12 +104,14 @@ impl EndpointState {
         let EndpointReport { requested_at, at, body, .. } = report;
         match body {
             ReportBody::Status(status, latency) => {
+                // This call has waited for the end of the defragmentation, so its time says nothing about now.
+                let was_defragmented = self.effective_state().0 == MemberState::Defragmenting;
                 self.reported = true;
                 self.silent_for = None;
                 self.row.latency = Some(latency);
                 let state = match status.leader {
                     None => MemberState::NoLeader,
-                    Some(_) if latency > SLOW_AFTER => MemberState::Slow,
+                    Some(_) if latency > SLOW_AFTER && !was_defragmented => MemberState::Slow,
                     Some(_) => MemberState::Ok,
                 };
                 let detail = (state == MemberState::Slow)
@@ -271,7 +273,8 @@ impl EndpointState {
         let is_inflight = self.metrics_while_hung().is_some_and(|m| m.defrag_inflight == Some(true));
         match self.silent_for {
             Some(silent) if is_inflight => {
-                let text = format!("being defragmented for {}; responds again when that ends", age(silent));
+                let text =
+                    format!("being defragmented for at least {}; responds again when that ends", age(silent));
                 (MemberState::Defragmenting, Some(UntrustedText::new(text)))
             }
             Some(silent)

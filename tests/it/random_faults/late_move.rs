@@ -71,6 +71,8 @@ pub fn check_late_moves(journal: &[Value]) -> Result<usize, String> {
         let (plan, step) = (&line["plan"], &line["step"]);
         if line["event"] == "step_started" {
             running_steps.insert(plan, step);
+        } else if line["event"] == "step_answered" {
+            running_steps.remove(plan);
         } else if line["event"] == "leader_move_sent" {
             if running_steps.get(plan) != Some(&step) {
                 return Err(format!("a late move outside its step: {line}"));

@@ -148,7 +148,8 @@ impl SlowCluster {
             flags.extend(file.as_ref().map(|file| format!("--{flag}={}", file.display())));
         }
         if self.case.setup == Setup::Authentication {
-            flags.push(format!("--user={ROOT}:{ROOT}"));
+            // etcd-defrag does not accept the password in --user.
+            flags.extend([format!("--user={ROOT}"), format!("--password={ROOT}")]);
         }
         flags
     }

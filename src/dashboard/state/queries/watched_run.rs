@@ -6,12 +6,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::dashboard::state::{Observation, Screen, State};
+use crate::diagnose::RuleId;
+use crate::diagnose::history::defragmentations::MAX_PAUSE;
 use crate::model::Severity;
 use crate::model::cluster::defragmentation::Defragmentation;
 use crate::model::units::time_between;
 
-/// The longest pause within one run. OpenShift waits for 36 s. The result stays on screen as long.
-const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// The polls can need this long to show that the next member stalls.
 const DETECTION_TIME: Duration = Duration::from_secs(4);
 
@@ -26,7 +26,7 @@ pub struct WatchedRun {
 }
 
 impl WatchedRun {
-    /// Returns the newest run, unless it is old or etcdtop has defragmented since.
+    /// Returns the newest run, unless it is old, its stalls are too short to notice, or etcdtop has defragmented since.
     pub fn find(observation: &Observation) -> Option<Self> {
         let view = &observation.view;
         let mut steps = Vec::<Defragmentation>::new();
@@ -38,6 +38,9 @@ impl WatchedRun {
             }
             started_at = started_at.min(known.started_at());
             steps.push(*known);
+        }
+        if !steps.iter().any(Defragmentation::is_noticeable) {
+            return None;
         }
         let newest = *steps.first()?;
         // A run that was over before the start of etcdtop must not cover the first screen.
@@ -61,7 +64,10 @@ impl WatchedRun {
         let operations = &shown.operations;
         if operations.on_screen(state.screen).is_some()
             || operations.elsewhere().is_some()
-            || shown.findings.iter().any(|f| f.severity == Severity::Critical)
+            || shown
+                .findings
+                .iter()
+                .any(|f| f.severity == Severity::Critical && f.key.rule != RuleId::MemberDefragmented)
         {
             return None;
         }

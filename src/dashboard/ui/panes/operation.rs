@@ -61,7 +61,7 @@ pub fn draw_defragmentations(
             draw_log(state, canvas, rest, operation);
         }
         Some(operation) => draw_log(state, canvas, rest, operation),
-        None => draw_watched_steps(state, canvas, rest),
+        None => draw_watched_steps(state, canvas, if is_large { rest } else { below(area, used) }),
     }
 }
 

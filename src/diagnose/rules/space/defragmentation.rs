@@ -39,19 +39,23 @@ pub const RULES: &[Rule] = &[
 const MIN_REPEATS: u32 = 3;
 /// OpenShift does not defragment a db that is smaller than this.
 const MIN_GAIN: Bytes = Bytes(100 << 20);
-/// A job has stopped if it has missed a run, and at least this time has passed.
+/// Kubernetes compacts at this interval. A more frequent job is a problem also if its gain is unknown.
+const MIN_USEFUL_INTERVAL: Duration = Duration::from_secs(300);
+/// A job has stopped if it has missed two runs, and at least this time has passed.
 const MIN_PAUSE: Duration = Duration::from_secs(60);
 
 fn running(input: &Evidence<'_>, found: &mut FindingCollector) {
     let members = input.view.members.iter().filter(|m| m.state == MemberState::Defragmenting).collect_vec();
     // An endpoint without an id can lead to one of these voters.
     let voters = members.iter().copied().filter(|m| m.is_voter()).collect_vec();
+    let are_all_blocked = !voters.is_empty() && voters.len() == input.view.voter_count();
+    let severity = if are_all_blocked { Severity::Critical } else { Severity::Warning };
     if voters.len() > 1 {
         let place = Part::place(input.view, voters.iter().copied());
         let line = statement!["defragmentations run at the same time", place.clone()];
         let next = NextStep::from("wait, and restart no member")
             .then("change the jobs, so that they defragment one member at a time");
-        let f = found.add(Severity::Warning, None, line, next);
+        let f = found.add(severity, None, line, next);
         f.past_statement = statement!["defragmentations ran at the same time", place];
         f.key.subject = Some("several voters".into());
         f.members = voters.iter().map(|m| MemberKey::of(m)).collect();
@@ -60,7 +64,7 @@ fn running(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     for m in members.into_iter().filter(|m| m.id.is_none() || m.id != input.sources.defragmented_by_us) {
         let line = statement![m, " does not respond: another client defragments it"];
-        let f = found.add(Severity::Warning, m.id, line, "wait: it responds again after that");
+        let f = found.add(severity, m.id, line, "wait: it responds again after that");
         f.evidence.extend(m.detail.as_ref().map(ToString::to_string));
     }
 }
@@ -98,8 +102,8 @@ fn repeated(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-/// Returns the long stalls of a member since the last useful one, the newest first.
-/// The result is `None` if they are few, or have stopped.
+/// Returns the long stalls of a member back to the last useful one, which is included. The newest is first.
+/// The result is `None` if they are few, have stopped, or may be useful.
 fn find_series(all: &[Defragmentation], id: MemberId, now: Timestamp) -> Option<Vec<&Defragmentation>> {
     let mut series = Vec::new();
     for known in all.iter().rev().filter(|known| known.member == id && !known.is_planned) {
@@ -117,6 +121,9 @@ fn find_series(all: &[Defragmentation], id: MemberId, now: Timestamp) -> Option<
     }
     let newest = series.first()?;
     let interval = time_between(series.last()?.from, newest.to) / (count - 1);
+    if interval >= MIN_USEFUL_INTERVAL && newest.reclaimed().is_none() {
+        return None;
+    }
     (time_between(newest.to, now) <= MIN_PAUSE.max(2 * interval)).then_some(series)
 }
 

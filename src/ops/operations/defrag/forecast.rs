@@ -9,12 +9,18 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::model::cluster::defragmentation::{Defragmentation, DefragmentationState, StallSource};
+use crate::model::metrics::RECENT;
+use crate::model::units::time_between;
 use crate::model::{Bytes, MemberView};
 
 /// Bytes a second, for a member that was never measured. Our benchmarks reach up to twice as much.
 const USUAL_RATE: f64 = 100.0 * 1024.0 * 1024.0;
+/// No member copies more bytes in a second.
+const MAX_RATE: f64 = 8.0 * USUAL_RATE;
+/// Up to this growth of the db, any measurement is scaled.
+const MAX_GROWTH: f64 = 4.0;
 /// The time for a smaller db does not depend on its size. bbolt also grows a file in such steps.
-const MIN_WORK: Bytes = Bytes(16 << 20);
+const MIN_SIZE: Bytes = Bytes(16 << 20);
 /// Calls of fsync for an empty db: etcd commits the old file, and creates, commits and opens the new one.
 const MIN_SYNCS: u64 = 8;
 /// etcd commits after 10,000 keys (`defragLimit`), and bbolt calls fsync twice for a commit.
@@ -43,7 +49,8 @@ pub enum ForecastSource {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StallForecast {
     pub time: Duration,
-    pub in_use: Bytes,
+    /// `None` for a measurement at an unknown size. Its time is not scaled.
+    pub in_use: Option<Bytes>,
     pub source: ForecastSource,
 }
 
@@ -55,43 +62,57 @@ impl StallForecast {
         let Some(sync) = slow_sync else { return forecast };
         let keys = m.metrics.as_ref().and_then(|sample| sample.keys).unwrap_or_default();
         let syncs =
-            u32::try_from(MIN_SYNCS + in_use.0 / MIN_WORK.0 + keys / KEYS_PER_SYNC).unwrap_or(u32::MAX);
+            u32::try_from(MIN_SYNCS + in_use.0 / MIN_SIZE.0 + keys / KEYS_PER_SYNC).unwrap_or(u32::MAX);
         let time = Self::from_size(in_use).time.saturating_add(sync.saturating_mul(syncs));
-        if time > forecast.time { Self { time, in_use, source: ForecastSource::SlowDisk } } else { forecast }
+        if time > forecast.time {
+            Self { time, in_use: Some(in_use), source: ForecastSource::SlowDisk }
+        } else {
+            forecast
+        }
     }
 
     pub fn from_size(in_use: Bytes) -> Self {
-        Self { time: seconds(work(in_use) / USUAL_RATE), in_use, source: ForecastSource::Size }
+        Self {
+            time: seconds(bytes_to_copy(in_use) / USUAL_RATE),
+            in_use: Some(in_use),
+            source: ForecastSource::Size,
+        }
     }
 
     /// Returns the measurement of a finished step, for the other members of its operation.
     pub const fn from_step(time: Duration, in_use: Bytes) -> Self {
-        Self { time, in_use, source: ForecastSource::OtherMember }
+        Self { time, in_use: Some(in_use), source: ForecastSource::OtherMember }
     }
 
-    /// Uses the last defragmentation. If counters do not show which one that was, the longest counts.
+    /// Uses the last defragmentation. A counter without times can include a later one. Then the longer stall
+    /// counts, unless the last known one is from this hour.
     fn from_past(m: &MemberView, past: &[Defragmentation], in_use: Bytes) -> Option<Self> {
         let own =
             past.iter().filter(|old| Some(old.member) == m.id && old.state == DefragmentationState::Done);
-        let last_start = own.clone().map(|old| old.from).max()?;
-        let last = own.filter(|old| old.to >= last_start).max_by_key(|old| old.stall)?;
+        let mut last = own.clone().max_by_key(|old| old.from)?;
+        if m.status_at.is_none_or(|now| time_between(last.from, now) > RECENT) {
+            last = own.filter(|old| old.to >= last.from).max_by_key(|old| old.stall)?;
+        }
         let source = match last.source {
             StallSource::Journal => ForecastSource::Journal,
             StallSource::Log => ForecastSource::Log,
             StallSource::Metrics | StallSource::Polls => ForecastSource::Metrics,
         };
         // A short stall of a much smaller db says nothing about this one.
-        let may_have_grown = last.after.is_none_or(|then| work(in_use) > 4.0 * work(then));
-        if may_have_grown && in_use > MIN_WORK && last.stall < Self::from_size(in_use).time / 8 {
+        let may_have_grown =
+            last.after.is_none_or(|then| bytes_to_copy(in_use) > MAX_GROWTH * bytes_to_copy(then));
+        if may_have_grown && in_use > MIN_SIZE && last.stall < seconds(bytes_to_copy(in_use) / MAX_RATE) {
             return None;
         }
-        Some(Self { time: last.stall, in_use: last.after.unwrap_or(in_use), source }.update(in_use, &[]))
+        Some(Self { time: last.stall, in_use: last.after, source }.update(Some(in_use), &[]))
     }
 
     /// Returns the forecast for the size in use now, which a compaction may have lowered.
-    /// A `finished` step of the same operation replaces a guess by the size, and a shorter time.
+    /// The slowest `finished` step of the operation counts instead if it is slower, or if only the size is known.
     #[must_use]
-    pub fn update(self, in_use: Bytes, finished: &[Self]) -> Self {
+    pub fn update(self, in_use: Option<Bytes>, finished: &[Self]) -> Self {
+        // All members have about the same size in use.
+        let Some(in_use) = in_use.or_else(|| finished.last()?.in_use) else { return self };
         let own = self.scale(in_use);
         match finished.iter().map(|step| step.scale(in_use)).max_by_key(|step| step.time) {
             Some(other) if other.time > own.time || own.source == ForecastSource::Size => other,
@@ -100,7 +121,12 @@ impl StallForecast {
     }
 
     fn scale(self, in_use: Bytes) -> Self {
-        Self { time: seconds(self.time.as_secs_f64() * work(in_use) / work(self.in_use)), in_use, ..self }
+        let factor = self.in_use.map_or(1.0, |then| bytes_to_copy(in_use) / bytes_to_copy(then));
+        Self {
+            time: seconds(self.time.as_secs_f64() * factor),
+            in_use: self.in_use.and(Some(in_use)),
+            ..self
+        }
     }
 
     pub const fn is_measured(self) -> bool {
@@ -137,8 +163,8 @@ impl fmt::Display for StallForecast {
     }
 }
 
-fn work(in_use: Bytes) -> f64 {
-    in_use.max(MIN_WORK).as_f64()
+fn bytes_to_copy(in_use: Bytes) -> f64 {
+    in_use.max(MIN_SIZE).as_f64()
 }
 
 /// A member can report absurd values, and plans add their times up.
@@ -176,6 +202,7 @@ mod tests {
             (vec![yesterday, failed], None, "about 16 s, from journal"),
             (vec![yesterday, past(Log, 1, 7_000, Some(2_000))], None, "about 7 s, from its log"),
             (vec![yesterday, this_week], None, "about 30 s, from metrics"),
+            (vec![this_week, past(Journal, 0, 4_000, Some(2_000))], None, "about 4 s, from journal"),
             (vec![past(Journal, 1, 15, Some(1))], None, "10 to 40 s, by its size"),
             (vec![past(Metrics, 1, 15, None)], None, "10 to 40 s, by its size"),
             (vec![yesterday], Some(Duration::from_millis(500)), "43 to 173 s, slow disk"),
@@ -185,13 +212,26 @@ mod tests {
     }
 
     #[test]
+    fn compaction_lowers_only_a_time_whose_size_is_known() {
+        let first = [StallForecast::from_step(Duration::from_secs(1), Bytes(200 << 20))];
+        for (mib, seconds) in [(Some(2_000), 2), (None, 20)] {
+            let planned =
+                StallForecast::new(&member(2_000), &[past(StallSource::Metrics, 24, 20_000, mib)], None);
+            assert_eq!(planned.update(None, &first).time.as_secs(), seconds);
+        }
+    }
+
+    #[test]
     fn fast_member_replaces_only_a_guess_by_the_size() {
         let in_use = Bytes(1 << 30);
         let [fast, slow] = [1, 60].map(|time| StallForecast::from_step(Duration::from_secs(time), in_use));
         for source in [ForecastSource::Size, ForecastSource::SlowDisk, ForecastSource::Log] {
-            let own = StallForecast { time: Duration::from_secs(10), in_use, source };
-            assert_eq!(own.update(in_use, &[fast]), if source == ForecastSource::Size { fast } else { own });
-            assert_eq!(own.update(in_use, &[slow, fast]), slow);
+            let own = StallForecast { time: Duration::from_secs(10), in_use: Some(in_use), source };
+            assert_eq!(
+                own.update(Some(in_use), &[fast]),
+                if source == ForecastSource::Size { fast } else { own }
+            );
+            assert_eq!(own.update(Some(in_use), &[slow, fast]), slow);
         }
     }
 }

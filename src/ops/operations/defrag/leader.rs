@@ -27,7 +27,7 @@ pub enum LateMoveObstacle {
     OldRelease,
     #[strum(to_string = "too few other voters are known to be healthy")]
     TooFewVoters,
-    #[strum(to_string = "it did not say whether authentication is on")]
+    #[strum(to_string = "etcd did not say whether authentication is on")]
     NoResponse,
 }
 
@@ -75,6 +75,13 @@ pub fn check_late_move(view: &ClusterEvidence, leader: MemberId) -> Result<(), L
     Ok(())
 }
 
+/// A move to a member that has failed since the start of the call would block all writes for an election timeout.
+pub fn is_late_move_safe(view: &ClusterEvidence, from: MemberId, to: MemberId) -> bool {
+    view.leader == Some(from)
+        && view.member(to).is_some_and(|m| m.state.is_healthy())
+        && check_late_move(view, from).is_ok()
+}
+
 /// Returns for how long the leader may stall before it is moved.
 ///
 /// etcd's client renews a lease of 5 s every 2 s, so the election must be over after 3 s. With 2.25 s there
@@ -88,6 +95,21 @@ mod tests {
     use super::*;
     use crate::model::MemberState;
     use crate::testing::{healthy, with_state};
+
+    #[test]
+    fn delay_follows_the_shortest_lease() {
+        let delays = [2, 5, 600].map(|ttl| late_move_delay(Duration::from_secs(ttl)).as_millis());
+        assert_eq!(delays, [900, 2_250, 3_000]);
+    }
+
+    #[test]
+    fn late_move_is_not_sent_after_an_election_or_to_a_failed_member() {
+        let view = with_state(healthy(5), 0, MemberState::Defragmenting, "");
+        let [from, to, other] = [0, 1, 2].map(|i| view.members[i].id.unwrap());
+        assert!(is_late_move_safe(&view, from, to));
+        assert!(!is_late_move_safe(&view, other, to));
+        assert!(!is_late_move_safe(&with_state(view, 1, MemberState::Refused, ""), from, to));
+    }
 
     #[test]
     fn late_move_needs_a_fixed_release() {

@@ -358,8 +358,8 @@ impl<'a> PlanBuilder<'a> {
         // Under NOSPACE no controller can renew its lease anyway.
         if is_of_kubernetes && longest >= Some(KUBERNETES_STALL) && !view.has_no_space() {
             self.warn(
-                "after 10 s, Kubernetes controllers can lose their lease and restart. Running pods are not \
-                 affected. Choose a quiet time",
+                "a stall of 10 s can make Kubernetes controllers restart: they lose their lease, but running \
+                 pods are not affected. Choose a quiet time",
             );
         }
     }
