@@ -57,7 +57,11 @@ impl<C: ClusterApi> Engine<'_, C> {
             return StepOutcome::Unknown(pending.error.to_string());
         }
         let polled = pending.via.map_or_else(|| "the members".to_owned(), |id| before.name_of(id));
-        self.report_waiting(format!("{}; polling {polled} for the outcome", pending.error));
+        self.report_waiting(format!(
+            "polling {polled} for the outcome, up to {}; {}",
+            age(timeout),
+            pending.error
+        ));
         loop {
             let view = match self.poll_view(PollScope::StatusAndMetrics).await {
                 Ok(view) => view,

@@ -126,10 +126,15 @@ impl Operation {
             })
     }
 
-    /// Returns the running step and its start, if it runs on this member.
+    /// Returns the running step and its start, if it runs on this member. A lost call may not run any more.
     pub(crate) fn step_on_member(&self, member: MemberId) -> Option<(&Step, Timestamp)> {
         let (_, step, since) = self.current()?;
-        (step.action.member() == Some(member)).then_some((step, since))
+        (step.action.member() == Some(member) && !self.has_lost_call()).then_some((step, since))
+    }
+
+    /// Returns whether the call of the running step has ended without an outcome.
+    pub(crate) fn has_lost_call(&self) -> bool {
+        self.waiting.is_some() && self.current().is_some()
     }
 
     /// Returns when it would stop: `now`, or `after defragment m2`.

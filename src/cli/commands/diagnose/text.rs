@@ -174,7 +174,7 @@ pub(super) fn format_recent(events: &[RecentEvent], explain: bool) -> String {
     let rows = events[hidden..].iter().map(|event| {
         let repeats = match event.count {
             1 if event.first_at.as_second() == event.at.as_second() => String::new(),
-            1 => format!(" (from {})", event.first_at.strftime("%T")),
+            1 => format!(" (between {} and this time)", event.first_at.strftime("%T")),
             count => format!(" ({count} times since {})", event.first_at.strftime("%T")),
         };
         vec![event.at.strftime("%T").to_string(), event.member.clone(), format!("{}{repeats}", event.text)]

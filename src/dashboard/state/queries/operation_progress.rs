@@ -92,7 +92,11 @@ impl OperationProgress {
             started_at: operation.started_at(),
             ended_at: operation.end.as_ref().map(|(_, at)| *at),
         };
-        Self::from_steps(observation, &known)
+        let mut progress = Self::from_steps(observation, &known);
+        if progress.is_running && operation.has_lost_call() {
+            progress.expected = None;
+        }
+        progress
     }
 
     /// Returns the progress of the defragmentations of another process. The result is `None` if it has none.

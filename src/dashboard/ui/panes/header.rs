@@ -202,9 +202,14 @@ fn verdict_notes(state: &State) -> Vec<String> {
         return Vec::new();
     }
     let healthy = view.healthy_count();
-    let own = state.shown.operations.running().and_then(Operation::defragmented_member);
-    let other = view.members.iter().find(|m| m.state == MemberState::Defragmenting).and_then(|m| m.id);
-    if let Some(member) = own.or(other) {
+    let running = state.shown.operations.running().filter(|operation| !operation.has_lost_call());
+    let own = running.and_then(Operation::defragmented_member);
+    let stalled = view.members.iter().filter(|m| m.state == MemberState::Defragmenting);
+    let stalled: Vec<_> = stalled.filter_map(|m| m.id).collect();
+    if stalled.len() > 1 {
+        return vec![format!("{} members are being defragmented", stalled.len())];
+    }
+    if let Some(member) = own.or(stalled.first().copied()) {
         let name = view.name_of(member);
         let responding = view.members.iter().filter(|m| m.listed && m.state.is_responding()).count();
         return vec![

@@ -420,3 +420,18 @@ fn plan_has_the_stalls_that_were_watched() {
     assert_eq!(shown.matches("about 7 s, from metrics").count(), 3, "{shown}");
     assert!(shown.contains("moves first"), "{shown}");
 }
+
+#[test]
+fn lost_call_is_not_shown_as_a_running_defragmentation() {
+    let mut s = rolling(4_000);
+    let claims = ["is being defragmented", " s left"];
+    let screen = text(&mut s, 120, 40);
+    assert!(claims.iter().all(|claim| screen.contains(claim)), "{screen}");
+    let mut killed = view(4_100);
+    killed.members[1].state = MemberState::Refused;
+    send(&mut s, RecordingEntry::View(Arc::new(killed)));
+    let waiting = OperationEvent::Waiting { step: 1, reason: "the connection broke".into() };
+    send(&mut s, RecordingEntry::Operation(waiting));
+    let screen = text(&mut s, 120, 40);
+    assert!(!claims.iter().any(|claim| screen.contains(claim)), "{screen}");
+}

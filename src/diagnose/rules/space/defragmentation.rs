@@ -64,7 +64,7 @@ fn running(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     for m in members.into_iter().filter(|m| m.id.is_none() || m.id != input.sources.defragmented_by_us) {
         let line = statement![m, " does not respond: another client defragments it"];
-        let f = found.add(severity, m.id, line, "wait: it responds again after that");
+        let f = found.add(severity, m.id, line, "wait until the defragmentation ends");
         f.evidence.extend(m.detail.as_ref().map(ToString::to_string));
     }
 }
@@ -85,8 +85,11 @@ fn repeated(input: &Evidence<'_>, found: &mut FindingCollector) {
         format!("repeated defragmentations block clients for up to {}", latency(longest)),
         Part::place(view, members.iter().copied())
     ];
-    let find = match stalls.iter().find_map(|known| known.client) {
-        Some(client) => format!("find the job that connects from {client}"),
+    let find = match stalls.iter().find_map(|known| Some((known.client?, known.member))) {
+        Some((client, member)) if client.is_loopback() => {
+            format!("find the job on the host of {}", view.name_of(member))
+        }
+        Some((client, _)) => format!("find the job that connects from {client}"),
         None => "find the job: a cron job, a timer or an operator".into(),
     };
     let next = NextStep::from(find).then("let it run only when much of the db is reclaimable");

@@ -13,6 +13,7 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width, wrap, wrap_to};
 use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::bar;
+use crate::model::cluster::defragmentation::Defragmentation;
 use crate::model::text::printable;
 use crate::model::units::{age, latency, short_duration};
 use crate::ops::Progress;
@@ -85,8 +86,11 @@ pub fn draw_watched(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, ru
     let done = progress.defragmentations().filter(|step| step.is_done()).count();
     let members = format!("{done} of {} done", state.shown.view.voter_count().max(done));
     let time = short_duration(progress.elapsed);
-    if progress.is_running {
+    if run.steps.iter().any(Defragmentation::is_running) {
         canvas.text(area, x, &format!("running for {time}, {members}"), theme.accent);
+    } else if progress.is_running {
+        // The tool may have exited, or may continue with the next member.
+        canvas.text(area, x, &members, theme.accent);
     } else {
         let style = if done == progress.steps.len() { theme.ok } else { theme.warning };
         canvas.text(area, x, &format!("{members} in {time}"), style);
