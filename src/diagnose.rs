@@ -7,6 +7,7 @@ mod diagnoser;
 mod evidence;
 mod finding;
 pub mod history;
+pub mod host_sections;
 mod incident;
 mod log;
 pub mod readings;

@@ -26,6 +26,7 @@ pub use data::unused::{DirectoryStamp, has_unique_writes};
 pub use discovery::settings_source::SettingsSource;
 pub use files::HostFiles;
 pub(crate) use files::{host_name, is_same_file};
+pub(crate) use inspect::file_times::has_changed_files;
 pub use inspect::member::inspect_files;
 pub(crate) use inspect::upgrade::inspect_for_upgrade;
 #[cfg(test)]
@@ -33,6 +34,7 @@ pub(crate) use log::sample::sample_log;
 pub(crate) use log::{LogFollower, LogTail, report_log};
 pub use log::{LogInputError, read_log, read_named_log};
 pub(crate) use process::clients::ConnectionReader;
+pub(crate) use process::peers::{SoughtPeer, read_peer_links};
 pub(crate) use process::procfs::{HostProcess, LAB_DIRECTORY_PREFIX};
 pub use process::record::SeenProcess;
 pub(crate) use process::resources::ValueReader;

@@ -521,6 +521,7 @@ pub(crate) fn with_host(
     change: impl FnOnce(&mut MemberHost),
 ) -> ClusterEvidence {
     let mut host = MemberHost {
+        files: None,
         state: crate::model::host::ProcessState::Running,
         pid: 812,
         disk: Ok(DataDisk {

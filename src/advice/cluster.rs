@@ -37,6 +37,7 @@ impl ClusterEvidence {
                 .local_etcd
                 .as_ref()
                 .map_or(self.connection.installation, |etcd| etcd.installation.kind),
+            unit: local.and_then(Installation::shared_unit),
             kubectl: self.connection.pods.as_ref().map(|pods| pods.context.kubectl("").trim_end().to_owned()),
             ..shared.cloned().unwrap_or_else(|| Installation { data_dir, ..Installation::default() })
         }

@@ -96,6 +96,7 @@ impl Installation {
             "data_dir" => {
                 return self.data_dir.as_deref().or(self.row().data_dir.map(Path::new)).map(quoted_path);
             }
+            "unit" => self.unit.as_deref().or(Some(supervisor::DEFAULT_UNIT)),
             "container" => self.container.as_deref(),
             "pod" => self.pod.as_deref(),
             "stateful_set" => self.stateful_set.as_deref(),

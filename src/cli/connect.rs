@@ -129,7 +129,7 @@ pub async fn poll_cluster(
     if is_typed && let Some(endpoint) = only_endpoint(&view) {
         stderr_line!(
             "etcdtop: only {endpoint} was asked, and it does not respond; if another member runs, use its \
-             endpoint: --endpoints HOST:2379"
+             endpoint: --endpoints HOST:2379; on the host of a member, run diagnose without --endpoints"
         );
     }
     if only_endpoint(&view).is_some() && settings.endpoints.origin == Origin::Default {

@@ -12,6 +12,7 @@ use super::history::series::{increase, within};
 use super::readings::Reading;
 use super::signals::{Measure, Subject, names};
 use crate::diagnose::history::ClusterHistory;
+use crate::model::host::files::FileRole;
 use crate::model::log::{Cause, LogEvent, LogReport, Tally};
 use crate::model::metrics::RECENT;
 use crate::model::units::{latency, time_between};
@@ -76,6 +77,7 @@ pub fn list_recent_events(
         };
         all.extend(started_at.map(|at| RecentEvent::new(at, m.label(), text.into())));
     }
+    all.extend(from_files(view));
     all.extend(from_defragmentations(view, history));
     for (at, id) in history.leader_changes() {
         let cause = if history.has_maintenance_at(at) { " (during our operation)" } else { "" };
@@ -102,6 +104,22 @@ pub fn list_recent_events(
         folded.push(event);
     }
     folded
+}
+
+/// A change also counts if a restart has followed it. The installation of the member does not.
+fn from_files(view: &ClusterEvidence) -> Vec<RecentEvent> {
+    let mut events = Vec::new();
+    let Some(etcd) = view.local_etcd.as_deref() else { return events };
+    let Some(m) = view.row_of(etcd) else { return events };
+    let report = &etcd.settings.files;
+    // A key changes together with its certificate.
+    for file in report.files.iter().filter(|file| !matches!(file.role, FileRole::Key | FileRole::Generated)) {
+        let Some(at) = file.changed_at else { continue };
+        if report.is_newer(file) || etcd.data_created_at.is_some_and(|created_at| at > created_at) {
+            events.push(RecentEvent::new(at, m.label(), format!("{} changed", file.path)));
+        }
+    }
+    events
 }
 
 fn from_defragmentations(view: &ClusterEvidence, history: &ClusterHistory) -> Vec<RecentEvent> {

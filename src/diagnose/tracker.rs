@@ -190,6 +190,8 @@ impl FindingTracker {
     /// Adds the findings of a view. Returns those to show, without the ended ones.
     pub(super) fn update(&mut self, found: Vec<Finding>, input: &Evidence<'_>) -> Vec<Finding> {
         let now = input.view.at;
+        // The rules find these again under the name, with what this host knows.
+        self.problems.retain(|problem| !problem.latest.members.iter().any(|key| key.is_renamed(input.view)));
         self.problems.retain_mut(|problem| {
             problem.is_found = false;
             problem.life.ended_at().is_none_or(|at| now.duration_since(at).unsigned_abs() <= RECENT)

@@ -3,6 +3,7 @@
 use super::finding::{Finding, Layer, RuleId};
 use crate::model::cluster::fleet::ClusterSummary;
 use crate::model::cluster::verdict::assess_cluster;
+use crate::model::log::Cause;
 use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Severity, Verdict, VerdictKind};
 
 /// `findings` has the worst one first.
@@ -12,6 +13,7 @@ pub(super) fn verdict(view: &ClusterEvidence, findings: &[Finding]) -> Verdict {
         VerdictKind::Healthy | VerdictKind::Warning | VerdictKind::Degraded => {}
         // Only the member list is missing. A learner never returns it.
         VerdictKind::Connecting if view.has_responses() && !view.has_member_in(MemberState::Connecting) => {}
+        VerdictKind::Unreachable => return name_file_limit(state, findings),
         _ => return state,
     }
     let is_degraded = state.kind == VerdictKind::Degraded;
@@ -20,12 +22,21 @@ pub(super) fn verdict(view: &ClusterEvidence, findings: &[Finding]) -> Verdict {
         return Verdict::new(VerdictKind::Critical, f.line());
     }
     if is_degraded && let Some(reason) = describe_missing_majority(view) {
-        return Verdict::new(VerdictKind::Critical, format!("{reason}; {}", state.reason));
+        let critical = Verdict::new(VerdictKind::Critical, format!("{reason}; {}", state.reason));
+        return name_file_limit(critical, findings);
     }
     match findings.first() {
         Some(f) if state.kind == VerdictKind::Healthy && f.severity > Severity::Note => {
             Verdict::new(VerdictKind::Warning, f.line())
         }
+        _ => state,
+    }
+}
+
+/// Members at their limit of open files only look hung, so their states would mislead.
+fn name_file_limit(state: Verdict, findings: &[Finding]) -> Verdict {
+    match findings.first() {
+        Some(f) if f.cause == Some(Cause::TooFewFiles) => Verdict::new(state.kind, f.line()),
         _ => state,
     }
 }
@@ -57,6 +68,11 @@ fn describe_missing_majority(view: &ClusterView) -> Option<String> {
     let possible =
         view.healthy_voter_count() + view.voters().filter(|m| MemberView::may_be_healthy(m)).count();
     let (quorum, voters) = (view.quorum()?, view.voter_count());
+    if view.may_need_hung_voters() {
+        return Some(format!(
+            "only {possible} of {voters} voters can serve this host, but a leader is reported"
+        ));
+    }
     (possible < quorum).then(|| format!("only {possible} of {voters} voters can serve, {quorum} are needed"))
 }
 

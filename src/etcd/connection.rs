@@ -14,13 +14,14 @@ use tonic::transport::Endpoint as TonicEndpoint;
 use tower::service_fn;
 
 use self::token::TokenRenewal;
-use super::connection_options::{MIN_KEEPALIVE, NO_PASSWORD};
+use super::connection_options::MIN_KEEPALIVE;
 use super::error::EtcdError;
 use super::permit::Permit;
 use super::stream::{Dialer, LastError, Protocol};
 use crate::host::log::own_calls::{MARKER_LIMIT, RECORDS_PAGE};
 use crate::model::endpoint::Address;
 use crate::model::keys::record::StoredKey;
+use crate::model::member::NO_PASSWORD;
 use crate::model::member::PeerCertificate;
 use crate::model::{
     Bytes, ClusterId, Endpoint, KeyRecord, ListedMember, MemberId, MemberStatus, RaftIndex, Revision, Term,

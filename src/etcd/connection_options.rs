@@ -8,6 +8,7 @@ use crate::config::{ConfigError, Origin, Secret, Settings, Sourced};
 use crate::model::Endpoint;
 use crate::model::endpoint::Transport;
 use crate::model::host::pods::KubeContext;
+use crate::model::member::NO_PASSWORD;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
@@ -78,10 +79,6 @@ impl Default for ConnectionOptions {
         }
     }
 }
-
-/// The user sees this reason if [`ConnectionOptions::can_send_password`] is false.
-pub(super) const NO_PASSWORD: &str = "the password was not sent, because plain http does not encrypt it. \
-    To allow that, name this endpoint with http:// in --endpoints";
 
 const GUESSED_ENDPOINT: &str = "the password was not sent, because no endpoint was given or found, and any \
     user can listen on the default port. If ss -ltp shows your etcd there, use --endpoints 127.0.0.1:2379";

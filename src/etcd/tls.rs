@@ -39,6 +39,7 @@ fn no_roots(reason: impl Display) -> ConfigError {
 /// It counts only after a rejection, because a server may not ask for a certificate.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum OwnDefect {
+    Missing,
     Expired,
     NotValidYet,
     NoClientUsage,
@@ -60,6 +61,7 @@ impl OwnDefect {
 
     fn explain(self) -> EtcdError {
         let (text, remedy) = match self {
+            Self::Missing => return explain_alert(AlertDescription::CertificateRequired),
             Self::Expired => ("has expired", None),
             Self::NotValidYet => ("is not valid yet", Some("check the clocks")),
             Self::NoClientUsage => {
@@ -104,7 +106,7 @@ impl TlsConfigs {
             .map_err(no_roots)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
-        let mut own_defect = None;
+        let mut own_defect = Some(OwnDefect::Missing);
         // The settings have both or none.
         let mut config = match options.tls.cert.as_ref().zip(options.tls.key.as_ref()) {
             None => builder.with_no_client_auth(),
@@ -318,7 +320,7 @@ fn has_issued(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -
 pub(super) fn explain(error: &RustlsError, expected_name: &str, own_defect: Option<OwnDefect>) -> EtcdError {
     match error {
         RustlsError::InvalidCertificate(reason) => explain_certificate(reason, expected_name),
-        // Go has the same alert for several defects.
+        // Go has the same alert for several defects, and with TLS 1.2 for a missing certificate.
         RustlsError::AlertReceived(
             alert @ (AlertDescription::BadCertificate | AlertDescription::CertificateExpired),
         ) => own_defect.map_or_else(|| explain_alert(*alert), OwnDefect::explain),
@@ -388,11 +390,9 @@ fn explain_alert(alert: AlertDescription) -> EtcdError {
         AlertDescription::CertificateRequired => {
             EtcdError::tls("the server requires a client certificate", Some("use --cert and --key"))
         }
-        // With TLS 1.2, a Go server reports a missing client certificate as `bad_certificate`.
         AlertDescription::BadCertificate | AlertDescription::UnknownCA => EtcdError::tls(
-            "the server rejects the client certificate: it is missing, or not signed by the server's \
-                --trusted-ca-file (use --cert and --key)",
-            None,
+            "the server rejects the client certificate",
+            Some("use one from the CA in its --trusted-ca-file, or restart etcd if that file is new"),
         ),
         AlertDescription::CertificateExpired => OwnDefect::Expired.explain(),
         AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion => EtcdError::tls(
@@ -419,8 +419,8 @@ mod tests {
             (vec![ServerAuth], 2000, 3000, "clientAuth"),
             (vec![ClientAuth], 2000, 2001, "has expired"),
             (vec![ClientAuth], 2999, 3000, "not valid yet"),
-            (vec![ClientAuth], 2000, 3000, "not signed by"),
-            (vec![], 2000, 3000, "not signed by"),
+            (vec![ClientAuth], 2000, 3000, "rejects"),
+            (vec![], 2000, 3000, "rejects"),
         ] {
             let mut params = rcgen::CertificateParams::default();
             params.extended_key_usages = usages;

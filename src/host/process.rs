@@ -5,6 +5,7 @@ pub(super) mod clients;
 pub(super) mod container_engine;
 mod cpu;
 mod oom_kills;
+pub(super) mod peers;
 pub(super) mod procfs;
 pub(super) mod record;
 pub(super) mod resources;

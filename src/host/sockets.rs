@@ -8,8 +8,6 @@ use procfs_core::net::{TcpNetEntries, TcpState};
 use procfs_core::{ExplicitSystemInfo, FromReadSI};
 
 use super::files::{HostFiles, read_text};
-use crate::model::Endpoint;
-use crate::model::endpoint::Address;
 use crate::os::files;
 
 pub(super) struct TcpSocket {
@@ -33,10 +31,6 @@ impl HostFiles {
     pub(super) fn listeners(&self) -> Vec<TcpSocket> {
         tcp_sockets(&self.path("/proc/self")).into_iter().filter(|socket| socket.is_listening).collect()
     }
-}
-
-pub(super) fn tcp_port(endpoint: &Endpoint) -> Option<u16> {
-    if let Address::Tcp { port, .. } = endpoint.address() { Some(*port) } else { None }
 }
 
 /// Returns whether a listener at one address prevents a listener at the other.

@@ -268,7 +268,11 @@ impl ClusterView {
 
     /// Returns a text such as `2 of 3 members healthy, 1 being defragmented`.
     pub(crate) fn describe_health(&self) -> String {
-        let health = format!("{} of {} members healthy", self.healthy_count(), self.member_count());
+        let mut health = format!("{} of {} members healthy", self.healthy_count(), self.member_count());
+        let not_asked = self.not_asked().count();
+        if not_asked > 0 {
+            health += &format!(", {not_asked} not asked");
+        }
         match self.members.iter().filter(|m| m.listed && m.state == MemberState::Defragmenting).count() {
             0 => health,
             count => format!("{health}, {count} being defragmented"),
@@ -298,6 +302,15 @@ impl ClusterView {
         Some(healthy.saturating_sub(quorum))
     }
 
+    /// Returns whether a voter has a leader, although a quorum needs the votes of hung members.
+    /// A member that answers no new client can still take part in Raft.
+    pub(crate) fn may_need_hung_voters(&self) -> bool {
+        let Some(quorum) = self.quorum() else { return false };
+        let others = self.healthy_voter_count() + self.voters().filter(|m| m.may_be_healthy()).count();
+        let hung = self.voters().filter(|m| m.state == MemberState::Hung).count();
+        self.outage().is_none() && others < quorum && others + hung >= quorum
+    }
+
     /// Returns the gRPC proxy that hides all members from this host.
     pub(crate) fn blocking_proxy(&self) -> Option<&Endpoint> {
         let is_hidden = !self.responding().any(|m| m.listed);
@@ -310,6 +323,11 @@ impl ClusterView {
     /// Returns the names of members that run but cannot be reached from this host, or an empty string.
     pub(crate) fn out_of_reach_names(&self) -> String {
         join_labels(self.members.iter().filter(|m| m.state == MemberState::OutOfReach))
+    }
+
+    /// Returns the members that are out of reach only because etcdtop does not send them the password.
+    pub(crate) fn not_asked(&self) -> impl Iterator<Item = &MemberView> {
+        self.members.iter().filter(|m| m.state == MemberState::OutOfReach && m.is_password_withheld())
     }
 
     /// Returns whether some voters are hidden, and all others are healthy.

@@ -176,6 +176,20 @@ impl Endpoint {
         &self.address
     }
 
+    pub(crate) const fn tcp_port(&self) -> Option<u16> {
+        if let Address::Tcp { port, .. } = self.address { Some(port) } else { None }
+    }
+
+    /// Returns a text such as `10.0.0.2:2380`, which is safe to print.
+    pub(crate) fn host_and_port(&self) -> String {
+        let host = super::text::printable(self.host());
+        match self.tcp_port() {
+            Some(port) if host.contains(':') => format!("[{host}]:{port}"),
+            Some(port) => format!("{host}:{port}"),
+            None => self.to_string(),
+        }
+    }
+
     /// Returns the name or address of the host, the path of a Unix socket, or the name of a pod.
     pub fn host(&self) -> &str {
         match &self.address {

@@ -2,7 +2,9 @@
 //! Each error is the reason why a value is unknown, and contains no path.
 
 pub mod clients;
+pub mod files;
 pub mod local_etcd;
+pub mod peer_link;
 pub mod peer_probe;
 pub mod pods;
 pub mod repair;
@@ -37,11 +39,29 @@ pub struct MemberHost {
     pub cpu_wait: HostValue<CpuWait>,
     /// Smallest limit of its cgroups, in cores.
     pub cpu_limit: HostValue<Option<f64>>,
+    pub files: Option<FileUse>,
     pub flags: HostValue<StorageFlags>,
     /// `None` unless all settings of the process can be read.
     pub settings: Option<Arc<MemberSettings>>,
     /// `--etcd-compaction-interval` of an API server on this host that is connected to the member.
     pub api_server_interval: HostValue<UntrustedText>,
+}
+
+/// etcd keeps this many of its files for its data and its peers.
+pub const RESERVED_FILES: u64 = 150;
+
+/// The number of open files of a process, and its limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FileUse {
+    pub open: u64,
+    pub limit: u64,
+}
+
+impl FileUse {
+    /// Returns whether only the reserved files are left.
+    pub(crate) const fn is_full(self) -> bool {
+        self.open >= self.limit.saturating_sub(RESERVED_FILES)
+    }
 }
 
 /// The file system with the database file.

@@ -54,6 +54,8 @@ pub struct Installation {
     pub kind: InstallationKind,
     /// Whether the user has stopped a static pod by moving its manifest.
     pub is_manifest_moved: bool,
+    /// `{unit}`: the systemd unit that runs etcd itself, without `.service`. Commands have `etcd` for `None`.
+    pub unit: Option<String>,
     /// `{container}`: the container of Docker or Podman, or etcd's container in a pod.
     pub container: Option<String>,
     /// `{compose}`: the command of Compose that creates the container again, already quoted.

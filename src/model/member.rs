@@ -113,7 +113,7 @@ impl MemberState {
             Self::Tls => ("fails", "fail", "the TLS handshake"),
             Self::Auth => ("does", "do", "not accept the user"),
             Self::NoLeader => ("has", "have", "no leader"),
-            Self::Unstarted => ("was", "were", "never started"),
+            Self::Unstarted => ("has", "have", "never joined"),
             Self::Failing => ("responds", "respond", "with errors"),
             other => ("is", "are", other.label()),
         };
@@ -342,6 +342,10 @@ pub struct MemberView {
 /// The `metrics_error` of an etcd with `--listen-client-http-urls`.
 pub(crate) const ONLY_GRPC: &str = "its client port serves only gRPC";
 
+/// The `detail` of a member whose endpoint must not get the password.
+pub(crate) const NO_PASSWORD: &str = "the password was not sent, because plain http does not encrypt it. \
+    To allow that, name this endpoint with http:// in --endpoints";
+
 /// Largest normal lag, in entries.
 /// etcd calls an apply gap of 5,000 slow; a healthy follower under load lags by a few hundred.
 pub const MAX_LAG: u64 = 1_000;
@@ -442,6 +446,11 @@ impl MemberView {
     /// Returns whether it has no metrics because its client port does not speak HTTP.
     pub(crate) fn serves_only_grpc(&self) -> bool {
         self.metrics_error.as_ref().is_some_and(|error| error.raw() == ONLY_GRPC)
+    }
+
+    /// Returns whether etcdtop has not connected to it, to protect the password.
+    pub(crate) fn is_password_withheld(&self) -> bool {
+        self.detail.as_ref().is_some_and(|detail| detail.raw() == NO_PASSWORD)
     }
 
     /// Returns whether etcdtop reaches it through kubectl.

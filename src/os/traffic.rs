@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
 /// One end of an open TCP connection.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +18,32 @@ pub struct SocketTraffic {
     pub received: u64,
     /// Bytes that the other end has not acknowledged yet.
     pub unsent: u64,
+    pub path: SocketPath,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SocketPhase {
+    /// The other end has not replied to the first packet yet.
+    Opening,
+    #[default]
+    Open,
+    /// The program has closed it, and the kernel still sends the rest.
+    Closing,
+}
+
+/// What a connection shows about the network between its ends.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SocketPath {
+    pub phase: SocketPhase,
+    /// The time since the last acknowledgement.
+    pub silence: Duration,
+    /// How often in a row the kernel has waited in vain for an acknowledgement.
+    pub timeouts: u8,
+    /// All sent bytes, with `resent`. Both are 0 before Linux 4.19.
+    pub transmitted: u64,
+    pub resent: u64,
+    pub round_trip: Duration,
+    pub mtu: u32,
 }
 
 /// Returns the connections that have one of `ports` at either end.
@@ -26,6 +53,16 @@ pub struct SocketTraffic {
 /// # Errors
 /// Another namespace needs `CAP_SYS_ADMIN`. The counters need Linux 4.1 with the module `tcp_diag`.
 pub fn read_traffic(network: Option<&Path>, ports: &[u16]) -> io::Result<Vec<SocketTraffic>> {
+    let mut sockets = read_traffic_in_any_phase(network, ports)?;
+    sockets.retain(|socket| socket.path.phase == SocketPhase::Open);
+    Ok(sockets)
+}
+
+/// Like [`read_traffic`], with the connections that are opening or closing.
+///
+/// # Errors
+/// See [`read_traffic`].
+pub fn read_traffic_in_any_phase(network: Option<&Path>, ports: &[u16]) -> io::Result<Vec<SocketTraffic>> {
     #[cfg(target_os = "linux")]
     return sock_diag::read(network, ports);
     #[cfg(not(target_os = "linux"))]
@@ -42,20 +79,30 @@ mod sock_diag {
     use std::net::SocketAddr;
     use std::os::fd::{AsFd, OwnedFd};
     use std::path::Path;
+    use std::time::Duration;
 
     use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
     use netlink_packet_sock_diag::SockDiagMessage;
-    use netlink_packet_sock_diag::constants::{AF_INET, AF_INET6, IPPROTO_TCP};
+    use netlink_packet_sock_diag::constants::{
+        AF_INET, AF_INET6, IPPROTO_TCP, TCP_FIN_WAIT1, TCP_LAST_ACK, TCP_SYN_SENT,
+    };
     use netlink_packet_sock_diag::inet::nlas::Nla;
     use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, InetResponse, SocketId, StateFlags};
     use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink, socket_with};
     use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-    use super::SocketTraffic;
+    use super::{SocketPath, SocketPhase, SocketTraffic};
 
     // Offsets in `struct tcp_info`. The parser of the crate rejects the shorter struct of older kernels.
+    const RETRANSMITS: usize = 2;
+    const PROBES: usize = 3;
+    const LAST_ACK_RECV: usize = 56;
+    const PMTU: usize = 60;
+    const RTT: usize = 68;
     const BYTES_ACKED: usize = 120;
     const BYTES_RECEIVED: usize = 128;
+    const NOTSENT_BYTES: usize = 144;
+    const BYTES_SENT: usize = 200;
 
     pub(super) fn read(network: Option<&Path>, ports: &[u16]) -> io::Result<Vec<SocketTraffic>> {
         let socket = match network {
@@ -95,7 +142,11 @@ mod sock_diag {
             family,
             protocol: IPPROTO_TCP,
             extensions: ExtensionFlags::INFO,
-            states: StateFlags::ESTABLISHED | StateFlags::CLOSE_WAIT,
+            states: StateFlags::ESTABLISHED
+                | StateFlags::CLOSE_WAIT
+                | StateFlags::SYN_SENT
+                | StateFlags::FIN_WAIT1
+                | StateFlags::LAST_ACK,
             socket_id,
         }));
         message.header.flags = NLM_F_REQUEST | NLM_F_DUMP;
@@ -137,9 +188,38 @@ mod sock_diag {
             remote: SocketAddr::new(id.destination_address.to_canonical(), id.destination_port),
             cookie: id.cookie,
             inode: response.header.inode.into(),
-            sent: u64::from_ne_bytes(*info.get(BYTES_ACKED..)?.first_chunk()?),
-            received: u64::from_ne_bytes(*info.get(BYTES_RECEIVED..)?.first_chunk()?),
+            sent: u64::from_ne_bytes(field(info, BYTES_ACKED)?),
+            received: u64::from_ne_bytes(field(info, BYTES_RECEIVED)?),
             unsent: response.header.send_queue.into(),
+            path: path_of(response, info)?,
         })
+    }
+
+    fn path_of(response: &InetResponse, info: &[u8]) -> Option<SocketPath> {
+        // If a device of this host drops a packet, the kernel counts no retransmission, and sends the packet
+        // again as a probe. So this counts all bytes beyond those that have left once.
+        let transmitted = field(info, BYTES_SENT).map_or(0, u64::from_ne_bytes);
+        let waiting = field(info, NOTSENT_BYTES).map_or(0, u32::from_ne_bytes);
+        let in_flight = u64::from(response.header.send_queue.saturating_sub(waiting));
+        let distinct = u64::from_ne_bytes(field(info, BYTES_ACKED)?) + in_flight;
+        // The newest probe may still get its reply.
+        let failed_probes = info.get(PROBES)?.saturating_sub(1);
+        Some(SocketPath {
+            phase: match response.header.state {
+                TCP_SYN_SENT => SocketPhase::Opening,
+                TCP_FIN_WAIT1 | TCP_LAST_ACK => SocketPhase::Closing,
+                _ => SocketPhase::Open,
+            },
+            silence: Duration::from_millis(u32::from_ne_bytes(field(info, LAST_ACK_RECV)?).into()),
+            timeouts: failed_probes.max(*info.get(RETRANSMITS)?),
+            transmitted,
+            resent: transmitted.saturating_sub(distinct),
+            round_trip: Duration::from_micros(u32::from_ne_bytes(field(info, RTT)?).into()),
+            mtu: u32::from_ne_bytes(field(info, PMTU)?),
+        })
+    }
+
+    fn field<const N: usize>(info: &[u8], offset: usize) -> Option<[u8; N]> {
+        info.get(offset..)?.first_chunk().copied()
     }
 }

@@ -196,6 +196,7 @@ impl PollHandle {
             hung = hung_members(&self.view());
             self.host.read(&self.view()).await;
             self.host.read_logs(&self.view(), demand).await;
+            self.local.read_links(&self.view()).await;
             pause = interval.min(pause * 4);
             // Only the log shows the end of such a problem.
             if self.host.logs.has_new_problem() {

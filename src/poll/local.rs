@@ -1,6 +1,7 @@
 //! Adds to each view what only this host knows: the evidence about its own etcd, and how the cluster has
 //! changed since earlier runs.
 
+mod peer_links;
 pub(super) mod peer_ports;
 
 use std::io;
@@ -23,10 +24,11 @@ use crate::advice::installation::layout::is_name_of_talos;
 use crate::config::{Settings, state_directory};
 use crate::etcd::Dialer;
 use crate::etcd::probe::{probe_addresses, probe_peer_port};
-use crate::host::{DataReader, HostFiles, is_own_address, report_log};
+use crate::host::{DataReader, HostFiles, has_changed_files, is_own_address, report_log};
 use crate::kubectl::read_evidence;
 use crate::model::cluster::change::ClusterChange;
 use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::host::peer_link::PeerLink;
 use crate::model::host::peer_probe::{PeerProbe, PortState};
 use crate::model::host::pods::{KubeContext, PodReport};
 use crate::model::installation::InstallationKind;
@@ -34,7 +36,9 @@ use crate::model::metrics::totals::ClusterTotals;
 use crate::model::{
     ClusterEvidence, ClusterView, Endpoint, MemberId, MemberState, MemberView, UntrustedText,
 };
+use crate::os::IS_LINUX;
 use crate::os::activity::unless_stalled;
+use peer_links::LinkReader;
 use peer_ports::{needs_probes, probe_peers};
 
 /// A disk that does nothing for this time hangs.
@@ -48,6 +52,8 @@ const CONFIRM_DELAY: Duration = Duration::from_secs(1);
 const PROBLEM_INTERVAL: Duration = Duration::from_secs(5);
 const POD_INTERVAL: Duration = Duration::from_secs(15);
 const HEALTHY_INTERVAL: Duration = Duration::from_secs(300);
+/// Between two inspections, it checks only the times of the files that define the member.
+const FILE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The last etcd that ran as a plain process. The path is relative to the state directory of etcdtop.
 const PROCESS_FILE: &str = "process.json";
@@ -135,10 +141,12 @@ struct LocalEvidence {
     pod_reports: Vec<PodReport>,
     etcd: Option<Arc<LocalEtcd>>,
     has_stalled: bool,
+    lacks_etcd: bool,
     change: Option<Arc<ClusterChange>>,
     totals: Option<Arc<ClusterTotals>>,
     closed_peer_urls: Vec<MemberId>,
     peer_probes: Vec<PeerProbe>,
+    peer_links: Vec<PeerLink>,
     separate_new_members: Vec<MemberId>,
     members_at_own_address: Vec<MemberId>,
     peer_urls: Vec<Vec<UntrustedText>>,
@@ -150,7 +158,9 @@ pub(super) struct LocalPoller {
     dialer: Option<Arc<Dialer>>,
     evidence: Arc<Mutex<LocalEvidence>>,
     data_reader: BlockingState<DataReader>,
+    link_reader: LinkReader,
     memory_access: BlockingState<()>,
+    file_access: BlockingState<()>,
 }
 
 impl LocalPoller {
@@ -180,8 +190,10 @@ impl LocalPoller {
         view.change.clone_from(&evidence.change);
         view.stored_totals.clone_from(&evidence.totals);
         view.peer_probes.clone_from(&evidence.peer_probes);
+        view.peer_links.clone_from(&evidence.peer_links);
         view.closed_peer_urls.clone_from(&evidence.closed_peer_urls);
         view.separate_new_members.clone_from(&evidence.separate_new_members);
+        view.lacks_local_etcd = evidence.lacks_etcd;
         view.members_at_own_address.clone_from(&evidence.members_at_own_address);
     }
 
@@ -264,6 +276,7 @@ impl LocalPoller {
                 self.data_reader.run(Duration::MAX, move |reader| options.inspect(&inspected, reader));
             let found = unless_stalled(STALL_TIMEOUT, Box::pin(inspect)).await;
             self.evidence().has_stalled = found.is_none();
+            self.evidence().lacks_etcd = is_found_here && IS_LINUX && matches!(found, Some(Some(None)));
             let mut etcd = found.flatten().flatten();
             if let Some(etcd) = &mut etcd {
                 etcd.installation.kind = self.options.kind_of(&view, etcd.installation.kind);
@@ -290,6 +303,17 @@ impl LocalPoller {
             None => probe_peers(&view, None).await,
         };
         self.evidence().peer_probes = probes;
+        self.read_links(&view).await;
+    }
+
+    /// Uses the process that [`Self::inspect`] has found.
+    pub(super) async fn read_links(&self, view: &ClusterView) {
+        let etcd = self.evidence().etcd.clone();
+        let links = match etcd {
+            Some(etcd) => self.link_reader.read(view, &etcd).await,
+            None => None,
+        };
+        self.evidence().peer_links = links.unwrap_or_default();
     }
 
     pub(super) async fn follow_etcd(self, mut views: Views) {
@@ -308,7 +332,23 @@ impl LocalPoller {
                 HEALTHY_INTERVAL
             };
             let changed = views.wait_for(|view| health_checks(view) != before);
-            if timeout(interval, changed).await.is_ok_and(|view| view.is_err()) {
+            let is_closed = tokio::select! {
+                view = timeout(interval, changed) => view.is_ok_and(|view| view.is_err()),
+                () = self.wait_for_changed_file() => false,
+            };
+            if is_closed {
+                return;
+            }
+        }
+    }
+
+    async fn wait_for_changed_file(&self) {
+        loop {
+            sleep(FILE_INTERVAL).await;
+            let Some(etcd) = self.evidence().etcd.clone() else { continue };
+            let check =
+                self.file_access.run(FILE_INTERVAL, move |()| has_changed_files(&etcd.settings.files));
+            if check.await == Some(true) {
                 return;
             }
         }

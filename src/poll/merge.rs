@@ -604,13 +604,20 @@ impl Merger {
     /// Corrects the row of a member that has never responded to this host. "Not reachable from here" does not
     /// mean "down", so the other members are asked. `is_typed`: the user typed one of its URLs.
     fn correct_unreached(&self, row: &mut MemberView, is_typed: bool) {
+        if row.is_password_withheld() && !is_typed {
+            row.state = MemberState::OutOfReach;
+        }
         if row.state == MemberState::OutOfReach {
-            // kubectl has failed. That says nothing about the member, even if it has responded before.
+            // kubectl has failed, or etcdtop has not asked.
+            // That says nothing about the member, even if it has responded before.
             row.has_peers = row.id.and_then(|id| self.is_connected(id));
             if row.has_peers == Some(false) {
-                let detail = row.detail.as_ref().map_or_else(String::new, ToString::to_string);
-                (row.state, row.detail) =
-                    (MemberState::Unreachable, Some(UntrustedText::new(detail + NO_PEERS)));
+                let detail = match &row.detail {
+                    Some(detail) if !row.is_password_withheld() => detail.to_string(),
+                    _ => "not asked".into(),
+                };
+                row.state = MemberState::Unreachable;
+                row.detail = Some(UntrustedText::new(detail + NO_PEERS));
             }
             return;
         }
@@ -620,8 +627,7 @@ impl Merger {
         let has_peers = row.id.and_then(|id| self.is_connected(id));
         let unreached = match row.state {
             MemberState::Refused | MemberState::Unreachable => true,
-            // Another program listens at its advertised URL, or no password is sent there because it has no
-            // TLS.
+            // Another program listens at its advertised URL.
             MemberState::Failing | MemberState::Auth => !is_typed && has_peers == Some(true),
             // The endpoints from the command line have no TLS, so etcdtop has no certificates for the
             // advertised URL.
@@ -629,6 +635,9 @@ impl Merger {
             _ => false,
         };
         if !unreached {
+            if row.state == MemberState::Hung && has_peers == Some(false) {
+                row.has_peers = has_peers;
+            }
             return;
         }
         row.has_peers = has_peers;

@@ -138,6 +138,7 @@ impl SurveyOptions {
                 etcd.cluster_id = Some(status.cluster_id);
                 etcd.has_leader = (!status.is_learner).then_some(status.leader.is_some());
                 etcd.revision = Some(status.revision);
+                etcd.has_alarm = status.alarms().next().is_some();
                 if !members.is_empty() {
                     etcd.members = members;
                 }

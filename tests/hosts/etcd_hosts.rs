@@ -122,7 +122,7 @@ impl Authority {
         self.issue_for(host, stem, &[&host.name, &host.address, "127.0.0.1"], 2999);
     }
 
-    fn issue_for(&self, host: &Host, stem: &str, names: &[&str], year: i32) {
+    pub fn issue_for(&self, host: &Host, stem: &str, names: &[&str], year: i32) {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(names.iter().map(ToString::to_string).collect_vec()).unwrap();
         params.distinguished_name.push(DnType::CommonName, &host.name);

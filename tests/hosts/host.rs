@@ -63,6 +63,16 @@ impl Network {
         command.arg("--net").arg(repository_file("tests/hosts/host/network.sh"));
         Self { switch: NamespaceScript::start(&mut command).0 }
     }
+
+    /// The switch drops larger packets of these hosts, and does not tell them.
+    pub fn set_mtu(&self, hosts: &[&Host], mtu: u32) {
+        for host in hosts {
+            let mut command = Command::new("nsenter");
+            command.arg(format!("--net=/proc/{}/ns/net", self.switch.0.id()));
+            command.args(["sh", "-c", &format!("ip link set {} mtu {mtu} && echo ready", host.name)]);
+            NamespaceScript::start(&mut command);
+        }
+    }
 }
 
 pub struct HostBuilder {

@@ -155,7 +155,7 @@ fn expect_refusal(host: &Host, command: &str, text: &str) -> String {
 }
 
 /// Writes a static pod with the settings of the service.
-fn write_manifest(host: &Host) {
+pub fn write_manifest(host: &Host) {
     let settings = host.run("grep ^ETCD_ /etc/default/etcd");
     let variables = settings.lines().filter_map(|line| line.split_once('='));
     let variables: Vec<_> =

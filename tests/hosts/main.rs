@@ -16,6 +16,7 @@ mod restore;
 mod supervisors;
 mod terminal;
 mod tls;
+mod triage;
 mod trust;
 
 use std::time::{Duration, Instant};

@@ -66,7 +66,7 @@ async fn check_late_move(version: &str) {
     let job = JobHost::new(endpoints_of(&proxies));
     let call = HeldCall::new(&proxies, "Defragment");
     let mut running = job.start(&["defrag", "--yes", "--member", &cluster.members()[leader].name]);
-    let stall = running.while_running(StalledDefragmentation::from_call(&cluster, call)).await;
+    let stall = Box::pin(running.while_running(StalledDefragmentation::from_call(&cluster, call))).await;
     running.wait_for_event("the late move", is_late_move).await;
     let has_leader = |i| cluster.metrics(i).is_some_and(|text| text.contains("\netcd_server_is_leader 1"));
     let new = wait_for_async("a new leader", || (0..3).find(|i| *i != leader && has_leader(*i))).await;

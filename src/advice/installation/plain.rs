@@ -50,19 +50,19 @@ pub(super) const PROCESS: InstallationRow = InstallationRow {
 
 pub(super) const SYSTEMD: InstallationRow = InstallationRow {
     name: "systemd",
-    read_log: &[FixedStep::shell("read etcd's log", "journalctl -u etcd")],
-    print_log: Some("journalctl -u etcd -n 5000 -o short-iso"),
+    read_log: &[FixedStep::shell("read etcd's log", "journalctl -u {unit}")],
+    print_log: Some("journalctl -u {unit} -n 5000 -o short-iso"),
     find_stopper: &[
-        FixedStep::shell("if you did not stop it, read its log", "journalctl -u etcd"),
+        FixedStep::shell("if you did not stop it, read its log", "journalctl -u {unit}"),
         FixedStep::advice("if systemd stops it, remove WatchdogSec, or raise TimeoutStartSec"),
     ],
-    stop: &[FixedStep::shell("stop etcd", "systemctl stop etcd")],
-    start: &[FixedStep::shell("start it", "systemctl start etcd")],
+    stop: &[FixedStep::shell("stop etcd", "systemctl stop {unit}")],
+    start: &[FixedStep::shell("start it", "systemctl start {unit}")],
     set_flag: "set --{flag}={value} in ExecStart or {variable}={value} in the EnvironmentFile (not both)",
     rejoin: &[
-        "The flags belong in ExecStart. Stop etcd with systemctl stop etcd. When its data is moved, start \
+        "The flags belong in ExecStart. Stop etcd with systemctl stop {unit}. When its data is moved, start \
          it:",
-        "  systemctl daemon-reload && systemctl enable --now etcd",
+        "  systemctl daemon-reload && systemctl enable --now {unit}",
     ],
     rejoin_variables: Some("Or put these lines into its EnvironmentFile, without the flags:"),
     file_limit: "LimitNOFILE of its service",

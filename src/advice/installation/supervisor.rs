@@ -1,11 +1,63 @@
 //! The systemd unit that has to start etcd: its own, the kubelet, or that of a distribution.
 
+use super::layout::{MANIFEST_DIRECTORY, POD_LOG_DIRECTORY};
 use crate::advice::next_step::NextStep;
 use crate::model::UntrustedText;
 use crate::model::host::local_etcd::{SupervisorReport, UnitState};
-use crate::model::installation::InstallationKind;
+use crate::model::installation::{Installation, InstallationKind};
 
 pub const SYSTEMCTL: [&str; 3] = ["/usr/local/bin/systemctl", "/usr/bin/systemctl", "/bin/systemctl"];
+pub const DEFAULT_UNIT: &str = "etcd";
+/// A file in an earlier directory hides one with the same name in a later directory.
+pub const UNIT_DIRECTORIES: [&str; 5] = [
+    "/etc/systemd/system",
+    "/run/systemd/system",
+    "/usr/local/lib/systemd/system",
+    "/usr/lib/systemd/system",
+    "/lib/systemd/system",
+];
+
+/// Returns the places in which etcdtop searches for the member of a host.
+pub fn member_places() -> Vec<String> {
+    let files: Vec<_> = InstallationKind::Systemd.layout().settings_files.iter().map(|file| file.1).collect();
+    vec![
+        format!("units of root in {}", UNIT_DIRECTORIES.join(", ")),
+        format!("settings in {}", files.join(", ")),
+        format!("{MANIFEST_DIRECTORY}, the files of distributions, containers and processes"),
+    ]
+}
+
+impl Installation {
+    /// Returns the unit as other hosts probably name it. Each member can have its own instance of a template.
+    pub fn shared_unit(&self) -> Option<String> {
+        match self.unit.as_ref()?.split_once('@') {
+            Some((template, _)) => Some(format!("{template}@INSTANCE")),
+            None => self.unit.clone(),
+        }
+    }
+
+    /// Returns the unit whose journal has the lines of etcd.
+    pub fn journal_unit(&self) -> Option<&str> {
+        let layout = self.kind.layout();
+        if layout.launcher.is_some() { layout.unit } else { self.unit.as_deref() }
+    }
+
+    /// Returns the places in which etcdtop searches for the log of a member that is down.
+    pub fn log_places(&self) -> Vec<String> {
+        if let Some(container) = &self.container {
+            return vec![format!("the container {container}")];
+        }
+        let layout = self.kind.layout();
+        let mut places = Vec::new();
+        places.extend(layout.pod_logs.map(|prefix| format!("{POD_LOG_DIRECTORY}/{prefix}*")));
+        if layout.static_pod.is_none() {
+            places.extend(self.journal_unit().map(|unit| format!("the journal of {unit}.service")));
+            places.extend(layout.log_files.iter().map(ToString::to_string));
+            places.push("the files of --log-outputs".into());
+        }
+        places
+    }
+}
 
 impl InstallationKind {
     /// Returns the name of the unit, and the logs of its children that are not in its journal.
@@ -35,7 +87,7 @@ impl SupervisorReport {
     }
 
     pub fn advice(&self) -> NextStep {
-        let unit = self.unit;
+        let unit = &self.unit;
         let read_log = match &self.file {
             Some(file) => format!("read {file}").into(),
             None => NextStep::shell("read its log", format!("journalctl -u {unit}")),

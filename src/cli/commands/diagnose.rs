@@ -9,6 +9,7 @@ mod known_snapshot;
 mod layout;
 mod report;
 mod text;
+mod this_host;
 mod watch;
 
 use std::io::IsTerminal;

@@ -125,6 +125,7 @@ fn explains_state(cause: &Finding, effect: &Finding) -> bool {
         (LocalMemberDown, MemberNotServing | StrayEndpoint | PeerUrlDiffers | TlsSetting | UrlUnusable)
         | (RestartLoop, LocalMemberDown | MemberNotServing)
         | (PeerCertificateWrong, CertificateExpires)
+        | (PeerPortClosed, StrayEndpoint)
         | (PeerCertificateWrong | PeerPortClosed, QuorumRecovery) => is_covered,
         // A member that waits for missing voters is restarted because it never becomes ready.
         (RestartLoop, Unreachable) => is_covered && effect.cause.is_none(),

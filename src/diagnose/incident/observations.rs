@@ -26,6 +26,10 @@ pub(super) fn add_observations(input: &Evidence<'_>, findings: &mut [Finding]) {
         add_top_load(input, finding);
     }
     add_unknown_cause(input, findings);
+    // These members have no rows, so nothing else shows that the cluster works.
+    if let Some(first) = findings.first_mut() {
+        first.observations.extend(input.view.describe_surveyed_quorum());
+    }
 }
 
 fn add_top_load(input: &Evidence<'_>, finding: &mut Finding) {
@@ -33,11 +37,11 @@ fn add_top_load(input: &Evidence<'_>, finding: &mut Finding) {
     let members = members_of(input, finding);
     // Slow requests can also come from a slow disk, so their line blames no client.
     let is_cause = finding.layer < Some(Layer::Raft);
-    let clients = members.iter().flat_map(|m| input.view.known_clients(m));
-    if let Some(top) = clients.filter(|c| !c.is_monitoring()).max_by_key(|c| c.value(order))
+    let clients = members.iter().flat_map(|m| input.view.known_clients(m).iter().map(move |c| (*m, c)));
+    if let Some((m, top)) = clients.filter(|(_, c)| !c.is_monitoring()).max_by_key(|(_, c)| c.value(order))
         && is_main_client(input, finding, top, order)
     {
-        finding.observations.push(describe_client(top));
+        finding.observations.push(describe_client(m, top));
         if is_cause {
             finding.top_load.push(format!("top client: {}", top.name));
         }
@@ -87,13 +91,14 @@ fn is_main_client(input: &Evidence<'_>, finding: &Finding, client: &ClientLoad, 
     value >= least && Bytes(value).as_f64() >= counted.map(Reading::number).fold(0.0, f64::max) / 4.0
 }
 
-fn describe_client(client: &ClientLoad) -> String {
+/// The row may have got its name after its clients were read.
+fn describe_client(m: &MemberView, client: &ClientLoad) -> String {
     let mut values = Vec::from_iter(client.reads.map(|rate| format!("reads {rate}/s")));
     values.extend(client.writes.map(|rate| format!("writes {rate}/s")));
     if client.connections > 1 {
         values.push(format!("{} connections", thousands(client.connections)));
     }
-    format!("top client of {}: {}, {}", client.member, client.name, values.join(", "))
+    format!("top client of {}: {}, {}", m.label(), client.name, values.join(", "))
 }
 
 /// Says once that a cause is unknown, below the worst finding that is only a symptom.

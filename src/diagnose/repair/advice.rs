@@ -414,7 +414,9 @@ fn stop_on(evidence: &RepairEvidence, names: &str) -> NextStep {
     match installation.container {
         _ if names.is_empty() => NextStep::default(),
         Some(_) => NextStep::from("stop etcd").on(names),
-        None => Installation::from(installation.kind).stop_advice().on(names),
+        None => Installation { unit: installation.shared_unit(), ..installation.kind.into() }
+            .stop_advice()
+            .on(names),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Rules about members that are down, voters, learners and the quorum.
 
 pub mod advice;
+mod file_limit;
 pub mod membership;
 pub mod missing_voters;
 pub mod outage;

@@ -11,8 +11,8 @@ use super::thresholds::{COMMIT, FSYNC, RTT};
 use crate::advice::next_step::FixedStep;
 use crate::diagnose::finding::measurement::{Direction, Unit};
 use crate::diagnose::finding::{Layer, Pane};
-use crate::model::host::ProcessState;
 use crate::model::host::clients::ClientOrder;
+use crate::model::host::{ProcessState, RESERVED_FILES};
 use crate::model::log::{Cause, LogEvent};
 use crate::model::metrics::RECENT;
 use crate::model::units::time_between;
@@ -449,9 +449,8 @@ fn starts(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
     Some(float(distinct.filter(|(_, event)| *event == LogEvent::Ready).count() as u64))
 }
 
-/// etcd keeps 150 files for itself.
 fn file_use(sample: &MetricsSample) -> Option<f64> {
-    let for_clients = sample.max_fds?.checked_sub(150)?;
+    let for_clients = sample.max_fds?.checked_sub(RESERVED_FILES)?;
     Some((float(sample.open_fds?) / float(for_clients.max(1))).min(1.0))
 }
 

@@ -165,7 +165,7 @@ fn only_a_stopped_unit_without_errors_needs_a_start() {
         (UnitState::Active, vec![], "if etcd does not start"),
         (UnitState::Failed, vec!["why".into()], "read its log (journalctl -u a); correct the first error"),
     ] {
-        let supervisor = Some(SupervisorReport { unit: "a", state, errors, file: None });
+        let supervisor = Some(SupervisorReport { unit: "a".into(), state, errors, file: None });
         let log = Some(LogReport { is_stopped: true, ..LogReport::default() });
         assert!(next_while_down(LocalEtcd { log, supervisor, ..LocalEtcd::default() }).starts_with(next));
     }
@@ -308,10 +308,10 @@ fn waiting_member_names_the_missing_voters() {
     };
     let new = ("", PeerState::Stopped, false);
     for (peers, expected) in [
-        (vec![new.clone()], "was never started. start the new voter"),
+        (vec![new.clone()], "has never joined. start the new voter"),
         (
             vec![new, ("m2", PeerState::Stopped, false)],
-            "never started; m2 refuses connections. on m2, check the data",
+            "never joined; m2 refuses connections. on m2, check the data",
         ),
         (vec![("m1", PeerState::Unreachable, false)], "m3 waits for a quorum: m1 does not respond"),
     ] {
@@ -388,7 +388,7 @@ fn denied_file_explains_a_vague_error_only_if_that_has_its_path() {
 
 #[test]
 fn invalid_manifest_needs_a_correction_and_no_start() {
-    let etcd = LocalEtcd { manifest_error: Some("why".into()), ..LocalEtcd::default() };
+    let etcd = LocalEtcd { definition_error: Some("why".into()), ..LocalEtcd::default() };
     assert!(next_while_down(etcd).starts_with("correct that file"));
 }
 

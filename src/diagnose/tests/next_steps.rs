@@ -81,7 +81,7 @@ pub(super) fn with_kind(mut view: ClusterEvidence, kind: InstallationKind) -> Cl
             etcd.supervisor = None;
         }
         if kind.layout().static_pod.is_none() {
-            etcd.manifest_error = None;
+            etcd.definition_error = None;
         }
         if let Some(evidence) = &mut etcd.repair {
             evidence.own.setup.installation = kind.into();

@@ -33,6 +33,23 @@ fn members_that_are_down_degrade_the_cluster_while_a_majority_is_left() {
 }
 
 #[test]
+fn hung_majority_with_a_leader_is_critical_and_gets_no_restart() {
+    let mut view = clean();
+    for index in [1, 2] {
+        view = with_state(view, index, MemberState::Hung, "why");
+        view.members[index].status = None;
+        view.members[index].metrics = None;
+    }
+    for (open, reason) in [(20, "a leader is reported"), (900, "limit of open files on m1")] {
+        view.members[0].metrics_mut().open_fds = Some(open);
+        view.members[0].metrics_mut().max_fds = Some(1_024);
+        let found = Diagnoser::once(&view, &Sources::default());
+        assert!(found.verdict.kind == Critical && found.verdict.reason.contains(reason), "{found:?}");
+        assert!(!format!("{:?}", found.findings).contains("restart this member"));
+    }
+}
+
+#[test]
 fn second_cluster_is_critical() {
     let mut view = refused(3, 1);
     view.members[1].separate = Some(SeparateCluster { revision: Revision(99), ..SeparateCluster::default() });

@@ -1,27 +1,30 @@
 //! Recognises the installations of this host by the paths in the table of installations.
 //! It needs no running etcd.
 
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
+use jiff::Timestamp;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use crate::advice::installation::layout::{Launcher, MANIFEST_DIRECTORY};
+use crate::advice::installation::supervisor::DEFAULT_UNIT;
 use crate::host::data::directory::DataDir;
 use crate::host::files::{HostFiles, entries, has_extension, read_text, resolve};
 use crate::host::settings::manifest::PodManifest;
-use crate::host::settings::reader::{DEFAULT_CLIENT_URL, EtcdSettings};
+use crate::host::settings::reader::{DEFAULT_CLIENT_URL, EtcdSettings, SettingsError};
 use crate::host::settings::setup::EtcdSetup;
+use crate::host::settings::unit::{is_unit_enabled, unit_name};
 use crate::host::sockets::own_addresses;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::installation::InstallationKind;
 use crate::model::{ClusterView, Endpoint};
 use crate::snapshot::{Snapshot, stored_members};
 
-const ENABLED_UNIT: &str = "/etc/systemd/system/multi-user.target.wants/etcd.service";
 const PEER_PORT: u16 = 2380;
 
 /// The evidence that an installation is in use, from strongest to weakest.
@@ -50,7 +53,9 @@ impl HostFiles {
     fn setups_of(&self, kind: InstallationKind) -> Vec<EtcdSetup> {
         if kind == InstallationKind::Systemd {
             let sources = self.unit().into_iter().chain(self.settings_files());
-            return sources.filter_map(|found| Some(EtcdSetup::new(kind, found.settings.ok()?))).collect();
+            let unit = unit_name(self);
+            let settings = sources.filter_map(|found| found.settings.ok());
+            return settings.map(|s| EtcdSetup { unit: unit.clone(), ..EtcdSetup::new(kind, s) }).collect();
         }
         self.static_pod_setup(kind).or_else(|| self.launched_setup(kind)).into_iter().collect()
     }
@@ -61,7 +66,11 @@ impl HostFiles {
             // Debian enables and starts etcd when it installs the package.
             InstallationKind::Systemd if !setup.has_network_address() => Usage::Package,
             InstallationKind::Systemd if is_running => Usage::RunningService,
-            InstallationKind::Systemd if self.path(ENABLED_UNIT).is_symlink() => Usage::EnabledService,
+            InstallationKind::Systemd
+                if is_unit_enabled(self, setup.unit.as_deref().unwrap_or(DEFAULT_UNIT)) =>
+            {
+                Usage::EnabledService
+            }
             InstallationKind::Systemd => Usage::Package,
             _ if setup.installation().is_manifest_moved => Usage::MovedManifest,
             _ if is_running => Usage::RunningDistribution,
@@ -96,7 +105,29 @@ impl HostFiles {
             name: self.host_name.as_str().into(),
             client_url: Endpoint::parse(DEFAULT_CLIENT_URL).ok(),
             installation: kind.into(),
-            manifest_error: Some(error.to_string().into()),
+            definition_error: Some(error.to_string().into()),
+            ..LocalEtcd::default()
+        })
+    }
+
+    /// Returns what is known about the etcd of a unit if a file with its settings is missing or does not parse.
+    pub(crate) fn etcd_with_invalid_unit(&self, now: Timestamp) -> Option<LocalEtcd> {
+        let error = self.unit()?.settings.err()?;
+        // systemd can read more than this user.
+        if matches!(&error, SettingsError::Unreadable { reason, .. } if reason.kind() != ErrorKind::NotFound)
+        {
+            return None;
+        }
+        let setup = EtcdSetup {
+            unit: unit_name(self),
+            ..EtcdSetup::new(InstallationKind::Systemd, EtcdSettings::default())
+        };
+        Some(LocalEtcd {
+            name: self.host_name.as_str().into(),
+            client_url: Endpoint::parse(DEFAULT_CLIENT_URL).ok(),
+            installation: setup.installation(),
+            supervisor: self.supervisor(&setup, now),
+            definition_error: Some(error.to_string().into()),
             ..LocalEtcd::default()
         })
     }

@@ -10,7 +10,7 @@ use crate::host::files::{HostFiles, modified_at};
 use crate::host::process::procfs::HostProcess;
 use crate::host::settings::reader::{EtcdSettings, SettingsError};
 use crate::host::settings::setup::EtcdSetup;
-use crate::host::settings::unit::{parse_variables, unit_files, unit_settings, unit_values};
+use crate::host::settings::unit::{find_unit, parse_variables, unit_files, unit_values};
 use crate::model::host::local_etcd::SettingPlace;
 use crate::model::installation::InstallationKind;
 
@@ -83,11 +83,14 @@ impl HostFiles {
         places
     }
 
-    /// Reads `etcd.service` with its drop-in and environment files. It needs no running etcd.
+    /// Reads etcd's unit with its drop-in and environment files. It needs no running etcd.
     pub fn unit(&self) -> Option<SettingsSource> {
-        let files = unit_files(self);
-        let path = files.first()?.clone();
-        let settings = unit_settings(self, &files);
+        let unit = find_unit(self)?;
+        let path = unit.files.first()?.clone();
+        let settings = unit.settings();
+        if settings.as_ref().is_ok_and(|settings| unit.yields_to_process(settings)) {
+            return None;
+        }
         Some(SettingsSource { label: "etcd's systemd unit".into(), path, settings })
     }
 

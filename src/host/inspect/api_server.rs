@@ -11,7 +11,6 @@ use crate::host::process::trust::HostTrust;
 use crate::host::settings::reader::parse_flags;
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::static_pods::API_SERVER;
-use crate::host::sockets::tcp_port;
 use crate::model::Endpoint;
 use crate::model::endpoint::Transport;
 use crate::model::host::settings::{ApiServerProblem, ApiServerReport, MemberSettings, TlsProblem, covers};
@@ -92,7 +91,7 @@ impl HostFiles {
 
     /// A proxy or another etcd can serve the URL.
     fn has_listener(&self, url: &Endpoint) -> bool {
-        let Some(port) = tcp_port(url) else { return true };
+        let Some(port) = url.tcp_port() else { return true };
         let wanted = url.host().parse::<IpAddr>().ok();
         let mut bound = self.listeners().into_iter().filter(|s| s.local.port() == port).map(|s| s.local.ip());
         bound.any(|ip| ip.is_unspecified() || wanted.map_or(ip.is_loopback(), |wanted| wanted == ip))
@@ -131,7 +130,7 @@ impl HostFiles {
 }
 
 fn is_local(url: &Endpoint, addresses: &[IpAddr]) -> bool {
-    tcp_port(url).is_some()
+    url.tcp_port().is_some()
         && (url.is_loopback() || url.host().parse().is_ok_and(|ip| addresses.contains(&ip)))
 }
 

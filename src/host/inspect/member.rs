@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::definition::report_invalid_manifest;
 use super::exit_error::{
     DataFileTimes, apply_exit_error, exit_cause, forget_error_of_former_files, forget_old_error,
 };
+use super::file_times::find_baseline;
 use crate::host::data::directory::DataDir;
 use crate::host::data::reader::DataReader;
 use crate::host::data::repair_evidence::{MemberFiles, RememberedState};
@@ -22,7 +24,7 @@ use crate::host::settings::setup::EtcdSetup;
 use crate::model::host::local_etcd::{LocalEtcd, LocalRestore};
 use crate::model::installation::InstallationKind;
 use crate::model::units::time_between;
-use crate::model::{ClusterEvidence, ClusterView, Endpoint, UntrustedText};
+use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberState, UntrustedText};
 use crate::os::IS_LINUX;
 
 /// Nearly all errors of a start come within this time.
@@ -73,13 +75,28 @@ impl HostFiles {
         let processes = self.etcd_processes();
         if is_found_here
             && processes.is_empty()
-            && let Some(etcd) = self.etcd_with_invalid_manifest()
+            && let Some(mut etcd) = self.etcd_with_invalid_manifest()
             && is_down(view, &etcd)
         {
+            etcd.settings.files = report_invalid_manifest(self);
             return Some(etcd);
         }
-        let HostMember { mut setup, mut etcd, is_default } =
-            self.find_member(view, is_found_here, &processes, last_process)?;
+        let Some(member) = self.find_member(view, is_found_here, &processes, last_process) else {
+            let etcd = self.etcd_with_invalid_unit(view.at)?;
+            return (is_found_here && processes.is_empty() && is_down(view, &etcd)).then_some(etcd);
+        };
+        self.inspect_member(view, member, processes, reader, memory)
+    }
+
+    fn inspect_member(
+        &self,
+        view: &ClusterEvidence,
+        member: HostMember,
+        processes: Vec<HostProcess>,
+        reader: &mut DataReader,
+        memory: impl FnOnce(bool) -> RememberedState,
+    ) -> Option<LocalEtcd> {
+        let HostMember { mut setup, mut etcd, is_default } = member;
         let row = view.row_of(&etcd)?;
         if setup.is_name_guessed && row.listed && !row.name.is_empty() {
             setup.settings.set("name", row.name.raw());
@@ -89,13 +106,14 @@ impl HostFiles {
         let process = process.as_ref();
         let has_started = row.state.is_responding() || process.is_some_and(|p| p.age() > START_TIME);
         etcd.has_process = process.is_some();
+        etcd.pid = process.map(|process| process.pid);
         etcd.certificates = self.certificates(&setup);
         etcd.settings = self.settings_report(&setup, process, row);
         if !has_started {
             etcd.unmounted_files = self.unmounted_files(&setup);
             etcd.denied_file = self.denied_file(&setup);
             if process.is_none() {
-                etcd.supervisor = self.supervisor(setup.kind, view.at);
+                etcd.supervisor = self.supervisor(&setup, view.at);
             }
         }
         let data = self.data_dir_of(&setup);
@@ -115,6 +133,11 @@ impl HostFiles {
                 etcd.oom_kills =
                     setup.container.as_ref().map_or_else(|| self.oom_kills(), Container::oom_kills);
             }
+        }
+        // A process that fails our handshake is not in a crash loop.
+        if !has_started && row.state != MemberState::Tls {
+            let wal = data.as_ref().map(|data| self.wal_of(&setup, data));
+            etcd.settings.files.baseline = find_baseline(etcd.log.as_ref(), wal.as_deref());
         }
         if etcd.blocker.is_none() && (row.state.is_responding() || row.separate.is_some()) {
             etcd.blocker = self.find_other_etcd(&setup, view.alarming_change().is_some());

@@ -1,24 +1,20 @@
 //! Compares the settings of the etcd of this host with its process and its files.
 
 use std::path::Path;
-use std::time::Duration;
 
 use itertools::Itertools;
-use jiff::Timestamp;
 
-use crate::host::files::{HostFiles, modified_at};
+use super::definition::MemberDefinition;
+use crate::host::files::HostFiles;
 use crate::host::process::procfs::HostProcess;
 use crate::host::settings::reader::{EtcdSettings, has_variable};
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::sockets::own_addresses;
 use crate::model::MemberView;
+use crate::model::host::files::{FileReport, FileRole};
 use crate::model::host::settings::{MemberSettings, SettingsReport, TlsProblem, table};
 use crate::model::installation::InstallationKind;
-use crate::model::units::time_between;
 use crate::snapshot::restored_cluster_id;
-
-/// A script can write the config file, and then become etcd.
-const MAX_START_DELAY: Duration = Duration::from_secs(30);
 
 /// Returns `None` for a value that a shell, systemd or the kubelet completes.
 fn final_value<'a>(settings: &'a EtcdSettings, name: &str) -> Option<&'a str> {
@@ -67,10 +63,12 @@ impl HostFiles {
                 .and_then(HostProcess::member_settings)
                 .unwrap_or_else(|| member_settings(&setup.settings, Some(&self.path("/proc/self"))));
             let api_server = if process.is_some() { self.api_server_report(setup, &settings) } else { None };
-            return SettingsReport { settings, api_server, ..SettingsReport::default() };
+            let files = MemberDefinition::new(self, setup, process).report(None);
+            return SettingsReport { settings, files, api_server, ..SettingsReport::default() };
         }
         if setup.kind.is_managed() {
-            return SettingsReport::default();
+            let files = MemberDefinition::new(self, setup, process).report(None);
+            return SettingsReport { files, ..SettingsReport::default() };
         }
         let is_on_host = setup.container.is_none();
         let mut process = process.cloned();
@@ -94,41 +92,51 @@ impl HostFiles {
                 });
             }
             report.api_server = self.api_server_report(setup, &report.settings);
-            report.pending = self.pending_settings(setup, process).unwrap_or_default();
         }
+        self.compare_files(setup, process.as_ref(), &mut report);
         report
     }
 
-    /// A setting that only the process has does not count, because a script may add it.
-    fn pending_settings(&self, setup: &EtcdSetup, process: &HostProcess) -> Option<Vec<&'static str>> {
-        let running = process.complete_settings()?;
+    /// Sets `files`, and `pending`, which follows from them.
+    fn compare_files(&self, setup: &EtcdSetup, process: Option<&HostProcess>, report: &mut SettingsReport) {
+        let running = match process {
+            Some(process) if setup.container.is_none() => process.complete_settings(),
+            _ => None,
+        };
+        let Some(running) = running else {
+            report.files = MemberDefinition::new(self, setup, process).report(None);
+            return;
+        };
+        // The settings of such a process are read from the file as it is now.
         if running.has_config_file() {
-            let changed_at = modified_at(&self.path(setup.path("config-file")?))?;
-            return is_after_start(process, changed_at, MAX_START_DELAY).then(|| vec!["config-file"]);
-        }
-        // Older files that differ are not those from which the process has started.
-        if !is_after_start(process, self.settings_changed_at()?, Duration::ZERO) {
-            return None;
+            let found = MemberDefinition::new(self, setup, process).report(None);
+            // `chmod` gives the file a mark, but it is no reason for a restart.
+            let mut written = found.files.iter().filter(|file| !file.has_older_mtime);
+            if written.any(|file| file.role == FileRole::Config && found.is_newer(file)) {
+                report.pending = vec!["config-file"];
+            }
+            report.files = found;
+            return;
         }
         let stored = match setup.kind {
             InstallationKind::Process | InstallationKind::Unknown => {
-                self.stored_setups().find(|stored| is_same_member(&running, &stored.settings))?.settings
+                self.stored_setups().find(|stored| is_same_member(&running, &stored.settings))
             }
-            _ => setup.settings.clone(),
+            _ => None,
         };
-        // Tools update `--initial-cluster` after each change of members, and a restart would not read it.
-        let names = table::names().filter(|name| !name.starts_with("initial-cluster"));
-        Some(
-            names
-                .filter(|name| final_value(&stored, name).is_some_and(|v| running.get(name) != Some(v)))
-                .collect(),
-        )
+        let definition = MemberDefinition::new(self, stored.as_ref().unwrap_or(setup), process);
+        report.files = definition.report(Some(&running));
+        if definition.has_new_settings(&report.files.files) {
+            report.pending = pending_settings(&report.files);
+        }
     }
 }
 
-/// Returns whether `at` is at least `delay` after the start of the process.
-fn is_after_start(process: &HostProcess, at: Timestamp, delay: Duration) -> bool {
-    time_between(at, Timestamp::now()) + delay <= process.age() + Duration::from_secs(1)
+/// Returns the stored settings that the process does not have.
+fn pending_settings(report: &FileReport) -> Vec<&'static str> {
+    let files = report.files.iter().filter(|file| file.role.has_settings());
+    let differences = files.flat_map(|file| &file.differences);
+    differences.filter(|difference| difference.stored.is_some()).map(|difference| difference.name).collect()
 }
 
 fn is_same_member(a: &EtcdSettings, b: &EtcdSettings) -> bool {

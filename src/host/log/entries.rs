@@ -131,7 +131,7 @@ fn level_of(entry: &Entry<'_>) -> EntryLevel {
     let is_noise = entry.meaning.cause.is_some_and(|cause| cause.row().kind == CauseKind::Noise);
     match entry.meaning.change {
         _ if entry.is_fatal() => EntryLevel::Fatal,
-        _ if entry.line.level == LogLevel::Warning && !is_noise => EntryLevel::Warning,
+        _ if entry.line.level == LogLevel::Warning => EntryLevel::Warning,
         Some(Change::Named | Change::Start(StartStage::Process)) => EntryLevel::Info,
         None if entry.meaning.cause.is_none() || is_noise => EntryLevel::Info,
         // etcd 3.4 under systemd writes no level.

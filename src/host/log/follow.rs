@@ -15,9 +15,10 @@ use super::sources::{journal, pod_log_files};
 use crate::host::files::{HostFiles, entries, has_extension, is_same_file};
 use crate::host::process::container_engine::{docker_log_file, timed_log};
 use crate::host::process::procfs::{HostProcess, OpenFile};
+use crate::host::settings::unit::unit_name;
 use crate::model::host::HostValue;
 use crate::model::host::local_etcd::OomKills;
-use crate::model::installation::InstallationKind;
+use crate::model::installation::{Installation, InstallationKind};
 use crate::model::log::{LogEvent, LogReport};
 use crate::model::member::MemberLog;
 use crate::os::files;
@@ -184,6 +185,7 @@ impl LogFollower {
     fn search(&mut self) -> Option<LogReport> {
         let report = find_sources(&self.process).into_iter().find_map(|source| {
             self.tail = LogTail::default();
+            self.tail.summary.unit = unit_name(&HostFiles::this());
             self.restarts =
                 if let LogSource::Pod(file) = &source { self.read_earlier_runs(file) } else { None };
             self.read_from(source)
@@ -250,7 +252,7 @@ fn find_sources(process: &HostProcess) -> Vec<LogSource> {
         sources.push(LogSource::File(docker_log_file(id)));
         sources.extend(HostFiles::this().engines().map(|engine| LogSource::Container(engine, id.into())));
     }
-    sources.push(LogSource::Journal(match unit_of(&cgroups) {
+    sources.push(LogSource::Journal(match unit_of(&cgroups, unit_name(&HostFiles::this()).as_deref()) {
         Some(unit) if process.is_trusted => format!("--unit={unit}.service"),
         _ => format!("_PID={}", process.pid),
     }));
@@ -258,25 +260,26 @@ fn find_sources(process: &HostProcess) -> Vec<LogSource> {
     let setup = host.stored_setups().find(|setup| {
         host.process_of(setup, host.etcd_processes()).is_some_and(|own| own.pid == process.pid)
     });
-    sources.extend(setup.and_then(|setup| usual_source(&host, setup.kind)));
+    sources.extend(setup.and_then(|setup| usual_source(&host, &setup.installation())));
     sources
 }
 
 /// Returns the place that the column `print_log` of the installation reads.
-fn usual_source(host: &HostFiles, kind: InstallationKind) -> Option<LogSource> {
-    let layout = kind.layout();
+fn usual_source(host: &HostFiles, installation: &Installation) -> Option<LogSource> {
+    let layout = installation.kind.layout();
+    let unit = installation.unit.as_deref().or(layout.unit);
     match layout.pod_logs {
         Some(prefix) => host.files_of_pod(prefix).pop().map(|(_, file)| LogSource::Pod(file)),
-        None => layout.unit.map(|unit| LogSource::Journal(format!("--unit={unit}.service"))),
+        None => unit.map(|unit| LogSource::Journal(format!("--unit={unit}.service"))),
     }
 }
 
 /// Another service, such as sshd, can have started several etcds.
-fn unit_of(cgroups: &str) -> Option<&str> {
+fn unit_of<'a>(cgroups: &'a str, found: Option<&str>) -> Option<&'a str> {
     let known = InstallationKind::ON_HOSTS.map(|kind| kind.layout().unit);
     let services = cgroups.lines().filter(|line| line.contains("/system.slice/"));
     let mut units = services.filter_map(|line| line.rsplit('/').next()?.strip_suffix(".service"));
-    units.find(|unit| unit.contains("etcd") || known.contains(&Some(*unit)))
+    units.find(|unit| unit.contains("etcd") || found == Some(*unit) || known.contains(&Some(*unit)))
 }
 
 /// Returns the files of `--log-outputs` and of redirected output.
@@ -360,7 +363,7 @@ mod tests {
             fs::write(directory.join("0.log"), LINE).unwrap();
         }
         for kind in InstallationKind::ON_HOSTS.into_iter().filter(|kind| kind.row().can_inspect_host) {
-            assert!(usual_source(&host, kind).is_some(), "{kind}");
+            assert!(usual_source(&host, &kind.into()).is_some(), "{kind}");
         }
     }
 
@@ -372,6 +375,6 @@ mod tests {
         assert_eq!(["aa", "bb"].map(|id| pod_log(id, links.path())), [Some("/pods/3.log".into()), None]);
         let cgroups =
             ["0::/system.slice/k3s.service", "0::/system.slice/ssh.service", "0::/user.slice/etcd.service"];
-        assert_eq!(cgroups.map(unit_of), [Some("k3s"), None, None]);
+        assert_eq!(cgroups.map(|text| unit_of(text, None)), [Some("k3s"), None, None]);
     }
 }

@@ -36,6 +36,8 @@ pub(super) struct Entry<'a> {
     pub(super) values: Values<'a>,
     pub(super) is_own_call: bool,
     program: &'a str,
+    /// A message of systemd about the member, with the name that its unit has in the table of messages.
+    unit_message: Option<String>,
 }
 
 impl<'a> Entry<'a> {
@@ -50,7 +52,23 @@ impl<'a> Entry<'a> {
         let meaning = if is_unknown_info { Meaning::default() } else { meanings.get(line, &values.error) };
         let at = line.time.and_then(|time| calendar.resolve(time));
         let is_own_call = is_own_call(line, meaning.cause, at);
-        Self { line, meaning, at, values, is_own_call, program: prefix.program }
+        Self { line, meaning, at, values, is_own_call, program: prefix.program, unit_message: None }
+    }
+
+    /// Gives a line of systemd about `unit` the meaning that it has for `etcd.service`.
+    pub(super) fn read_unit_message(&mut self, unit: &str, meanings: &mut Meanings) {
+        if self.line.logger != Logger::Plain || !self.line.message.contains(unit) {
+            return;
+        }
+        let message = self.line.message.replacen(&format!("{unit}.service"), "etcd.service", 1);
+        if let Some(line) = LogLine::parse(&message, None) {
+            self.meaning = meanings.get(&line, "");
+        }
+        self.unit_message = Some(message);
+    }
+
+    fn table_message(&self) -> &str {
+        self.unit_message.as_deref().unwrap_or(&self.line.message)
     }
 
     fn distribution(&self) -> Option<InstallationKind> {
@@ -127,7 +145,7 @@ impl MemberSummary {
             self.apply(change, entry);
         }
         if entry.is_fatal() {
-            let known = classify_exit(&line.message, &entry.values.error);
+            let known = classify_exit(entry.table_message(), &entry.values.error);
             if self.fail(LogError { known, quote: quote(line, &entry.values.error) }, line.logger) {
                 self.groups.add(line, &entry.values, Meaning { cause: known, ..meaning }, self.now);
             }
@@ -139,7 +157,7 @@ impl MemberSummary {
     /// Reads what systemd says about etcd.
     /// Returns `false` for a line of another program or about another unit.
     fn read_plain(&mut self, entry: &Entry<'_>) -> bool {
-        let message = &*entry.line.message;
+        let message = entry.table_message();
         // Somebody has asked for this stop, so the count of automatic restarts ends.
         if entry.program == "systemd" && message.strip_prefix("Stopping ").is_some_and(runs_etcd) {
             self.report.restarts = None;

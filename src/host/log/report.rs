@@ -16,6 +16,8 @@ use crate::model::log::entry::SlowRequests;
 /// The summary of the log of one member, in limited memory. By default, a time without a zone counts as UTC.
 #[derive(Debug, Default)]
 pub struct LogSummary {
+    /// The unit that runs this member, if it is known.
+    pub(super) unit: Option<String>,
     stream: LineStream,
     meanings: Meanings,
     calendar: Calendar,
@@ -40,7 +42,10 @@ impl LogSummary {
             if !prefix.label.is_empty() {
                 return;
             }
-            let entry = Entry::new(prefix, line, &mut self.meanings, &self.calendar);
+            let mut entry = Entry::new(prefix, line, &mut self.meanings, &self.calendar);
+            if let Some(unit) = &self.unit {
+                entry.read_unit_message(unit, &mut self.meanings);
+            }
             let lines_before = self.member.line_count();
             self.member.add(&entry);
             // The journal of k3s also has the lines of Kubernetes.
@@ -52,6 +57,13 @@ impl LogSummary {
                 count_slow_request(&mut self.slow_requests, &entry, at);
             }
         });
+    }
+
+    /// Reads a whole log.
+    pub(super) fn report_text(mut self, source: &str, log: &str) -> Option<LogReport> {
+        self.push(log.as_bytes());
+        self.push(b"\n");
+        self.report(source)
     }
 
     /// Notes that the next lines were skipped.
@@ -73,15 +85,7 @@ impl LogSummary {
 
 /// Returns `None` if this is not a log of etcd.
 pub fn report_log(source: &str, log: &str) -> Option<LogReport> {
-    report_log_in_zone(source, log, TimeZone::UTC)
-}
-
-/// Like [`report_log`], with the zone of times that have none.
-pub(super) fn report_log_in_zone(source: &str, log: &str, zone: TimeZone) -> Option<LogReport> {
-    let mut summary = LogSummary::in_zone(zone);
-    summary.push(log.as_bytes());
-    summary.push(b"\n");
-    summary.report(source)
+    LogSummary::in_zone(TimeZone::UTC).report_text(source, log)
 }
 
 /// Earlier exits do not count for a process that has passed its start.

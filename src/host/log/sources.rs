@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools;
 use jiff::tz::TimeZone;
 
-use super::report::{report_log, report_log_in_zone};
+use super::report::{LogSummary, report_log};
 use crate::advice::installation::layout::POD_LOG_DIRECTORY;
 use crate::host::files::{HostFiles, entries, file_name, modified_at, read_end, resolve};
 use crate::host::process::container_engine::{docker_log_file, timed_log};
@@ -77,18 +77,20 @@ impl HostFiles {
         let outputs = settings.list("log-outputs", "").filter(|o| o.starts_with('/'));
         let files = outputs.chain(layout.log_files.iter().copied()).map(|file| self.path(file));
         let files = files.filter_map(|file| Some((file.display().to_string(), read_log_file(&file).ok()?)));
-        let journal = match layout.unit {
-            Some(unit) if layout.launcher.is_some() || self.unit().is_some() => {
-                journal(&[&format!("--unit={unit}.service")])
-            }
-            _ => None,
-        };
+        let journal = setup
+            .installation()
+            .journal_unit()
+            .and_then(|unit| journal(&[&format!("--unit={unit}.service")]));
         let output = setup.output.as_ref().and_then(|(file, owner)| {
             PathRule::Named.check_existing(file).ok()?;
             Some((file.display().to_string(), read_end(file, MAX_READ, Some(*owner)).ok()?))
         });
         let logs = files.chain(output).chain(journal.map(|log| ("journald".into(), log)));
-        let reports = logs.filter_map(|(source, log)| report_log_in_zone(&source, &log, TimeZone::system()));
+        let reports = logs.filter_map(|(source, log)| {
+            let mut summary = LogSummary::in_zone(TimeZone::system());
+            summary.unit.clone_from(&setup.unit);
+            summary.report_text(&source, &log)
+        });
         let of_container = if layout.launcher.is_none() { self.container_log(setup) } else { None };
         reports.chain(of_container).max_by_key(|report| report.last_line_at)
     }

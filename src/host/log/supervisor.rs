@@ -10,9 +10,9 @@ use super::parse::json::{split_string, unescaped};
 use super::sources::{journal, read_log_file};
 use crate::advice::installation::supervisor::SYSTEMCTL;
 use crate::host::files::{HostFiles, modified_at};
+use crate::host::settings::setup::EtcdSetup;
 use crate::model::UntrustedText;
 use crate::model::host::local_etcd::{SupervisorReport, UnitState};
-use crate::model::installation::InstallationKind;
 use crate::model::units::time_between;
 use crate::os::programs;
 
@@ -46,13 +46,13 @@ enum ErrorRank {
 
 impl HostFiles {
     /// Returns `None` if systemd does not run, or does not start this kind.
-    pub(crate) fn supervisor(&self, kind: InstallationKind, now: Timestamp) -> Option<SupervisorReport> {
-        let (unit, files) = kind.supervisor();
-        let unit = unit?;
+    pub(crate) fn supervisor(&self, setup: &EtcdSetup, now: Timestamp) -> Option<SupervisorReport> {
+        let (unit, files) = setup.kind.supervisor();
+        let unit = setup.unit.as_deref().or(unit)?;
         let mut command = SYSTEMCTL.iter().find_map(|path| programs::command(&self.path(path)).ok())?;
         let output = command.env_clear().args(["is-active", unit]).output().ok()?;
         let state = String::from_utf8_lossy(&output.stdout).trim().parse().ok()?;
-        let mut report = SupervisorReport { unit, state, errors: Vec::new(), file: None };
+        let mut report = SupervisorReport { unit: unit.into(), state, errors: Vec::new(), file: None };
         let since = report.is_started().then(|| format!("--since=-{}s", MAX_AGE.as_secs()));
         let filter = [&format!("--unit={unit}.service"), since.as_deref().unwrap_or("--boot")];
         let of_unit = journal_errors(&journal(&filter).unwrap_or_default(), state);

@@ -9,7 +9,7 @@ use itertools::Itertools;
 
 use super::procfs::HostProcess;
 use crate::host::files::is_same_file;
-use crate::host::sockets::{tcp_port, tcp_sockets};
+use crate::host::sockets::tcp_sockets;
 use crate::model::Endpoint;
 use crate::model::host::HostValue;
 use crate::model::host::clients::ClientName;
@@ -98,7 +98,7 @@ impl ConnectionReader {
 }
 
 /// Returns the network namespace of a process, unless it is ours or hidden.
-fn other_network(process: &HostProcess) -> Option<PathBuf> {
+pub(super) fn other_network(process: &HostProcess) -> Option<PathBuf> {
     let network = process.path("ns/net");
     let own = Path::new("/proc/self/ns/net").metadata().ok()?;
     if is_same_file(&own, &network.metadata().ok()?) { None } else { Some(network) }
@@ -117,6 +117,6 @@ fn find_listeners(process: &HostProcess, endpoint: &Endpoint) -> Vec<SocketAddr>
     let (own, is_protected) = (process.sockets(), process.is_protected());
     let mut sockets = tcp_sockets(&process.directory);
     sockets.retain(|socket| socket.is_listening && (is_protected || own.contains(&socket.inode)));
-    sockets.retain(|socket| urls.iter().any(|url| tcp_port(url) == Some(socket.local.port())));
+    sockets.retain(|socket| urls.iter().any(|url| url.tcp_port() == Some(socket.local.port())));
     sockets.into_iter().map(|socket| socket.local).collect()
 }

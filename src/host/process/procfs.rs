@@ -11,7 +11,7 @@ use procfs_core::FromRead;
 use procfs_core::process::Stat;
 
 use crate::host::files::{entries, file_name, has_extension, read_end, read_text};
-use crate::host::settings::reader::{EtcdSettings, SettingsError};
+use crate::host::settings::reader::{EtcdSettings, SettingsError, Variables};
 use crate::model::host::ProcessState;
 use crate::model::installation::InstallationKind;
 use crate::os::{files, time_since_boot};
@@ -111,6 +111,12 @@ impl HostProcess {
         Duration::from_secs(uptime.saturating_sub(self.start_ticks / 100))
     }
 
+    /// It is exact to a hundredth of a second.
+    pub(crate) fn start_time(&self) -> jiff::Timestamp {
+        let age = time_since_boot().saturating_sub(Duration::from_millis(self.start_ticks * 10));
+        jiff::Timestamp::now() - age
+    }
+
     pub(crate) fn path(&self, below: &str) -> PathBuf {
         self.directory.join(below)
     }
@@ -124,11 +130,16 @@ impl HostProcess {
     }
 
     /// The environment of a protected process counts as empty.
+    pub(crate) fn environment(&self) -> Variables {
+        self.read("environ")
+            .split('\0')
+            .filter_map(|v| v.splitn(2, '=').map(str::to_owned).next_tuple())
+            .collect()
+    }
+
     /// Its config file is read at the same path on the host.
     pub(crate) fn etcd_settings(&self) -> Result<EtcdSettings, SettingsError> {
-        let environ = self.read("environ");
-        let variables = environ.split('\0').filter_map(|v| v.splitn(2, '=').map(str::to_owned).next_tuple());
-        EtcdSettings::resolve(&self.command_line(), &variables.collect(), |file| {
+        EtcdSettings::resolve(&self.command_line(), &self.environment(), |file| {
             self.read_chosen_file(&match file.strip_prefix("/") {
                 Ok(file) if self.path("root").exists() => self.path("root").join(file),
                 Ok(file) => self.path("../..").join(file),
@@ -184,6 +195,15 @@ impl HostProcess {
         entries(&self.path("fd")).filter_map(|link| {
             Some(OpenFile { target: fs::read_link(&link).ok()?.display().to_string(), link })
         })
+    }
+
+    /// Since Linux 6.2 the size of the directory is this number, which saves a long listing.
+    pub(super) fn open_file_count(&self) -> Option<u64> {
+        let directory = self.path("fd");
+        match fs::metadata(&directory).ok()?.len() {
+            0 => Some(entries(&directory).count() as u64).filter(|count| *count > 0),
+            count => Some(count),
+        }
     }
 
     /// Returns the inodes of the sockets of the process.

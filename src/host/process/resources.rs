@@ -16,7 +16,7 @@ use crate::host::files::{free_space, read_text};
 use crate::host::settings::reader::parse_flags;
 use crate::host::settings::setup::EtcdSetup;
 use crate::model::host::settings::MemberSettings;
-use crate::model::host::{CpuWait, DataDisk, HostMemory, HostValue, MemberHost, StorageFlags};
+use crate::model::host::{CpuWait, DataDisk, FileUse, HostMemory, HostValue, MemberHost, StorageFlags};
 use crate::model::{Bytes, UntrustedText};
 
 const ONE_READING: &str = "needs two readings";
@@ -77,6 +77,7 @@ impl ValueReader {
             memory_limit: memory_limit(&cgroups, Path::new(CGROUP_ROOT)),
             cpu_wait: self.cpu_wait(cpu_limits.as_deref().unwrap_or_default()),
             cpu_limit: cpu_limits.map(|limits| limits.iter().map(|(_, cores)| *cores).reduce(f64::min)),
+            files: file_use(&self.process),
             flags: self.flags.clone(),
             settings: self.settings(),
             api_server_interval: self.api_server_interval(),
@@ -171,6 +172,12 @@ impl ValueReader {
         let flags = parse_flags(&self.api_server.as_ref().ok_or("none on this host")?.command_line());
         Ok(short(flags.get("etcd-compaction-interval").map_or("5m", String::as_str)))
     }
+}
+
+fn file_use(process: &HostProcess) -> Option<FileUse> {
+    let limits = process.read("limits");
+    let limit = limits.split_once("Max open files")?.1.split_whitespace().next()?.parse().ok()?;
+    Some(FileUse { open: process.open_file_count()?, limit })
 }
 
 #[allow(clippy::cast_precision_loss)] // a share

@@ -12,7 +12,7 @@ use super::procfs::{DB_FILE, HostProcess, number_after};
 use super::trust::HostTrust;
 use crate::host::files::{HostFiles, read_text};
 use crate::host::settings::setup::EtcdSetup;
-use crate::host::sockets::{TcpSocket, tcp_port, tcp_sockets};
+use crate::host::sockets::{TcpSocket, tcp_sockets};
 use crate::model::endpoint::Address;
 use crate::model::host::HostValue;
 use crate::model::installation::InstallationKind;
@@ -68,7 +68,7 @@ impl SoughtMember {
         let process = trusted.exactly_one().ok()?.clone();
         let setup = HostFiles::this().stored_setups().find(|setup| {
             setup.name() == self.name.raw()
-                && setup.client_url().is_some_and(|url| tcp_port(&url) == tcp_port(&self.endpoint))
+                && setup.client_url().is_some_and(|url| url.tcp_port() == self.endpoint.tcp_port())
                 && setup.path("data-dir").is_some()
         })?;
         Some(MemberProcess { process, setup: Some(setup) })

@@ -15,7 +15,7 @@ use crate::model::host::settings::{IgnoreReason, table};
 pub(crate) const DEFAULT_CLIENT_URL: &str = "http://127.0.0.1:2379";
 
 /// The variables of an environment, by name.
-pub(super) type Variables = BTreeMap<String, String>;
+pub(crate) type Variables = BTreeMap<String, String>;
 
 /// In a config file, etcd reads these only in `client-transport-security` and `peer-transport-security`.
 const TLS_SETTINGS: [&str; 5] = ["cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "auto-tls"];

@@ -18,6 +18,8 @@ use crate::model::{Endpoint, MemberId, UntrustedText};
 pub struct EtcdSetup {
     pub settings: EtcdSettings,
     pub(crate) kind: InstallationKind,
+    /// See [`Installation::unit`].
+    pub(crate) unit: Option<String>,
     pub(crate) pod: Option<PodManifest>,
     /// Whether the host name stands for a `--name` that no file has.
     pub(crate) is_name_guessed: bool,
@@ -33,6 +35,7 @@ impl EtcdSetup {
         Self {
             settings,
             kind,
+            unit: None,
             pod: None,
             is_name_guessed: false,
             container: None,
@@ -69,6 +72,7 @@ impl EtcdSetup {
         let moved = self.kind.layout().static_pod.as_ref().map(|files| Path::new(files.moved));
         Installation {
             kind: self.kind,
+            unit: self.unit.clone(),
             is_manifest_moved: self.pod.as_ref().is_some_and(|pod| Some(pod.path.as_path()) == moved),
             data_dir: self.path("data-dir"),
             ..Installation::default()

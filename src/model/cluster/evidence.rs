@@ -10,6 +10,7 @@ use super::change::ClusterChange;
 use super::connection::ConnectionFlags;
 use crate::model::host::clients::ClientLoad;
 use crate::model::host::local_etcd::{BlockingProcess, LocalEtcd};
+use crate::model::host::peer_link::PeerLink;
 use crate::model::host::peer_probe::PeerProbe;
 use crate::model::host::pods::PodReport;
 use crate::model::host::{DataDisk, HostValue, MemberHost};
@@ -27,6 +28,8 @@ pub struct ClusterEvidence {
     pub connection: ConnectionFlags,
     /// `None` if no member runs on this host, and until the host was inspected.
     pub local_etcd: Option<Arc<LocalEtcd>>,
+    /// Whether the user has selected no cluster, and a search of this host has found no member.
+    pub lacks_local_etcd: bool,
     /// The pods of members that are not healthy.
     pub pod_reports: Vec<PodReport>,
     /// The cluster differs from what this host remembers.
@@ -38,6 +41,8 @@ pub struct ClusterEvidence {
     pub closed_peer_urls: Vec<MemberId>,
     /// Empty unless members seem to be cut off from each other.
     pub peer_probes: Vec<PeerProbe>,
+    /// The links of `local_etcd`. Empty unless it runs, and its connections could be read.
+    pub peer_links: Vec<PeerLink>,
     /// Members that have never joined, with an etcd of another cluster at their peer URLs.
     /// Only plans ask for this.
     pub separate_new_members: Vec<MemberId>,

@@ -1,17 +1,60 @@
-//! Completes the evidence for a repair with a cluster view.
+//! Completes the evidence for a repair with a cluster view, and the verdict with that evidence.
 
 use itertools::Itertools;
 
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence, RunningEtcd};
-use crate::model::{ClusterView, MemberView, UntrustedText};
+use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, UntrustedText};
 
 fn short_name(view: &ClusterView, name: &UntrustedText) -> Option<UntrustedText> {
     let label = view.label_of_name(name.raw());
     (label != name.printable()).then(|| label.into())
 }
 
+impl ClusterEvidence {
+    /// Returns a sentence if only the member of this host is polled, it is down, and the survey has found a
+    /// quorum without it. Those members get no row: nothing proves who they are, so no plan may use them.
+    pub(crate) fn describe_surveyed_quorum(&self) -> Option<String> {
+        use MemberState::{Hung, Refused, Restarting, Starting, Unreachable};
+        let etcd = self.local_etcd.as_deref()?;
+        let own = self.row_of(etcd)?;
+        // With a remedy, the member may be healthy, and only etcdtop cannot use it.
+        let is_down =
+            matches!(own.state, Hung | Refused | Restarting | Starting | Unreachable) && own.remedy.is_none();
+        if !is_down || self.members.len() > 1 {
+            return None;
+        }
+        let mut evidence = etcd.repair.clone()?;
+        evidence.set_labels(self);
+        let serving = evidence.serving_majority()?;
+        let verb = if serving.len() == 1 { "responds and has" } else { "respond and have" };
+        Some(format!("{} {verb} a leader", serving.into_iter().map(Peer::label).join(", ")))
+    }
+}
+
 impl RepairEvidence {
+    /// Returns the other voters that have a leader in the cluster of this host's data.
+    /// Fewer than a majority prove nothing: they report their leader for a while after the quorum was lost.
+    fn serving_majority(&self) -> Option<Vec<&Peer>> {
+        let cluster_id = self.own.cluster_id?;
+        let mut voters = usize::from(self.own.role == OwnRole::Voter);
+        let mut serving = Vec::new();
+        for peer in self.peers.iter().filter(|peer| !peer.record.is_learner) {
+            let is_serving = peer.running().is_some_and(|etcd| {
+                etcd.cluster_id == Some(cluster_id)
+                    && etcd.has_leader == Some(true)
+                    && !etcd.has_alarm
+                    && etcd.has_lost_writes != Some(true)
+            });
+            if is_serving {
+                serving.push(peer);
+            }
+            // A damaged db lists no member.
+            voters += usize::from(peer.is_listed || is_serving);
+        }
+        (serving.len() > voters / 2).then_some(serving)
+    }
+
     /// Gives the members the same form of their names as `view` has.
     pub(crate) fn set_labels(&mut self, view: &ClusterView) {
         self.own.short_name = short_name(view, &self.own.name);
@@ -59,7 +102,35 @@ impl RepairEvidence {
                 has_lost_writes: peer.running().and_then(|etcd| etcd.has_lost_writes),
                 is_peer_port_closed: peer.running().is_some_and(|etcd| etcd.is_peer_port_closed),
                 is_polled: true,
+                has_alarm: !m.alarms.is_empty(),
             });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::ClusterId;
+    use crate::testing::healthy;
+
+    #[test]
+    fn reply_counts_with_the_cluster_id_of_this_host_and_a_leader() {
+        let reply = |id, has_leader| {
+            let cluster_id = Some(ClusterId(id));
+            PeerState::Running(RunningEtcd { cluster_id, has_leader, ..RunningEtcd::default() })
+        };
+        let mut evidence = RepairEvidence::default();
+        evidence.own.cluster_id = Some(ClusterId(1));
+        for m in &healthy(2).members {
+            evidence.add_peer(m.record().unwrap(), true);
+        }
+        evidence.peers[0].state = reply(1, Some(true));
+        for state in [reply(2, Some(true)), reply(1, Some(false)), reply(1, None), PeerState::Stopped] {
+            evidence.peers[1].state = state;
+            assert_eq!(evidence.serving_majority(), None);
+        }
+        evidence.peers[1].state = reply(1, Some(true));
+        assert!(evidence.serving_majority().is_some());
     }
 }

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::FULL_SHARE;
 use super::change::ClusterChange;
-use crate::model::member::join_labels;
+use crate::model::member::{NO_PASSWORD, join_labels};
 use crate::model::{
     AlarmKind, ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, MemberView, Outage, Severity,
 };
@@ -92,6 +92,9 @@ pub fn assess_cluster(view: &ClusterEvidence) -> Verdict {
     if let Some(reason) = view.describe_cut_off() {
         return Verdict::new(VerdictKind::NoLeader, reason);
     }
+    if let Some(others) = view.describe_surveyed_quorum() {
+        return Verdict::new(VerdictKind::Degraded, problems(view).into_iter().chain([others]).join("; "));
+    }
     if let Some(outage) = view.outage() {
         let kind = match outage {
             Outage::Unreachable => VerdictKind::Unreachable,
@@ -131,9 +134,15 @@ pub fn assess_cluster(view: &ClusterEvidence) -> Verdict {
         return Verdict::new(VerdictKind::Connecting, waiting_for(view));
     }
 
-    let hidden = view.out_of_reach_names();
-    let reason = if hidden.is_empty() { hidden } else { format!("{hidden} not reachable from this host") };
-    Verdict::new(VerdictKind::Healthy, reason)
+    let out_of_reach = view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
+    let (not_asked, hidden): (Vec<_>, Vec<_>) = out_of_reach.partition(|m| m.is_password_withheld());
+    if !hidden.is_empty() {
+        parts.push(format!("{} not reachable from this host", join_labels(hidden)));
+    }
+    if !not_asked.is_empty() {
+        parts.push(format!("{} not asked: {NO_PASSWORD}", join_labels(not_asked)));
+    }
+    Verdict::new(VerdictKind::Healthy, parts.join("; "))
 }
 
 /// Returns a text such as `1 of 3 voters responds, 2 are needed`, with the state of the others.

@@ -26,6 +26,8 @@ pub struct LocalEtcd {
     pub has_force_new_cluster: bool,
     pub settings: SettingsReport,
     pub has_process: bool,
+    /// `None` without a process, and for files that the user has named.
+    pub pid: Option<u32>,
     /// `None` while the member responds.
     pub blocker: Option<BlockingProcess>,
     /// Whether `--listen-peer-urls` covers its peer URL.
@@ -58,8 +60,8 @@ pub struct LocalEtcd {
     pub oom_kills: Option<OomKills>,
     /// `None` while etcd has a process.
     pub supervisor: Option<SupervisorReport>,
-    /// Why the manifest of its static pod does not parse, with the path. Its settings are unknown then.
-    pub manifest_error: Option<UntrustedText>,
+    /// Why its manifest or a file of its unit cannot be used, with the path. Its settings are unknown then.
+    pub definition_error: Option<UntrustedText>,
     pub unmounted_files: Vec<UnmountedFile>,
     pub denied_file: Option<DeniedFile>,
     /// One line of facts from this host for each path, address and setting in the logged error.
@@ -96,7 +98,7 @@ pub enum UnitState {
 /// The state of the systemd unit that has to start etcd, while etcd does not run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SupervisorReport {
-    pub unit: &'static str,
+    pub unit: String,
     pub state: UnitState,
     /// The most likely cause is first.
     pub errors: Vec<UntrustedText>,

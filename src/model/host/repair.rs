@@ -227,6 +227,7 @@ pub struct RunningEtcd {
     /// Whether its history contradicts [`RepairEvidence::writes`]. A lag does not count.
     /// `None` if a read has failed, or if a compaction has removed the proof.
     pub has_lost_writes: Option<bool>,
+    pub has_alarm: bool,
     pub is_peer_port_closed: bool,
     /// Whether the connection flags of this run reach it.
     pub is_polled: bool,

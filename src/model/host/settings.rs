@@ -5,6 +5,7 @@ pub mod table;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use super::files::FileReport;
 use crate::model::endpoint::Address;
 use crate::model::{ClusterId, Endpoint, UntrustedText};
 
@@ -55,6 +56,7 @@ pub struct SettingsReport {
     pub settings: MemberSettings,
     /// The stored settings that the process does not have.
     pub pending: Vec<&'static str>,
+    pub files: FileReport,
     /// Each problem has the name of its setting.
     pub tls_problems: Vec<(&'static str, TlsProblem)>,
     /// The addresses of the host in its peer URL. Empty for an unknown name, and `None` without an answer.

@@ -47,7 +47,6 @@ impl LogEntry {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum EntryLevel {
-    /// Also the warnings that mean nothing.
     #[default]
     Info,
     /// A start, a stop, an election or a defragmentation.

@@ -93,10 +93,10 @@ impl LateMove {
     ) -> (T, Result<(), EtcdError>) {
         let mut journaling = pin!(journaling);
         let call = Box::pin(self.connection.move_leader(permit, self.to));
-        match timeout(JOURNAL_TIMEOUT, &mut journaling).await {
-            Ok(written) => (written, call.await),
-            Err(_) => tokio::join!(journaling, call),
+        if let Ok(written) = timeout(JOURNAL_TIMEOUT, &mut journaling).await {
+            return (written, call.await);
         }
+        tokio::join!(journaling, call)
     }
 }
 

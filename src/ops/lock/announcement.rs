@@ -93,7 +93,7 @@ impl AnnouncedStep {
         let estimate = duration_ms.map(Duration::from_millis);
         let forecast =
             estimate.zip(self.source).map(|(time, source)| StallForecast { time, in_use: after, source });
-        (Step { before, after, estimate, forecast, ..step }, step_state)
+        (Step { estimate, forecast, before, after, ..step }, step_state)
     }
 
     /// Returns the times of the call, for the step with this index.

@@ -203,12 +203,16 @@ pub(in crate::ops) fn is_healthy(view: &ClusterEvidence, m: &MemberView) -> Cond
     let detail = m.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
     match m.state {
         MemberState::Ok | MemberState::Slow => Met,
-        MemberState::Unstarted => failed(format!("{} was never started", m.label()), "start it or remove it"),
+        MemberState::Unstarted => failed(format!("{} has never joined", m.label()), "start it or remove it"),
         // The API server is often back within seconds.
         MemberState::OutOfReach if m.is_in_pod() => {
             let next = m.remedy.as_ref().map_or_else(|| WAIT.to_owned(), ToString::to_string);
             not_yet(format!("the health of {} is unknown{detail}", m.label()), next)
         }
+        MemberState::OutOfReach if m.is_password_withheld() => failed(
+            format!("the password was not sent to {} over plain http, so its health is unknown", m.label()),
+            "if you trust the network, name its URL with http:// in --endpoints",
+        ),
         MemberState::OutOfReach => failed(
             format!("{} is not reachable from this host, so its health is unknown", m.label()),
             "add its tunnel or another URL to --endpoints",

@@ -189,6 +189,7 @@ mod tests {
             sent,
             received: sent / 10,
             unsent: 0,
+            path: crate::os::traffic::SocketPath::default(),
         };
         (ClientName::Process { name: "app".into(), pid: Some(pid) }, traffic)
     }

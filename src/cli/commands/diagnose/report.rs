@@ -11,6 +11,7 @@ use super::hosts::{self, HostJson};
 use super::json::{FindingJson, SignalJson};
 use super::layout::output_width;
 use super::text::{format_findings, format_not_read, format_recent, format_signals};
+use super::this_host::ThisHost;
 use crate::cli::collector::Collector;
 use crate::cli::connect::verdict_line;
 use crate::cli::exit::{Exit, PluginStatus};
@@ -61,6 +62,7 @@ pub struct DiagnosisJson<'a> {
     hashes: Option<&'a HashCheck>,
     hashes_error: Option<String>,
     hosts: Vec<HostJson<'a>>,
+    this_host: Option<ThisHost>,
 }
 
 impl<'k> DiagnosisReport<'k> {
@@ -136,6 +138,7 @@ impl<'k> DiagnosisReport<'k> {
             hashes: self.hashes.as_ref().and_then(|h| h.as_ref().ok()),
             hashes_error: self.hashes.as_ref().and_then(|h| h.as_ref().err()).map(ToString::to_string),
             hosts: self.view.members.iter().filter_map(|m| HostJson::from_member(&self.view, m)).collect(),
+            this_host: ThisHost::find(&self.view),
         }
     }
 
@@ -188,6 +191,7 @@ impl<'k> DiagnosisReport<'k> {
     pub(super) fn format_first(&self, explain: bool) -> String {
         self.format_verdict()
             + &format_findings(&self.view, &self.findings, self.keys, explain)
+            + &self.format_this_host(None, explain)
             + &format_signals(&self.view, &self.signals, false)
             + &format_recent(&self.recent, explain)
     }
@@ -208,6 +212,7 @@ impl<'k> DiagnosisReport<'k> {
             out += &format!("\nno longer: {}\n", old.line());
         }
         out += &format_findings(&self.view, &new, self.keys, explain);
+        out += &self.format_this_host(ThisHost::find(&first.view).as_ref(), explain);
         if new.iter().any(|f| f.key.rule == RuleId::UnusualSignal) {
             out += &format_signals(&self.view, &self.signals, false);
         }
@@ -216,6 +221,10 @@ impl<'k> DiagnosisReport<'k> {
             .retain(|e| !first.recent.iter().any(|old| old.member == e.member && old.first_at == e.first_at));
         out += &format_recent(&recent, explain);
         format!("{out}{}\nAfter {}: {}", self.format_footer(), age(duration), self.format_verdict())
+    }
+
+    fn format_this_host(&self, earlier: Option<&ThisHost>, explain: bool) -> String {
+        ThisHost::find(&self.view).map_or_else(String::new, |host| host.format(earlier, explain))
     }
 
     /// A finding is not gone if the files of this host have only given it a cause, or more exact words.

@@ -121,7 +121,11 @@ impl MemberHealth {
         Self {
             id: m.id,
             name: m.name.clone(),
-            short_name: m.short_name.clone(),
+            // Without a member list, only the settings of this host have the name.
+            short_name: match &m.distinct_name {
+                Some(_) if m.name.is_empty() => Some(m.label()),
+                _ => m.short_name.clone(),
+            },
             endpoint: m.endpoint.clone(),
             healthy: false,
             latency_ms: None,
@@ -145,6 +149,10 @@ impl Health {
     pub fn status(&self) -> PluginStatus {
         match self.verdict.kind {
             _ if self.members.iter().all(|m| m.is_exempt) => PluginStatus::Unknown,
+            // Only the survey has reached the members that serve.
+            VerdictKind::Degraded if self.members.iter().all(|m| !m.state.is_responding()) => {
+                PluginStatus::Warning
+            }
             _ if !self.members.iter().any(|m| m.is_working() && !m.is_learner) => PluginStatus::Critical,
             VerdictKind::Healthy if self.members.iter().all(|m| m.is_working() || m.is_exempt) => {
                 PluginStatus::Ok

@@ -225,7 +225,13 @@ fn verdict_notes(state: &State) -> Vec<String> {
             format!("{waiting}/{listed} busy"),
         ];
     }
-    let word = if view.out_of_reach_names().is_empty() { "healthy" } else { "reachable" };
+    let word = if view.out_of_reach_names().is_empty() {
+        "healthy"
+    } else if view.not_asked().next().is_some() {
+        "asked"
+    } else {
+        "reachable"
+    };
     let tolerated = view.tolerated_failures().map(|n| format!(", {}", tolerated_failures_text(n)));
     let tolerated = tolerated.unwrap_or_default();
     vec![

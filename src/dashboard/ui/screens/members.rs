@@ -1,6 +1,7 @@
 //! Screen 2: the signals of all members side by side, and the chart of the selected signal.
 
 mod details;
+mod this_host;
 
 use itertools::Itertools;
 use ratatui::layout::Rect;

@@ -206,6 +206,7 @@ impl World {
                     .then_some(disk.is_rolled_back),
                 is_peer_port_closed: link == Link::PeerPortClosed,
                 is_polled: false,
+                has_alarm: false,
             }),
         }
     }

@@ -121,7 +121,7 @@ fn find_cause(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
         interruption(input, etcd)
             .or_else(|| displacement(input, etcd))
             .or_else(|| container_problem(etcd))
-            .or_else(|| invalid_manifest(etcd))
+            .or_else(|| invalid_definition(etcd))
             .or_else(|| blockage(etcd))
             .or_else(|| exit_cause(input, etcd))
             .or_else(|| oom_kill(input, etcd))
@@ -169,7 +169,7 @@ pub fn needs_repair(input: &Evidence<'_>) -> bool {
     input.view.local_etcd.as_deref().is_some_and(|etcd| {
         etcd.interrupted_restore.is_some()
             || etcd.container_problem.is_some()
-            || etcd.manifest_error.is_some()
+            || etcd.definition_error.is_some()
             || etcd.data.as_ref().is_some_and(|data| data.damage().is_some())
             || displacement(input, etcd).is_some()
             || !etcd.has_process
@@ -263,9 +263,13 @@ fn container_problem(etcd: &LocalEtcd) -> Option<LocalCause> {
     Some(LocalCause { text, next })
 }
 
-fn invalid_manifest(etcd: &LocalEtcd) -> Option<LocalCause> {
-    let text = format!("does not run: {}", etcd.manifest_error.as_ref()?);
-    Some(LocalCause { text, next: "correct that file, and etcd starts by itself".into() })
+fn invalid_definition(etcd: &LocalEtcd) -> Option<LocalCause> {
+    let text = format!("does not run: {}", etcd.definition_error.as_ref()?);
+    let next = match etcd.installation.unit {
+        Some(_) => NextStep::from("correct that file").then(etcd.installation.start_advice()),
+        None => "correct that file, and etcd starts by itself".into(),
+    };
+    Some(LocalCause { text, next })
 }
 
 fn blockage(etcd: &LocalEtcd) -> Option<LocalCause> {

@@ -8,6 +8,7 @@ use crate::diagnose::rules::quorum::pod;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details};
 use crate::diagnose::rules::settings::urls::local_client_urls;
 use crate::model::cluster::verdict::{conflict_line, proxy_line};
+use crate::model::text::shell_quoted;
 use crate::model::{ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, MemberView, Severity};
 
 pub const RULES: &[Rule] = &[
@@ -88,10 +89,11 @@ fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
     if remedy.is_some() && !input.view.has_responses() {
         return;
     }
+    withheld_password(input.view, found);
     let mut report = |has_peers, severity, [start, end]: [&str; 2], next: &str| {
         let next = remedy.clone().unwrap_or_else(|| next.into());
         let hidden = input.view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
-        let members = hidden.filter(|m| {
+        let members = hidden.filter(|m| !m.is_password_withheld()).filter(|m| {
             m.has_peers == has_peers && (remedy.is_some() || !has_only_local_urls(input.view, m))
         });
         if members.clone().next().is_some() {
@@ -114,6 +116,21 @@ fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     let problem = ["this host cannot reach ", ", and no member reports a connection"];
     report(None, Severity::Warning, problem, "start it, or use --endpoints with its tunnel");
+}
+
+fn withheld_password(view: &ClusterView, found: &mut FindingCollector) {
+    let Some(endpoint) = view.not_asked().find_map(|m| m.endpoint.as_ref()) else { return };
+    let severity =
+        if view.not_asked().all(MemberView::is_hidden) { Severity::Note } else { Severity::Warning };
+    let names = Part::members(view.not_asked());
+    let line = statement!["the password was not sent to ", names, ": plain http does not encrypt it"];
+    let next = format!(
+        "if you trust the network, add --endpoints={} to allow it",
+        shell_quoted(&endpoint.to_string())
+    );
+    let f = found.add(severity, None, line.clone(), next);
+    f.past_statement = line;
+    f.key.subject = Some("password".into());
 }
 
 /// The rule `url_unusable` names the cause for these members.

@@ -2,12 +2,12 @@
 
 use itertools::Itertools;
 
+use super::peer_links::{LinkedMember, open_port_advice};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::{MemberGroup, NamedMember, Part, Statement, statement};
 use crate::diagnose::finding::{Finding, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
-use crate::model::endpoint::Address;
 use crate::model::host::local_etcd::CertificateRole;
 use crate::model::host::peer_probe::{CertificateState, PeerProbe, PortState};
 use crate::model::log::Cause;
@@ -119,6 +119,7 @@ fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
         || all.iter().any(|(_, probe)| probe.state == PortState::Open)
         || closed.len() == view.members.len();
     if closed.is_empty() || !is_suspect || view.members.len() == 1 && view.local_etcd.is_none() {
+        broken_links(view, found);
         return;
     }
     for state in closed.iter().map(|(_, probe)| probe.state).sorted().dedup() {
@@ -131,12 +132,26 @@ fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
+fn broken_links(view: &ClusterEvidence, found: &mut FindingCollector) {
+    // A wrong certificate closes connections too.
+    if !with_wrong_certificate(view).is_empty() {
+        return;
+    }
+    let Some(fault) = LinkedMember::find(view).and_then(|own| own.fault()) else { return };
+    // A member that has never joined has not served before either.
+    let has_failed = fault.waiting.iter().any(|m| m.may_wait_for_peers());
+    let severity = if has_failed { Severity::Critical } else { Severity::Warning };
+    let f = found.add(severity, None, fault.line, fault.next);
+    f.members = fault.waiting.into_iter().map(MemberKey::of).collect();
+}
+
 /// Returns the line and the next step for probes that have failed in the same way.
 fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_>]) -> (Statement, NextStep) {
-    let ports = group.iter().filter_map(port_of).unique().join(", ");
+    let ports = group.iter().filter_map(|(_, probe)| probe.url.tcp_port()).unique().join(", ");
     let names =
         Part::Members(group.iter().map(name).sorted_by(|a, b| a.label.cmp(&b.label)).collect_vec().into());
     let hosts = group.iter().map(|(_, probe)| printable(probe.url.host())).sorted().dedup().join(", ");
+    let addresses = group.iter().map(|(_, probe)| probe.url.host_and_port()).sorted().dedup().join(", ");
     // If the client port answers at the same address, the address and its route are good.
     let is_host_reached = group.iter().all(|(_, probe)| probe.url.host() == probe.endpoint.host());
     let installation = view.installation();
@@ -152,28 +167,22 @@ fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_
         }
         PortState::Unreachable if !is_host_reached => {
             let next = format!("check that address, ip route, and the firewalls for the peer port {ports}");
-            let line = statement![format!("this host has no route to {hosts} (peer "), names, ")"];
+            let line = statement![format!("this host has no route to {addresses} (peer "), names, ")"];
             return (line, next.into());
         }
         PortState::Timeout if !is_host_reached => format!("check the address and route of {hosts}").into(),
         PortState::Refused => installation.by_owner("check --listen-peer-urls".into(), NextStep::default()),
         PortState::Unreachable | PortState::Timeout | PortState::Open => NextStep::default(),
     };
-    let open = check.after(format!("open the peer port {ports} in the firewalls between all members"));
+    let open = check.after(open_port_advice(&ports));
     if probed(view).iter().any(|(_, probe)| probe.is_own) && group.iter().all(|(_, probe)| !probe.is_guessed)
     {
-        let problem = format!(", but the peer port is closed to this host ({state})");
+        let problem = format!(", but the peer port is closed to this host ({state}): {addresses}");
         (statement!["etcd runs on ", names, problem], open)
     } else {
-        let line = statement!["etcd runs on ", names, format!(", but the peer port seems closed ({state})")];
+        let problem = format!(", but the peer port seems closed ({state}): {addresses}");
+        let line = statement!["etcd runs on ", names, problem];
         (line, open.then(installation.diagnose_advice("a member").only_if("to be sure")))
-    }
-}
-
-fn port_of((_, probe): &Probed<'_>) -> Option<u16> {
-    match probe.url.address() {
-        Address::Tcp { port, .. } => Some(*port),
-        _ => None,
     }
 }
 

@@ -9,6 +9,7 @@ use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberState, MemberVi
 
 /// With a quorum, a restart of the one member is safe.
 const IF_HUNG: &str = "if it stays hung, restart this member";
+const KEEP_HUNG: &str = "do not restart it while the cluster has a leader: it may still vote";
 const HUNG_IN_OPERATION: &str = "wait, and do not restart it: the operation may keep its disk busy";
 
 /// `None` if another finding covers the state of the member. `host` is the name of its host, if it is known.
@@ -17,7 +18,8 @@ pub fn advise_on_member(
     m: &MemberView,
     host: Option<String>,
 ) -> Option<(Severity, NextStep)> {
-    let has_outage = input.view.outage().is_some();
+    let has_outage = has_outage(input.view);
+    let if_hung = if input.view.may_need_hung_voters() { KEEP_HUNG } else { IF_HUNG };
     let installation = input.view.installation_of(m);
     let (read_log, find_cause) = (installation.log_advice(), input.view.cause_advice(m));
     let is_elsewhere = input.view.can_host_tell_more(m);
@@ -51,9 +53,14 @@ pub fn advise_on_member(
         }
         MemberState::Hung if is_elsewhere => {
             let read_kernel_log = NextStep::shell("read the log of the kernel", "dmesg");
-            critical(installation.diagnose_advice(&host).then(read_kernel_log).on(&host).then(IF_HUNG))
+            critical(installation.diagnose_advice(&host).then(read_kernel_log).on(&host).then(if_hung))
         }
-        MemberState::Hung => critical(read_log.then(IF_HUNG)),
+        // Only the sender sees that its packets are lost.
+        MemberState::Hung if m.may_wait_for_peers() && !input.view.peer_links.is_empty() => {
+            let check = NextStep::shell("check the link to this member", "etcdtop diagnose");
+            critical(read_log.then(check.on("the host of the leader")).then(if_hung))
+        }
+        MemberState::Hung => critical(read_log.then(if_hung)),
         MemberState::Refused => critical(advise_on_refusal(input.view, m)),
         MemberState::Unreachable if input.view.container_of(m).is_some() => critical(find_cause),
         MemberState::Unreachable if input.view.is_from_prometheus => {
@@ -100,6 +107,11 @@ pub fn advise_on_member(
         MemberState::Failing if !m.listed => critical("use a member's client URL instead"),
         MemberState::Failing => critical(read_log),
     })
+}
+
+/// Returns whether neither the polls nor the survey have found a cluster that works.
+pub fn has_outage(view: &ClusterEvidence) -> bool {
+    view.outage().is_some() && view.describe_surveyed_quorum().is_none()
 }
 
 pub fn is_closed_on_loopback(m: &MemberView) -> bool {

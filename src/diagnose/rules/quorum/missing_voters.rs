@@ -50,7 +50,7 @@ fn describe(peer: &Peer) -> String {
     let label = peer.label();
     match peer.state {
         PeerState::Running(_) => format!("the voter {label} has never joined, and its port is in use"),
-        _ if is_unstarted(peer) => format!("the voter {label} was never started"),
+        _ if is_unstarted(peer) => format!("the voter {label} has never joined"),
         PeerState::Stopped => format!("{label} refuses connections"),
         PeerState::Unreachable => format!("{label} does not respond"),
     }

@@ -3,6 +3,7 @@
 use super::advice::{
     self, advise_on_member, advise_on_restarts, advise_on_waiting, check_certificates, is_rejected,
 };
+use super::file_limit::FileShortage;
 use super::{missing_voters, pod};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
@@ -62,6 +63,13 @@ const HUNG_AFTER_START: &str =
 
 fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(outage @ Outage::Unreachable) = input.view.outage() else { return };
+    if input.view.describe_surveyed_quorum().is_some() {
+        return;
+    }
+    if let Some(shortage) = FileShortage::find(input) {
+        shortage.report(input.view, found);
+        return;
+    }
     // A member that was never started has no endpoint that could fail.
     let mut failing: Vec<_> = input.view.members.iter().collect();
     failing.retain(|m| !m.state.is_responding() && m.state != MemberState::Unstarted);
@@ -223,7 +231,14 @@ fn reason_and_remedy(m: &MemberView) -> (String, NextStep) {
 
 /// If no member has a leader, the cluster has one finding instead of one for each member.
 fn unhealthy_members(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let shortage = FileShortage::find(input);
+    if let Some(shortage) = &shortage
+        && !advice::has_outage(input.view)
+    {
+        shortage.report(input.view, found);
+    }
     for mut group in input.view.problem_groups() {
+        group.retain(|m| !shortage.as_ref().is_some_and(|shortage| shortage.covers(m)));
         group.retain(|m| m.separate.is_none() && !split::waits_for_restore(input.view, m));
         let Some(&m) = group.first() else { continue };
         let Some((severity, next)) = advise_on_member(input, m, None) else { continue };
@@ -237,7 +252,11 @@ fn unhealthy_members(input: &Evidence<'_>, found: &mut FindingCollector) {
                 let line = statement![m, format!(" {state}{}", leadership(input.view, m))];
                 let f = found.add(severity, m.id, line, next);
                 f.past_statement = statement![m, " ", past_state(m.state)];
-                f.key.subject = m.id.is_none().then(|| m.full_label());
+                if m.id.is_none() {
+                    // The label changes when the settings of this host give the row a name.
+                    f.key.subject =
+                        Some(m.endpoint.as_ref().map_or_else(|| m.full_label(), ToString::to_string));
+                }
                 f.evidence = member_evidence(input.view, m);
                 f.cause = input.view.pod_report_of(m).and_then(|pod| pod.log.as_ref()?.cause());
                 set_members(f, input.view, &[m]);
@@ -262,7 +281,7 @@ fn past_state(state: MemberState) -> String {
         MemberState::NoLeader => "had no leader".into(),
         MemberState::Tls => "failed the TLS handshake".into(),
         MemberState::Auth => "rejected the credentials".into(),
-        MemberState::Unstarted => "had not started".into(),
+        MemberState::Unstarted => "had not joined".into(),
         _ => format!("was {}", state.label()),
     }
 }

@@ -119,7 +119,7 @@ fn manifest_that_does_not_parse_is_named_with_its_error() {
     std::fs::create_dir_all(host.path(MANIFEST_DIRECTORY)).unwrap();
     let error_of = |text| {
         std::fs::write(host.path(MANIFEST_DIRECTORY).join("etcd.yaml"), text).unwrap();
-        host.etcd_with_invalid_manifest()?.manifest_error
+        host.etcd_with_invalid_manifest()?.definition_error
     };
     assert_eq!(error_of("kind: Pod"), None);
     for text in ["a: b: c", "a: [", "- a"] {

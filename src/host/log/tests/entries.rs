@@ -47,6 +47,13 @@ fn flood_of_distinct_warnings_is_bounded_and_evicts_no_election() {
 }
 
 #[test]
+fn warning_without_a_cause_of_its_own_is_still_a_warning() {
+    let log = report(&warning(0, json!({"msg": "failed to apply request", "error": "lease not found"})));
+    assert_eq!(log.entries[0].level, EntryLevel::Warning);
+    assert!(log.warnings.is_empty());
+}
+
+#[test]
 fn secrets_stay_out_of_entries() {
     let old = |text| format!("2026-03-09 10:15:08.000000 W | {text}\n");
     let variable = "recognized and used environment variable";

@@ -48,7 +48,7 @@ impl<'a> PlanBuilder<'a> {
             if options.excluded.contains(&id) {
                 self.plan.skipped.push(format!("{}: excluded", m.label()));
             } else if m.role == Role::Unstarted {
-                self.plan.skipped.push(format!("{}: never started", m.label()));
+                self.plan.skipped.push(format!("{}: never joined", m.label()));
             } else if m.learner {
                 self.plan.skipped.push(format!("{}: etcd does not defragment learners", m.label()));
             } else if m.is_hidden() && options.members.is_empty() {

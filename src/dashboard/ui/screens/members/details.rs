@@ -3,6 +3,7 @@
 use itertools::Itertools;
 use ratatui::layout::Rect;
 
+use super::this_host::HostPane;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below};
 use crate::dashboard::ui::panes::operation;
@@ -40,12 +41,20 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     });
     let height = fields::height(area, &groups);
     let page = height.saturating_add(settings.as_ref().map_or(0, |group| group.height(area.width) + 1));
-    canvas.page(area, page, state.scroll, &scroll_keys(state), |canvas, area| {
-        fields::draw(canvas, area, &groups);
-        if let Some(settings) = settings {
-            settings.draw(canvas, below(area, height + 1));
-        }
-    });
+    let host = HostPane::new(state, canvas, m, area.width);
+    canvas.page(
+        area,
+        page.saturating_add(host.height()),
+        state.scroll,
+        &scroll_keys(state),
+        |canvas, area| {
+            let area = host.draw(canvas, area);
+            fields::draw(canvas, area, &groups);
+            if let Some(settings) = settings {
+                settings.draw(canvas, below(area, height + 1));
+            }
+        },
+    );
 }
 
 struct MemberFields<'a> {

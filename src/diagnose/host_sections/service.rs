@@ -1,0 +1,142 @@
+//! What runs the member of this host, and the last errors in its log, known or not.
+
+use itertools::Itertools;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+use super::section::{HostRow, HostSection, format_time, local_etcd};
+use crate::advice::installation::supervisor::member_places;
+use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::installation::InstallationKind;
+use crate::model::log::entry::{EntryLevel, LogEntry};
+use crate::model::log::{Cause, LogEvent, LogReport};
+use crate::model::text::printable;
+use crate::model::{ClusterEvidence, Endpoint, MemberState, MemberView};
+
+const MAX_ERRORS: usize = 4;
+
+pub(super) fn describe_service(view: &ClusterEvidence, m: &MemberView, zone: &TimeZone) -> HostSection {
+    let mut rows = Vec::new();
+    if let Some(etcd) = local_etcd(view, m) {
+        let text = format!("{}: {}", name_service(etcd), describe_state(view, m, etcd, zone));
+        rows.push(HostRow { details: describe_proxy(etcd).into_iter().collect(), ..row(m, &text) });
+    } else if view.lacks_local_etcd
+        && m.state == MemberState::Refused
+        && m.endpoint.as_ref().is_some_and(Endpoint::is_loopback)
+    {
+        let text = "etcdtop has found no member on this host. It has looked at:";
+        rows.push(HostRow { details: member_places(), ..row(m, text) });
+    }
+    HostSection { title: "SERVICE", columns: &[], rows }
+}
+
+pub(super) fn describe_last_errors(view: &ClusterEvidence, m: &MemberView, zone: &TimeZone) -> HostSection {
+    let mut section = HostSection { title: "LAST ERRORS", columns: &[], rows: Vec::new() };
+    let Some(etcd) = local_etcd(view, m) else { return section };
+    let log = view.newest_log_of(m);
+    let entries = log.map(last_errors).unwrap_or_default();
+    for entry in &entries {
+        let mut parts = vec![entry.describe(view)];
+        // A log can lack times.
+        if entry.last_at != Timestamp::default() {
+            parts.insert(0, format_time(entry.last_at, view.at, zone));
+        }
+        let counts = entry.describe_counts();
+        if !counts.is_empty() {
+            parts.push(format!("({counts})"));
+        }
+        section.rows.push(row(m, &parts.join("  ")));
+    }
+    if m.state.is_responding() {
+        return section;
+    }
+    for error in etcd.supervisor.iter().flat_map(|unit| &unit.errors) {
+        if entries.iter().all(|entry| !error.raw().contains(entry.text.raw())) {
+            section.rows.push(row(m, error.raw()));
+        }
+    }
+    if section.rows.is_empty() && log.is_none() && !etcd.has_process && etcd.definition_error.is_none() {
+        let places = etcd.installation.log_places().join(", ");
+        section.rows.push(row(m, &format!("etcdtop has found no line of etcd in {places}")));
+    }
+    section
+}
+
+fn row(m: &MemberView, text: &str) -> HostRow {
+    let is_marked = m.state.has_problem() && !m.state.is_healthy();
+    HostRow { is_marked, cells: vec![printable(text).into_owned()], details: Vec::new() }
+}
+
+fn describe_proxy(etcd: &LocalEtcd) -> Option<String> {
+    let names = &etcd.settings.files.proxy_variables;
+    let proxies = names.iter().filter(|name| **name != "NO_PROXY").join(" and ");
+    let rest =
+        if names.contains(&"NO_PROXY") { "except for those in NO_PROXY" } else { "and NO_PROXY is not set" };
+    (!proxies.is_empty()).then(|| format!("{proxies} can also apply to its peers, {rest}"))
+}
+
+fn name_service(etcd: &LocalEtcd) -> String {
+    let installation = &etcd.installation;
+    let kind = installation.row().name;
+    match (&installation.unit, &installation.container, installation.kind) {
+        (Some(unit), ..) => format!("{unit}.service"),
+        (_, Some(container), _) => format!("container {container}"),
+        (.., InstallationKind::Systemd | InstallationKind::Process | InstallationKind::Unknown) => {
+            "etcd (no unit found)".into()
+        }
+        _ if installation.kind.layout().static_pod.is_some() => format!("static pod of {kind}"),
+        _ => format!("etcd of {kind}"),
+    }
+}
+
+fn describe_state(view: &ClusterEvidence, m: &MemberView, etcd: &LocalEtcd, zone: &TimeZone) -> String {
+    let mut parts = Vec::new();
+    if m.state.is_responding() && etcd.blocker.is_none() {
+        parts.push("running".to_owned());
+        let started_at = m.metrics.as_ref().and_then(|metrics| metrics.started_at);
+        parts.extend(started_at.map(|at| format!("started {}", format_time(at, view.at, zone))));
+        parts.extend(view.known_host(m).map(|host| format!("pid {}", host.pid)));
+        parts.extend(m.status.as_ref().map(|status| format!("etcd {}", status.version)));
+    } else if etcd.has_process {
+        parts.push("has a process".into());
+        parts.extend(view.known_host(m).map(|host| format!("pid {} ({})", host.pid, host.state)));
+    } else {
+        parts.push("no process found".into());
+        // systemd also calls a unit inactive that does not exist.
+        match &etcd.supervisor {
+            Some(unit) if etcd.installation.unit.is_some() => {
+                parts.push(format!("the unit is {}", unit.state));
+            }
+            Some(unit) if etcd.installation.kind != InstallationKind::Systemd => {
+                parts.push(format!("{} is {}", unit.unit, unit.state));
+            }
+            _ => {}
+        }
+    }
+    let restarts = view.log_of(m).and_then(|log| log.restarts).filter(|count| *count > 0);
+    parts.extend(restarts.map(|count| format!("restarts: {count}")));
+    parts.join(", ")
+}
+
+/// Returns the newest different errors since etcd was last ready or restarted, oldest first.
+fn last_errors(log: &LogReport) -> Vec<&LogEntry> {
+    // A stop by a signal closes all connections, and etcd warns about each.
+    if log.is_stopped && log.has_leader == Some(true) {
+        return Vec::new();
+    }
+    let mut since = log.times_of(LogEvent::Ready).next_back();
+    if let Some(stopped_at) = log.times_of(LogEvent::Stopped).next_back() {
+        since = since.max(log.times_of(LogEvent::Started).find(|at| *at >= stopped_at));
+    }
+    let errors = log.entries.iter().map(AsRef::as_ref).filter(|entry: &&LogEntry| match entry.level {
+        _ if Some(entry.last_at) < since => false,
+        EntryLevel::Fatal => true,
+        // Each start has such warnings. The Log screen shows them.
+        EntryLevel::Warning => entry.cause != Some(Cause::Noise),
+        EntryLevel::Info | EntryLevel::Event => false,
+    });
+    let newest = errors.sorted_by_key(|entry| entry.last_at).rev().unique_by(|entry| entry.pattern_hash);
+    let mut errors = newest.take(MAX_ERRORS).collect_vec();
+    errors.reverse();
+    errors
+}

@@ -1,0 +1,169 @@
+//! What the connections of the member of this host show about members that wait for their peers.
+//! A probe sees neither the way to this host, nor packets that are lost after the connection has opened.
+
+use itertools::Itertools;
+
+use crate::advice::next_step::NextStep;
+use crate::diagnose::finding::statement::{Statement, statement};
+use crate::diagnose::rules::rule::local_member;
+use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::host::peer_link::{LinkState, PeerLink};
+use crate::model::host::peer_probe::PortState;
+use crate::model::host::repair::RunningEtcd;
+use crate::model::{ClusterEvidence, Endpoint, MemberState, MemberView};
+
+pub struct LinkFault<'a> {
+    pub line: Statement,
+    pub next: NextStep,
+    /// The members whose state it explains.
+    pub waiting: Vec<&'a MemberView>,
+}
+
+/// The member of this host, while it runs.
+pub struct LinkedMember<'a> {
+    view: &'a ClusterEvidence,
+    etcd: &'a LocalEtcd,
+    row: &'a MemberView,
+}
+
+impl<'a> LinkedMember<'a> {
+    pub fn find(view: &'a ClusterEvidence) -> Option<Self> {
+        let etcd = view.local_etcd.as_deref()?;
+        let row = view.row_of(etcd)?;
+        (!view.peer_links.is_empty()).then_some(Self { view, etcd, row })
+    }
+
+    /// Returns its rows if it waits, and no link works.
+    fn cut_off_rows(&self) -> Vec<&'a MemberView> {
+        if self.view.peer_links.iter().all(PeerLink::has_problem) { self.waiting_rows() } else { Vec::new() }
+    }
+
+    /// A member that has never joined has a second row, for its endpoint.
+    fn waiting_rows(&self) -> Vec<&'a MemberView> {
+        let is_own = |m: &MemberView| std::ptr::eq(m, self.row) || !m.listed && m.has_endpoint_of(self.etcd);
+        self.view.members.iter().filter(|m| is_own(m) && is_waiting(m)).collect()
+    }
+
+    pub fn fault(&self) -> Option<LinkFault<'a>> {
+        self.blocked_way_out().or_else(|| self.lost_packets()).or_else(|| self.blocked_way_in())
+    }
+
+    /// These peers have no endpoint, so they got no probe.
+    fn blocked_way_out(&self) -> Option<LinkFault<'a>> {
+        let links = self.links_where(|link| match link.state {
+            LinkState::Opening if link.has_incoming && self.is_new(link) => true,
+            LinkState::Open | LinkState::Unknown => false,
+            _ => self.surveyed(link).is_some_and(|etcd| etcd.is_peer_port_closed),
+        });
+        let waiting = self.waiting_at(&links)?;
+        let urls = links.iter().flat_map(|link| &link.urls);
+        let ports = urls.filter_map(Endpoint::tcp_port).unique().join(", ");
+        let text = format!(" cannot connect to {}, where etcd runs", self.describe(&links));
+        let next = NextStep::from(open_port_advice(&ports)).then("check the address and its route");
+        Some(LinkFault { line: statement![local_member(self.view, self.etcd), text], next, waiting })
+    }
+
+    /// The link to a host that has just died loses packets too, so the peer must show that it runs.
+    fn lost_packets(&self) -> Option<LinkFault<'a>> {
+        let links =
+            self.links_where(|link| link.loses_packets() && (self.is_running(link) || self.is_new(link)));
+        let waiting = self.waiting_at(&links)?;
+        let mtu = links.first()?.traffic?.mtu;
+        let text = format!(" is connected to {}, but packets are lost", self.describe(&links));
+        let next = NextStep::from(format!("check that the whole path carries this host's MTU of {mtu}"))
+            .then("check the firewalls and the network between these hosts");
+        Some(LinkFault { line: statement![local_member(self.view, self.etcd), text], next, waiting })
+    }
+
+    fn blocked_way_in(&self) -> Option<LinkFault<'a>> {
+        let etcd = self.etcd;
+        // The rule `local_member_down` reports these.
+        if etcd.old_peer_url.is_some() || etcd.log.as_ref().is_some_and(|log| log.join_error.is_some()) {
+            return None;
+        }
+        let waiting = self.cut_off_rows();
+        let running = self.links_where(|link| self.must_connect(link));
+        if waiting.is_empty() || running.is_empty() || running.iter().any(|link| link.has_incoming) {
+            return None;
+        }
+        let url = Endpoint::parse(self.row.peer_urls.first().or(etcd.peer_urls.first())?.raw()).ok()?;
+        let mut text = format!(" gets no connection at its peer URL {url}");
+        let mut next = NextStep::from(open_port_advice(&url.tcp_port()?.to_string()));
+        let own_probe = self.view.peer_probes.iter().find(|probe| probe.is_own).map(|probe| probe.state);
+        if self.lacks_address_of(&url) && own_probe != Some(PortState::Open) {
+            text.push_str(": this host does not have that address");
+            next = NextStep::from("correct that URL in the member list and in the settings of etcd")
+                .then(next.only_if("if the address is right, behind NAT"));
+        } else if own_probe == Some(PortState::Refused)
+            || running.iter().any(|link| link.state != LinkState::OnlyOutgoing)
+        {
+            return None;
+        }
+        Some(LinkFault { line: statement![local_member(self.view, etcd), text], next, waiting })
+    }
+
+    fn lacks_address_of(&self, url: &Endpoint) -> bool {
+        let report = &self.etcd.settings;
+        match report.peer_addresses.as_deref() {
+            // The URL of a container can have the address of its host.
+            _ if self.etcd.containers.iter().any(|container| !container.has_host_network) => false,
+            None | Some([]) => report.settings.lacks_address_of(url),
+            Some(all) => all.iter().all(|address| report.settings.lacks_address(*address)),
+        }
+    }
+
+    fn links_where(&self, is_wanted: impl Fn(&PeerLink) -> bool) -> Vec<&'a PeerLink> {
+        self.view.peer_links.iter().filter(|link| is_wanted(link)).collect()
+    }
+
+    /// Returns `None` if no member waits at either end. Then the links only get a mark.
+    fn waiting_at(&self, links: &[&PeerLink]) -> Option<Vec<&'a MemberView>> {
+        let mut waiting = self.waiting_rows();
+        waiting.extend(links.iter().filter_map(|link| self.peer(link)).filter(|m| is_waiting(m)));
+        (!links.is_empty() && !waiting.is_empty()).then_some(waiting)
+    }
+
+    fn peer(&self, link: &PeerLink) -> Option<&'a MemberView> {
+        let mut members = self.view.members.iter();
+        members.find(|m| link.leads_to(&m.peer_urls) || m.distinct_name.as_ref() == Some(&link.name))
+    }
+
+    fn surveyed(&self, link: &PeerLink) -> Option<&'a RunningEtcd> {
+        self.etcd.repair.as_ref()?.peers.iter().find(|peer| link.leads_to(&peer.record.peer_urls))?.running()
+    }
+
+    fn is_running(&self, link: &PeerLink) -> bool {
+        self.peer(link).is_some_and(|m| m.state.is_healthy() || m.may_wait_for_peers())
+            || self.surveyed(link).is_some()
+    }
+
+    /// Returns whether the peer answers, and lists this member. A peer that hangs has an open port too.
+    fn must_connect(&self, link: &PeerLink) -> bool {
+        if self.row.listed && self.peer(link).is_some_and(|m| m.state.is_responding()) {
+            return true;
+        }
+        let Some(peer) = self.surveyed(link) else { return false };
+        peer.members.iter().any(|m| m.has_peer_url(&self.etcd.peer_urls))
+    }
+
+    fn is_new(&self, link: &PeerLink) -> bool {
+        self.peer(link).is_some_and(|m| m.state == MemberState::Unstarted)
+    }
+
+    /// Returns a text such as `m2 at 10.0.0.2:2380`.
+    fn describe(&self, links: &[&PeerLink]) -> String {
+        let mut texts = links.iter().map(|link| match link.name.raw() {
+            "" => format!("the peer {}", link.address),
+            name => format!("{} at {}", self.view.label_of_name(name), link.address),
+        });
+        texts.join(" and ")
+    }
+}
+
+fn is_waiting(m: &MemberView) -> bool {
+    m.may_wait_for_peers() || m.state == MemberState::Unstarted
+}
+
+pub fn open_port_advice(ports: &str) -> String {
+    format!("open the peer port {ports} in the firewalls between all members")
+}

@@ -1,0 +1,289 @@
+//! Lists the files that define a member, and compares them with its process.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use itertools::Itertools;
+
+use super::file_times::{changed_at, stat_file};
+use super::versions::{image_version, program_version};
+use crate::host::files::{HostFiles, file_name, is_same_file, resolve};
+use crate::host::process::procfs::HostProcess;
+use crate::host::settings::reader::{EtcdSettings, has_variable};
+use crate::host::settings::setup::EtcdSetup;
+use crate::host::settings::static_pods::{ETCD, MANIFEST_DIRECTORY};
+use crate::host::settings::unit::{find_unit, unit_files, unit_name, unit_values};
+use crate::model::Endpoint;
+use crate::model::host::files::{
+    CLOCK_MARGIN, DefiningFile, FileBaseline, FileReport, FileRole, SettingDifference, ShownValue,
+};
+use crate::model::host::settings::table;
+use crate::model::installation::InstallationKind;
+use crate::model::units::time_between;
+
+/// The stored settings of a member, and its process.
+pub(super) struct MemberDefinition<'a> {
+    host: &'a HostFiles,
+    setup: &'a EtcdSetup,
+    process: Option<&'a HostProcess>,
+    /// The unit and its drop-ins. Empty if the unit of this host has the settings of another etcd.
+    unit: Vec<PathBuf>,
+}
+
+impl<'a> MemberDefinition<'a> {
+    pub(super) fn new(host: &'a HostFiles, setup: &'a EtcdSetup, process: Option<&'a HostProcess>) -> Self {
+        let has_unit = setup.kind == InstallationKind::Systemd
+            && host.unit().is_some_and(|unit| match unit.settings {
+                Ok(settings) => settings.is_empty() || settings == setup.settings,
+                Err(_) => true,
+            });
+        let is_in_unit = process.is_some_and(|process| is_in_unit(host, process));
+        let unit = if has_unit || is_in_unit { unit_files(host) } else { Vec::new() };
+        Self { host, setup, process, unit }
+    }
+
+    /// `running` are the settings of the process, if they can be compared.
+    pub(super) fn report(&self, running: Option<&EtcdSettings>) -> FileReport {
+        let mut files = self.settings_files();
+        files.extend(self.other_manifests(running));
+        files.extend(self.named_files());
+        if let Some(running) = running {
+            self.add_differences(&mut files, running);
+        }
+        files.extend(self.program());
+        files.extend(self.hosts_file());
+        let files = files.into_iter().unique_by(|file| file.path.clone()).collect_vec();
+        let baseline = self.process.map(|process| FileBaseline::ProcessStart(process.start_time()));
+        let watched = self.watched_paths(&files).into_iter().map(|path| (path.clone(), changed_at(&path)));
+        FileReport { watched: watched.collect(), files, baseline, proxy_variables: self.proxy_variables() }
+    }
+
+    fn proxy_variables(&self) -> Vec<&'static str> {
+        let variables = match self.process {
+            Some(process) => process.environment(),
+            None if self.unit.is_empty() => return Vec::new(),
+            None => find_unit(self.host).and_then(|unit| unit.environment().ok()).unwrap_or_default(),
+        };
+        let mut names = vec!["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"];
+        names.retain(|name| {
+            variables.iter().any(|(key, value)| key.eq_ignore_ascii_case(name) && !value.is_empty())
+        });
+        names
+    }
+
+    fn hosts_file(&self) -> Option<DefiningFile> {
+        let lists = table::names().filter(|name| name.ends_with("-urls"));
+        let mut urls =
+            lists.filter_map(|name| self.setup.settings.get(name)).flat_map(|list| list.split(','));
+        let has_name =
+            urls.any(|url| Endpoint::parse(url).is_ok_and(|url| url.host().parse::<IpAddr>().is_err()));
+        if !has_name || self.setup.container.is_some() {
+            return None;
+        }
+        stat_file(self.host, Path::new("/etc/hosts"), FileRole::HostNames)
+            .filter(|file| file.changed_at.is_some())
+    }
+
+    /// Returns whether a file with settings may have changed after the start of the process.
+    pub(super) fn has_new_settings(&self, files: &[DefiningFile]) -> bool {
+        let Some(process) = self.process else { return false };
+        let with_settings = files.iter().filter(|file| file.role.has_settings());
+        let newest = with_settings.filter_map(|file| file.changed_at).max();
+        newest.is_some_and(|at| time_between(at, process.start_time()) <= CLOCK_MARGIN)
+    }
+
+    fn watched_paths(&self, files: &[DefiningFile]) -> Vec<PathBuf> {
+        let mut paths = files.iter().map(|file| self.host.path(file.path.raw())).collect_vec();
+        // A new manifest or drop-in changes the time of its directory.
+        paths.push(self.host.path(MANIFEST_DIRECTORY));
+        paths.extend(self.unit.iter().filter_map(|file| file.parent()).map(|path| self.host.path(path)));
+        if let Some(unit) = self.unit.first() {
+            paths.push(self.host.path(format!("/etc/systemd/system/{}.d", file_name(unit))));
+        }
+        // A restart can fit between two polls.
+        paths.extend(self.process.map(|process| process.directory.clone()));
+        paths
+    }
+
+    fn is_generated(&self) -> bool {
+        self.setup.kind.is_managed() || self.setup.kind.layout().launcher.is_some()
+    }
+
+    fn settings_files(&self) -> Vec<DefiningFile> {
+        let mut paths = self.unit.clone();
+        if !self.unit.is_empty() {
+            let of_variables = unit_values(self.host, "EnvironmentFile");
+            paths.extend(of_variables.iter().map(|file| file.trim_start_matches('-').into()));
+        }
+        if self.setup.kind == InstallationKind::Systemd {
+            let mut usual = self.host.settings_files();
+            let own = usual.find(|file| file.settings.as_ref().is_ok_and(|s| *s == self.setup.settings));
+            paths.extend(own.map(|file| file.path));
+        }
+        if let Some(launcher) = &self.setup.kind.layout().launcher {
+            paths.extend(launcher.settings.iter().map(PathBuf::from));
+        }
+        let config = self.setup.path("config-file");
+        paths.retain(|path| self.host.path(path).exists() && Some(path) != config.as_ref());
+        let paths = paths.iter().unique();
+        let mut files = paths.filter_map(|path| stat_file(self.host, path, FileRole::Settings)).collect_vec();
+        files.extend(self.manifest());
+        files
+    }
+
+    fn manifest(&self) -> Option<DefiningFile> {
+        let pod = self.setup.pod.as_ref()?;
+        if self.is_generated() {
+            return stat_file(self.host, &pod.path, FileRole::Generated);
+        }
+        let file = stat_file(self.host, &pod.path, FileRole::Settings)?;
+        Some(DefiningFile { version: pod.image().and_then(image_version), ..file })
+    }
+
+    fn other_manifests(&self, running: Option<&EtcdSettings>) -> Vec<DefiningFile> {
+        if self.setup.pod.is_none() {
+            return Vec::new();
+        }
+        let data_dir = self.setup.path("data-dir").map(|path| resolve(&path)).unwrap_or_default();
+        let mut files = Vec::new();
+        for copy in self.host.static_pods().copies(&[ETCD], &data_dir).sorted() {
+            let path = Path::new(MANIFEST_DIRECTORY).join(&*file_name(&copy));
+            let Some(pod) = self.host.read_manifest(&path) else { continue };
+            let Some(mut file) = stat_file(self.host, &path, FileRole::OtherManifest) else { continue };
+            file.version = pod.image().and_then(image_version);
+            if let Some((stored, running)) = pod.etcd_settings(self.host).ok().zip(running) {
+                file.differences = compare_settings(&stored, running);
+            }
+            files.push(file);
+        }
+        files
+    }
+
+    /// Returns the files that settings name.
+    fn named_files(&self) -> Vec<DefiningFile> {
+        let mut files = Vec::new();
+        for name in table::compared_names().filter(|name| name.ends_with("-file")) {
+            let Some(path) = self.setup.path(name) else { continue };
+            let role = match name {
+                _ if self.is_generated() => FileRole::Generated,
+                "config-file" => FileRole::Config,
+                _ if name.ends_with("ca-file") => FileRole::Authority,
+                _ if name.ends_with("key-file") => FileRole::Key,
+                _ => FileRole::Certificate,
+            };
+            files.extend(stat_file(self.host, &path, role));
+        }
+        // `tls_problems` knows whether etcd needs a file that this host lacks.
+        files.retain(|file| file.changed_at.is_some());
+        // One file can have several roles, and the first one counts.
+        files.sort_by_key(|file| matches!(file.role, FileRole::Certificate | FileRole::Key));
+        files
+    }
+
+    fn unit_program(&self) -> Option<PathBuf> {
+        if self.unit.is_empty() {
+            return None;
+        }
+        let command = unit_values(self.host, "ExecStart").pop()?;
+        let program = command.split_whitespace().next()?.trim_start_matches(['-', '+', '!']);
+        (program.starts_with('/') && !has_variable(program)).then(|| program.into())
+    }
+
+    /// The image stands for the program of a container.
+    fn program(&self) -> Option<DefiningFile> {
+        if self.setup.pod.is_some() || self.setup.container.is_some() || self.is_generated() {
+            return None;
+        }
+        let on_host = self.process.filter(|process| is_same(&process.path("root"), &self.host.path("/")));
+        let of_unit = self.unit_program().filter(|program| file_name(program).contains("etcd"));
+        let path = on_host.and_then(program_path).or(of_unit)?;
+        let mut file = stat_file(self.host, &path, FileRole::Program)?;
+        let path = self.host.path(path);
+        if on_host.is_some_and(|process| !is_same(&process.path("exe"), &path)) {
+            file.version = program_version(&path);
+        }
+        Some(file)
+    }
+
+    /// Returns whether the manifest or the unit has started the process, with no script between them.
+    fn is_started_directly(&self) -> bool {
+        if self.setup.pod.is_some() {
+            return true;
+        }
+        let Some(process) = self.process else { return false };
+        is_in_unit(self.host, process)
+            && self.unit_program() == process.command_line().first().map(PathBuf::from)
+    }
+
+    /// Puts each difference at the file that has the setting, or else at the newest one.
+    fn add_differences(&self, files: &mut [DefiningFile], running: &EtcdSettings) {
+        let is_direct = self.is_started_directly();
+        let is_new = self.has_new_settings(files);
+        // Older files that differ may not be those from which a script has started the process.
+        if !is_direct && !is_new {
+            return;
+        }
+        let mut differences = compare_settings(&self.setup.settings, running);
+        if !is_direct || !is_new {
+            // A script or an image may add a setting.
+            differences.retain(|difference| difference.stored.is_some());
+        }
+        let places = self.host.setting_places(self.setup);
+        for difference in differences {
+            let place = places.iter().find(|place| place.name == difference.name).map(|place| &place.file);
+            let candidates = files.iter_mut().filter(|file| file.role.has_settings());
+            if let Some(file) = candidates.max_by_key(|file| (Some(&file.path) == place, file.changed_at)) {
+                file.differences.push(difference);
+            }
+        }
+    }
+}
+
+/// Returns the report for a member whose settings are unknown, because its manifest does not parse.
+pub(super) fn report_invalid_manifest(host: &HostFiles) -> FileReport {
+    let file = stat_file(host, &Path::new(MANIFEST_DIRECTORY).join(ETCD), FileRole::Settings);
+    FileReport { files: file.into_iter().collect(), ..FileReport::default() }
+}
+
+fn is_in_unit(host: &HostFiles, process: &HostProcess) -> bool {
+    unit_name(host).is_some_and(|name| process.read("cgroup").contains(&format!("/{name}.service")))
+}
+
+fn is_same(a: &Path, b: &Path) -> bool {
+    a.metadata().is_ok_and(|a| b.metadata().is_ok_and(|b| is_same_file(&a, &b)))
+}
+
+/// Returns the path from which the process has started. `/proc/PID/exe` follows `mv etcd etcd.old`.
+fn program_path(process: &HostProcess) -> Option<PathBuf> {
+    let called = PathBuf::from(process.command_line().first()?);
+    if called.is_absolute() {
+        return Some(called);
+    }
+    let target = process.path("exe").read_link().ok()?;
+    let beside = target.with_file_name(called.file_name()?);
+    if beside.exists() {
+        return Some(beside);
+    }
+    Some(target.to_str()?.trim_end_matches(" (deleted)").into())
+}
+
+fn value_of<'a>(settings: &'a EtcdSettings, name: &str) -> Option<&'a str> {
+    settings.get(name).or_else(|| settings.get(&format!("experimental-{name}")))
+}
+
+fn compare_settings(stored: &EtcdSettings, running: &EtcdSettings) -> Vec<SettingDifference> {
+    let mut differences = Vec::new();
+    // Tools update `--initial-cluster` after each change of members, and a restart would not read it.
+    for name in table::names().filter(|name| !name.starts_with("initial-cluster")) {
+        let stored = value_of(stored, name);
+        let running = value_of(running, name);
+        if stored != running && !stored.is_some_and(has_variable) {
+            differences.push(SettingDifference {
+                name,
+                stored: stored.map(|value| ShownValue::new(name, value)),
+                running: running.map(|value| ShownValue::new(name, value)),
+            });
+        }
+    }
+    differences
+}

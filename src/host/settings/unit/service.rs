@@ -1,0 +1,142 @@
+//! Reads one system unit with its drop-in and environment files, as `systemd.service(5)` and
+//! `systemd.exec(5)` describe them.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use itertools::Itertools;
+
+use super::command::{CommandReader, StartedProgram};
+use super::syntax::{join_lines, parse_variables, split_words, values_of};
+use crate::advice::installation::supervisor::{DEFAULT_UNIT, UNIT_DIRECTORIES};
+use crate::host::files::{HostFiles, entries, has_extension};
+use crate::host::settings::reader::{EtcdSettings, SettingsError, Variables, has_variable};
+use crate::os::PathRule;
+
+#[derive(Debug)]
+pub(crate) struct ServiceUnit<'a> {
+    host: &'a HostFiles,
+    /// Without `.service`.
+    pub(crate) name: String,
+    /// The unit or its template, and then the drop-in files in the order in which they apply.
+    pub(crate) files: Vec<PathBuf>,
+    text: String,
+}
+
+impl<'a> ServiceUnit<'a> {
+    pub(super) fn read(host: &'a HostFiles, name: &str) -> Option<Self> {
+        let (prefix, instance) = name.split_once('@').unwrap_or((name, ""));
+        let mut names = vec![format!("{name}.service")];
+        if !instance.is_empty() {
+            names.push(format!("{prefix}@.service"));
+        }
+        let mut paths = names.iter().flat_map(|name| UNIT_DIRECTORIES.map(|d| Path::new(d).join(name)));
+        let mut files = vec![paths.find(|unit| host.path(unit).exists())?];
+        files.extend(find_drop_ins(host, &names));
+        let mut text = files.iter().filter_map(|file| host.read(file).ok()).join("\n");
+        for (specifier, value) in
+            [("%p", prefix), ("%i", instance), ("%N", name), ("%n", &names[0]), ("%H", &host.host_name)]
+        {
+            text = text.replace(specifier, value);
+        }
+        let text = join_lines(&text.replace("%I", &instance.replace('-', "/")), " ");
+        Some(Self { host, name: name.into(), files, text })
+    }
+
+    pub(super) fn values(&self, key: &str) -> Vec<String> {
+        values_of(&self.text, key).into_iter().map(str::to_owned).collect()
+    }
+
+    /// With the usual name, root has said what the unit is for, also if its command cannot be followed.
+    pub(super) fn runs_member(&self) -> bool {
+        // The environment file of another service can belong to its user, who must not make it etcd.
+        let program = self.program(&mut CommandReader::new(self.host, Variables::new()));
+        if self.name == DEFAULT_UNIT {
+            return !self.runs_tool();
+        }
+        // A job can start an etcd to test a snapshot.
+        matches!(program, StartedProgram::Member(_))
+            && !self.runs_tool()
+            && values_of(&self.text, "Type").last() != Some(&"oneshot")
+            && self.files.iter().all(|file| PathRule::Program.check_existing(&self.host.path(file)).is_ok())
+    }
+
+    /// A variable can have the word `gateway`.
+    fn runs_tool(&self) -> bool {
+        let mut reader = CommandReader::new(self.host, self.environment().unwrap_or_default());
+        self.program(&mut reader) == StartedProgram::Tool
+    }
+
+    /// Returns whether the unit runs, and computes settings at its start. Its process knows them better.
+    pub(crate) fn yields_to_process(&self, settings: &EtcdSettings) -> bool {
+        (settings.is_empty() || is_computed(settings)) && self.name != DEFAULT_UNIT && self.is_started()
+    }
+
+    pub(super) fn is_started(&self) -> bool {
+        self.host.path(format!("/run/systemd/units/invocation:{}.service", self.name)).is_symlink()
+    }
+
+    pub(crate) fn settings(&self) -> Result<EtcdSettings, SettingsError> {
+        for file in &self.files {
+            self.host.read(file).map_err(SettingsError::unreadable(file))?;
+        }
+        let mut reader = CommandReader::new(self.host, self.environment()?);
+        if let StartedProgram::Member(args) = self.program(&mut reader) {
+            let settings = EtcdSettings::resolve(&args, &reader.variables, |file| self.host.read(file));
+            // Only a shell can tell which values such a script computes.
+            let is_unknown =
+                args.iter().any(|arg| has_variable(arg)) || settings.as_ref().is_ok_and(is_computed);
+            if !(reader.has_read_file && is_unknown) {
+                return settings;
+            }
+        }
+        // An unknown wrapper probably passes its flags and variables on.
+        let reader = CommandReader::new(self.host, self.environment()?);
+        let words = reader.words(&self.command());
+        let args = match words.windows(2).find(|pair| pair[0] == "-c") {
+            Some([_, script]) => reader.words(script),
+            _ => words,
+        };
+        EtcdSettings::resolve(&args, &reader.variables, |file| self.host.read(file))
+    }
+
+    fn command(&self) -> String {
+        values_of(&self.text, "ExecStart").join(" ").trim_start_matches(['-', '+', '!', ':', '@']).into()
+    }
+
+    fn program(&self, reader: &mut CommandReader<'_>) -> StartedProgram {
+        let words = reader.words(&self.command());
+        reader.read_command(&words)
+    }
+
+    pub(crate) fn environment(&self) -> Result<Variables, SettingsError> {
+        let assignments = values_of(&self.text, "Environment").into_iter().flat_map(split_words);
+        let mut environment: Variables =
+            assignments.filter_map(|word| word.splitn(2, '=').map(str::to_owned).next_tuple()).collect();
+        for file in values_of(&self.text, "EnvironmentFile") {
+            let path = Path::new(file.trim_start_matches('-'));
+            match self.host.read(path) {
+                Err(e) if e.kind() == ErrorKind::NotFound && file.starts_with('-') => {}
+                text => environment.extend(parse_variables(&text.map_err(SettingsError::unreadable(path))?)),
+            }
+        }
+        Ok(environment)
+    }
+}
+
+fn is_computed(settings: &EtcdSettings) -> bool {
+    settings.names().any(|name| settings.get(name).is_some_and(has_variable))
+}
+
+fn find_drop_ins(host: &HostFiles, names: &[String]) -> Vec<PathBuf> {
+    let mut drop_ins = BTreeMap::new();
+    for (parent, name) in UNIT_DIRECTORIES.iter().cartesian_product(names) {
+        let directory = Path::new(parent).join(format!("{name}.d"));
+        for file in entries(&host.path(&directory)).filter(|f| has_extension(f, "conf")) {
+            let name = file.file_name().unwrap_or_default();
+            drop_ins.entry(name.to_owned()).or_insert_with(|| directory.join(name));
+        }
+    }
+    drop_ins.into_values().collect()
+}
