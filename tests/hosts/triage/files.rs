@@ -105,7 +105,11 @@ fn details_of_the_member_show_a_changed_file_and_the_recording_does_not() {
     pass_clock_margin(m1);
     m1.run("echo ETCD_DATA_DIR=/new-ssd >>/etc/default/etcd");
     terminal.wait("data-dir is /new-ssd there");
-    let recording = m1.try_run("zcat -f /root/recording").out;
-    assert!(recording.contains("10.77.0.1"), "{recording}");
-    expect_none_of(&recording, &["new-ssd", "/etc/default/etcd"]);
+    terminal.type_text("\x03");
+    terminal.wait("exit code");
+
+    let replay = HostTerminal::start(m1, "etcdtop replay /root/recording");
+    replay.wait("HEALTHY");
+    replay.type_text("2\r");
+    expect_none_of(&replay.wait("run etcdtop on the host"), &["FILES", "/etc/default/etcd"]);
 }
