@@ -44,6 +44,7 @@ enum Reason {
 const REVIEWED: &[(&str, &str, Reason)] = &[
     ("local_etcd", "stop it, unless it is the etcd that has your data", Reason::UserCompares),
     ("local_etcd", ".then(\"stop it\")", Reason::NoCopy),
+    ("file_limit", "many connections, and stop it", Reason::NoCopy),
     ("upgrade", "\"remove it\".into()", Reason::NoCopy),
     ("rules/keys", "do not stop it", Reason::NoCopy),
     ("rules/keys", "stop it if it is in a loop", Reason::NoCopy),

@@ -111,5 +111,5 @@ fn details_of_the_member_show_a_changed_file_and_the_recording_does_not() {
     let replay = HostTerminal::start(m1, "etcdtop replay /root/recording");
     replay.wait("HEALTHY");
     replay.type_text("2\r");
-    expect_none_of(&replay.wait("run etcdtop on the host"), &["FILES", "/etc/default/etcd"]);
+    expect_none_of(&replay.wait("run etcdtop on the host"), &["FILES", "/etc/etcd/ca.crt"]);
 }
