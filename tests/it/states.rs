@@ -257,10 +257,12 @@ pub fn table() -> String {
 
 async fn check_all_states(version: &str) {
     let mut cluster = BrokenCluster::start(version).await;
-    // After several kills, a warning about them hides the note of a healthy cluster for minutes.
-    let (healthy, others): (Vec<_>, Vec<_>) =
-        STATES.iter().partition(|state| state.verdict.starts_with("HEALTHY"));
-    for state in healthy.into_iter().chain(others) {
+    // After several kills, a warning about them comes before notes and other warnings for minutes.
+    let (mild, others): (Vec<_>, Vec<_>) = STATES.iter().partition(|state| {
+        let is_only_added = matches!(state.extra_fault, ExtraFault::Added { .. }) && state.killed.is_empty();
+        is_only_added || state.verdict.starts_with("HEALTHY")
+    });
+    for state in mild.into_iter().chain(others) {
         eprintln!("{version}: {}", state.description);
         cluster.check_state(state).await;
     }
