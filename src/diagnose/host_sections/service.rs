@@ -36,16 +36,16 @@ pub(super) fn describe_last_errors(view: &ClusterEvidence, m: &MemberView, zone:
     let log = view.newest_log_of(m);
     let entries = log.map(last_errors).unwrap_or_default();
     for entry in &entries {
-        let mut parts = vec![entry.describe(view)];
+        let mut text = entry.describe(view);
         // A log can lack times.
         if entry.last_at != Timestamp::default() {
-            parts.insert(0, format_time(entry.last_at, view.at, zone));
+            text = format!("{}  {text}", format_time(entry.last_at, view.at, zone));
         }
         let counts = entry.describe_counts();
         if !counts.is_empty() {
-            parts.push(format!("({counts})"));
+            text += &format!(" ({counts})");
         }
-        section.rows.push(row(m, &parts.join("  ")));
+        section.rows.push(row(m, &text));
     }
     if m.state.is_responding() {
         return section;

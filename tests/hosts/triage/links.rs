@@ -45,9 +45,10 @@ fn mtu_that_the_network_does_not_carry() {
     }
     m2.run("systemctl start etcd");
     expect_link(m1, &["10.77.0.2:2380, but packets are lost", "MTU of 9000", "10.77.0.2:2380 stalled"]);
-    wait_for("the way to the sender", || {
-        m2.try_run("(etcdtop diagnose --for 0s || true) | grep 'check the link to this member'").into_result()
-    });
+    // The sockets of the receiver show the loss only while it has unacknowledged bytes itself.
+    let link =
+        "(etcdtop diagnose --for 0s || true) | grep -e 'MTU of 9000' -e 'check the link to this member'";
+    wait_for("a step about the link", || m2.try_run(link).into_result());
 
     // The kernel counts in another way if the packets are lost behind the first device.
     m2.run("systemctl stop etcd");

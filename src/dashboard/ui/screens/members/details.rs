@@ -24,7 +24,9 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     };
     let values = MemberFields { state, theme: canvas.theme, glyphs: canvas.glyphs, m };
     let mut groups = vec![values.health(), values.identity()];
+    let host = HostPane::new(state, canvas, m, area.width.saturating_sub(1));
     match state.shown.view.of(m).host.as_deref() {
+        None if host.height() > 0 => {}
         None => groups
             .push(values.group("HOST", vec![("unknown", "run etcdtop on the host of this member".into())])),
         Some(Err(reason)) => groups.push(values.group("THIS HOST", vec![("unknown", (*reason).into())])),
@@ -41,7 +43,6 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     });
     let height = fields::height(area, &groups);
     let page = height.saturating_add(settings.as_ref().map_or(0, |group| group.height(area.width) + 1));
-    let host = HostPane::new(state, canvas, m, area.width);
     canvas.page(
         area,
         page.saturating_add(host.height()),

@@ -26,7 +26,12 @@ impl HostPane {
         let mut pane = Self(Vec::new());
         for section in host_sections(&state.shown.view, m, &state.display.zone) {
             let layout = SectionLayout::new(&section, columns.saturating_sub(1).into());
-            pane.0.push(HostLine::Head(layout.head()));
+            let mut head = layout.head();
+            // The group with the name of the member can be below the screen.
+            if pane.0.is_empty() {
+                head += &format!("   {}", m.label());
+            }
+            pane.0.push(HostLine::Head(head));
             for row in &section.rows {
                 for (index, line) in layout.lines(row).into_iter().enumerate() {
                     pane.push(line, ROW_COLUMN..columns, canvas.theme.text, row.is_marked && index == 0);
