@@ -41,6 +41,8 @@ async fn read_after_each_poll(
         // Taking the lock raises the revision, so an idle cluster needs no call.
         if has_leader && revision.is_some() && revision == free_at_revision {
             read_at = Instant::now();
+            // The first read can come before the member list, and then no voter was asked.
+            poll.find_kubernetes().await;
             continue;
         }
         let result = read_lock(&poll).await;
