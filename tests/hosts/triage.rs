@@ -1,4 +1,4 @@
-//! What the host of a member shows without a rule, and verdicts that claim only what was seen.
+//! Tests of the service, files and links of this host's member, and of the verdict.
 
 mod files;
 mod links;

@@ -111,7 +111,7 @@ impl HostProcess {
         Duration::from_secs(uptime.saturating_sub(self.start_ticks / 100))
     }
 
-    /// It is exact to a hundredth of a second.
+    /// The precision is 10 ms.
     pub(crate) fn start_time(&self) -> jiff::Timestamp {
         let age = time_since_boot().saturating_sub(Duration::from_millis(self.start_ticks * 10));
         jiff::Timestamp::now() - age

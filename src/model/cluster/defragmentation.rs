@@ -40,9 +40,9 @@ pub enum DefragmentationState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Defragmentation {
     pub member: MemberId,
-    /// It has started at this time, or later.
+    /// The earliest possible start.
     pub from: Timestamp,
-    /// It has finished at this time, or earlier. While it runs, this is the time of the newest view.
+    /// The latest possible end. During the defragmentation, this is the time of the newest view.
     pub to: Timestamp,
     pub count: u32,
     /// For how long the member did not respond. For several, this is the mean.

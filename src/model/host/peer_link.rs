@@ -28,7 +28,7 @@ pub struct PeerLink {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::Display)]
 #[strum(serialize_all = "lowercase")]
 pub enum LinkState {
-    /// It is not known which connections are those of this peer.
+    /// etcdtop cannot match connections to this peer.
     #[default]
     Unknown,
     Open,

@@ -50,12 +50,12 @@ fn instance_with_a_script_is_named_in_commands_and_has_the_errors_of_systemd() {
         &[],
     );
 
-    let journal = r#"start[7]: {"level":"error","msg":"words that nobody knows"}
+    let journal = r#"start[7]: {"level":"error","msg":"an unknown error"}
 systemd[1]: kv@m1.service: Watchdog timeout (limit 2s)!
 systemd[1]: kv@m1.service: Failed to do something new
 "#;
     host.write("/root/kv@m1.journal", journal);
-    expect_report(host, &["words that nobody knows", "Watchdog timeout", "something new"], &[]);
+    expect_report(host, &["an unknown error", "Watchdog timeout", "something new"], &[]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The verdict is about the cluster, and claims only what was seen.
+//! The verdict describes the whole cluster, and needs evidence for each claim.
 
 use super::expect_none_of;
 use crate::etcd_hosts::EtcdHosts;

@@ -1,4 +1,4 @@
-//! Searches all system units for the one that runs a member.
+//! Finds the system unit that runs a member.
 
 use std::collections::BTreeSet;
 use std::path::Path;

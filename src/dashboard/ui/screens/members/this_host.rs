@@ -18,7 +18,7 @@ enum HostLine {
     Empty,
 }
 
-/// It has no lines for a member on another host.
+/// The pane is empty for a member on another host.
 pub(super) struct HostPane(Vec<HostLine>);
 
 impl HostPane {
