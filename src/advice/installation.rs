@@ -65,6 +65,7 @@ impl Installation {
     pub const fn row(&self) -> &'static InstallationRow {
         match self.kind {
             InstallationKind::Docker | InstallationKind::Podman if self.compose.is_some() => &plain::COMPOSE,
+            InstallationKind::Systemd if self.has_unit_pattern() => &plain::SYSTEMD_TEMPLATE,
             kind => kind.row(),
         }
     }

@@ -178,6 +178,7 @@ pub fn describe_unread_clients(view: &ClusterEvidence) -> Option<String> {
         }
     }
     match elsewhere {
+        0 if view.has_surveyed_quorum() => Some("run etcdtop on the other hosts to see their clients".into()),
         0 if view.members.iter().all(|m| view.of(m).host.is_none()) => {
             Some("unknown: no member responds".into())
         }

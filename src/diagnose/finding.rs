@@ -296,6 +296,11 @@ impl Finding {
         self.merged.extend_from_slice(part.parts());
     }
 
+    /// Returns whether an authority has expired, so that no certificate of it is valid.
+    pub(crate) fn is_expired_authority(&self) -> bool {
+        self.key.rule == RuleId::CertificateExpires && self.cause == Some(Cause::PeerCertificateInvalid)
+    }
+
     /// Returns whether it is another way out of the incident of an earlier finding.
     pub fn is_alternative(&self) -> bool {
         self.key.rule == RuleId::QuorumRecovery

@@ -71,7 +71,7 @@ pub fn list_recent_events(
             }
         }
         let text = if is_rolling_restart(view) {
-            "restarted (all members in turn, as in a planned restart)"
+            "started (all members in turn, as in a planned restart)"
         } else {
             "started"
         };

@@ -434,6 +434,16 @@ fn findings_offer_each_maintenance_action() {
 }
 
 #[test]
+fn share_of_an_unknown_memory_limit_is_unknown() {
+    for limit in [Ok(None), Err("its cgroup is not visible")] {
+        let view = with_host(clean(), 0, |host| host.memory_limit = limit);
+        let signals = super::Diagnoser::once(&view, &Sources::default()).signals;
+        let is_known = signals.iter().any(|r| r.signal.name == "memory_limit" && r.now.is_some());
+        assert_eq!(is_known, limit.is_ok());
+    }
+}
+
+#[test]
 fn host_rules_find_full_disk_memory_limit_and_missing_compaction() {
     let found = |change: &dyn Fn(&mut MemberHost)| {
         let view = with_host(changed(|view| size(view, 0, 300 << 20, 300 << 20)), 0, change);

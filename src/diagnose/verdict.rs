@@ -11,9 +11,9 @@ pub(super) fn verdict(view: &ClusterEvidence, findings: &[Finding]) -> Verdict {
     let state = assess_cluster(view);
     match state.kind {
         VerdictKind::Healthy | VerdictKind::Warning | VerdictKind::Degraded => {}
-        // Only the member list is missing. A learner never returns it.
+        // Only the member list is missing.
         VerdictKind::Connecting if view.has_responses() && !view.has_member_in(MemberState::Connecting) => {}
-        VerdictKind::Unreachable => return name_file_limit(state, findings),
+        VerdictKind::Unreachable => return name_cause(state, findings),
         _ => return state,
     }
     let is_degraded = state.kind == VerdictKind::Degraded;
@@ -23,7 +23,7 @@ pub(super) fn verdict(view: &ClusterEvidence, findings: &[Finding]) -> Verdict {
     }
     if is_degraded && let Some(reason) = describe_missing_majority(view) {
         let critical = Verdict::new(VerdictKind::Critical, format!("{reason}; {}", state.reason));
-        return name_file_limit(critical, findings);
+        return name_cause(critical, findings);
     }
     match findings.first() {
         Some(f) if state.kind == VerdictKind::Healthy && f.severity > Severity::Note => {
@@ -34,9 +34,12 @@ pub(super) fn verdict(view: &ClusterEvidence, findings: &[Finding]) -> Verdict {
 }
 
 /// Members at their limit of open files only look hung, so their states would mislead.
-fn name_file_limit(state: Verdict, findings: &[Finding]) -> Verdict {
+/// So would the TLS errors after an authority has expired.
+fn name_cause(state: Verdict, findings: &[Finding]) -> Verdict {
     match findings.first() {
-        Some(f) if f.cause == Some(Cause::TooFewFiles) => Verdict::new(state.kind, f.line()),
+        Some(f) if f.cause == Some(Cause::TooFewFiles) || f.is_expired_authority() => {
+            Verdict::new(state.kind, f.line())
+        }
         _ => state,
     }
 }

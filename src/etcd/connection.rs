@@ -6,7 +6,7 @@ use std::error::Error;
 use std::future::ready;
 use std::time::Duration;
 
-use etcd_client::{Client, ConnectOptions, GetOptions};
+use etcd_client::{Client, ConnectOptions, GetOptions, PermissionType};
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, sleep, timeout};
@@ -20,8 +20,8 @@ use super::permit::Permit;
 use super::stream::{Dialer, LastError, Protocol};
 use crate::host::log::own_calls::{MARKER_LIMIT, RECORDS_PAGE};
 use crate::model::endpoint::Address;
+use crate::model::keys::permission::{KeyPermission, UserRole};
 use crate::model::keys::record::StoredKey;
-use crate::model::member::NO_PASSWORD;
 use crate::model::member::PeerCertificate;
 use crate::model::{
     Bytes, ClusterId, Endpoint, KeyRecord, ListedMember, MemberId, MemberStatus, RaftIndex, Revision, Term,
@@ -86,7 +86,7 @@ impl Dialer {
         let options = self.options();
         // Endpoints also come from the member list and from SRV records.
         if options.user.is_some() && !options.can_send_password(endpoint) {
-            return Err(EtcdError::Auth { reason: NO_PASSWORD.into() });
+            return Err(EtcdError::PasswordWithheld);
         }
         let stream = self.stream(endpoint, Protocol::Http2).await?;
         let certificate = stream.certificate.clone();
@@ -285,8 +285,33 @@ impl Connection {
     /// Returns whether the user root exists, without which etcd does not enable authentication.
     /// etcd 3.4 has no `AuthStatus`, and a client certificate can log in without `--user`.
     pub(crate) async fn may_have_authentication(&self, limit: Duration) -> Result<bool, EtcdError> {
+        Ok(self.users(limit).await?.iter().any(|user| user.raw() == "root"))
+    }
+
+    /// Calls `Auth.UserList`, which needs a quorum and the role root.
+    pub(crate) async fn users(&self, limit: Duration) -> Result<Vec<UntrustedText>, EtcdError> {
         let reply = self.call(limit, self.client.auth_client().user_list()).await?;
-        Ok(reply.users().iter().any(|user| user == "root"))
+        Ok(reply.users().iter().map(UntrustedText::new).collect())
+    }
+
+    /// Calls `Auth.UserGet` and `Auth.RoleGet`. They need a quorum, and for another user the role root.
+    pub(crate) async fn user_roles(&self, user: &str, limit: Duration) -> Result<Vec<UserRole>, EtcdError> {
+        let mut roles = Vec::new();
+        for name in self.call(limit, self.client.auth_client().user_get(user)).await?.roles() {
+            let mut role = UserRole { name: UntrustedText::new(name), permissions: Vec::new() };
+            // A user can have the role root although no such role was added.
+            if name != "root" {
+                let reply = self.call(limit, self.client.auth_client().role_get(name)).await?;
+                role.permissions.extend(reply.permissions().iter().map(|permission| KeyPermission {
+                    can_read: permission.get_type() != PermissionType::Write as i32,
+                    can_write: permission.get_type() != PermissionType::Read as i32,
+                    key: permission.key().to_vec(),
+                    range_end: permission.range_end().to_vec(),
+                }));
+            }
+            roles.push(role);
+        }
+        Ok(roles)
     }
 
     /// Calls `Maintenance.HashKV` up to `revision`, where 0 means the newest.

@@ -8,6 +8,7 @@ use tonic::Code;
 
 use crate::host::UntrustedServer;
 use crate::kubectl::KubectlError;
+use crate::model::member::NO_PASSWORD;
 use crate::model::text::printable;
 use crate::model::units;
 use crate::model::{ClusterId, MemberId, MemberState};
@@ -59,6 +60,8 @@ pub enum EtcdError {
     /// The user, password or token was rejected.
     #[error("{reason}")]
     Auth { reason: String },
+    #[error("{}", NO_PASSWORD)]
+    PasswordWithheld,
     #[error("etcd has no leader")]
     NoLeader,
     #[error("the member is a learner and does not support this call: use the endpoint of a voter")]
@@ -137,7 +140,7 @@ impl EtcdError {
             Self::Hung { .. } | Self::Timeout { .. } | Self::AuthTimeout { .. } => MemberState::Hung,
             Self::Starting { .. } => MemberState::Starting,
             Self::Restarting { .. } => MemberState::Restarting,
-            Self::Auth { .. } | Self::PermissionDenied => MemberState::Auth,
+            Self::Auth { .. } | Self::PasswordWithheld | Self::PermissionDenied => MemberState::Auth,
             Self::NoLeader => MemberState::NoLeader,
             Self::Learner
             | Self::NotEtcd { .. }
@@ -186,6 +189,7 @@ impl EtcdError {
             | Self::Cancelled { .. }
             | Self::Incomplete { .. }
             | Self::Auth { .. }
+            | Self::PasswordWithheld
             | Self::PermissionDenied
             | Self::Learner
             | Self::NotReady { .. }
@@ -219,6 +223,7 @@ impl EtcdError {
         match self {
             Self::NotSent(error) => error.is_transient(),
             Self::Auth { .. }
+            | Self::PasswordWithheld
             | Self::PermissionDenied
             | Self::Tls { .. }
             | Self::WrongMember { .. }

@@ -394,7 +394,10 @@ fn explain_alert(alert: AlertDescription) -> EtcdError {
             "the server rejects the client certificate",
             Some("use one from the CA in its --trusted-ca-file, or restart etcd if that file is new"),
         ),
-        AlertDescription::CertificateExpired => OwnDefect::Expired.explain(),
+        AlertDescription::CertificateExpired => EtcdError::tls(
+            "the server says that the client certificate or its authority has expired",
+            Some("check their dates, and the clocks"),
+        ),
         AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion => EtcdError::tls(
             "the server and etcdtop have no TLS version, cipher suite or key type in common",
             Some("check --cipher-suites and the certificate of etcd"),

@@ -18,6 +18,8 @@ use crate::snapshot::DirectorySpace;
 pub struct HostFiles {
     root: PathBuf,
     pub(super) host_name: String,
+    /// The unit that stands for etcd. Without one, it is the first unit that runs a member.
+    pub(super) chosen_unit: Option<String>,
 }
 
 impl HostFiles {
@@ -28,7 +30,11 @@ impl HostFiles {
 
     /// Treats `root` as the root directory of a host.
     pub fn tree(root: impl Into<PathBuf>, host_name: impl Into<String>) -> Self {
-        Self { root: root.into(), host_name: host_name.into() }
+        Self { root: root.into(), host_name: host_name.into(), chosen_unit: None }
+    }
+
+    pub(super) fn with_unit(&self, chosen_unit: Option<String>) -> Self {
+        Self { chosen_unit, ..self.clone() }
     }
 
     /// Returns the path at which etcdtop can open a file of the host.

@@ -9,6 +9,7 @@ mod exit_error;
 mod file_access;
 pub(super) mod file_times;
 pub(super) mod member;
+mod selection;
 mod settings;
 pub(super) mod upgrade;
 mod versions;

@@ -12,7 +12,7 @@ use crate::poll::PollHandle;
 /// The messages are safe to print.
 #[derive(Clone, Debug, Error)]
 pub enum KeysError {
-    #[error("no voter responds")]
+    #[error("etcdtop reaches no voter")]
     NoMember,
     #[error("{0}: {1}")]
     Member(String, EtcdError),

@@ -181,6 +181,11 @@ impl ClusterView {
             && self.quorum().is_none_or(|quorum| possible.count() >= quorum)
     }
 
+    /// Returns whether neither a reply nor a member list shows which cluster the endpoints lead to.
+    pub(crate) fn is_unidentified(&self) -> bool {
+        self.member_count() == 0 && self.responding().next().is_none()
+    }
+
     /// Returns the row of the etcd on this host.
     /// The list has no row with its peer URL if it was removed, or if no list is known.
     pub(crate) fn row_of(&self, etcd: &LocalEtcd) -> Option<&MemberView> {
@@ -327,7 +332,7 @@ impl ClusterView {
 
     /// Returns the members that are out of reach only because etcdtop does not send them the password.
     pub(crate) fn not_asked(&self) -> impl Iterator<Item = &MemberView> {
-        self.members.iter().filter(|m| m.state == MemberState::OutOfReach && m.is_password_withheld())
+        self.members.iter().filter(|m| m.state == MemberState::OutOfReach && m.is_password_withheld)
     }
 
     /// Returns whether some voters are hidden, and all others are healthy.
@@ -392,26 +397,6 @@ impl ClusterView {
     /// Returns the names of the members that raised the alarm, or an empty string.
     pub(crate) fn alarm_members(&self, kind: AlarmKind) -> String {
         self.alarm_member_ids(kind).map(|id| self.name_of(id)).sorted().join(", ")
-    }
-
-    /// Returns what an empty list of alarms means. Without a quorum, a member may not know the newest alarms.
-    pub(crate) fn describe_no_alarms(&self) -> &'static str {
-        if self.is_from_prometheus && self.has_responses() {
-            // The member without samples may be the only one above its quota.
-            if self.members.iter().all(|m| m.state.is_responding()) {
-                "probably none: Prometheus cannot see alarms"
-            } else {
-                "unknown: a member has no metrics"
-            }
-        } else if self.is_gap() {
-            "unknown: no data"
-        } else if !self.has_responses() {
-            "unknown: no member responds"
-        } else if self.outage().is_some() {
-            "none reported by the responding members"
-        } else {
-            "none"
-        }
     }
 
     /// Returns unhealthy members, grouped by state, because members in the same state often have the same

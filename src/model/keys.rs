@@ -5,6 +5,7 @@ pub mod history;
 mod kubernetes;
 pub mod leases;
 mod level;
+pub mod permission;
 pub mod record;
 mod report;
 pub mod revisions;

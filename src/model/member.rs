@@ -10,6 +10,7 @@ use strum::IntoStaticStr;
 
 use super::endpoint::Endpoint;
 use super::host::WAL_SEGMENT;
+pub use super::host::local_etcd::CertificateAuthority;
 use super::host::local_etcd::{LocalEtcd, OomKills};
 use super::host::pods::PodReport;
 use super::ids::{Bytes, MemberId, Revision};
@@ -227,13 +228,6 @@ pub struct PeerCertificate {
     pub authority: Option<CertificateAuthority>,
 }
 
-/// An intermediate or root certificate.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct CertificateAuthority {
-    pub subject: UntrustedText,
-    pub not_after: Timestamp,
-}
-
 /// A certificate with less time left is a finding, unless its whole life is short.
 pub const EXPIRES_SOON: Duration = Duration::from_secs(30 * 86_400);
 
@@ -270,12 +264,13 @@ pub struct SeparateCluster {
 
 /// State of one member, or of an endpoint that has never responded.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[allow(clippy::struct_excessive_bools)] // independent facts about one member
 pub struct MemberView {
     pub id: Option<MemberId>,
     /// The name is empty if it is unknown or the member was never started.
     pub name: UntrustedText,
     /// If another member has the same name, this is host and port of the client URL, or the id.
-    /// Without a member list, it is the name in the settings of this host. Otherwise it is `None`.
+    /// If no member list names it, it is the name in the settings of this host. Otherwise it is `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub distinct_name: Option<UntrustedText>,
     /// Set by `ClusterView::shorten_names`, if it differs from the full label. No file stores it.
@@ -310,6 +305,9 @@ pub struct MemberView {
     /// Another member has answered the last scrape at its endpoint.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_shared_endpoint: bool,
+    /// etcdtop has not connected to it, to protect the password.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_password_withheld: bool,
     /// The open connection works, but a new one fails for this reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handshake_error: Option<UntrustedText>,
@@ -414,7 +412,14 @@ impl MemberView {
             name.to_string()
         } else if !self.name.is_empty() {
             self.name.to_string()
-        } else if let Some(endpoint) = &self.endpoint {
+        } else {
+            self.address_label()
+        }
+    }
+
+    /// Returns the label of a member without a name.
+    pub(crate) fn address_label(&self) -> String {
+        if let Some(endpoint) = &self.endpoint {
             endpoint.to_string()
         } else if let Some(url) = self.peer_urls.first() {
             // A member that was never started has only a peer URL.
@@ -448,9 +453,11 @@ impl MemberView {
         self.metrics_error.as_ref().is_some_and(|error| error.raw() == ONLY_GRPC)
     }
 
-    /// Returns whether etcdtop has not connected to it, to protect the password.
-    pub(crate) fn is_password_withheld(&self) -> bool {
-        self.detail.as_ref().is_some_and(|detail| detail.raw() == NO_PASSWORD)
+    /// Returns whether nothing answers at its endpoint.
+    /// With a remedy, the member may be healthy, and only etcdtop cannot use it.
+    pub(crate) const fn is_down(&self) -> bool {
+        use MemberState::{Hung, Refused, Restarting, Starting, Unreachable};
+        matches!(self.state, Hung | Refused | Restarting | Starting | Unreachable) && self.remedy.is_none()
     }
 
     /// Returns whether etcdtop reaches it through kubectl.

@@ -26,6 +26,12 @@ impl ListedMember {
     }
 }
 
+impl From<MemberRecord> for ListedMember {
+    fn from(MemberRecord { id, name, peer_urls, client_urls, is_learner }: MemberRecord) -> Self {
+        Self { id, name, peer_urls, client_urls, learner: is_learner }
+    }
+}
+
 impl From<ListedMember> for MemberRecord {
     fn from(ListedMember { id, name, peer_urls, client_urls, learner }: ListedMember) -> Self {
         Self { id, name, peer_urls, client_urls, is_learner: learner }

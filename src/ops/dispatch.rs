@@ -114,8 +114,8 @@ pub fn dialog_names(plan: &Plan, view: &ClusterEvidence) -> Vec<String> {
     };
     let name = plan.confirm_name.clone();
     match id.and_then(|id| view.member(id)) {
-        Some(m) => vec![name_to_type(&m.label(), &name), m.full_label(), name],
-        None => vec![name],
+        Some(m) if !m.name.is_empty() => vec![name_to_type(&m.label(), &name), m.full_label(), name],
+        _ => vec![name],
     }
 }
 

@@ -14,6 +14,7 @@ use itertools::Itertools;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::endpoint::peer_port::PeerPort;
 use super::host::reading::{BlockingState, HostDemand};
 use super::known_members::{read_json, write_or_warn};
 use super::memory::{
@@ -67,6 +68,7 @@ pub struct LocalOptions {
     is_found_here: bool,
     /// The member at that endpoint has these peer URLs.
     pub(super) peer_urls: Vec<UntrustedText>,
+    pub(super) peer_port: Option<Arc<PeerPort>>,
     chosen_kind: Option<InstallationKind>,
     remembered_kind: Option<RememberedInstallation>,
     memory: Option<MemoryFile>,
@@ -78,20 +80,26 @@ pub struct LocalOptions {
 impl LocalOptions {
     pub(super) fn new(settings: &Settings) -> Self {
         let is_found_here = settings.is_for_this_host();
+        let survey = Box::new(SurveyOptions::new(settings));
         let mut peer_urls = Vec::new();
+        let mut peer_port = None;
         if is_found_here && let [endpoint] = settings.endpoints.value.as_slice() {
             let host = HostFiles::this();
             let setup =
                 host.stored_setups().find(|s| s.client_url().is_some_and(|url| url.same_address(endpoint)));
             peer_urls.extend(setup.iter().flat_map(|setup| setup.peer_urls().map(Into::into)));
+            let credentials = setup.and_then(|setup| setup.peer_credentials());
+            peer_port =
+                peer_urls.first().map(|url| Arc::new(survey.own_peer_port(url, credentials.as_ref())));
         }
         Self {
             is_found_here,
             peer_urls,
+            peer_port,
             chosen_kind: settings.chosen_installation(),
             remembered_kind: remembered_installation(settings),
             memory: MemoryFile::new(settings),
-            survey: Box::new(SurveyOptions::new(settings)),
+            survey,
             has_short_names: settings.has_short_names(),
         }
     }
@@ -102,11 +110,23 @@ impl LocalOptions {
         let before = file.as_deref().and_then(read_json);
         let memory = |is_first| self.survey.memory(is_first);
         let etcd = host.inspect(view, self.is_found_here, before.as_ref(), reader, memory)?;
+        if etcd.is_found_by_endpoint && self.remembers_other_cluster(&etcd) {
+            return None;
+        }
         let seen = host.seen_process(&etcd).filter(|seen| Some(seen) != before.as_ref());
         if let Some((file, seen)) = file.zip(seen) {
             write_or_warn(&file, &seen);
         }
         Some(etcd)
+    }
+
+    /// A tunnel that has closed leaves no other trace.
+    fn remembers_other_cluster(&self, etcd: &LocalEtcd) -> bool {
+        let Some(record) = self.memory.as_ref().and_then(MemoryFile::record) else { return false };
+        match etcd.repair.as_ref().and_then(|evidence| evidence.own.cluster_id) {
+            Some(id) => id != record.cluster_id,
+            None => record.members.iter().all(|(_, name)| *name != etcd.name),
+        }
     }
 
     /// `--installation` holds for one run, because the user may only try it.
@@ -177,11 +197,17 @@ impl LocalPoller {
     }
 
     pub(super) fn attach(&self, view: &mut ClusterEvidence) {
-        let evidence = self.evidence();
+        let mut evidence = self.evidence();
+        // The reply can come through a new tunnel, so the next inspection must find the member again.
+        if evidence.etcd.take_if(|etcd| etcd.is_found_by_endpoint && !view.is_unidentified()).is_some() {
+            evidence.peer_links.clear();
+            evidence.peer_probes.clear();
+        }
         view.connection.installation = self.options.kind_of(view, view.connection.installation);
         view.local_etcd.clone_from(&evidence.etcd);
         if let Some(etcd) = &evidence.etcd {
             name_rows(view, etcd);
+            name_new_member(view, etcd);
         }
         if self.options.has_short_names {
             view.shorten_names();
@@ -266,8 +292,8 @@ impl LocalPoller {
         let may_be_container = view.members.iter().filter_map(|m| m.endpoint.as_ref()).any(is_here)
             && HostFiles::this().may_have_containers();
         let mut probes = None;
-        if is_found_here || may_be_container || view.members.iter().flat_map(|m| &m.peer_urls).any(is_remote)
-        {
+        let has_network_peers = view.members.iter().flat_map(|m| &m.peer_urls).any(is_remote);
+        if is_found_here || may_be_container || has_network_peers || view.is_unidentified() {
             let own = view.members.iter().filter(|m| m.peer_urls.iter().any(has_own_address));
             self.evidence().members_at_own_address = own.filter_map(|m| m.id).collect();
             let inspected = Arc::clone(&view);
@@ -287,6 +313,9 @@ impl LocalPoller {
                     evidence.own.setup.installation.kind = etcd.installation.kind;
                     evidence.merge_view(&view, etcd);
                     self.options.survey.ask_peers(evidence, etcd.peer_credentials.as_ref()).await;
+                    if view.has_only_stopped_member(etcd) {
+                        self.options.survey.ask_for_health(evidence).await;
+                    }
                     if !evidence.own.has_quorum
                         && let Some(dialer) = &self.dialer
                     {
@@ -303,6 +332,7 @@ impl LocalPoller {
             None => probe_peers(&view, None).await,
         };
         self.evidence().peer_probes = probes;
+        self.link_reader.forget_addresses();
         self.read_links(&view).await;
     }
 
@@ -463,13 +493,24 @@ fn name_rows(view: &mut ClusterView, etcd: &LocalEtcd) {
     }
 }
 
+/// The member list has the name of a member only after it has joined.
+fn name_new_member(view: &mut ClusterView, etcd: &LocalEtcd) {
+    let Some(id) = view.row_of(etcd).and_then(|m| m.id) else { return };
+    if view.members.iter().any(|m| m.name == etcd.name) {
+        return;
+    }
+    if let Some(m) = view.members.iter_mut().find(|m| m.id == Some(id) && m.name.is_empty()) {
+        m.distinct_name = Some(etcd.name.clone());
+    }
+}
+
 fn has_scrape(view: &ClusterView) -> bool {
     view.responding().any(|m| m.metrics.is_some())
 }
 
 /// Returns the checks whose change is a reason to inspect this host again. `false` is a problem.
 fn health_checks(view: &ClusterEvidence) -> Vec<bool> {
-    let mut checks = vec![view.alarming_change().is_none(), !needs_probes(view)];
+    let mut checks = vec![view.alarming_change().is_none(), !needs_probes(view), !view.is_unidentified()];
     checks.extend(view.members.iter().flat_map(|m| [m.state.is_healthy(), m.failing_pod().is_none()]));
     checks
 }

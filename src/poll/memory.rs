@@ -133,6 +133,11 @@ impl MemoryFile {
         Some(Self { path, raises_alarm: is_fixed || origin.is_config_file(), host: None })
     }
 
+    /// Returns the cluster to which the same endpoints have led in an earlier run.
+    pub(super) fn record(&self) -> Option<ClusterRecord> {
+        Some(read_json::<Memory>(&self.path)?.record)
+    }
+
     fn memory_of(&self, now: &PolledRecord) -> Memory {
         let data_dir = match &self.host {
             Some(host) if !now.is_own_member_down => host.used_data_dir(),

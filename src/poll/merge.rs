@@ -16,7 +16,7 @@ use jiff::Timestamp;
 
 use super::endpoint::report::{EndpointId, EndpointReport, ReportBody};
 use crate::etcd::EtcdError;
-use crate::model::endpoint::Transport;
+use crate::model::endpoint::{Transport, is_loopback_url};
 use crate::model::keys::revisions::is_emptied;
 use crate::model::member::{SLOW_AFTER, SeparateCluster};
 use crate::model::{
@@ -138,6 +138,14 @@ impl Merger {
 
     fn is_local(&self, member: &ListedMember) -> bool {
         member.peer_urls.iter().any(|url| self.local_peer_urls.contains(url))
+    }
+
+    /// Returns whether the member of this host was added, and has not joined yet.
+    fn has_new_local_member(&self) -> bool {
+        let Some(list) = self.list() else { return false };
+        // Any etcd can have a peer URL on loopback.
+        !self.local_peer_urls.iter().all(is_loopback_url)
+            && list.iter().any(|m| m.unstarted() && self.is_local(m))
     }
 
     /// Returns whether anything changed that decides which endpoints are needed.
@@ -321,6 +329,10 @@ impl Merger {
         // A member that was removed and has stopped needs no attention.
         let cluster = self.newest_list().and(self.cluster_id());
         rest.retain(|s| s.row.state.is_responding() || cluster.is_none() || s.listed_in != cluster);
+        // The member of this host answers at its endpoint only after it has joined. It needs no second row.
+        if self.has_new_local_member() {
+            rest.retain(|s| !(s.typed && s.row.is_down()));
+        }
         rest.sort_by_key(|s| s.member());
         let by_member = rest.chunk_by(|a, b| a.member().is_some() && a.member() == b.member());
         members.extend(by_member.filter_map(|sources| self.row(sources)));
@@ -604,7 +616,7 @@ impl Merger {
     /// Corrects the row of a member that has never responded to this host. "Not reachable from here" does not
     /// mean "down", so the other members are asked. `is_typed`: the user typed one of its URLs.
     fn correct_unreached(&self, row: &mut MemberView, is_typed: bool) {
-        if row.is_password_withheld() && !is_typed {
+        if row.is_password_withheld && !is_typed {
             row.state = MemberState::OutOfReach;
         }
         if row.state == MemberState::OutOfReach {
@@ -613,7 +625,7 @@ impl Merger {
             row.has_peers = row.id.and_then(|id| self.is_connected(id));
             if row.has_peers == Some(false) {
                 let detail = match &row.detail {
-                    Some(detail) if !row.is_password_withheld() => detail.to_string(),
+                    Some(detail) if !row.is_password_withheld => detail.to_string(),
                     _ => "not asked".into(),
                 };
                 row.state = MemberState::Unreachable;

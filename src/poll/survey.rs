@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 
+use super::endpoint::peer_port::PeerPort;
 use super::known_members::{self, read_json, write_json};
 use super::memory::state_of_this_host;
 use crate::config::{Settings, snapshot_dir, state_directory};
@@ -155,8 +156,7 @@ impl SurveyOptions {
         }
     }
 
-    /// Returns the cluster id and the member list from `GET /members` (`peerMembersHandler` in etcd 3.4 to
-    /// 3.7).
+    /// Returns the cluster id and the member list of the first URL that answers.
     pub(super) async fn ask_peer_urls(
         &self,
         urls: &[UntrustedText],
@@ -165,11 +165,44 @@ impl SurveyOptions {
         let options = self.options_with(credentials);
         let replies = urls.iter().map(async |url| {
             let dialer = dialer_for(&options, url)?;
-            let url = Endpoint::parse(url.raw()).ok()?;
-            let reply = HttpConnection::default().get(&dialer, &url, "/members", REPLY_TIMEOUT).await.ok()?;
-            Some((reply.cluster_id?, serde_json::from_slice(&reply.body).ok()?))
+            PeerPort { url: url.clone(), dialer }.read_members(REPLY_TIMEOUT).await
         });
         join_all(replies).await.into_iter().flatten().next()
+    }
+
+    /// The poller connects to the members that this port lists, so no other user may listen there.
+    pub(super) fn own_peer_port(
+        &self,
+        url: &UntrustedText,
+        credentials: Option<&PeerCredentials>,
+    ) -> PeerPort {
+        let options = ConnectionOptions { is_port_guessed: true, ..self.options_with(credentials) };
+        PeerPort { url: url.clone(), dialer: Dialer::unchecked(options) }
+    }
+
+    /// Asks the voters that have refused `Status`, which can need a password. `/health` needs none, and
+    /// succeeds only with a leader and without an alarm.
+    pub(super) async fn ask_for_health(&self, evidence: &mut RepairEvidence) {
+        // etcd counts and logs each failed check.
+        if !evidence.has_running_majority() {
+            return;
+        }
+        let voters = evidence.peers.iter_mut().filter(|peer| !peer.record.is_learner);
+        let checks = voters.map(async |peer| {
+            if let PeerState::Running(etcd @ RunningEtcd { revision: None, .. }) = &mut peer.state
+                && self.is_healthy(&peer.record).await
+            {
+                etcd.has_leader = Some(true);
+            }
+        });
+        join_all(checks).await;
+    }
+
+    async fn is_healthy(&self, record: &MemberRecord) -> bool {
+        let Some(url) = direct_client_url(record) else { return false };
+        let dialer = Dialer::unchecked(self.client.clone());
+        let reply = HttpConnection::default().get(&dialer, &url, "/health", REPLY_TIMEOUT).await;
+        reply.is_ok_and(|reply| reply.status.is_success())
     }
 
     fn options_with(&self, credentials: Option<&PeerCredentials>) -> ConnectionOptions {

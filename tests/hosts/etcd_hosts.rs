@@ -100,8 +100,14 @@ pub struct Authority {
 
 impl Authority {
     pub fn new() -> Self {
+        Self::valid_until(4096)
+    }
+
+    /// The authority expires at the start of `year`.
+    pub fn valid_until(year: i32) -> Self {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
         params.distinguished_name.push(DnType::CommonName, "etcd-ca");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Self { pem: params.self_signed(&key).unwrap().pem(), issuer: Issuer::new(params, key) }

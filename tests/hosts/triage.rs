@@ -1,5 +1,6 @@
 //! Tests of the service, files and links of this host's member, and of the verdict.
 
+mod clients;
 mod files;
 mod links;
 mod service;

@@ -69,6 +69,18 @@ pub(super) const SYSTEMD: InstallationRow = InstallationRow {
     ..UNKNOWN
 };
 
+/// The instance on another host is unknown. A stop of all instances could stop a second cluster too.
+pub(super) const SYSTEMD_TEMPLATE: InstallationRow = InstallationRow {
+    stop: &[FixedStep::shell("find etcd's unit, and stop it", "systemctl list-units --all {unit}")],
+    start: &[FixedStep::shell("find its unit, and start it", "systemctl list-units --all {unit}")],
+    rejoin: &[
+        "The flags belong in ExecStart. Stop its unit. When its data is moved, enable and start that unit. \
+         This reloads and lists the units:",
+        "  systemctl daemon-reload && systemctl list-units --all {unit}",
+    ],
+    ..SYSTEMD
+};
+
 pub(super) const KUBEADM: InstallationRow = InstallationRow {
     name: "kubeadm",
     data_dir: Some("/var/lib/etcd"),

@@ -28,12 +28,17 @@ pub fn member_places() -> Vec<String> {
 }
 
 impl Installation {
-    /// Returns the unit as other hosts probably name it. Each member can have its own instance of a template.
+    /// Returns the unit as other hosts probably name it. For a template, it is a pattern such as `kv@*`.
     pub fn shared_unit(&self) -> Option<String> {
         match self.unit.as_ref()?.split_once('@') {
-            Some((template, _)) => Some(format!("{template}@INSTANCE")),
+            Some((template, _)) => Some(format!("{template}@*")),
             None => self.unit.clone(),
         }
+    }
+
+    pub(super) const fn has_unit_pattern(&self) -> bool {
+        let Some(unit) = &self.unit else { return false };
+        matches!(unit.as_bytes(), [.., b'*'])
     }
 
     /// Returns the unit whose journal has the lines of etcd.

@@ -126,7 +126,9 @@ fn each_cell_is_filled_with_words_of_its_own_kind() {
     let fields = format!("{:?}", super::Installation::default());
     let mut errors = Vec::new();
     let rows = InstallationKind::iter().map(|kind| (kind, kind.row()));
-    for (kind, row) in rows.chain([(Docker, &super::plain::COMPOSE)]) {
+    for (kind, row) in
+        rows.chain([(Docker, &super::plain::COMPOSE), (Systemd, &super::plain::SYSTEMD_TEMPLATE)])
+    {
         let row = format!("{row:#?}").replace("\n     ", "");
         for (column, cell) in row.lines().filter_map(|line| line.trim().split_once(": ")) {
             let own: &[&str] = match column {

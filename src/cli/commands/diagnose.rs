@@ -1,6 +1,7 @@
 //! `etcdtop diagnose`: prints the findings, worst first. The exit codes are those of monitoring plugins.
 
 pub mod args;
+mod client_access;
 mod files;
 mod hash_check;
 mod hosts;
@@ -118,6 +119,7 @@ pub async fn observe<'k>(
         }
     }
     let _activity = Activity::new("observing the cluster");
+    let first_view = Arc::clone(&collector.view);
     collector.observe(end).await;
     require_one_cluster(&collector.view)?;
     if args.accept_change {
@@ -136,15 +138,20 @@ pub async fn observe<'k>(
         warning!("later snapshots will not know the result of the hash check, so run it again: {e}");
     }
     let snapshot = latest_snapshot(settings, view, &lister).await;
+    let reader = KeyReader { poll, dialer };
     let mut sizes = None;
     if reads_host
         && view.has_no_space()
-        && let Ok(member) = (KeyReader { poll, dialer }).connect().await
+        && let Ok(member) = reader.connect().await
     {
         sizes = Box::pin(estimate_sizes(&member)).await;
     }
     let sources = Sources { hashes: compared, size_estimate: sizes.as_ref(), ..snapshot.sources() };
-    Ok(DiagnosisReport::new(settings, keys, &collector, sources).with_hashes(hashes))
+    let mut report = DiagnosisReport::new(settings, keys, &collector, sources).with_hashes(hashes);
+    if reads_host {
+        report.client_access = Box::pin(client_access::read(&reader, &first_view, view)).await;
+    }
+    Ok(report)
 }
 
 /// Returns options that need no usable TLS files if the member of this host is down, and otherwise `error`.

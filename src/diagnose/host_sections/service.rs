@@ -6,7 +6,7 @@ use jiff::tz::TimeZone;
 
 use super::section::{HostRow, HostSection, format_time, local_etcd};
 use crate::advice::installation::supervisor::member_places;
-use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::host::local_etcd::{LocalEtcd, UnitState};
 use crate::model::installation::InstallationKind;
 use crate::model::log::entry::{EntryLevel, LogEntry};
 use crate::model::log::{Cause, LogEvent, LogReport};
@@ -19,7 +19,8 @@ pub(super) fn describe_service(view: &ClusterEvidence, m: &MemberView, zone: &Ti
     let mut rows = Vec::new();
     if let Some(etcd) = local_etcd(view, m) {
         let text = format!("{}: {}", name_service(etcd), describe_state(view, m, etcd, zone));
-        rows.push(HostRow { details: describe_proxy(etcd).into_iter().collect(), ..row(m, &text) });
+        let details = describe_units(etcd).into_iter().chain(describe_proxy(etcd)).collect();
+        rows.push(HostRow { details, ..row(m, &text) });
     } else if view.lacks_local_etcd
         && m.state == MemberState::Refused
         && m.endpoint.as_ref().is_some_and(Endpoint::is_loopback)
@@ -67,6 +68,24 @@ fn row(m: &MemberView, text: &str) -> HostRow {
     HostRow { is_marked, cells: vec![printable(text).into_owned()], details: Vec::new() }
 }
 
+fn describe_units(etcd: &LocalEtcd) -> Option<String> {
+    let own = etcd.installation.unit.as_ref();
+    let others = etcd.units.iter().filter(|unit| Some(*unit) != own);
+    let names = others.map(|unit| format!("{unit}.service")).join(", ");
+    let subject = if own.is_some() { "other units" } else { "units" };
+    (!names.is_empty()).then(|| format!("{subject} with an etcd on this host: {names}"))
+}
+
+/// systemd sends the same signal after a timeout, but then the unit has failed.
+fn find_clean_stop(etcd: &LocalEtcd) -> Option<Timestamp> {
+    let log = etcd.log.as_ref().filter(|log| log.is_stopped)?;
+    if etcd.supervisor.as_ref().is_some_and(|unit| unit.state == UnitState::Failed) {
+        return None;
+    }
+    let started_at = log.times_of(LogEvent::Started).next_back();
+    log.times_of(LogEvent::Stopped).next_back().filter(|at| Some(*at) >= started_at)
+}
+
 fn describe_proxy(etcd: &LocalEtcd) -> Option<String> {
     let names = &etcd.settings.files.proxy_variables;
     let proxies = names.iter().filter(|name| **name != "NO_PROXY").join(" and ");
@@ -82,7 +101,7 @@ fn name_service(etcd: &LocalEtcd) -> String {
         (Some(unit), ..) => format!("{unit}.service"),
         (_, Some(container), _) => format!("container {container}"),
         (.., InstallationKind::Systemd | InstallationKind::Process | InstallationKind::Unknown) => {
-            "etcd (no unit found)".into()
+            if etcd.units.is_empty() { "etcd (no unit found)" } else { "etcd" }.into()
         }
         _ if installation.kind.layout().static_pod.is_some() => format!("static pod of {kind}"),
         _ => format!("etcd of {kind}"),
@@ -101,7 +120,10 @@ fn describe_state(view: &ClusterEvidence, m: &MemberView, etcd: &LocalEtcd, zone
         parts.push("has a process".into());
         parts.extend(view.known_host(m).map(|host| format!("pid {} ({})", host.pid, host.state)));
     } else {
-        parts.push("no process found".into());
+        parts.push(match find_clean_stop(etcd) {
+            Some(at) => format!("stopped cleanly ({})", format_time(at, view.at, zone)),
+            None => "no process found".into(),
+        });
         // systemd also calls a unit inactive that does not exist.
         match &etcd.supervisor {
             Some(unit) if etcd.installation.unit.is_some() => {

@@ -29,7 +29,8 @@ pub(in crate::diagnose) fn merge(view: &ClusterView, mut list: Vec<Finding>) -> 
     // An outage stays if its cause covers only some of its members, and follows that cause.
     list.sort_by_key(|f| {
         let is_logged_cause = f.key.rule == RuleId::LogWarning && f.layer == Some(Layer::Process);
-        (Reverse(f.severity), !f.life.is_lasting(), !is_logged_cause, f.can_wait)
+        let breaks_tls = f.is_expired_authority() && f.parts().len() > 1;
+        (Reverse(f.severity), !f.life.is_lasting(), !breaks_tls, !is_logged_cause, f.can_wait)
     });
     list
 }
@@ -55,6 +56,9 @@ fn is_at_same_time(cause: &Finding, effect: &Finding) -> bool {
 fn explains(view: &ClusterView, cause: &Finding, effect: &Finding) -> bool {
     if !is_at_same_time(cause, effect) {
         return false;
+    }
+    if cause.is_expired_authority() {
+        return is_refused_certificate(view, effect);
     }
     // A member that hangs is not being restarted, and needs other steps.
     let mut members = effect.members.iter().filter_map(|key| key.find(view));
@@ -102,6 +106,30 @@ fn explains(view: &ClusterView, cause: &Finding, effect: &Finding) -> bool {
     let can_follow = first == later || first == Layer::Process || first < later && later >= Layer::Raft;
     let is_near = is_shared || is_waiting || has_any(cause, &effect.peers);
     Some(effect.severity) <= cause.explains_up_to && (can_follow && is_near || is_about_cause)
+}
+
+fn is_refused_certificate(view: &ClusterView, finding: &Finding) -> bool {
+    use Cause::{
+        ClientCertificate, ClientDistrusts, OwnCertificateInvalid, PeerCertificateInvalid, PeerDistrust,
+    };
+    match finding.key.rule {
+        RuleId::LogWarning | RuleId::LocalMemberDown => matches!(
+            finding.cause,
+            Some(
+                ClientCertificate
+                    | ClientDistrusts
+                    | OwnCertificateInvalid
+                    | PeerCertificateInvalid
+                    | PeerDistrust
+            )
+        ),
+        RuleId::Unreachable => view.has_member_in(MemberState::Tls),
+        RuleId::MemberNotServing => {
+            finding.members.iter().all(|key| key.find(view).is_some_and(|m| m.state == MemberState::Tls))
+        }
+        RuleId::HandshakeFails => true,
+        _ => false,
+    }
 }
 
 fn is_write_load(finding: &Finding) -> bool {

@@ -2,5 +2,5 @@
 
 pub mod endpoints;
 pub mod metrics;
-mod peer_links;
+pub mod peer_links;
 pub mod peer_ports;

@@ -12,6 +12,7 @@ use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::{Part, Statement, statement};
 use crate::diagnose::finding::{Finding, MemberKey, Onset, Pane, RuleId};
 use crate::model::host::local_etcd::CertificateRole;
+use crate::model::log::Cause;
 use crate::model::member::EXPIRES_SOON;
 use crate::model::units::time_between;
 use crate::model::{MemberId, Severity};
@@ -114,7 +115,8 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
         let f = end.report(found, m.id, statement!["the server certificate of ", m], next);
         f.evidence.push(format!("{}: valid until {}", certificate.subject, certificate.not_after));
     }
-    for authority in known.clone().filter_map(|(_, c)| c.authority.as_ref()).unique() {
+    let of_peers = input.view.local_etcd.as_ref().and_then(|etcd| etcd.peer_authority.as_ref());
+    for authority in known.clone().filter_map(|(_, c)| c.authority.as_ref()).chain(of_peers).unique() {
         let Some(end) = expiry(input, None, authority.not_after) else { continue };
         let name = format!("the certificate authority {}", authority.subject);
         let next = NextStep::from("add a new authority to the trusted ones of members and clients")
@@ -124,6 +126,9 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
         let manual = format!("replace the authority as the manual of {} says", installation.row().name);
         let f = end.report(found, None, name.into(), installation.by_owner(next, manual.into()));
         f.key.subject = Some(authority.subject.to_string());
+        if authority.not_after <= input.view.at {
+            f.cause = Some(Cause::PeerCertificateInvalid);
+        }
         let signed = known.clone().filter(|(_, c)| c.authority.as_ref() == Some(authority));
         f.evidence.extend(signed.map(|(m, c)| format!("{}: {}", m.label(), c.subject)));
         f.evidence.push(format!("valid until {}", authority.not_after));

@@ -47,7 +47,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         ..ROW
     },
     Signal {
-        name: "client_writes",
+        name: names::CLIENT_WRITES,
         layer: Layer::Load,
         unit: Unit::BytesPerSecond,
         source: "etcd_network_client_grpc_received_bytes_total",

@@ -2,6 +2,7 @@
 
 pub const CALL_ERRORS: &str = "call_errors";
 pub const CALLS: &str = "calls";
+pub const CLIENT_WRITES: &str = "client_writes";
 pub const COMMIT: &str = "commit";
 pub const COMPACT_REVISION: &str = "compact_revision";
 pub const COMPACTIONS: &str = "compactions";

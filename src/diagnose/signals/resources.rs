@@ -305,7 +305,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "/proc and its cgroup",
         needs_host: true,
         measure: Level(memory_use),
-        limits: Limits::warning(0.8, 0.8),
+        limits: Limits::warning(MAX_MEMORY_SHARE, MAX_MEMORY_SHARE),
         text: "etcd uses {} of the memory that it can get",
         past_text: "etcd used {} of the memory that it could get",
         meaning: "Near the limit, reads wait for the disk. At the limit, the kernel kills etcd.",
@@ -444,9 +444,11 @@ fn starts(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
     let recent = view.log_of(m)?.events.iter().filter(|(at, event)| {
         matches!(event, LogEvent::Started | LogEvent::Ready) && time_between(*at, view.at) <= RECENT
     });
-    // etcd logs that it is ready once for each listener.
+    let started = recent.clone().filter(|(_, event)| *event == LogEvent::Started).count();
+    // The log may lack the first lines of a start. etcd logs that it is ready once for each listener.
     let distinct = recent.dedup_by(|a, b| a.1 == b.1 && time_between(a.0, b.0).as_secs() < 2);
-    Some(float(distinct.filter(|(_, event)| *event == LogEvent::Ready).count() as u64))
+    let ready = distinct.filter(|(_, event)| *event == LogEvent::Ready).count();
+    Some(float(started.max(ready) as u64))
 }
 
 fn file_use(sample: &MetricsSample) -> Option<f64> {
@@ -462,11 +464,15 @@ fn logged_fsync(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
     Some(periods.filter_map(|period| period.worst).max()?.as_secs_f64())
 }
 
+const MAX_MEMORY_SHARE: f64 = 0.8;
+
 fn memory_use(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
     let host = view.known_host(m)?;
     let memory = host.memory.ok()?;
     let limit = host.memory_limit.ok().flatten().map_or(memory.total, |limit| limit.min(memory.total));
-    Some(memory.anonymous.share_of(limit))
+    let share = memory.anonymous.share_of(limit);
+    // An unknown limit can be far below the memory of the host, so a small share proves nothing.
+    (host.memory_limit.is_ok() || share > MAX_MEMORY_SHARE).then_some(share)
 }
 
 /// Returns the median, so that one wrong clock does not count for the other members.

@@ -10,7 +10,7 @@ use crate::host::files::{HostFiles, modified_at};
 use crate::host::process::procfs::HostProcess;
 use crate::host::settings::reader::{EtcdSettings, SettingsError};
 use crate::host::settings::setup::EtcdSetup;
-use crate::host::settings::unit::{find_unit, parse_variables, unit_files, unit_values};
+use crate::host::settings::unit::{find_unit, parse_variables, unit_files};
 use crate::model::host::local_etcd::SettingPlace;
 use crate::model::installation::InstallationKind;
 
@@ -55,9 +55,8 @@ impl HostFiles {
             _ if setup.settings.has_config_file() => setup.path("config-file").into_iter().collect(),
             InstallationKind::Kubeadm => setup.pod.iter().map(|pod| pod.path.clone()).collect(),
             InstallationKind::Systemd => {
-                let of_variables = unit_values(self, "EnvironmentFile");
                 let mut files = unit_files(self);
-                files.extend(of_variables.iter().map(|file| file.trim_start_matches('-').into()));
+                files.extend(find_unit(self).map(|unit| unit.environment_files()).unwrap_or_default());
                 files
             }
             _ => Vec::new(),

@@ -15,7 +15,7 @@ use crate::host::settings::reader::has_variable;
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::static_pods::API_SERVER;
 use crate::model::endpoint::Transport;
-use crate::model::host::local_etcd::{CertificateFile, CertificateRole};
+use crate::model::host::local_etcd::{CertificateAuthority, CertificateFile, CertificateRole};
 use crate::model::host::settings::{TlsProblem, table};
 use crate::model::installation::InstallationKind;
 use crate::model::{Endpoint, MemberView, UntrustedText};
@@ -129,6 +129,21 @@ impl HostFiles {
             (CertificateRole::ApiServer, of_api_server, &[]),
         ];
         files.into_iter().filter_map(|(role, path, hosts)| self.certificate(role, &path?, hosts)).collect()
+    }
+
+    /// The file can have an authority and its renewal. Then the later end counts.
+    pub(super) fn peer_authority(&self, setup: &EtcdSetup) -> Option<CertificateAuthority> {
+        if !setup.peer_urls().any(|url| url.starts_with("https://")) {
+            return None;
+        }
+        let chain = self.chain(setup.path("peer-cert-file"));
+        let trusted = self.chain(setup.path("peer-trusted-ca-file"));
+        let issuers = trusted.iter().filter(|ca| chain.iter().any(|der| may_have_issued(ca, der)));
+        let issuer = issuers.filter_map(|ca| parse(ca)).max_by_key(|ca| ca.validity().not_after)?;
+        Some(CertificateAuthority {
+            subject: issuer.subject().to_string().into(),
+            not_after: Timestamp::from_second(issuer.validity().not_after.timestamp()).ok()?,
+        })
     }
 
     /// Reads the first certificate of a file, which must be valid for `hosts`.

@@ -9,10 +9,10 @@ use super::file_times::{changed_at, stat_file};
 use super::versions::{image_version, program_version};
 use crate::host::files::{HostFiles, file_name, is_same_file, resolve};
 use crate::host::process::procfs::HostProcess;
-use crate::host::settings::reader::{EtcdSettings, has_variable};
+use crate::host::settings::reader::{EtcdSettings, SettingsError, has_variable};
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::static_pods::{ETCD, MANIFEST_DIRECTORY};
-use crate::host::settings::unit::{find_unit, unit_files, unit_name, unit_values};
+use crate::host::settings::unit::{ServiceUnit, find_unit};
 use crate::model::Endpoint;
 use crate::model::host::files::{
     CLOCK_MARGIN, DefiningFile, FileBaseline, FileReport, FileRole, SettingDifference, ShownValue,
@@ -26,8 +26,8 @@ pub(super) struct MemberDefinition<'a> {
     host: &'a HostFiles,
     setup: &'a EtcdSetup,
     process: Option<&'a HostProcess>,
-    /// The unit and its drop-ins. Empty if the unit of this host has the settings of another etcd.
-    unit: Vec<PathBuf>,
+    /// `None` if the unit of this host has the settings of another etcd.
+    unit: Option<ServiceUnit<'a>>,
 }
 
 impl<'a> MemberDefinition<'a> {
@@ -37,8 +37,9 @@ impl<'a> MemberDefinition<'a> {
                 Ok(settings) => settings.is_empty() || settings == setup.settings,
                 Err(_) => true,
             });
-        let is_in_unit = process.is_some_and(|process| is_in_unit(host, process));
-        let unit = if has_unit || is_in_unit { unit_files(host) } else { Vec::new() };
+        let cgroups = process.map(|process| process.read("cgroup")).unwrap_or_default();
+        let unit = find_unit(host)
+            .filter(|unit| has_unit || unit.has_cgroup(&cgroups) || unit.container_settings().is_some());
         Self { host, setup, process, unit }
     }
 
@@ -59,10 +60,12 @@ impl<'a> MemberDefinition<'a> {
     }
 
     fn proxy_variables(&self) -> Vec<&'static str> {
-        let variables = match self.process {
-            Some(process) => process.environment(),
-            None if self.unit.is_empty() => return Vec::new(),
-            None => find_unit(self.host).and_then(|unit| unit.environment().ok()).unwrap_or_default(),
+        let variables = match (self.process, &self.unit) {
+            (Some(process), _) => process.environment(),
+            (None, Some(unit)) if unit.container_settings().is_none() => {
+                unit.environment().unwrap_or_default()
+            }
+            (None, _) => return Vec::new(),
         };
         let mut names = vec!["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"];
         names.retain(|name| {
@@ -96,9 +99,9 @@ impl<'a> MemberDefinition<'a> {
         let mut paths = files.iter().map(|file| self.host.path(file.path.raw())).collect_vec();
         // A new manifest or drop-in changes the time of its directory.
         paths.push(self.host.path(MANIFEST_DIRECTORY));
-        paths.extend(self.unit.iter().filter_map(|file| file.parent()).map(|path| self.host.path(path)));
-        if let Some(unit) = self.unit.first() {
-            paths.push(self.host.path(format!("/etc/systemd/system/{}.d", file_name(unit))));
+        if let Some(unit) = &self.unit {
+            paths.extend(unit.files.iter().filter_map(|file| file.parent()).map(|path| self.host.path(path)));
+            paths.push(self.host.path(format!("/etc/systemd/system/{}.d", file_name(&unit.files[0]))));
         }
         // A restart can fit between two polls.
         paths.extend(self.process.map(|process| process.directory.clone()));
@@ -110,10 +113,10 @@ impl<'a> MemberDefinition<'a> {
     }
 
     fn settings_files(&self) -> Vec<DefiningFile> {
-        let mut paths = self.unit.clone();
-        if !self.unit.is_empty() {
-            let of_variables = unit_values(self.host, "EnvironmentFile");
-            paths.extend(of_variables.iter().map(|file| file.trim_start_matches('-').into()));
+        let mut paths = Vec::new();
+        if let Some(unit) = &self.unit {
+            paths.extend(unit.files.iter().cloned());
+            paths.extend(unit.environment_files());
         }
         if self.setup.kind == InstallationKind::Systemd {
             let mut usual = self.host.settings_files();
@@ -121,10 +124,11 @@ impl<'a> MemberDefinition<'a> {
             paths.extend(own.map(|file| file.path));
         }
         if let Some(launcher) = &self.setup.kind.layout().launcher {
-            paths.extend(launcher.settings.iter().map(PathBuf::from));
+            let existing = launcher.settings.iter().filter(|path| self.host.path(path).exists());
+            paths.extend(existing.map(PathBuf::from));
         }
         let config = self.setup.path("config-file");
-        paths.retain(|path| self.host.path(path).exists() && Some(path) != config.as_ref());
+        paths.retain(|path| !has_variable(&path.to_string_lossy()) && Some(path) != config.as_ref());
         let paths = paths.iter().unique();
         let mut files = paths.filter_map(|path| stat_file(self.host, path, FileRole::Settings)).collect_vec();
         files.extend(self.manifest());
@@ -171,22 +175,31 @@ impl<'a> MemberDefinition<'a> {
                 _ if name.ends_with("key-file") => FileRole::Key,
                 _ => FileRole::Certificate,
             };
-            files.extend(stat_file(self.host, &path, role));
+            let file = stat_file(self.host, &path, role);
+            files.extend(file.filter(|file| file.changed_at.is_some() || self.needs_file_of(name)));
         }
-        // `tls_problems` knows whether etcd needs a file that this host lacks.
-        files.retain(|file| file.changed_at.is_some());
         // One file can have several roles, and the first one counts.
         files.sort_by_key(|file| matches!(file.role, FileRole::Certificate | FileRole::Key));
         files
     }
 
-    fn unit_program(&self) -> Option<PathBuf> {
-        if self.unit.is_empty() {
-            return None;
+    /// Returns whether it matters that this host lacks the file of a setting.
+    fn needs_file_of(&self, name: &str) -> bool {
+        let settings = &self.setup.settings;
+        let path = settings.get(name).unwrap_or_default();
+        if self.is_generated() || has_variable(path) {
+            return false;
         }
-        let command = unit_values(self.host, "ExecStart").pop()?;
-        let program = command.split_whitespace().next()?.trim_start_matches(['-', '+', '!']);
-        (program.starts_with('/') && !has_variable(program)).then(|| program.into())
+        // A unit can give etcd other files than the host has, for example in a container.
+        if self.process.is_some_and(|process| process.path(&format!("root{path}")).exists()) {
+            return false;
+        }
+        let listeners = if name.starts_with("peer-") { "listen-peer-urls" } else { "listen-client-urls" };
+        settings.get(listeners).is_some_and(|urls| urls.contains("https://"))
+    }
+
+    fn unit_program(&self) -> Option<PathBuf> {
+        self.unit.as_ref()?.program_path()
     }
 
     /// The image stands for the program of a container.
@@ -211,7 +224,7 @@ impl<'a> MemberDefinition<'a> {
             return true;
         }
         let Some(process) = self.process else { return false };
-        is_in_unit(self.host, process)
+        self.unit.as_ref().is_some_and(|unit| unit.has_cgroup(&process.read("cgroup")))
             && self.unit_program() == process.command_line().first().map(PathBuf::from)
     }
 
@@ -245,8 +258,17 @@ pub(super) fn report_invalid_manifest(host: &HostFiles) -> FileReport {
     FileReport { files: file.into_iter().collect(), ..FileReport::default() }
 }
 
-fn is_in_unit(host: &HostFiles, process: &HostProcess) -> bool {
-    unit_name(host).is_some_and(|name| process.read("cgroup").contains(&format!("/{name}.service")))
+/// Returns the report for a member whose settings are unknown, because a file of its unit cannot be used.
+pub(super) fn report_invalid_unit(host: &HostFiles) -> FileReport {
+    let setup = EtcdSetup::new(InstallationKind::Systemd, EtcdSettings::default());
+    let mut files = MemberDefinition::new(host, &setup, None).settings_files();
+    if let Some(SettingsError::Unreadable { path, .. } | SettingsError::Invalid { path, .. }) =
+        host.unit().and_then(|unit| unit.settings.err())
+        && files.iter().all(|file| Path::new(file.path.raw()) != path)
+    {
+        files.extend(stat_file(host, &path, FileRole::Config));
+    }
+    FileReport { files, ..FileReport::default() }
 }
 
 fn is_same(a: &Path, b: &Path) -> bool {

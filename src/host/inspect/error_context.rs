@@ -1,7 +1,7 @@
 //! Describes the paths, addresses and settings in an error of etcd: owner, mode, free space, listener or
 //! value.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -78,13 +78,21 @@ impl HostFiles {
         Some(format!("{line}, {}{inodes} free", DirectorySpace::from(space).free))
     }
 
+    fn name_in_hosts_file(&self, address: IpAddr) -> Option<String> {
+        let text = self.read("/etc/hosts").ok()?;
+        let mut entries = text.lines().filter_map(|line| line.split_whitespace().next_tuple());
+        entries.find(|(first, _)| first.parse() == Ok(address)).map(|(_, name)| name.into())
+    }
+
     fn describe_address(&self, setup: &EtcdSetup, address: SocketAddr) -> Option<String> {
         if !setup.has_host_network() {
             return None;
         }
         let ip = address.ip();
         if !ip.is_unspecified() && !ip.is_loopback() && !is_own_address(&ip.to_string()) {
-            return Some(format!("{address}: this host does not have that address"));
+            let origin = self.name_in_hosts_file(ip).map(|name| format!("; /etc/hosts gives it to {name}"));
+            let origin = origin.unwrap_or_default();
+            return Some(format!("{address}: this host does not have that address{origin}"));
         }
         let Some(socket) = self.listeners().into_iter().find(|s| is_conflict(s.local, address)) else {
             return Some(format!("{address}: nothing listens there now"));

@@ -59,6 +59,15 @@ pub(super) fn forget_error_of_former_files(log: &mut LogReport, files: &DataFile
     }
 }
 
+/// Removes the error of a removed member that joins again, unless it still has its old data.
+pub(super) fn forget_removal(log: &mut LogReport, files: &DataFileTimes) {
+    let Some(failed_at) = log.times_of(LogEvent::Failed).next_back() else { return };
+    let has_new_data = !files.has_wal || log.has_time_zone && files.created_at > Some(failed_at);
+    if exit_cause(log) == Some(Cause::Removed) && has_new_data {
+        log.exit_error = None;
+    }
+}
+
 fn is_later(file: Option<Timestamp>, line: Option<Timestamp>) -> bool {
     file.zip(line).is_some_and(|(file, line)| file.duration_since(line) > MARGIN)
 }

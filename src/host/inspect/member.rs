@@ -1,4 +1,4 @@
-//! Finds the member of this host, and puts its evidence together in a [`LocalEtcd`].
+//! Puts the evidence about the member of this host together in a [`LocalEtcd`].
 
 use std::io;
 use std::path::Path;
@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::definition::report_invalid_manifest;
+use super::definition::{report_invalid_manifest, report_invalid_unit};
 use super::exit_error::{
     DataFileTimes, apply_exit_error, exit_cause, forget_error_of_former_files, forget_old_error,
+    forget_removal,
 };
 use super::file_times::find_baseline;
+use super::selection::{HostMember, is_down};
 use crate::host::data::directory::DataDir;
 use crate::host::data::reader::DataReader;
 use crate::host::data::repair_evidence::{MemberFiles, RememberedState};
@@ -21,10 +23,10 @@ use crate::host::process::record::SeenProcess;
 use crate::host::settings::container::Container;
 use crate::host::settings::reader::is_literal;
 use crate::host::settings::setup::EtcdSetup;
+use crate::host::settings::unit::member_units;
 use crate::model::host::local_etcd::{LocalEtcd, LocalRestore};
-use crate::model::installation::InstallationKind;
 use crate::model::units::time_between;
-use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberState, UntrustedText};
+use crate::model::{ClusterEvidence, MemberState, UntrustedText};
 use crate::os::IS_LINUX;
 
 /// Nearly all errors of a start come within this time.
@@ -32,29 +34,6 @@ use crate::os::IS_LINUX;
 const START_TIME: Duration = Duration::from_secs(10);
 /// After this time, a member with another cluster id has a new problem, and must not get the old snapshot.
 const MAX_RESTORE_AGE: Duration = Duration::from_secs(3 * 86_400);
-
-/// The etcd of this host that is a member of the cluster.
-struct HostMember {
-    setup: EtcdSetup,
-    etcd: LocalEtcd,
-    /// Whether it is the first etcd of the host.
-    is_default: bool,
-}
-
-impl HostMember {
-    /// Returns `None` if `view` has no row for this etcd.
-    fn new(view: &ClusterView, setup: EtcdSetup, client_url: Option<Endpoint>) -> Option<Self> {
-        let etcd = setup.to_local_etcd(client_url);
-        view.row_of(&etcd)?;
-        Some(Self { setup, etcd, is_default: false })
-    }
-
-    /// The client URL identifies a member only if the user has not selected the cluster.
-    fn on_host(view: &ClusterView, setup: EtcdSetup, is_found_here: bool) -> Option<Self> {
-        let client_url = if is_found_here { setup.client_url() } else { None };
-        Self::new(view, setup, client_url)
-    }
-}
 
 impl HostFiles {
     /// Returns `None` if no etcd of this host belongs to the cluster of `view`. `is_found_here` means that
@@ -82,10 +61,15 @@ impl HostFiles {
             return Some(etcd);
         }
         let Some(member) = self.find_member(view, is_found_here, &processes, last_process) else {
-            let etcd = self.etcd_with_invalid_unit(view.at)?;
+            let mut etcd = self.etcd_with_invalid_unit(view.at)?;
+            etcd.settings.files = report_invalid_unit(self);
             return (is_found_here && processes.is_empty() && is_down(view, &etcd)).then_some(etcd);
         };
-        self.inspect_member(view, member, processes, reader, memory)
+        let host = self.with_unit(member.setup.unit.clone());
+        // The user of a second unit is trusted only for the member of that unit.
+        let is_other_unit = !member.is_default && member.setup.unit.is_some();
+        let processes = if is_other_unit { host.etcd_processes() } else { processes };
+        host.inspect_member(view, member, processes, reader, memory)
     }
 
     fn inspect_member(
@@ -107,7 +91,9 @@ impl HostFiles {
         let has_started = row.state.is_responding() || process.is_some_and(|p| p.age() > START_TIME);
         etcd.has_process = process.is_some();
         etcd.pid = process.map(|process| process.pid);
+        etcd.units = member_units(self).map(|unit| unit.name).collect();
         etcd.certificates = self.certificates(&setup);
+        etcd.peer_authority = self.peer_authority(&setup);
         etcd.settings = self.settings_report(&setup, process, row);
         if !has_started {
             etcd.unmounted_files = self.unmounted_files(&setup);
@@ -181,6 +167,9 @@ impl HostFiles {
             etcd.old_peer_url = old_peer_url(&setup, &etcd, &evidence.own.peer_urls);
             if let Some(log) = &mut etcd.log {
                 let changed_at = self.settings_changed_at().filter(|at| !etcd.has_process && *at <= view.at);
+                if etcd.has_process || row.state == MemberState::Unstarted {
+                    forget_removal(log, &file_times);
+                }
                 forget_error_of_former_files(log, &file_times);
                 forget_old_error(log, evidence.own.data, changed_at, view.at);
                 apply_exit_error(log, &mut evidence);
@@ -189,41 +178,6 @@ impl HostFiles {
         }
         Some(self.with_error_context(&setup, etcd))
     }
-
-    /// Tries the stored settings, the containers, the processes, and last the process of an earlier run.
-    fn find_member(
-        &self,
-        view: &ClusterView,
-        is_found_here: bool,
-        processes: &[HostProcess],
-        last_process: Option<&SeenProcess>,
-    ) -> Option<HostMember> {
-        for (index, setup) in self.stored_setups().enumerate() {
-            // Only a program can list the containers of Podman.
-            if setup.kind == InstallationKind::Systemd
-                && self.yields_to_container(&setup.settings, Self::containers)
-            {
-                continue;
-            }
-            if let Some(member) = HostMember::on_host(view, setup, is_found_here) {
-                return Some(HostMember { is_default: index == 0, ..member });
-            }
-        }
-        if let Some((setup, endpoint)) = self.container_of(view)
-            && let Some(member) = HostMember::new(view, setup, endpoint)
-        {
-            return Some(member);
-        }
-        let mut running = processes.iter().filter_map(EtcdSetup::from_process);
-        if let Some(member) = running.find_map(|setup| HostMember::on_host(view, setup, is_found_here)) {
-            return Some(member);
-        }
-        HostMember::on_host(view, last_process?.to_setup(), is_found_here).filter(|m| is_down(view, &m.etcd))
-    }
-}
-
-fn is_down(view: &ClusterView, etcd: &LocalEtcd) -> bool {
-    view.row_of(etcd).is_some_and(|row| !row.state.is_responding())
 }
 
 /// Returns the first of the peer URLs in the db, if etcd serves none of them.

@@ -12,6 +12,7 @@ use super::meaning::{Change, StartStage};
 use super::member::Entry;
 use super::parse::line::{LogLevel, Logger};
 use crate::advice::causes::CauseKind;
+use crate::model::log::Cause;
 use crate::model::log::entry::{EntryLevel, LogEntry};
 use crate::model::text::shortened;
 use crate::model::units::time_between;
@@ -60,6 +61,8 @@ impl RecentEntries {
         }
         (level, values.peer, without_values(&values.error, &mut self.buffer)).hash(&mut hasher);
         (meaning.cause.map(<&str>::from), entry.is_own_call).hash(&mut hasher);
+        let user = denied_user(entry);
+        user.hash(&mut hasher);
 
         let folded = self.fold(level, hasher.finish(), at, max_pause);
         if folded.count > 1 && !folded.has_other_subjects {
@@ -70,6 +73,7 @@ impl RecentEntries {
             folded.cause = if entry.is_own_call { None } else { meaning.cause };
             folded.worst = values.duration;
             folded.text = describe(entry).into();
+            folded.user = user.map(Into::into);
             folded.raw = raw_text(line);
         }
     }
@@ -153,7 +157,17 @@ fn describe(entry: &Entry<'_>) -> String {
     if let Some(peer) = values.peer.filter(|peer| !text.contains(&peer.to_string())) {
         text += &format!("; peer {peer}");
     }
+    if let Some(user) = denied_user(entry) {
+        text += &format!("; user {user}");
+    }
     text + &describe_subject(entry)
+}
+
+fn denied_user(Entry { line, meaning, .. }: &Entry<'_>) -> Option<String> {
+    if meaning.cause != Some(Cause::AccessDenied) || line.key().is_none() {
+        return None;
+    }
+    Some(shortened(&line.user()?, MAX_KEY_CHARS))
 }
 
 fn describe_subject(Entry { line, is_own_call, .. }: &Entry<'_>) -> String {

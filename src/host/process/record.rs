@@ -11,7 +11,7 @@ use super::procfs::HostProcess;
 use crate::host::files::{HostFiles, is_same_file};
 use crate::host::settings::reader::EtcdSettings;
 use crate::host::settings::setup::EtcdSetup;
-use crate::host::settings::unit::unit_name;
+use crate::host::settings::unit::member_units;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::installation::InstallationKind;
 
@@ -76,10 +76,8 @@ impl EtcdSetup {
     pub(crate) fn from_process(process: &HostProcess) -> Option<Self> {
         let output = link_target(process, "fd/2").filter(|(path, _)| path.is_file());
         let cgroups = process.read("cgroup");
-        let unit = unit_name(&HostFiles::this()).filter(|unit| {
-            let end = format!("/{unit}.service");
-            cgroups.lines().any(|line| line.contains(":/system.slice/") && line.ends_with(&end))
-        });
+        let host = HostFiles::this();
+        let unit = member_units(&host).find(|unit| unit.has_cgroup(&cgroups)).map(|unit| unit.name);
         let kind = if unit.is_some() { InstallationKind::Systemd } else { process.installation_kind() };
         Some(Self { unit, output, ..Self::new(kind, process.etcd_settings().ok()?) })
     }

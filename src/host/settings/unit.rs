@@ -1,6 +1,7 @@
 //! Finds the systemd unit that runs etcd, under any name.
 
 mod command;
+mod container_run;
 mod search;
 mod service;
 mod syntax;
@@ -11,7 +12,8 @@ use std::path::PathBuf;
 
 use crate::host::files::HostFiles;
 
-pub(crate) use self::search::{find_unit, is_unit_enabled};
+pub(crate) use self::search::{find_unit, is_unit_enabled, member_units};
+pub(crate) use self::service::ServiceUnit;
 pub(crate) use self::syntax::parse_variables;
 
 /// Returns the name of etcd's unit, without `.service`.

@@ -1,34 +1,51 @@
 //! Completes the evidence for a repair with a cluster view, and the verdict with that evidence.
 
+use std::fmt;
+
 use itertools::Itertools;
 
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence, RunningEtcd};
-use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, UntrustedText};
+use crate::model::{ClusterEvidence, ClusterView, MemberView, UntrustedText};
 
 fn short_name(view: &ClusterView, name: &UntrustedText) -> Option<UntrustedText> {
     let label = view.label_of_name(name.raw());
     (label != name.printable()).then(|| label.into())
 }
 
+/// The voters that serve without the member of this host.
+/// They get no row: nothing proves who they are, so no plan may use them.
+pub(crate) struct SurveyedQuorum {
+    labels: Vec<String>,
+}
+
+impl fmt::Display for SurveyedQuorum {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let verb = if self.labels.len() == 1 { "responds and has" } else { "respond and have" };
+        write!(f, "{} {verb} a leader", self.labels.join(", "))
+    }
+}
+
 impl ClusterEvidence {
-    /// Returns a sentence if only the member of this host is polled, it is down, and the survey has found a
-    /// quorum without it. Those members get no row: nothing proves who they are, so no plan may use them.
-    pub(crate) fn describe_surveyed_quorum(&self) -> Option<String> {
-        use MemberState::{Hung, Refused, Restarting, Starting, Unreachable};
+    /// Returns whether only the member of this host is polled, and it is down.
+    pub(crate) fn has_only_stopped_member(&self, etcd: &LocalEtcd) -> bool {
+        self.row_of(etcd).is_some_and(MemberView::is_down) && self.members.len() == 1
+    }
+
+    /// Returns the quorum that the survey has found, if the polls cannot show it.
+    pub(crate) fn surveyed_quorum(&self) -> Option<SurveyedQuorum> {
         let etcd = self.local_etcd.as_deref()?;
-        let own = self.row_of(etcd)?;
-        // With a remedy, the member may be healthy, and only etcdtop cannot use it.
-        let is_down =
-            matches!(own.state, Hung | Refused | Restarting | Starting | Unreachable) && own.remedy.is_none();
-        if !is_down || self.members.len() > 1 {
+        if !self.has_only_stopped_member(etcd) {
             return None;
         }
         let mut evidence = etcd.repair.clone()?;
         evidence.set_labels(self);
-        let serving = evidence.serving_majority()?;
-        let verb = if serving.len() == 1 { "responds and has" } else { "respond and have" };
-        Some(format!("{} {verb} a leader", serving.into_iter().map(Peer::label).join(", ")))
+        let labels = evidence.serving_majority()?.iter().map(|peer| peer.label().to_string()).collect();
+        Some(SurveyedQuorum { labels })
+    }
+
+    pub(crate) fn has_surveyed_quorum(&self) -> bool {
+        self.surveyed_quorum().is_some()
     }
 }
 
@@ -36,16 +53,23 @@ impl RepairEvidence {
     /// Returns the other voters that have a leader in the cluster of this host's data.
     /// Fewer than a majority prove nothing: they report their leader for a while after the quorum was lost.
     fn serving_majority(&self) -> Option<Vec<&Peer>> {
+        self.majority_where(|etcd| {
+            etcd.has_leader == Some(true) && !etcd.has_alarm && etcd.has_lost_writes != Some(true)
+        })
+    }
+
+    /// Returns whether enough other voters for a quorum run in the cluster of this host's data.
+    pub(crate) fn has_running_majority(&self) -> bool {
+        self.majority_where(|etcd| etcd.has_leader != Some(false)).is_some()
+    }
+
+    fn majority_where(&self, can_serve: fn(&RunningEtcd) -> bool) -> Option<Vec<&Peer>> {
         let cluster_id = self.own.cluster_id?;
         let mut voters = usize::from(self.own.role == OwnRole::Voter);
         let mut serving = Vec::new();
         for peer in self.peers.iter().filter(|peer| !peer.record.is_learner) {
-            let is_serving = peer.running().is_some_and(|etcd| {
-                etcd.cluster_id == Some(cluster_id)
-                    && etcd.has_leader == Some(true)
-                    && !etcd.has_alarm
-                    && etcd.has_lost_writes != Some(true)
-            });
+            let is_serving =
+                peer.running().is_some_and(|etcd| etcd.cluster_id == Some(cluster_id) && can_serve(etcd));
             if is_serving {
                 serving.push(peer);
             }

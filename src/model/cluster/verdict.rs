@@ -92,7 +92,8 @@ pub fn assess_cluster(view: &ClusterEvidence) -> Verdict {
     if let Some(reason) = view.describe_cut_off() {
         return Verdict::new(VerdictKind::NoLeader, reason);
     }
-    if let Some(others) = view.describe_surveyed_quorum() {
+    if let Some(quorum) = view.surveyed_quorum() {
+        let others = quorum.to_string();
         return Verdict::new(VerdictKind::Degraded, problems(view).into_iter().chain([others]).join("; "));
     }
     if let Some(outage) = view.outage() {
@@ -129,13 +130,17 @@ pub fn assess_cluster(view: &ClusterEvidence) -> Verdict {
     if let Some(endpoint) = view.blocking_proxy() {
         return Verdict::new(VerdictKind::Warning, proxy_line(endpoint));
     }
+    if view.member_count() == 0 && view.members.iter().all(|m| m.learner) {
+        let reason = "only a learner was asked, so the quorum is unknown: use the endpoint of a voter";
+        return Verdict::new(VerdictKind::Warning, reason.into());
+    }
     // The other members may be unhealthy, so the cluster cannot be called healthy yet.
     if view.voter_count() == 0 || view.has_member_in(MemberState::Connecting) {
         return Verdict::new(VerdictKind::Connecting, waiting_for(view));
     }
 
     let out_of_reach = view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
-    let (not_asked, hidden): (Vec<_>, Vec<_>) = out_of_reach.partition(|m| m.is_password_withheld());
+    let (not_asked, hidden): (Vec<_>, Vec<_>) = out_of_reach.partition(|m| m.is_password_withheld);
     if !hidden.is_empty() {
         parts.push(format!("{} not reachable from this host", join_labels(hidden)));
     }

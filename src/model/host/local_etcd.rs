@@ -20,9 +20,13 @@ pub struct LocalEtcd {
     pub peer_urls: Vec<UntrustedText>,
     /// URLs in `--initial-cluster`.
     pub initial_peer_urls: Vec<UntrustedText>,
-    /// `None` if the user has selected the cluster. The same URL could then lead into a tunnel.
+    /// `None` if the user has selected the cluster, and the same URL could lead into a tunnel.
     pub client_url: Option<Endpoint>,
+    /// Only its listen URL ties it to the cluster. That counts until a member responds.
+    pub is_found_by_endpoint: bool,
     pub installation: Installation,
+    /// All units of this host that run an etcd, without `.service`.
+    pub units: Vec<String>,
     pub has_force_new_cluster: bool,
     pub settings: SettingsReport,
     pub has_process: bool,
@@ -57,6 +61,8 @@ pub struct LocalEtcd {
     /// `None` if the files were not read, for example because etcd writes them.
     pub data: Option<DataReport>,
     pub certificates: Vec<CertificateFile>,
+    /// The issuer of the peer certificate. A member that waits for its peers shows it in no handshake.
+    pub peer_authority: Option<CertificateAuthority>,
     pub oom_kills: Option<OomKills>,
     /// `None` while etcd has a process.
     pub supervisor: Option<SupervisorReport>,
@@ -260,6 +266,13 @@ pub enum CertificateRole {
     Peer,
     /// The API server of Kubernetes is a client of etcd.
     ApiServer,
+}
+
+/// An intermediate or root certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+pub struct CertificateAuthority {
+    pub subject: UntrustedText,
+    pub not_after: Timestamp,
 }
 
 /// A certificate on this host, and its validity.

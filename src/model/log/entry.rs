@@ -28,6 +28,8 @@ pub struct LogEntry {
     pub worst: Option<Duration>,
     /// The message, with its error, peer, client and key.
     pub text: UntrustedText,
+    /// The user of a write that etcd has denied.
+    pub user: Option<UntrustedText>,
     /// Whether some repeats have another client or key than `text`.
     pub has_other_subjects: bool,
     /// The line as etcd has written it, up to the first part that can be a secret.

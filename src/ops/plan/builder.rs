@@ -112,7 +112,9 @@ pub fn name_to_type(name: &str, id: &str) -> String {
 
 /// Returns the value of `--confirm` for a change of one member. It is the same on a terminal and in a pipe.
 pub fn member_confirmation_name(id: MemberId, m: &MemberView) -> String {
-    name_to_type(&m.full_label(), &id.to_string())
+    // Only its own host knows the name of a new member, and the removed member often had the same.
+    let label = if m.name.is_empty() { m.address_label() } else { m.full_label() };
+    name_to_type(&label, &id.to_string())
 }
 
 /// Returns the name that the user types to confirm a change of the whole cluster.

@@ -209,7 +209,7 @@ pub(in crate::ops) fn is_healthy(view: &ClusterEvidence, m: &MemberView) -> Cond
             let next = m.remedy.as_ref().map_or_else(|| WAIT.to_owned(), ToString::to_string);
             not_yet(format!("the health of {} is unknown{detail}", m.label()), next)
         }
-        MemberState::OutOfReach if m.is_password_withheld() => failed(
+        MemberState::OutOfReach if m.is_password_withheld => failed(
             format!("the password was not sent to {} over plain http, so its health is unknown", m.label()),
             "if you trust the network, name its URL with http:// in --endpoints",
         ),

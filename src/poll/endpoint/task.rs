@@ -12,11 +12,12 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::metrics_scraper::MetricsScraper;
+use super::peer_port::PeerPort;
 use super::report::{PollMode, PollTriggers, Reachability, ReportBody, ReportSender};
 use super::restart::RestartDetector;
 use crate::etcd::{Connection, Dialer, EtcdError, KubectlError};
 use crate::model::member::{HUNG_AFTER, SLOW_AFTER};
-use crate::model::{Endpoint, MemberId, MemberStatus};
+use crate::model::{Endpoint, ListedMember, MemberId, MemberStatus};
 use crate::poll::options::PollOptions;
 
 /// At most this time passes between two member list requests.
@@ -83,7 +84,9 @@ impl EndpointTask {
             };
             tasks.push(tokio::spawn(scraper.run(endpoint.clone())));
         }
+        let is_own = options.endpoints.contains(&endpoint);
         let poller = StatusPoller {
+            peer_port: if is_own { options.local.peer_port.clone() } else { None },
             endpoint: endpoint.clone(),
             dialer,
             reports,
@@ -132,6 +135,8 @@ enum ConnectionAge {
 }
 
 struct StatusPoller {
+    /// Only the member of this host has one.
+    peer_port: Option<Arc<PeerPort>>,
     endpoint: Endpoint,
     dialer: Dialer,
     reports: ReportSender,
@@ -327,19 +332,18 @@ impl StatusPoller {
                 if *self.first_member.get_or_insert(status.member_id) != status.member_id {
                     self.reports.send(ReportBody::Proxy).await;
                 }
-                let MemberStatus { member_id, is_learner, .. } = status;
                 // The first member list is requested before anything is reported.
                 // Otherwise one member looks like a whole cluster.
                 let first = self.members_requested_at.is_none();
                 if first {
-                    self.request_members(&connection, member_id, is_learner).await;
+                    self.request_members(&connection, &status).await;
                 }
-                let body = ReportBody::Status(Box::new(status), self.response_time);
+                let body = ReportBody::Status(Box::new(status.clone()), self.response_time);
                 self.reports.send_report(self.reports.report(requested_at, body)).await;
                 self.set_reachability(Reachability::Responding);
                 let is_due = self.members_requested_at.is_none_or(|at| at.elapsed() >= MEMBERS_INTERVAL);
                 if !first && (changed || is_due) {
-                    self.request_members(&connection, member_id, is_learner).await;
+                    self.request_members(&connection, &status).await;
                 }
                 true
             }
@@ -358,8 +362,9 @@ impl StatusPoller {
         }
     }
 
-    /// `member` has answered `Status` on this connection.
-    async fn request_members(&mut self, connection: &Connection, member: MemberId, is_learner: bool) {
+    /// `status` is the last response on this connection.
+    async fn request_members(&mut self, connection: &Connection, status: &MemberStatus) {
+        let member = status.member_id;
         let is_first = self.members_requested_at.replace(Instant::now()).is_none();
         let limit = self.scaled_timeout(Duration::from_secs(1));
         // A proxy sends each call to its next member.
@@ -367,10 +372,8 @@ impl StatusPoller {
         let reaches_other = || async {
             is_first && Box::pin(connection.status(limit)).await.is_ok_and(|s| s.member_id != member)
         };
-        // A member that answers only `Status` keeps its last list. A learner refuses this call, and from 3.6
-        // on it counts as a failed call (FailedPrecondition), which raises alerts.
-        let list =
-            async { if is_learner { Err(EtcdError::Learner) } else { connection.members(limit).await } };
+        // A member that answers only `Status` keeps its last list.
+        let list = self.read_list(connection, status, limit);
         let (first_differs, second_differs, list) = tokio::join!(reaches_other(), reaches_other(), list);
         // etcd's gRPC proxy returns itself without an id (`grpcproxy/cluster.go`), or the list of a member.
         let has_ids = !list.as_ref().is_ok_and(|list| list.iter().any(|m| m.id == MemberId(0)));
@@ -380,6 +383,20 @@ impl StatusPoller {
         if has_ids {
             self.reports.send(ReportBody::Members(list)).await;
         }
+    }
+
+    /// A learner refuses `MemberList`. From 3.6 on, that counts as a failed call, which raises alerts.
+    async fn read_list(
+        &self,
+        connection: &Connection,
+        status: &MemberStatus,
+        limit: Duration,
+    ) -> Result<Vec<ListedMember>, EtcdError> {
+        if !status.is_learner {
+            return connection.members(limit).await;
+        }
+        let Some(port) = &self.peer_port else { return Err(EtcdError::Learner) };
+        Box::pin(port.read_list_of(status, limit)).await.ok_or(EtcdError::Learner)
     }
 
     /// The timeout is longer for a member with slow responses.

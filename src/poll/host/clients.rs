@@ -235,6 +235,7 @@ mod tests {
         assert_eq!(meter.measure(at(1), &m, &[socket(1, 2, 400)])[0].reads, Some(Bytes(400)));
         let gone = meter.measure(at(2), &m, &[]).remove(0);
         assert_eq!((gone.name.to_string().as_str(), gone.reads), ("app (disconnected)", Some(Bytes(200))));
+        assert_eq!(gone.known_total(), None);
     }
 
     #[test]

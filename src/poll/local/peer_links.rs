@@ -1,6 +1,8 @@
 //! Finds the peers of the member of this host, and reads its connections with them. It connects to none.
 
+use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::join_all;
 use itertools::Itertools;
@@ -13,9 +15,30 @@ use crate::model::{ClusterView, Endpoint, UntrustedText};
 use crate::poll::host::reading::{BlockingState, READ_TIMEOUT};
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct LinkReader(BlockingState<()>);
+pub(super) struct LinkReader {
+    sockets: BlockingState<()>,
+    /// By host name, so that an idle dashboard does not ask DNS at each reading.
+    addresses: Arc<Mutex<HashMap<String, Vec<IpAddr>>>>,
+}
 
 impl LinkReader {
+    fn addresses(&self) -> MutexGuard<'_, HashMap<String, Vec<IpAddr>>> {
+        self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn forget_addresses(&self) {
+        self.addresses().clear();
+    }
+
+    async fn resolve(&self, host: &str) -> Vec<IpAddr> {
+        if let Some(known) = self.addresses().get(host) {
+            return known.clone();
+        }
+        let found = probe_addresses(host).await.unwrap_or_default();
+        self.addresses().insert(host.into(), found.clone());
+        found
+    }
+
     /// Returns `None` if etcd does not run, has no peers, or its connections cannot be read.
     pub(super) async fn read(&self, view: &ClusterView, etcd: &LocalEtcd) -> Option<Vec<PeerLink>> {
         let pid = etcd.pid?;
@@ -27,10 +50,16 @@ impl LinkReader {
         if peers.is_empty() {
             return None;
         }
-        join_all(peers.iter_mut().map(|peer| find_addresses(peer, etcd))).await;
+        join_all(peers.iter_mut().map(|peer| find_addresses(self, peer, etcd))).await;
         own_urls.extend(etcd.settings.settings.urls("listen-peer-urls"));
         let own_ports = own_urls.iter().filter_map(Endpoint::tcp_port).collect_vec();
-        self.0.run(READ_TIMEOUT, move |()| read_peer_links(pid, &own_ports, peers)).await?
+        let links =
+            self.sockets.run(READ_TIMEOUT, move |()| read_peer_links(pid, &own_ports, peers)).await??;
+        // The peer may have a new address.
+        if links.iter().any(PeerLink::has_problem) {
+            self.forget_addresses();
+        }
+        Some(links)
     }
 }
 
@@ -70,15 +99,31 @@ fn parse_urls(urls: &[UntrustedText]) -> Vec<Endpoint> {
     urls.iter().filter_map(|url| Endpoint::parse(url.raw()).ok()).collect()
 }
 
-async fn find_addresses(peer: &mut SoughtPeer, etcd: &LocalEtcd) {
+async fn find_addresses(reader: &LinkReader, peer: &mut SoughtPeer, etcd: &LocalEtcd) {
     // This host cannot resolve the names in a network of containers.
     let can_resolve = etcd.containers.iter().all(|container| container.has_host_network);
     for url in &peer.urls {
         if let Some(port) = url.tcp_port()
             && (can_resolve || url.host().parse::<IpAddr>().is_ok())
         {
-            let found = probe_addresses(url.host()).await.unwrap_or_default();
+            let found = reader.resolve(url.host()).await;
             peer.addresses.extend(found.into_iter().map(|ip| SocketAddr::new(ip.to_canonical(), port)));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn host_is_resolved_once_until_it_is_forgotten() {
+        let reader = LinkReader::default();
+        let real = reader.resolve("127.0.0.1").await;
+        let former = vec![IpAddr::from([10, 0, 0, 9])];
+        assert_eq!(reader.addresses().insert("127.0.0.1".into(), former.clone()), Some(real.clone()));
+        assert_eq!(reader.resolve("127.0.0.1").await, former);
+        reader.forget_addresses();
+        assert_eq!(reader.resolve("127.0.0.1").await, real);
     }
 }

@@ -143,6 +143,7 @@ impl EndpointState {
                 self.silent_for = error.silent_for().or(is_waiting.then_some(Duration::ZERO));
                 self.enter(error.state(), Some(UntrustedText::new(error.to_string())), at);
                 self.row.set_remedy(error.remedy());
+                self.row.is_password_withheld = error == EtcdError::PasswordWithheld;
             }
             ReportBody::Members(Ok(members)) => {
                 let applied = self.row.status.as_ref().map_or(RaftIndex(0), |s| s.raft_applied_index);
@@ -296,6 +297,7 @@ impl EndpointState {
         }
         self.row.detail = detail;
         self.row.set_remedy(&[]);
+        self.row.is_password_withheld = false;
     }
 }
 

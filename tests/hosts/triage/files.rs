@@ -113,3 +113,19 @@ fn details_of_the_member_show_a_changed_file_and_the_recording_does_not() {
     replay.type_text("2\r");
     expect_none_of(&replay.wait("run etcdtop on the host"), &["FILES", "/etc/etcd/ca.crt"]);
 }
+
+#[test]
+fn deleted_files_have_a_row_while_the_member_runs_and_after_its_stop() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run(
+        "cp /etc/etcd/ca.crt /etc/etcd/peer-ca.crt
+         sed -i /PEER_TRUSTED/s/ca.crt/peer-ca.crt/ /etc/default/etcd
+         systemctl restart etcd",
+    );
+    wait_until_healthy(&cluster.hosts[..1]);
+    m1.run("rm /etc/etcd/peer-ca.crt");
+    expect_report(m1, &["! /etc/etcd/peer-ca.crt does not exist"], &[]);
+    m1.run("systemctl stop etcd; rm /etc/etcd/ca.crt");
+    expect_report(m1, &["! /etc/etcd/ca.crt does not exist"], &[]);
+}

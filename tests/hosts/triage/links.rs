@@ -17,7 +17,7 @@ fn expect_link(host: &Host, texts: &[&str]) {
 }
 
 /// Returns a cluster in which m2 was added again with this address, and is ready to start without data.
-fn cluster_with_new_member(address: &str) -> EtcdHosts {
+pub(super) fn cluster_with_new_member(address: &str) -> EtcdHosts {
     let cluster = EtcdHosts::start_with(&format!("{SHORT_LOG}\n{SMALL_HANDSHAKE}"), 2);
     let [m1, m2, _] = &cluster.hosts;
     let id = m1.run(&etcdctl(m1, "member list | grep m2 | cut -d, -f1"));
@@ -46,9 +46,10 @@ fn mtu_that_the_network_does_not_carry() {
     m2.run("systemctl start etcd");
     expect_link(m1, &["10.77.0.2:2380, but packets are lost", "MTU of 9000", "10.77.0.2:2380 stalled"]);
     // The sockets of the receiver show the loss only while it has unacknowledged bytes itself.
-    let link =
-        "(etcdtop diagnose --for 0s || true) | grep -e 'MTU of 9000' -e 'check the link to this member'";
-    wait_for("a step about the link", || m2.try_run(link).into_result());
+    for _ in 0..4 {
+        let report = m2.try_run("etcdtop diagnose --for 0s").expect_text("MTU of 9000").out;
+        super::expect_none_of(&report, &["restart this member", "never started"]);
+    }
 
     // The kernel counts in another way if the packets are lost behind the first device.
     m2.run("systemctl stop etcd");

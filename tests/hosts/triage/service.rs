@@ -1,6 +1,6 @@
 //! The unit of a member under any name, and its last words.
 
-use super::expect_report;
+use super::{expect_none_of, expect_report};
 use crate::etcd_hosts::{EtcdHosts, etcdctl};
 use crate::host::Host;
 use crate::terminal::HostTerminal;
@@ -40,10 +40,8 @@ fn instance_with_a_script_is_named_in_commands_and_has_the_errors_of_systemd() {
     );
     write_unit(host, "kv@.service", "ExecStart=/root/start --name %i");
     write_unit(host, "kv@m1.service.d/limits.conf", "LimitNOFILE=65536");
-    host.run("sh /root/start --name m1 </dev/null >/dev/null 2>&1 & echo $! >pid");
-    wait_for("etcd", || host.try_run("etcdctl put key kept").into_result());
-    host.run("kill $(cat pid)");
-    wait_for("its end", || host.try_run("test ! -e /proc/$(cat pid)").into_result());
+    start(host, "sh /root/start --name m1");
+    stop(host);
     expect_report(
         host,
         &["systemctl start kv@m1", "journalctl -u kv@m1", "the journal of kv@m1.service"],
@@ -86,7 +84,11 @@ fn unit_without_its_environment_file_is_still_found() {
     let cluster = EtcdHosts::start_members(0);
     let host = &cluster.hosts[0];
     write_unit(host, "kv.service", "EnvironmentFile=/etc/kv.env\nExecStart=/usr/local/bin/etcd");
-    expect_report(host, &["does not run", "/etc/kv.env", "systemctl start kv"], &["found no member"]);
+    expect_report(
+        host,
+        &["does not run", "! /etc/kv.env does not exist", "systemctl start kv"],
+        &["found no member"],
+    );
 }
 
 #[test]
@@ -96,4 +98,88 @@ fn proxy_variables_are_named_without_their_values() {
     let unit = "Environment=https_proxy=http://me:hunter2@proxy\nExecStart=/usr/local/bin/etcd --data-dir /a";
     write_unit(host, "kv.service", unit);
     expect_report(host, &["HTTPS_PROXY can also apply to its peers, and NO_PROXY is not set"], &["hunter2"]);
+}
+
+#[test]
+fn named_endpoint_shows_the_stopped_member_unless_it_is_a_tunnel() {
+    const DIAGNOSE: &str = "etcdtop --endpoints 127.0.0.1:2379 diagnose --for 0s --explain";
+    let cluster = EtcdHosts::start_members(0);
+    let [host, other, _] = &cluster.hosts;
+    let etcd = "etcd --unsafe-no-fsync --data-dir /srv/kv --listen-client-urls http://0.0.0.0:2379 \
+        --advertise-client-urls http://127.0.0.1:2379 --log-outputs /var/log/kv.log";
+    write_unit(host, "kv.service", &format!("ExecStart=/usr/local/bin/{etcd} --name own"));
+    start(host, &format!("{etcd} --name own"));
+    stop(host);
+    host.try_run(DIAGNOSE).expect_text("kv.service: stopped cleanly").expect_text("systemctl start kv");
+    host.try_run("etcdtop --endpoints 127.0.0.1:2379 compact --keep 0 --yes").expect_code(4);
+    for endpoint in ["127.0.0.1:2479", "10.77.0.2:2379"] {
+        expect_no_service(host, &DIAGNOSE.replace("127.0.0.1:2379", endpoint));
+    }
+
+    start(other, &format!("{etcd} --name far --initial-cluster-token far"));
+    start(host, "etcd gateway start --endpoints 10.77.0.2:2379 --listen-addr 127.0.0.1:2379");
+    for signal in ["STOP", "CONT"] {
+        other.run(&format!("kill -{signal} $(cat pid)"));
+        expect_no_service(host, DIAGNOSE);
+    }
+    wait_for("a reply", || host.try_run("etcdtop --endpoints 127.0.0.1:2379 health").into_result());
+    stop(host);
+    expect_no_service(host, DIAGNOSE);
+}
+
+fn start(host: &Host, command: &str) {
+    host.run(&format!("{command} </dev/null >/dev/null 2>&1 & echo $! >pid"));
+    wait_for("etcd", || host.try_run("etcdctl put key kept").into_result());
+}
+
+fn stop(host: &Host) {
+    host.run("kill $(cat pid)");
+    wait_for("its end", || host.try_run("test ! -e /proc/$(cat pid)").into_result());
+}
+
+#[track_caller]
+fn expect_no_service(host: &Host, command: &str) {
+    let report = host.try_run(command).expect_text("not read").out;
+    expect_none_of(&report, &["kv.service", "start kv"]);
+}
+
+#[test]
+fn endpoint_chooses_one_of_two_units_and_the_other_is_named() {
+    let cluster = EtcdHosts::start_members(0);
+    let host = &cluster.hosts[0];
+    for (name, port) in [("etcd", 2379), ("events", 2383)] {
+        let etcd = format!("/usr/local/bin/etcd --listen-client-urls http://localhost:{port} --no-{name}");
+        write_unit(host, &format!("{name}.service"), &format!("ExecStart={etcd}"));
+        host.try_run(&format!("{etcd} 2>&1 | sed 's/^/etcd[7]: /' >/root/{name}.journal"));
+    }
+    expect_report(host, &["! etcd.service", "-no-etcd", "on this host: events.service"], &["-no-events"]);
+    host.try_run("etcdtop --endpoints 127.0.0.1:2383 diagnose --for 0s")
+        .expect_text("-no-events")
+        .expect_text("/etc/systemd/system/events.service")
+        .expect_text("on this host: etcd.service");
+}
+
+#[test]
+fn unit_of_a_removed_container_has_its_last_error_and_the_origin_of_the_address() {
+    let cluster = EtcdHosts::start_members(0);
+    let host = &cluster.hosts[0];
+    let etcd = "etcd --name m1 --data-dir /data --listen-peer-urls http://10.9.9.9:2380";
+    let run = "/usr/bin/podman run --rm --name box --net host -v /srv/kv:/data quay.io/coreos/etcd:v3.7.0";
+    write_unit(host, "kv.service", &format!("ExecStart={run} {etcd}"));
+    expect_report(host, &["m1 does not run", "systemctl start kv"], &["lacks its data", "/data"]);
+    host.try_run(&format!("{etcd} 2>&1 | sed 's/^/podman[7]: /' >/root/kv.journal"));
+    host.run("echo 10.9.9.9 former >>/etc/hosts");
+    expect_report(host, &["! kv.service", "cannot assign", "/etc/hosts gives it to former"], &[]);
+}
+
+#[test]
+fn commands_for_other_hosts_do_not_guess_the_instance_of_a_template() {
+    let cluster = EtcdHosts::start();
+    let [m1, _, m3] = &cluster.hosts;
+    write_unit(m1, "kv@.service", "EnvironmentFile=/etc/default/etcd\nExecStart=/usr/local/bin/etcd");
+    write_unit(m1, "kv@a.service.d/limits.conf", "LimitNOFILE=65536");
+    m3.run("systemctl stop etcd");
+    crate::etcd_hosts::wait_until_healthy(&cluster.hosts[..2]);
+    let plan = m1.try_run("etcdtop member replace m3 --dry-run").expect_text("list-units --all 'kv@*'").out;
+    expect_none_of(&plan, &["kv@a", "stop 'kv", "--now"]);
 }

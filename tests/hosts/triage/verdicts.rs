@@ -1,7 +1,7 @@
 //! The verdict describes the whole cluster, and needs evidence for each claim.
 
 use super::expect_none_of;
-use crate::etcd_hosts::EtcdHosts;
+use crate::etcd_hosts::{Authority, EtcdHosts, etcdctl};
 use crate::host::Host;
 use crate::incidents::diagnose;
 use crate::terminal::HostTerminal;
@@ -67,9 +67,14 @@ fn stopped_member_on_http_degrades_the_cluster_and_gives_no_plan_an_endpoint() {
     let out = wait_for_text(m1, "etcdtop diagnose --for 0s", "DEGRADED");
     expect_none_of(&out, &["unreachable", "no member responds"]);
     diagnose(m1).expect("m1", "systemctl start etcd");
-    HostTerminal::start(m1, "etcdtop").wait("DEGRADED");
-    for plan in ["snapshot save /root/", "compact --keep 0 --yes"] {
-        m1.try_run(&format!("etcdtop {plan}")).expect_code(4);
+    m1.try_run("etcdtop status").expect_code(0).expect_text("DEGRADED");
+    let terminal = HostTerminal::start(m1, "etcdtop");
+    terminal.wait("DEGRADED");
+    terminal.wait("none reported by the members that serve");
+    terminal.type_text("3");
+    terminal.wait("run etcdtop on the other hosts");
+    for command in ["snapshot save /root/", "compact --keep 0 --yes", "member list"] {
+        m1.try_run(&format!("etcdtop {command}")).expect_code(4);
     }
 
     m2.run("systemctl stop etcd");
@@ -108,6 +113,11 @@ fn withheld_password_is_named_with_the_flag_that_allows_it() {
     expect_none_of(&out, &["tunnel", "cannot reach", "s3cret"]);
     let flag = out.split_whitespace().find(|word| word.starts_with("--endpoints=http://10.")).unwrap();
     wait_for_text(m1, &format!("{etcdtop} {flag} status"), "3 of 3 members healthy");
+
+    m1.run("systemctl stop etcd");
+    wait_for_text(m1, &format!("{etcdtop} health"), "m2, m3 respond and have a leader");
+    cluster.hosts[1].run("systemctl stop etcd");
+    m1.try_run(&format!("{etcdtop} health")).expect_code(2).expect_text("UNREACHABLE");
 }
 
 #[test]
@@ -121,4 +131,105 @@ fn without_a_response_the_leader_is_unknown_and_each_member_has_one_name() {
     expect_none_of(&out, &["(leader)", "m1 *", "the leader\n", ":2379 is hung", ":2379 was hung"]);
     let status = m1.try_run("etcdtop status -o json").json();
     assert_eq!(column(&status["members"], "role"), ["unknown"; 3], "{status:#}");
+}
+
+/// Removes m3 and adds it as a learner. It is then stopped, and has no data.
+fn add_m3_again(cluster: &EtcdHosts, etcdctl: &str, scheme: &str) {
+    let [m1, _, m3] = &cluster.hosts;
+    let remove = format!("{etcdctl} member remove $({etcdctl} member list | grep m3 | cut -d, -f1)");
+    wait_for("the removal", || m1.try_run(&remove).into_result());
+    wait_for_text(m3, "cat /var/log/etcd.log", "permanently removed");
+    let add = format!("{etcdctl} member add m3 --learner --peer-urls={scheme}://10.77.0.3:2380");
+    wait_for("the learner", || m1.try_run(&add).into_result());
+    m3.run(
+        "systemctl stop etcd; rm -r /var/lib/etcd/member
+         echo ETCD_INITIAL_CLUSTER_STATE=existing >>/etc/default/etcd",
+    );
+}
+
+#[test]
+fn host_of_a_learner_shows_the_voters() {
+    let cluster = http_cluster();
+    let m3 = &cluster.hosts[2];
+    add_m3_again(&cluster, "etcdctl", "http");
+    m3.run("systemctl start etcd");
+    wait_for_text(m3, "etcdtop diagnose --for 0s", "3 of 3 members healthy");
+    let terminal = HostTerminal::start(m3, "etcdtop");
+    terminal.wait("3 of 3 members healthy");
+    terminal.type_text("3");
+    terminal.wait("no writes in the last");
+    for command in ["health", "diagnose --for 0s"] {
+        let command = format!("etcdtop {command} --endpoints 10.77.0.3:2379");
+        let out = wait_for_text(&cluster.hosts[0], &command, "only a learner was asked");
+        assert!(out.starts_with("WARNING") && out.contains("exit code 1"), "{out}");
+    }
+}
+
+#[test]
+fn member_that_was_added_again_has_one_name_and_is_not_removed() {
+    let cluster = EtcdHosts::start();
+    let [m1, m2, m3] = &cluster.hosts;
+    add_m3_again(&cluster, &etcdctl(m1, ""), "https");
+    let out =
+        wait_for_text(m3, "etcdtop diagnose --for 0s --explain", "m3 was added, and has not started yet");
+    expect_none_of(&out, &["peer 10.", "belongs to no member", "10.77.0.3:2379", "it was removed"]);
+
+    // The new etcd waits for the member list, so the removal is still the last error in its log.
+    for host in [m1, m2] {
+        host.run("kill -STOP $(cat /run/etcd.pid)");
+    }
+    m3.run("systemctl start etcd");
+    wait_for("the new db", || m3.try_run("ls /var/lib/etcd/member/snap/db").into_result());
+    let report = m3.try_run("etcdtop diagnose --for 0s -o json").json();
+    expect_none_of(&report.to_string(), &["belongs to no member"]);
+    expect_none_of(&report["findings"][0]["line"].to_string(), &["removed"]);
+    for host in [m1, m2] {
+        host.run("kill -CONT $(cat /run/etcd.pid)");
+    }
+    // Without the memory, only the peer port of the learner has the member list.
+    wait_for_text(
+        m3,
+        "rm -f /root/.local/state/etcdtop/members.json; etcdtop diagnose --for 0s",
+        "3 of 3 members healthy",
+    );
+}
+
+#[test]
+fn starts_that_fail_are_counted() {
+    let cluster = EtcdHosts::start();
+    let m1 = &cluster.hosts[0];
+    m1.run("systemctl stop etcd; : >/var/log/etcd.log; chown root /var/lib/etcd; systemctl start etcd");
+    wait_for_text(m1, "cat /var/log/etcd.log", "permission denied");
+    let out = wait_for_text(m1, "etcdtop diagnose --for 0s --explain | grep '^starts, 1 h'", "starts");
+    assert!(out.split_whitespace().nth(3).unwrap().parse::<u32>().unwrap() > 0, "{out}");
+}
+
+#[test]
+fn expired_authority_comes_before_the_handshakes_that_it_breaks() {
+    expect_expired_authority(1);
+}
+
+#[test]
+fn expired_authority_is_named_while_the_members_wait_for_each_other() {
+    expect_expired_authority(2);
+}
+
+fn expect_expired_authority(count: usize) {
+    let cluster = EtcdHosts::start_members(count);
+    let m1 = &cluster.hosts[0];
+    let authority = Authority::valid_until(2020);
+    for host in &cluster.hosts[..count] {
+        host.run("systemctl stop etcd");
+        host.write("/etc/etcd/ca.crt", &authority.pem);
+        authority.issue(host, "/etc/etcd/server");
+        authority.issue(host, "/etc/etcd/peer");
+        host.run("systemctl start etcd");
+    }
+    if count > 1 {
+        wait_for_text(m1, "grep -m 50 -c 'peer endpoint.*bad certificate' /var/log/etcd.log", "50");
+    }
+    let cause = "UNREACHABLE: the certificate authority CN=etcd-ca expired on 2020-01-01";
+    let out = wait_for_text(m1, "etcdtop diagnose --for 0s --explain", cause);
+    assert_eq!(out.matches("\ncritical").count(), 1, "{out}");
+    expect_none_of(&out, &["the client certificate has expired"]);
 }

@@ -7,6 +7,7 @@ use color_eyre::Result;
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::client_access;
 use super::hosts::{self, HostJson};
 use super::json::{FindingJson, SignalJson};
 use super::layout::output_width;
@@ -17,6 +18,7 @@ use crate::cli::connect::verdict_line;
 use crate::cli::exit::{Exit, PluginStatus};
 use crate::config::Settings;
 use crate::dashboard::state::Keymap;
+use crate::diagnose::host_sections::HostRow;
 use crate::diagnose::readings::Reading;
 use crate::diagnose::{Diagnosis, Finding, NotRead, RecentEvent, RuleId, Sources, list_recent_events};
 use crate::model::cluster::hashes::HashCheck;
@@ -42,6 +44,7 @@ pub struct DiagnosisReport<'k> {
     has_rates: bool,
     /// The result of the hash check, or why it failed. `None` if it was not requested.
     hashes: Option<Result<HashCheck>>,
+    pub(super) client_access: Vec<HostRow>,
 }
 
 #[derive(Serialize)]
@@ -63,6 +66,7 @@ pub struct DiagnosisJson<'a> {
     hashes_error: Option<String>,
     hosts: Vec<HostJson<'a>>,
     this_host: Option<ThisHost>,
+    client_access: &'a [HostRow],
 }
 
 impl<'k> DiagnosisReport<'k> {
@@ -90,6 +94,7 @@ impl<'k> DiagnosisReport<'k> {
             observed: history.span(),
             has_rates: members.any(|id| !history.scrape_window(view, id, NOW).is_empty()),
             hashes: None,
+            client_access: Vec::new(),
         }
     }
 
@@ -113,6 +118,7 @@ impl<'k> DiagnosisReport<'k> {
             observed: Duration::ZERO,
             has_rates: false,
             hashes: None,
+            client_access: Vec::new(),
         }
     }
 
@@ -139,6 +145,7 @@ impl<'k> DiagnosisReport<'k> {
             hashes_error: self.hashes.as_ref().and_then(|h| h.as_ref().err()).map(ToString::to_string),
             hosts: self.view.members.iter().filter_map(|m| HostJson::from_member(&self.view, m)).collect(),
             this_host: ThisHost::find(&self.view),
+            client_access: &self.client_access,
         }
     }
 
@@ -191,6 +198,7 @@ impl<'k> DiagnosisReport<'k> {
     pub(super) fn format_first(&self, explain: bool) -> String {
         self.format_verdict()
             + &format_findings(&self.view, &self.findings, self.keys, explain)
+            + &client_access::format(&self.client_access)
             + &self.format_this_host(None, explain)
             + &format_signals(&self.view, &self.signals, false)
             + &format_recent(&self.recent, explain)
@@ -212,6 +220,7 @@ impl<'k> DiagnosisReport<'k> {
             out += &format!("\nno longer: {}\n", old.line());
         }
         out += &format_findings(&self.view, &new, self.keys, explain);
+        out += &client_access::format(&self.client_access);
         out += &self.format_this_host(ThisHost::find(&first.view).as_ref(), explain);
         if new.iter().any(|f| f.key.rule == RuleId::UnusualSignal) {
             out += &format_signals(&self.view, &self.signals, false);

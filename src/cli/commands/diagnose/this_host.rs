@@ -49,7 +49,7 @@ impl ThisHost {
     }
 }
 
-fn format_section(section: &HostSection) -> String {
+pub(super) fn format_section(section: &HostSection) -> String {
     let layout = SectionLayout::new(section, output_width().map_or(usize::MAX, usize::from));
     let mut out = layout.head() + "\n";
     for row in &section.rows {

@@ -90,7 +90,11 @@ pub async fn fetch(settings: &Settings, access: ConnectionOptions, reach: Reach)
 
 impl StatusReport {
     pub fn exit(&self) -> Exit {
-        if is_reachable(&self.view) { Exit::Done } else { Exit::Unreachable }
+        if is_reachable(&self.view) || self.view.has_surveyed_quorum() {
+            Exit::Done
+        } else {
+            Exit::Unreachable
+        }
     }
 }
 
@@ -158,7 +162,7 @@ const OPTIONAL_COLUMNS: [&str; 8] =
     ["TERM", "ID", "ENDPOINT", "PING", "VERSION", "OF QUOTA", "LAG", "IN USE"];
 
 /// Returns a text such as `NOSPACE (m1, m2)`.
-fn describe_alarms(view: &ClusterView) -> String {
+fn describe_alarms(view: &ClusterEvidence) -> String {
     let kinds = view.alarms.iter().map(|alarm| alarm.kind).sorted().dedup();
     let raised = kinds.map(|kind| format!("{kind} ({})", view.alarm_members(kind))).join(", ");
     if raised.is_empty() { view.describe_no_alarms().into() } else { raised }
@@ -185,7 +189,7 @@ fn member_row(m: &MemberView) -> Vec<String> {
     ]
 }
 
-fn format_table(name: &str, view: &ClusterView, verdict: &Verdict, width: Option<u16>) -> String {
+fn format_table(name: &str, view: &ClusterEvidence, verdict: &Verdict, width: Option<u16>) -> String {
     let rows: Vec<_> = view.members.iter().map(member_row).collect();
     let right = COLUMNS.iter().positions(|title| !LEFT_COLUMNS.contains(title)).collect_vec();
     let mut out = fitted_table(&COLUMNS, &rows, &right, &OPTIONAL_COLUMNS, width);

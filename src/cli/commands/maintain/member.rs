@@ -254,7 +254,8 @@ fn list(settings: &Settings) -> Result<Exit> {
     let summary = verdict_line(verdict).lines().flat_map(|line| wrap_note(line, width)).join("\n");
     let text = format!("{}{summary}\n", format_members(&rows, width));
     print_result(output_format(settings), &text, &status::json(view, verdict))?;
-    Ok(report.exit())
+    // The survey gives a verdict, but no member list.
+    Ok(if view.has_surveyed_quorum() { Exit::Unreachable } else { report.exit() })
 }
 
 fn member_row(view: &ClusterEvidence, m: &MemberView) -> [String; 6] {

@@ -19,7 +19,7 @@ use crate::model::host::clients::ClientOrder::{Connections, Reads, Total, Unsent
 use crate::model::host::clients::{ClientLoad, ClientName};
 use crate::model::keys::KeyGroup;
 use crate::model::log::entry::SlowRequests;
-use crate::model::units::{latency, percent, thousands};
+use crate::model::units::{age, latency, percent, thousands};
 
 const NOT_RECORDED: &str = "not recorded at this time";
 const METHOD_WIDTH: u16 = 17;
@@ -40,7 +40,7 @@ const CLIENTS: &[Column<ClientLoad>] = &[
     ),
     sortable(Client(Reads), Column::right("READS", 10, 1, |r| r.value(r.row.reads.map(byte_rate)))),
     sortable(Client(Writes), Column::right("WRITES", 10, 1, |r| r.value(r.row.writes.map(byte_rate)))),
-    sortable(Client(Total), Column::right("TOTAL", 10, 5, |r| r.value(Some(r.row.total)))),
+    sortable(Client(Total), Column::right("TOTAL", 10, 5, |r| r.value(r.row.known_total()))),
     sortable(Client(Unsent), Column::right("UNSENT", 8, 4, |r| r.value(Some(r.row.unsent)))),
 ];
 
@@ -154,7 +154,9 @@ fn draw_writers(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, writer
         (Some(report), _) if report.total.writes() > 0 => {
             return writers.draw(canvas, area);
         }
-        (Some(_), _) => "no writes".into(),
+        (Some(report), _) if report.missed > 0 => "unknown: the watch has missed the writes".into(),
+        // The rate in the header covers a longer time.
+        (Some(report), _) => format!("no writes in the last {}", age(report.span)),
         (None, Some(error)) => format!("unknown: {error}"),
         (None, None) if state.replay.is_some() || state.is_paused() => NOT_RECORDED.into(),
         (None, None) => "reading".into(),

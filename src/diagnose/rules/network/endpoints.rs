@@ -93,7 +93,7 @@ fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
     let mut report = |has_peers, severity, [start, end]: [&str; 2], next: &str| {
         let next = remedy.clone().unwrap_or_else(|| next.into());
         let hidden = input.view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
-        let members = hidden.filter(|m| !m.is_password_withheld()).filter(|m| {
+        let members = hidden.filter(|m| !m.is_password_withheld).filter(|m| {
             m.has_peers == has_peers && (remedy.is_some() || !has_only_local_urls(input.view, m))
         });
         if members.clone().next().is_some() {

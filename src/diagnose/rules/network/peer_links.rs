@@ -70,8 +70,8 @@ impl<'a> LinkedMember<'a> {
         let waiting = self.waiting_at(&links)?;
         let mtu = links.first()?.traffic?.mtu;
         let text = format!(" is connected to {}, but packets are lost", self.describe(&links));
-        let next = NextStep::from(format!("check that the whole path carries this host's MTU of {mtu}"))
-            .then("check the firewalls and the network between these hosts");
+        let next =
+            NextStep::from(mtu_advice(mtu)).then("check the firewalls and the network between these hosts");
         Some(LinkFault { line: statement![local_member(self.view, self.etcd), text], next, waiting })
     }
 
@@ -166,4 +166,8 @@ fn is_waiting(m: &MemberView) -> bool {
 
 pub fn open_port_advice(ports: &str) -> String {
     format!("open the peer port {ports} in the firewalls between all members")
+}
+
+pub fn mtu_advice(mtu: u32) -> String {
+    format!("check that the whole path carries this host's MTU of {mtu}")
 }

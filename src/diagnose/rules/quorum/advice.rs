@@ -3,7 +3,9 @@
 use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::rules::data::split;
+use crate::diagnose::rules::network::peer_links::mtu_advice;
 use crate::diagnose::rules::rule::member_command;
+use crate::model::log::LogEvent;
 use crate::model::member::join_labels;
 use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberState, MemberView, Severity};
 
@@ -55,10 +57,10 @@ pub fn advise_on_member(
             let read_kernel_log = NextStep::shell("read the log of the kernel", "dmesg");
             critical(installation.diagnose_advice(&host).then(read_kernel_log).on(&host).then(if_hung))
         }
-        // Only the sender sees that its packets are lost.
         MemberState::Hung if m.may_wait_for_peers() && !input.view.peer_links.is_empty() => {
-            let check = NextStep::shell("check the link to this member", "etcdtop diagnose");
-            critical(read_log.then(check.on("the host of the leader")).then(if_hung))
+            let next = read_log.then(advise_on_links(input.view));
+            // A restart only starts the same wait again.
+            critical(if is_still_joining(input.view, m) { next } else { next.then(if_hung) })
         }
         MemberState::Hung => critical(read_log.then(if_hung)),
         MemberState::Refused => critical(advise_on_refusal(input.view, m)),
@@ -109,9 +111,27 @@ pub fn advise_on_member(
     })
 }
 
+/// Only the sender sees that its packets are lost.
+fn advise_on_links(view: &ClusterEvidence) -> NextStep {
+    let check =
+        NextStep::shell("check the link to this member", "etcdtop diagnose").on("the host of the leader");
+    match view.peer_links.iter().filter_map(|link| Some(link.traffic?.mtu)).max() {
+        Some(mtu) => check.then(mtu_advice(mtu)),
+        None => check,
+    }
+}
+
+/// Returns whether the log has the last start, and etcd has not become ready since.
+fn is_still_joining(view: &ClusterEvidence, m: &MemberView) -> bool {
+    // A member that has never joined has a second row, for its endpoint.
+    let etcd = view.local_etcd.as_deref().filter(|etcd| m.has_endpoint_of(etcd));
+    let Some(log) = view.log_of(m).or_else(|| etcd?.log.as_ref()) else { return false };
+    log.times_of(LogEvent::Started).next_back() > log.times_of(LogEvent::Ready).next_back()
+}
+
 /// Returns whether neither the polls nor the survey have found a cluster that works.
 pub fn has_outage(view: &ClusterEvidence) -> bool {
-    view.outage().is_some() && view.describe_surveyed_quorum().is_none()
+    view.outage().is_some() && !view.has_surveyed_quorum()
 }
 
 pub fn is_closed_on_loopback(m: &MemberView) -> bool {

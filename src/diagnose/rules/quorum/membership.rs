@@ -2,10 +2,14 @@
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{Onset, Pane, RuleId};
+use crate::diagnose::history::series::{after, average};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_command};
-use crate::model::{Role, Severity};
+use crate::diagnose::signals::names;
+use crate::model::metrics::NOW;
+use crate::model::{MemberView, Role, Severity};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -61,10 +65,28 @@ fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
             _ => statement![m, " is a learner and has no vote"],
         };
         let promote = NextStep::new("promote it when it is in sync", member_command("promote", m));
-        let next = match input.view.outage() {
+        let mut next = match input.view.outage() {
             Some(_) => "repair the voters first: promoting it needs a quorum".into(),
             None => input.view.installation().learner_advice::<NextStep>(promote),
         };
-        found.add(Severity::Note, m.id, line, next);
+        let requests = describe_requests(input, m);
+        if requests.is_some() {
+            next = next.then("until then, remove it from the endpoints of its clients");
+        }
+        found.add(Severity::Note, m.id, line, next).observations.extend(requests);
     }
+}
+
+/// Older releases of etcd do not count the calls that a learner rejects, but all count their bytes.
+fn describe_requests(input: &Evidence<'_>, learner: &MemberView) -> Option<String> {
+    let id = learner.id?;
+    let from = input.history.scrape_window(input.view, id, NOW).first()?.from;
+    let periods = after(input.history.periods(id, names::CLIENT_WRITES), from);
+    // etcdtop logs in and reads a few keys, but only at its start.
+    let busy = periods.iter().skip(1).filter(|period| period.sum > 0.0).count();
+    if busy < 2 || busy * 2 < periods.len() {
+        return None;
+    }
+    let rate = Unit::BytesPerSecond.format(average(periods)?);
+    Some(format!("clients send it {rate}, and a learner rejects writes, watches and linearizable reads"))
 }

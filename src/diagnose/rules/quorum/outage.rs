@@ -63,7 +63,7 @@ const HUNG_AFTER_START: &str =
 
 fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(outage @ Outage::Unreachable) = input.view.outage() else { return };
-    if input.view.describe_surveyed_quorum().is_some() {
+    if input.view.has_surveyed_quorum() {
         return;
     }
     if let Some(shortage) = FileShortage::find(input) {

@@ -218,6 +218,13 @@ impl<'a> LogLine<'a> {
         (name.len() < 40 && name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_')).then_some(name)
     }
 
+    /// Returns the user in the header of a request that goes through Raft.
+    pub(crate) fn user(&self) -> Option<String> {
+        let request = unescaped(self.request()?);
+        let (before, rest) = request.split_once('"')?;
+        before.trim_end().ends_with("username:").then(|| split_string(rest).0.to_owned())
+    }
+
     /// Returns the first key of the request, escaped as etcd prints it.
     pub(crate) fn key(&self) -> Option<String> {
         let request = unescaped(self.request()?);

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use itertools::Itertools;
 
+use super::container_run::ContainerRun;
 use super::syntax::{join_lines, parse_assignment, split_words};
 use crate::host::files::{HostFiles, file_name};
 use crate::host::settings::reader::{Variables, expand};
@@ -23,6 +24,8 @@ const MAX_SCRIPTS: u32 = 8;
 pub(super) enum StartedProgram {
     /// A member, with its arguments.
     Member(Vec<String>),
+    /// A member in a new container of Docker or Podman.
+    Container(ContainerRun),
     /// A proxy or a client of etcd.
     Tool,
     Unknown,
@@ -63,6 +66,10 @@ impl<'a> CommandReader<'a> {
             (name, _) if is_etcd(name) => match self.read_file(program, args) {
                 member @ StartedProgram::Member(_) => member,
                 _ => StartedProgram::Member(args.to_vec()),
+            },
+            ("docker" | "podman", _) => match ContainerRun::parse(args) {
+                Some(run) if is_member(&run) => StartedProgram::Container(run),
+                _ => StartedProgram::Unknown,
             },
             ("sh" | "bash", [option, script, ..]) if option.starts_with('-') && option.ends_with('c') => {
                 self.read_script(script, &[])
@@ -119,13 +126,18 @@ impl<'a> CommandReader<'a> {
             let words = self.words(line).into_iter().skip_while(|word| word.starts_with('$')).collect_vec();
             // The word alone is more likely an item of a list.
             if line.trim() != "etcd"
-                && let member @ StartedProgram::Member(_) = self.read_command(&words)
+                && let member @ (StartedProgram::Member(_) | StartedProgram::Container(_)) =
+                    self.read_command(&words)
             {
                 return member;
             }
         }
         StartedProgram::Unknown
     }
+}
+
+fn is_member(run: &ContainerRun) -> bool {
+    is_etcd(&run.program) && run.args.first().is_none_or(|mode| !OTHER_MODES.contains(&mode.as_str()))
 }
 
 /// The name can end with a version. `etcd-wrapper` of Flatcar gives its arguments to a container.

@@ -1,45 +1,59 @@
-//! Finds the system unit that runs a member.
+//! Finds the system units that run members.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use itertools::Itertools;
+
 use super::service::ServiceUnit;
 use crate::advice::installation::supervisor::{DEFAULT_UNIT, UNIT_DIRECTORIES};
 use crate::host::files::{HostFiles, entries, file_name, has_extension, resolve};
 
-/// A host has hundreds of units, and one inspection asks many times. Only the name is kept this long.
+/// A host has hundreds of units, and one inspection asks many times. Only the names are kept this long.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
 
-static LAST_SEARCH: Mutex<Option<(Instant, Option<String>)>> = Mutex::new(None);
+static LAST_SEARCH: Mutex<Option<(Instant, Vec<String>)>> = Mutex::new(None);
 
+/// Returns the unit that has the stored settings of etcd.
 pub(crate) fn find_unit(host: &HostFiles) -> Option<ServiceUnit<'_>> {
-    if host.path("/") != Path::new("/") {
-        return search(host);
+    match &host.chosen_unit {
+        Some(name) => ServiceUnit::read(host, name),
+        None => member_units(host).find(|unit| unit.container_settings().is_none()),
     }
-    let last_search = || LAST_SEARCH.lock().unwrap_or_else(PoisonError::into_inner);
-    let last = last_search().clone();
-    if let Some((at, name)) = last
+}
+
+/// The unit of the main etcd is first.
+pub(crate) fn member_units(host: &HostFiles) -> impl Iterator<Item = ServiceUnit<'_>> {
+    let names = if host.path("/") == Path::new("/") { recall_or_search(host) } else { search(host) };
+    names.into_iter().filter_map(|name| ServiceUnit::read(host, &name))
+}
+
+fn recall_or_search(host: &HostFiles) -> Vec<String> {
+    let last = LAST_SEARCH.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    if let Some((at, names)) = last
         && at.elapsed() < SEARCH_INTERVAL
     {
-        return ServiceUnit::read(host, &name?);
+        return names;
     }
-    let unit = search(host);
-    *last_search() = Some((Instant::now(), unit.as_ref().map(|unit| unit.name.clone())));
-    unit
+    let names = search(host);
+    *LAST_SEARCH.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), names.clone()));
+    names
 }
 
 /// A configured `etcd.service` wins also while it is stopped. Otherwise a second etcd would hide that it is down.
-fn search(host: &HostFiles) -> Option<ServiceUnit<'_>> {
+fn search(host: &HostFiles) -> Vec<String> {
     let units = unit_names(host).into_iter().filter_map(|name| ServiceUnit::read(host, &name));
-    units.filter(ServiceUnit::runs_member).min_by_key(|unit| {
+    let sorted = units.filter(ServiceUnit::runs_member).sorted_by_cached_key(|unit| {
         // Debian enables etcd when it installs the package.
         let has_defaults = unit.settings().is_ok_and(|settings| settings.client_url().is_none());
         let is_main = unit.name == DEFAULT_UNIT && !has_defaults;
         let is_used = is_unit_enabled(host, &unit.name) || unit.is_started();
         (is_alias(host, unit), !is_main, !is_used, has_defaults, unit.name != DEFAULT_UNIT)
-    })
+    });
+    let real = sorted.enumerate().filter(|(index, unit)| *index == 0 || !is_alias(host, unit));
+    real.map(|(_, unit)| unit.name).collect()
 }
 
 pub(crate) fn is_unit_enabled(host: &HostFiles, name: &str) -> bool {

@@ -2,7 +2,6 @@
 //! `systemd.exec(5)` describe them.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
@@ -10,7 +9,7 @@ use itertools::Itertools;
 use super::command::{CommandReader, StartedProgram};
 use super::syntax::{join_lines, parse_variables, split_words, values_of};
 use crate::advice::installation::supervisor::{DEFAULT_UNIT, UNIT_DIRECTORIES};
-use crate::host::files::{HostFiles, entries, has_extension};
+use crate::host::files::{HostFiles, entries, has_extension, is_absent};
 use crate::host::settings::reader::{EtcdSettings, SettingsError, Variables, has_variable};
 use crate::os::PathRule;
 
@@ -56,7 +55,7 @@ impl<'a> ServiceUnit<'a> {
             return !self.runs_tool();
         }
         // A job can start an etcd to test a snapshot.
-        matches!(program, StartedProgram::Member(_))
+        matches!(program, StartedProgram::Member(_) | StartedProgram::Container(_))
             && !self.runs_tool()
             && values_of(&self.text, "Type").last() != Some(&"oneshot")
             && self.files.iter().all(|file| PathRule::Program.check_existing(&self.host.path(file)).is_ok())
@@ -101,6 +100,35 @@ impl<'a> ServiceUnit<'a> {
         EtcdSettings::resolve(&args, &reader.variables, |file| self.host.read(file))
     }
 
+    /// Returns `None` unless the unit starts a container. `etcd.service` counts as a wrapper in any case.
+    pub(crate) fn container_settings(&self) -> Option<EtcdSettings> {
+        if self.name == DEFAULT_UNIT {
+            return None;
+        }
+        let mut reader = CommandReader::new(self.host, self.environment().unwrap_or_default());
+        let StartedProgram::Container(run) = self.program(&mut reader) else { return None };
+        Some(run.settings(self.host, &reader.variables))
+    }
+
+    /// `cgroups` is the text of `/proc/PID/cgroup`. Any user can name a service outside of `system.slice`.
+    pub(crate) fn has_cgroup(&self, cgroups: &str) -> bool {
+        let end = format!("/{}.service", self.name);
+        cgroups.lines().any(|line| line.contains(":/system.slice/") && line.ends_with(&end))
+    }
+
+    /// Returns the file that systemd runs, which can be a script.
+    pub(crate) fn program_path(&self) -> Option<PathBuf> {
+        let program = split_words(&self.command()).into_iter().next()?;
+        (program.starts_with('/') && !has_variable(&program)).then(|| program.into())
+    }
+
+    /// Returns the environment files, except optional ones that do not exist.
+    pub(crate) fn environment_files(&self) -> Vec<PathBuf> {
+        let mut files = values_of(&self.text, "EnvironmentFile");
+        files.retain(|file| file.strip_prefix('-').is_none_or(|path| !is_absent(&self.host.path(path))));
+        files.iter().map(|file| file.trim_start_matches('-').into()).collect()
+    }
+
     fn command(&self) -> String {
         values_of(&self.text, "ExecStart").join(" ").trim_start_matches(['-', '+', '!', ':', '@']).into()
     }
@@ -114,12 +142,9 @@ impl<'a> ServiceUnit<'a> {
         let assignments = values_of(&self.text, "Environment").into_iter().flat_map(split_words);
         let mut environment: Variables =
             assignments.filter_map(|word| word.splitn(2, '=').map(str::to_owned).next_tuple()).collect();
-        for file in values_of(&self.text, "EnvironmentFile") {
-            let path = Path::new(file.trim_start_matches('-'));
-            match self.host.read(path) {
-                Err(e) if e.kind() == ErrorKind::NotFound && file.starts_with('-') => {}
-                text => environment.extend(parse_variables(&text.map_err(SettingsError::unreadable(path))?)),
-            }
+        for file in self.environment_files() {
+            let text = self.host.read(&file).map_err(SettingsError::unreadable(&file))?;
+            environment.extend(parse_variables(&text));
         }
         Ok(environment)
     }

@@ -73,3 +73,22 @@ fn values_that_a_script_computes_do_not_replace_those_of_the_unit() {
         assert_eq!(find_unit(&host).unwrap().settings().unwrap().name(), "a", "{script}");
     }
 }
+
+#[test]
+fn container_is_known_by_its_program_and_gives_no_stored_settings() {
+    for (command, is_member) in [
+        ("docker run --rm --name b -v /a:/b ${IMAGE} /usr/local/bin/etcd --name a", true),
+        ("podman run -d -e ETCD_NAME=a registry:5000/bitnami/etcd:3.5", true),
+        ("sh -c 'exec docker run --env-file=/opt/env --entrypoint etcd image'", true),
+        ("docker run --rm etcd:3.5 etcdctl defrag", false),
+        ("docker run --rm etcd:3.5 etcd gateway start", false),
+        ("docker run --name etcd -v /var/lib/etcd nginx", false),
+        ("docker exec etcd etcd", false),
+    ] {
+        let (_root, host) =
+            host(&[("kv.service", &format!("ExecStart={command}")), ("/opt/env", "ETCD_NAME=a")]);
+        let settings = member_units(&host).next().map(|unit| unit.container_settings().unwrap());
+        assert_eq!(settings.is_some(), is_member, "{command}");
+        assert!(settings.is_none_or(|s| s.name() == "a") && find_unit(&host).is_none(), "{command}");
+    }
+}

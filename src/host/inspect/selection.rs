@@ -1,0 +1,161 @@
+//! Chooses the etcd of this host that is a member of the polled cluster.
+
+use itertools::Itertools;
+
+use crate::host::files::HostFiles;
+use crate::host::process::procfs::HostProcess;
+use crate::host::process::record::SeenProcess;
+use crate::host::settings::reader::{DEFAULT_CLIENT_URL, EtcdSettings};
+use crate::host::settings::setup::EtcdSetup;
+use crate::host::settings::unit::member_units;
+use crate::host::sockets::is_own_address;
+use crate::model::host::local_etcd::{LocalEtcd, UnitState};
+use crate::model::host::settings::covers;
+use crate::model::installation::InstallationKind;
+use crate::model::{ClusterView, Endpoint, MemberState};
+
+pub(super) struct HostMember {
+    pub(super) setup: EtcdSetup,
+    pub(super) etcd: LocalEtcd,
+    /// Whether it is the first etcd of the host.
+    pub(super) is_default: bool,
+}
+
+impl HostMember {
+    /// Returns `None` if `view` has no row for this etcd.
+    fn new(view: &ClusterView, setup: EtcdSetup, client_url: Option<Endpoint>) -> Option<Self> {
+        let etcd = setup.to_local_etcd(client_url);
+        view.row_of(&etcd)?;
+        Some(Self { setup, etcd, is_default: false })
+    }
+
+    /// The client URL identifies a member only if the user has not selected the cluster.
+    fn on_host(view: &ClusterView, setup: EtcdSetup, is_found_here: bool) -> Option<Self> {
+        let client_url = if is_found_here { setup.client_url() } else { None };
+        Self::new(view, setup, client_url)
+    }
+}
+
+impl HostFiles {
+    /// Tries the stored settings, the containers, the processes, the other units, the listen URLs, and last
+    /// the process of an earlier run.
+    pub(super) fn find_member(
+        &self,
+        view: &ClusterView,
+        is_found_here: bool,
+        processes: &[HostProcess],
+        last_process: Option<&SeenProcess>,
+    ) -> Option<HostMember> {
+        for (index, setup) in self.numbered_setups() {
+            if let Some(member) = HostMember::on_host(view, setup, is_found_here) {
+                return Some(HostMember { is_default: index == 0, ..member });
+            }
+        }
+        if let Some((setup, endpoint)) = self.container_of(view)
+            && let Some(member) = HostMember::new(view, setup, endpoint)
+        {
+            return Some(member);
+        }
+        let mut of_units = self.other_setups().filter_map(|setup| HostMember::new(view, setup, None));
+        let mut running = processes.iter().filter_map(EtcdSetup::from_process);
+        if let Some(member) = running.find_map(|setup| HostMember::on_host(view, setup, is_found_here)) {
+            // Only the stored settings can be compared with the process.
+            return Some(of_units.find(|stored| stored.setup.unit == member.setup.unit).unwrap_or(member));
+        }
+        let found = of_units
+            .next()
+            .or_else(|| self.find_by_endpoint(view))
+            .or_else(|| self.find_removed_container(view, is_found_here));
+        if found.is_some() {
+            return found;
+        }
+        HostMember::on_host(view, last_process?.to_setup(), is_found_here).filter(|m| is_down(view, &m.etcd))
+    }
+
+    /// Skips a settings file that belongs to a container, or to another unit than the first.
+    fn numbered_setups(&self) -> impl Iterator<Item = (usize, EtcdSetup)> {
+        self.stored_setups().enumerate().filter(|(index, setup)| {
+            if setup.kind != InstallationKind::Systemd {
+                return true;
+            }
+            let is_of_other_unit = *index > 0 && self.other_setups().any(|s| s.settings == setup.settings);
+            // Only a program can list the containers of Podman.
+            !is_of_other_unit && !self.yields_to_container(&setup.settings, Self::containers)
+        })
+    }
+
+    /// Returns the settings of the units after the first one.
+    fn other_setups(&self) -> impl Iterator<Item = EtcdSetup> {
+        let units = member_units(self).filter(|unit| unit.container_settings().is_none()).skip(1);
+        units.filter_map(|unit| {
+            let settings = unit.settings().ok().filter(|settings| !unit.yields_to_process(settings))?;
+            Some(unit_setup(unit.name, settings))
+        })
+    }
+
+    fn find_by_endpoint(&self, view: &ClusterView) -> Option<HostMember> {
+        for (index, setup) in self.numbered_setups() {
+            if let Some(member) = self.at_endpoint(view, setup) {
+                return Some(HostMember { is_default: index == 0, ..member });
+            }
+        }
+        self.other_setups().find_map(|setup| self.at_endpoint(view, setup))
+    }
+
+    /// Without any reply, an endpoint stands for the etcd that should listen there.
+    /// If another process listens there, it can be a tunnel to another cluster.
+    fn at_endpoint(&self, view: &ClusterView, setup: EtcdSetup) -> Option<HostMember> {
+        if !view.is_unidentified() {
+            return None;
+        }
+        let mut rows = view.members.iter().filter(|m| m.state != MemberState::Connecting);
+        let row = rows.find(|m| m.endpoint.as_ref().is_some_and(|url| should_listen_at(&setup, url)))?;
+        if row.state != MemberState::Refused {
+            let port = row.endpoint.as_ref()?.tcp_port()?;
+            let processes = self.with_unit(setup.unit.clone()).etcd_processes();
+            let own = self.process_of(&setup, processes).map(|p| p.sockets()).unwrap_or_default();
+            if self.listeners().iter().any(|s| s.local.port() == port && !own.contains(&s.inode)) {
+                return None;
+            }
+        }
+        let mut member = HostMember::new(view, setup, row.endpoint.clone())?;
+        member.etcd.is_found_by_endpoint = true;
+        Some(member)
+    }
+
+    fn find_removed_container(&self, view: &ClusterView, is_found_here: bool) -> Option<HostMember> {
+        let units = member_units(self).collect_vec();
+        // Such a unit gives no endpoint, so etcdtop has polled the default one.
+        let is_only_etcd = is_found_here && units.len() == 1 && !self.has_etcd();
+        let default = if is_only_etcd { Endpoint::parse(DEFAULT_CLIENT_URL).ok() } else { None };
+        units.into_iter().find_map(|unit| {
+            let settings = unit.container_settings()?;
+            let setup = unit_setup(unit.name.clone(), settings.clone());
+            // The container of an active unit may be hidden from this user.
+            if self.supervisor(&setup, view.at)?.state == UnitState::Active {
+                return None;
+            }
+            let member = HostMember::new(view, setup, default.clone())
+                .or_else(|| self.at_endpoint(view, unit_setup(unit.name, settings)))?;
+            is_down(view, &member.etcd).then_some(member)
+        })
+    }
+}
+
+fn unit_setup(name: String, settings: EtcdSettings) -> EtcdSetup {
+    EtcdSetup { unit: Some(name), ..EtcdSetup::new(InstallationKind::Systemd, settings) }
+}
+
+/// The default of etcd does not count: an unused package has it too.
+fn should_listen_at(setup: &EtcdSetup, endpoint: &Endpoint) -> bool {
+    let is_here = endpoint.is_loopback()
+        || is_own_address(endpoint.host())
+        || setup.peer_urls().any(|url| Endpoint::parse(url).is_ok_and(|url| url.host() == endpoint.host()));
+    let urls = setup.settings.list("listen-client-urls", "");
+    let mut urls = urls.map(|url| url.trim().replace("//localhost:", "//127.0.0.1:"));
+    is_here && urls.any(|url| Endpoint::parse(&url).is_ok_and(|listener| covers(&listener, endpoint)))
+}
+
+pub(super) fn is_down(view: &ClusterView, etcd: &LocalEtcd) -> bool {
+    view.row_of(etcd).is_some_and(|row| !row.state.is_responding())
+}
