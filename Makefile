@@ -86,7 +86,7 @@ test-dist: dist ## install, run and remove the files of make dist on old and emp
 	@tools/scripts/fetch-hosts-tools dist
 	@$(CARGO) test --locked --test hosts -- --ignored dist::
 
-lint: rust ## check formatting and lints
+lint: rust ## check formatting and lints, also of the fuzz targets
 	@$(CARGO) fmt --version >/dev/null 2>&1 || { echo "make lint needs rustfmt: rustup component add rustfmt" >&2; exit 1; }
 	@$(CARGO) clippy --version >/dev/null 2>&1 || { echo "make lint needs clippy: rustup component add clippy" >&2; exit 1; }
 	@$(CARGO) fmt --check
