@@ -12,7 +12,9 @@ macro_rules! warning {
 
 /// An error that the user made. The command exits with 2.
 macro_rules! usage_error {
-    ($($words:tt)*) => { color_eyre::Report::new($crate::config::ConfigError(format!($($words)*))) };
+    ($($words:tt)*) => {
+        color_eyre::Report::new($crate::config::ConfigError::Invalid(format!($($words)*)))
+    };
 }
 
 mod args;
@@ -58,7 +60,7 @@ pub fn run(cli: &Cli) -> Exit {
 /// Prints the error, notes it in `--metrics-file`, and returns its exit code.
 fn report_error(cli: &Cli, error: &Report) -> Exit {
     let text = format!("etcdtop: {error:#}");
-    if error.is::<SandboxError>() || error.downcast_ref().is_some_and(ConfigError::has_lines) {
+    if error.is::<SandboxError>() || matches!(error.downcast_ref(), Some(ConfigError::SeveralEtcds(_))) {
         // An error may contain several lines from the log of a member.
         text.lines().for_each(|line| stderr_line!("{line}"));
     } else if let Some(PlanError::Impossible(refusal)) = error.downcast_ref()

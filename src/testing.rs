@@ -19,11 +19,13 @@ use crate::model::{
     MemberStatus, MemberView, MetricsSample, RaftIndex, Revision, Role, Term,
 };
 use crate::ops::journal::operation::Operation;
+use crate::ops::journal::other_operation::{LockStatus, OtherOperation};
 use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
+use crate::ops::lock::value::{LockHolder, LockRecord, LockValue};
 use crate::ops::operations::delete::{DeleteRequest, DeleteSize, DeleteTarget};
 use crate::ops::operations::member::{MemberRequest, NewMember};
-use crate::ops::plan::DefragOptions;
 use crate::ops::plan::planner::{self, PlanInput};
+use crate::ops::plan::{DefragOptions, PlanId};
 use crate::ops::{OperationEvent, Plan, PlanRequest, Progress};
 use crate::recording::{RecordingEntry, RecordingMeta, UserAction};
 use crate::snapshot::{
@@ -482,6 +484,21 @@ pub(crate) fn view_with_job(second: u64, interval: u64, gain_mib: u64) -> Cluste
 pub(crate) fn running_defrag() -> Operation {
     let request = PlanRequest::Defragment(DefragOptions::default());
     Operation::new(defrag_plan(&healthy(3), &request), test_time())
+}
+
+/// The cluster lock of a rolling defragmentation on another host. `announcement` is JSON.
+pub(crate) fn lock_of_alice(plan: &str, since: Timestamp, announcement: &str) -> LockStatus {
+    let holder = LockHolder {
+        user: "alice".into(),
+        host: "cp2".into(),
+        process: 7,
+        title: "Rolling defragmentation of prod-eu1".into(),
+        since,
+        cluster: ClusterId(1),
+        plan: PlanId(plan.into()),
+    };
+    let record = LockRecord::new(holder, Some("defragment m2"), serde_json::from_str(announcement).unwrap());
+    LockStatus::Held(Box::new(OtherOperation::from_lock(LockValue::Readable(Box::new(record)))))
 }
 
 pub(crate) fn defrag_plan(view: &ClusterEvidence, request: &PlanRequest) -> Plan {

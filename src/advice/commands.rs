@@ -22,6 +22,24 @@ impl ConnectionFlags {
         self.command_line("etcdtop", &flags, arguments)
     }
 
+    /// Returns flags with which etcdtop reaches the cluster when only `endpoints` are left.
+    pub(crate) fn reaching_one_of(&self, endpoints: &[&Endpoint]) -> Self {
+        let lists = self.etcdctl.iter().filter(|flag| flag.name == "endpoints");
+        let mut used = lists.flat_map(|flag| flag.value.split(',')).flat_map(Endpoint::parse);
+        let is_reached = used.any(|own| endpoints.iter().any(|endpoint| endpoint.same_address(&own)));
+        if is_reached || endpoints.is_empty() || self.is_plugin {
+            return self.clone();
+        }
+        let list = endpoints.iter().map(|endpoint| endpoint.raw()).join(",");
+        let mut flags = self.etcdtop.to_vec();
+        match flags.iter_mut().find(|flag| flag.name == "endpoints") {
+            Some(flag) => flag.value = list,
+            // Other endpoints do not get the certificates of a context or of this host.
+            None => flags = self.flags_at(&list),
+        }
+        Self { etcdtop: flags.into(), ..self.clone() }
+    }
+
     /// A command line of etcdtop that works only on the host of a member.
     /// There is none for a `StatefulSet`: on its nodes, etcdtop would find the etcd of the control plane.
     pub(super) fn etcdtop_on_host(&self, arguments: &str) -> Option<String> {

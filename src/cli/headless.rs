@@ -31,8 +31,10 @@ use crate::model::ClusterEvidence;
 use crate::ops::EngineTimeouts;
 use crate::ops::engine::launch::{PreparedOperation, launch};
 use crate::ops::journal::operation::Operation;
+use crate::ops::operations::member::unfinished::advise_on_replacement;
 use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::PlanRequest;
+use crate::ops::plan::conditions::Refusal;
 use crate::os::signals::Signals;
 use crate::poll::ClusterPoller;
 use args::PlanCommand;
@@ -82,8 +84,9 @@ pub async fn run_plan(
         prepared = prepare_run(settings, command, |_| Ok(request), &mut run, &mut signals, deadline).await;
     }
     match prepared {
-        Ok((prepared, _poll)) => {
-            Box::pin(run_operation(settings, &mut run, prepared, deadline, signals)).await;
+        Ok((prepared, poll)) => {
+            let before = poll.handle().view();
+            Box::pin(run_operation(settings, &mut run, prepared, &before, deadline, signals)).await;
         }
         Err(cause) => run.set_not_started(cause, command.args.retention.is_some())?,
     }
@@ -137,6 +140,7 @@ async fn run_operation(
     settings: &Settings,
     run: &mut CommandRun,
     prepared: PreparedOperation,
+    before: &ClusterEvidence,
     deadline: Option<Deadline>,
     mut signals: Signals,
 ) {
@@ -164,8 +168,9 @@ async fn run_operation(
     {
         warning!("{held}");
     }
+    let next = advise_on_replacement(&printer.operation, &outcome, before);
     run.operation = Some(printer.operation);
-    run.set_result(exit, result, reason);
+    run.set_result(exit, result, Refusal::new(reason, next));
 }
 
 /// Returns the exit code, the result and the reason for it.

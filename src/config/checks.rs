@@ -45,7 +45,7 @@ pub(super) fn check_transport(settings: &Settings) -> Result<(), ConfigError> {
     if !settings.insecure_transport.value
         && let Some(plain) = plain
     {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "endpoint {plain} is plain http, but insecure_transport=false ({}) requires TLS: use https://",
             settings.insecure_transport.origin
         )));
@@ -55,7 +55,7 @@ pub(super) fn check_transport(settings: &Settings) -> Result<(), ConfigError> {
         (None, Some(key)) => (key, "client key", "--cert"),
         _ => return Ok(()),
     };
-    Err(ConfigError(format!(
+    Err(ConfigError::Invalid(format!(
         "the {what} {} ({}) is not enough: a client certificate needs a certificate and a key; add {other}",
         given.value.display(),
         given.origin
@@ -86,7 +86,7 @@ pub(super) fn check_tunnel(settings: &Settings) -> Result<(), ConfigError> {
         (_, Some(plain)) => format!("endpoint {plain} is plain http: use https://"),
         (Some(_), None) => return Ok(()),
     };
-    Err(ConfigError(format!(
+    Err(ConfigError::Invalid(format!(
         "--endpoints with --context needs the cacert of the context to verify the server before its \
          credentials are sent, but {reason}"
     )))

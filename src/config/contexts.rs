@@ -33,7 +33,7 @@ pub fn reject_cluster_flags(inputs: &Inputs<'_>) -> Result<(), ConfigError> {
     let flag = SETTINGS.iter().find(|s| s.is_of_cluster && inputs.flags.contains_key(s.name));
     if let Some(flag) = flag {
         let flag = flag.name.replace('_', "-");
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "--all-contexts and --{flag}: each context has its own endpoints, certificates and user; \
              remove one of the two flags. Settings for all contexts can be at the top of the config file"
         )));
@@ -67,7 +67,7 @@ pub fn load_contexts(inputs: &Inputs<'_>) -> Result<FleetContexts, ConfigError> 
             format!("{reason}; use --config FILE")
         }
     };
-    Err(ConfigError(format!("--all-contexts: {reason}")))
+    Err(ConfigError::Invalid(format!("--all-contexts: {reason}")))
 }
 
 #[cfg(test)]

@@ -11,7 +11,13 @@ use super::settings::Settings;
 use crate::model::text::printable;
 
 /// Variables that are not settings.
-const OTHERS: [&str; 4] = ["CONFIG", "CONTEXT", "CACHE", "TEST_KEY_GAP_MS"];
+const OTHERS: &[&str] = &[
+    "CONFIG",
+    "CONTEXT",
+    "CACHE",
+    #[cfg(debug_assertions)]
+    "TEST_KEY_GAP_MS",
+];
 
 /// Returns a variable of the environment, if it is text.
 /// Root has the directories of systemd's timers unless XDG variables name others: `sudo etcdtop` must find
@@ -61,7 +67,7 @@ pub fn snapshot_dir(settings: &Settings) -> PathBuf {
 pub fn check_variables(names: impl IntoIterator<Item = String>) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
     let known: Vec<_> =
-        SETTINGS.iter().map(|s| s.name.to_uppercase()).chain(OTHERS.map(str::to_owned)).collect();
+        SETTINGS.iter().map(|s| s.name).chain(OTHERS.iter().copied()).map(str::to_uppercase).collect();
     for variable in names {
         let Some(name) = variable.strip_prefix("ETCDTOP_") else { continue };
         // If a Service is named `etcdtop`, Kubernetes sets `ETCDTOP_SERVICE_HOST`, `ETCDTOP_PORT` and others
@@ -80,7 +86,7 @@ pub fn check_variables(names: impl IntoIterator<Item = String>) -> Result<Vec<St
         };
         let text = format!("unknown variable {}: {remedy}", printable(&variable));
         if nearest.is_some_and(|nearest| is_protective(&nearest.to_lowercase())) {
-            return Err(ConfigError(text));
+            return Err(ConfigError::Invalid(text));
         }
         warnings.push(text);
     }

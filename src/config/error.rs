@@ -10,24 +10,19 @@ use crate::model::endpoint::EndpointError;
 
 /// A setting, or a file that it names, cannot be used. The text contains the reason and the remedy.
 #[derive(Debug, Error)]
-#[error("{0}")]
-pub struct ConfigError(pub(crate) String);
-
-const SEVERAL_ETCDS: &str = "this host runs more than one etcd. Choose one with --endpoints:";
+pub enum ConfigError {
+    /// The text can quote a line feed from a file, so it is printed as one line.
+    #[error("{0}")]
+    Invalid(String),
+    /// Each candidate is printed on a line of its own.
+    #[error("this host runs more than one etcd. Choose one with --endpoints:\n  {}", .0.join("\n  "))]
+    SeveralEtcds(Vec<String>),
+}
 
 impl ConfigError {
-    pub(crate) fn several_etcds(candidates: &[String]) -> Self {
-        Self(format!("{SEVERAL_ETCDS}\n  {}", candidates.join("\n  ")))
-    }
-
-    /// Returns whether etcdtop has written the line feeds in the text. Other texts can quote one from a file.
-    pub(crate) fn has_lines(&self) -> bool {
-        self.0.starts_with(SEVERAL_ETCDS)
-    }
-
     /// A certificate, key or password file cannot be used.
     pub(super) fn file(setting: &str, file: &Sourced<PathBuf>, reason: impl Display) -> Self {
-        Self(format!("{setting} {} ({}): {reason}", file.value.display(), file.origin))
+        Self::Invalid(format!("{setting} {} ({}): {reason}", file.value.display(), file.origin))
     }
 }
 

@@ -98,7 +98,7 @@ impl ConfigReader<'_> {
     }
 
     fn fail(&self, line: usize, reason: impl Display) -> ConfigError {
-        ConfigError(format!("config file {}, line {line}: {reason}", self.path.display()))
+        ConfigError::Invalid(format!("config file {}, line {line}: {reason}", self.path.display()))
     }
 
     fn context(&self, name: &str, table: &DeValue<'_>, line: usize) -> Result<FileValues, ConfigError> {

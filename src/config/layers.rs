@@ -132,7 +132,7 @@ impl<'a> Layers<'a> {
         self.context = flag.or(self.inputs.variable("ETCDTOP_CONTEXT")).or(current);
         let Some(Sourced { value: name, .. }) = &self.context else { return Ok(()) };
         let Some(file) = self.file else {
-            return Err(ConfigError(format!(
+            return Err(ConfigError::Invalid(format!(
                 "no context \"{0}\": there is no config file at {1}. Create it with a table [contexts.{0}] \
                  and the endpoints of the cluster in it, or use --endpoints instead of --context",
                 printable(name),
@@ -145,7 +145,7 @@ impl<'a> Layers<'a> {
         let known = file.contexts.keys().join(", ");
         let known = if known.is_empty() { "none; add a table [contexts.NAME]" } else { &known };
         let path = file.path.display();
-        Err(ConfigError(format!("no context \"{}\" in {path}: it has {known}", printable(name))))
+        Err(ConfigError::Invalid(format!("no context \"{}\" in {path}: it has {known}", printable(name))))
     }
 
     /// Returns whether `user` differs from the user of the config file.
@@ -213,7 +213,7 @@ impl<'a> Layers<'a> {
         let Some((kind, Sourced { value: text, origin })) = given else {
             return match context {
                 // Otherwise etcdtop would use the etcd of this host instead of that cluster.
-                Some(context) if own.is_none() => Err(ConfigError(format!(
+                Some(context) if own.is_none() => Err(ConfigError::Invalid(format!(
                     "{context} has no cluster: add endpoints or discovery_srv to it"
                 ))),
                 _ => Ok(None),
@@ -271,7 +271,7 @@ pub(super) fn refuse(context: &str, variables: &[Origin]) -> Result<(), ConfigEr
     if variables.is_empty() {
         return Ok(());
     }
-    Err(ConfigError(format!(
+    Err(ConfigError::Invalid(format!(
         "{context} and the environment contradict each other ({}): a context has its own endpoints, \
          certificates and user. Nothing was done. To use {context}: env -u {} etcdtop ...",
         variables.iter().join(", "),

@@ -70,7 +70,7 @@ pub fn named_endpoints(inputs: &Inputs<'_>) -> Result<Option<Vec<Endpoint>>, Con
         None if layers.context.is_none() => return Ok(None),
         None => layers.find_in_file("endpoints").map(|text| text.value).unwrap_or_default(),
     };
-    Endpoint::parse_list(&text).map(Some).map_err(|error| ConfigError(error.to_string()))
+    Endpoint::parse_list(&text).map(Some).map_err(|error| ConfigError::Invalid(error.to_string()))
 }
 
 /// Loads the settings of `kubectl etcdtop`. The kubeconfig selects the cluster, so only flags can add
@@ -82,7 +82,7 @@ pub fn load_for_pods(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
     let mut variables = layers.contradictions();
     variables.extend(inputs.variable("ETCDTOP_CONTEXT").map(|variable| variable.origin));
     if !variables.is_empty() {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "kubectl etcdtop takes the cluster from the kubeconfig, but these variables may belong to \
              another cluster: {}. Run: env -u {} kubectl etcdtop ...",
             variables.iter().join(", "),
@@ -128,7 +128,7 @@ pub(super) fn read_file(inputs: &Inputs<'_>) -> Result<Option<ConfigFile>, Confi
         ErrorKind::InvalidData => "it must be UTF-8 text",
         _ => "use another file with --config",
     };
-    Err(ConfigError(format!("config file {}: {error}; {remedy}", path.display())))
+    Err(ConfigError::Invalid(format!("config file {}: {error}; {remedy}", path.display())))
 }
 
 /// If no layer names endpoints, the files of this host are searched.
@@ -170,7 +170,7 @@ impl SettingsReader<'_> {
         let value = parse(&text).map_err(|reason| {
             // In a selector, `?` and `@` belong to a regular expression.
             let text = if setting == "prometheus_selector" { text.clone() } else { without_secrets(&text) };
-            ConfigError(format!("{setting} \"{}\" ({origin}): {reason}", printable(&text)))
+            ConfigError::Invalid(format!("{setting} \"{}\" ({origin}): {reason}", printable(&text)))
         })?;
         self.rows.push(SettingRow { setting, value: Some(text), origin: origin.clone() });
         Ok(Sourced { value, origin })
@@ -317,7 +317,7 @@ impl SettingsReader<'_> {
             (password_file.is_some(), user.is_some(), "--prometheus-password-file needs --prometheus-user"),
         ] {
             if given && !needed {
-                return Err(ConfigError(format!("{text}: set both, or none")));
+                return Err(ConfigError::Invalid(format!("{text}: set both, or none")));
             }
         }
         let mut texts = [tenant, user];

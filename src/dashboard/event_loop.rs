@@ -163,8 +163,11 @@ pub(super) async fn run<S: Source>(
 }
 
 /// Tests set the time that tells typed keys from a paste, because a busy machine delivers their keys
-/// together.
+/// together. A release ignores the variable, because it can turn off the protection against pastes.
 fn key_gap() -> Option<Duration> {
+    if !cfg!(debug_assertions) {
+        return None;
+    }
     let milliseconds: u16 = std::env::var("ETCDTOP_TEST_KEY_GAP_MS").ok()?.parse().ok()?;
     Some(Duration::from_millis(milliseconds.into()))
 }

@@ -91,7 +91,7 @@ impl ConnectionOptions {
     pub(crate) fn from_settings(settings: &Settings) -> Result<Self, ConfigError> {
         // With several clusters, a prompt would not say which password is meant.
         Self::with_prompt(settings, |user| {
-            Err(ConfigError(format!(
+            Err(ConfigError::Invalid(format!(
                 "user {} has no password: it is from {}; set password_file in the context (etcdtop does \
                  not ask with --all-contexts)",
                 user.value, user.origin
@@ -105,7 +105,7 @@ impl ConnectionOptions {
         prompt: impl FnOnce(&Sourced<String>) -> Result<String, E>,
     ) -> Result<Self, E> {
         if !settings.host_candidates.is_empty() {
-            return Err(ConfigError::several_etcds(&settings.host_candidates).into());
+            return Err(ConfigError::SeveralEtcds(settings.host_candidates.clone()).into());
         }
         let mut options = Self {
             tls: TlsFiles {
@@ -129,18 +129,18 @@ impl ConnectionOptions {
         };
         let Some(user) = &settings.user else { return Ok(options) };
         if let Some(endpoint) = settings.endpoints.value.iter().find(|e| !options.can_send_password(e)) {
-            return Err(ConfigError(format!("endpoint {endpoint}: {NO_PASSWORD}")).into());
+            return Err(ConfigError::Invalid(format!("endpoint {endpoint}: {NO_PASSWORD}")).into());
         }
         let is_verified = options.has_tls() && !options.insecure_skip_verify;
         if *settings.target_origin() == Origin::Default && !is_verified {
-            return Err(ConfigError(GUESSED_ENDPOINT.into()).into());
+            return Err(ConfigError::Invalid(GUESSED_ENDPOINT.into()).into());
         }
         let password = match &settings.password {
             Some(password) => password.value.clone(),
             None => Secret::new(prompt(user)?),
         };
         if settings.is_chosen_by_caller && password.hidden_from().is_some() {
-            return Err(ConfigError(ENDPOINT_OF_CALLER.into()).into());
+            return Err(ConfigError::Invalid(ENDPOINT_OF_CALLER.into()).into());
         }
         options.user = Some(Credentials { name: user.value.clone(), password });
         Ok(options)

@@ -19,7 +19,7 @@ use crate::model::keys::leases::{LeaseList, LeaseView};
 use crate::model::text::shortened;
 
 /// All versions of etcdtop must use the same key. `--test-key-prefix` does not change it.
-/// The first line of its value names the holder, and an optional second line names the running step.
+/// `ops::lock::value` writes and reads its value.
 pub const KEY: &str = crate::host::log::own_calls::LOCK_KEY;
 
 /// An operation runs without a lock that cannot be written within this time.
@@ -52,12 +52,8 @@ impl fmt::Display for LeaseId {
 pub enum LockResult {
     /// The caller holds the lock while it renews the lease. The key was written at this revision.
     Ours(LeaseId, Revision),
-    /// Another process holds the lock. The text names it.
+    /// Another process holds the lock, with this value.
     Theirs(String),
-}
-
-fn holder_of(value: &str) -> String {
-    value.lines().next().unwrap_or_default().to_owned()
 }
 
 impl Connection {
@@ -85,7 +81,7 @@ impl Connection {
     pub(crate) async fn acquire_lock(
         &self,
         permit: &Permit,
-        holder: &str,
+        value: &str,
         ttl: Duration,
         may_replace: impl Fn(&str) -> bool,
     ) -> Result<LockResult, EtcdError> {
@@ -94,7 +90,7 @@ impl Connection {
         loop {
             let put = Txn::new()
                 .when([condition])
-                .and_then([TxnOp::put(KEY, holder, Some(PutOptions::new().with_lease(lease.0)))])
+                .and_then([TxnOp::put(KEY, value, Some(PutOptions::new().with_lease(lease.0)))])
                 .or_else([TxnOp::get(KEY, None)]);
             let reply = match self.call_with_permit(permit, LOCK_TIMEOUT, self.kv().txn(put)).await {
                 Ok(reply) if reply.succeeded() => {
@@ -115,48 +111,42 @@ impl Connection {
             condition = match found {
                 // The key expired after the comparison.
                 None => Compare::create_revision(KEY, CompareOp::Equal, 0),
-                Some(value) => {
-                    let theirs = holder_of(&String::from_utf8_lossy(&value));
+                Some(found) => {
+                    let theirs = String::from_utf8_lossy(&found).into_owned();
                     if !may_replace(&theirs) {
                         let _ = self.revoke_lease(permit, lease).await;
                         return Ok(LockResult::Theirs(theirs));
                     }
-                    Compare::value(KEY, CompareOp::Equal, value)
+                    Compare::value(KEY, CompareOp::Equal, found)
                 }
             };
         }
     }
 
-    /// Adds the running step to the lock. Does nothing if the key is not on this lease any more.
-    pub(crate) async fn announce_step(
+    /// Replaces the value of the lock. Does nothing if the key is not on this lease any more.
+    pub(crate) async fn update_lock(
         &self,
         permit: &Permit,
         lease: LeaseId,
-        holder: &str,
-        step: &str,
+        value: &str,
     ) -> Result<(), EtcdError> {
-        let put = TxnOp::put(KEY, format!("{holder}\n{step}"), Some(PutOptions::new().with_lease(lease.0)));
+        let put = TxnOp::put(KEY, value, Some(PutOptions::new().with_lease(lease.0)));
         let txn = Txn::new().when([Compare::lease(KEY, CompareOp::Equal, lease.0)]).and_then([put]);
         self.call_with_permit(permit, LOCK_TIMEOUT, self.kv().txn(txn)).await.map(drop)
     }
 
-    /// Returns the first line of the lock key, or `None` if the cluster is not locked.
-    pub async fn lock_holder(&self) -> Result<Option<String>, EtcdError> {
-        Ok(self.lock_value(LOCK_TIMEOUT).await?.as_deref().map(holder_of))
-    }
-
-    /// Returns the whole value of [`KEY`], if it exists. The read needs a quorum.
-    pub(crate) async fn lock_value(&self, limit: Duration) -> Result<Option<String>, EtcdError> {
+    /// Returns the value of [`KEY`], if it exists. The read needs a quorum.
+    pub async fn lock_value(&self, limit: Duration) -> Result<Option<String>, EtcdError> {
         let reply = self.call(limit, self.kv().get(KEY, None)).await?;
         Ok(reply.kvs().first().map(|kv| String::from_utf8_lossy(kv.value()).into_owned()))
     }
 
     /// Returns whether the lock key had this value at `revision`.
     /// It is also true if etcd has compacted that revision.
-    pub async fn had_lock(&self, holder: &str, revision: Revision) -> Result<bool, EtcdError> {
+    pub async fn had_lock(&self, value: &str, revision: Revision) -> Result<bool, EtcdError> {
         let then = GetOptions::new().with_revision(revision.0);
         match self.call(LOCK_TIMEOUT, self.kv().get(KEY, Some(then))).await {
-            Ok(reply) => Ok(reply.kvs().first().is_some_and(|kv| kv.value() == holder.as_bytes())),
+            Ok(reply) => Ok(reply.kvs().first().is_some_and(|kv| kv.value() == value.as_bytes())),
             Err(error) if error.is_compacted() => Ok(true),
             Err(error) if error.is_future_revision() => Ok(false),
             Err(error) => Err(error),

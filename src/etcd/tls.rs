@@ -28,11 +28,11 @@ use crate::model::member::{CertificateAuthority, PeerCertificate};
 use crate::os::files;
 
 fn not_pem(flag: &str, path: &Path, expected: &str, reason: impl Display) -> ConfigError {
-    ConfigError(format!("{flag} {} has no {expected} in PEM format: {reason}", path.display()))
+    ConfigError::Invalid(format!("{flag} {} has no {expected} in PEM format: {reason}", path.display()))
 }
 
 fn no_roots(reason: impl Display) -> ConfigError {
-    ConfigError(format!("no certificate authority: use --cacert ({reason})"))
+    ConfigError::Invalid(format!("no certificate authority: use --cacert ({reason})"))
 }
 
 /// A defect of the client certificate.
@@ -182,7 +182,8 @@ fn read(files: &TlsFiles, flag: &str, path: &Path) -> Result<Vec<u8>, ConfigErro
     if let Some(text) = files.in_memory.get(path) {
         return Ok(text.expose().into());
     }
-    files::read_input(path).map_err(|e| ConfigError(format!("cannot read {flag} {}: {e}", path.display())))
+    files::read_input(path)
+        .map_err(|e| ConfigError::Invalid(format!("cannot read {flag} {}: {e}", path.display())))
 }
 
 fn certificates(
@@ -237,7 +238,7 @@ fn client_identity(files: &TlsFiles, cert: &Path, key: &Path) -> Result<Certifie
     let own = parse(&chain[0])
         .ok_or_else(|| not_pem("--cert", cert, "certificate", "its first block is damaged"))?;
     if signer.public_key().is_some_and(|public| public.as_ref() != own.public_key().raw) {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "--cert {} and --key {} do not match: use the key that belongs to the certificate",
             cert.display(),
             key.display()

@@ -2,6 +2,7 @@
 //! it, from whatever host. The lock of the journal only covers this host.
 
 pub(crate) mod announcement;
+pub mod value;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,11 +18,11 @@ use super::plan::guard::ConfirmedPlan;
 use crate::advice::next_step::NextStep;
 use crate::etcd::lease::LOCK_TIMEOUT;
 use crate::etcd::{Connection, Dialer, EtcdError, LeaseId, LockResult, Permit};
-use crate::model::text::printable;
-use crate::model::{ClusterEvidence, ClusterId, ClusterView, ConnectionFlags, MemberView, Revision};
+use crate::model::{ClusterEvidence, ClusterView, ConnectionFlags, MemberView, Revision};
 use crate::os::time_since_boot;
 use crate::poll::PollHandle;
 use announcement::Announcement;
+use value::{LockHolder, LockRecord, LockValue};
 
 pub use crate::etcd::lease::KEY;
 
@@ -42,18 +43,15 @@ pub(in crate::ops) fn advise_on_held_lock(flags: &ConnectionFlags) -> NextStep {
     NextStep::shell(text, flags.etcdctl(&format!("del {KEY}"))).after(WAIT)
 }
 
-pub(super) fn refuse_held_lock(holder: &str, flags: &ConnectionFlags) -> Refusal {
-    Refusal::new(
-        format!("another etcdtop is changing this cluster: {}", printable(holder)),
-        advise_on_held_lock(flags),
-    )
+pub(super) fn refuse_held_lock(value: &LockValue, flags: &ConnectionFlags) -> Refusal {
+    Refusal::new(format!("another operation is running: {value}"), advise_on_held_lock(flags))
 }
 
 #[derive(Debug, Error)]
 pub enum LockError {
-    /// Another process holds the lock. The text names it.
+    /// Another process holds the lock.
     #[error("{}", refuse_held_lock(.0, .1))]
-    Held(String, ConnectionFlags),
+    Held(LockValue, ConnectionFlags),
     /// The cluster is read-only or has no quorum, or the user has no permission.
     #[error(
         "the cluster lock (key {KEY}) cannot be written: {}. Make sure that no other process changes this \
@@ -72,21 +70,16 @@ fn describe_write_error(error: &EtcdError) -> String {
     if error.is_no_space() { "that is normal under NOSPACE".into() } else { error.to_string() }
 }
 
-/// Returns whether the value of the lock names another cluster.
-/// A restore has then brought it back, and no process holds it.
-pub(in crate::ops) fn is_from_snapshot(value: &str, cluster: ClusterId) -> bool {
-    let holder = value.lines().next().and_then(|line| line.rsplit_once(", plan "));
-    let named = holder.and_then(|(holder, _)| holder.rsplit_once(", cluster ")).map(|(_, id)| id);
-    named.is_some_and(|id| u64::from_str_radix(id, 16).is_ok_and(|id| id != cluster.0))
-}
-
-/// Returns the lines of the lock that follow its holder: the title of the step, and the announcement unless
-/// it is empty.
-pub(in crate::ops) fn describe_step(title: &str, announcement: &Announcement) -> String {
-    let title = printable(title);
-    match serde_json::to_string(announcement) {
-        Ok(json) if *announcement != Announcement::default() => format!("{title}\n{json}"),
-        _ => title.into_owned(),
+/// Returns `None` if the cluster is not locked. The read needs a quorum.
+pub(in crate::ops) async fn read_value(
+    connection: &Connection,
+    limit: Duration,
+) -> Result<Option<LockValue>, EtcdError> {
+    match connection.lock_value(limit).await {
+        Ok(value) => Ok(value.as_deref().map(LockValue::parse)),
+        // With `--max-request-bytes`, etcd can store more than the client accepts.
+        Err(error) if error.is_too_large() => Ok(Some(LockValue::TooLong)),
+        Err(error) => Err(error),
     }
 }
 
@@ -106,7 +99,7 @@ pub(crate) fn voter_for_reads(view: &ClusterEvidence) -> Option<&MemberView> {
 /// The lock of one operation. It is renewed until this value is dropped.
 #[derive(Debug)]
 pub struct ClusterLock {
-    holder: Arc<LockState>,
+    state: Arc<LockState>,
     renewal: JoinSet<()>,
 }
 
@@ -114,17 +107,15 @@ pub struct ClusterLock {
 struct LockState {
     dialer: Dialer,
     poll: PollHandle,
-    cluster: ClusterId,
     permit: Permit,
-    /// The value of the key: user, host and process, and the cluster and the plan at the end.
-    value: String,
+    holder: LockHolder,
     /// Operations of this host whose processes have ended. A killed process leaves its lock.
     ended: Vec<PlanId>,
     ttl: Duration,
     lease: Mutex<Option<LockLease>>,
     /// The revision that wrote the key for the first time.
     revision: OnceLock<Revision>,
-    /// The lines about the current step, until the key has them.
+    /// The value with the current step, until the key has it.
     unwritten_step: watch::Sender<Option<String>>,
 }
 
@@ -137,37 +128,41 @@ struct LockLease {
     renewed_at: Duration,
 }
 
+enum LockAttempt {
+    Written(LeaseId, Revision),
+    Held(LockValue),
+    OtherCluster,
+}
+
 impl ClusterLock {
-    /// Takes the lock for a confirmed plan. `owner` is shown to other processes. Locks of `ended` operations
+    /// Takes the lock for a confirmed plan. `user` is shown to other processes. Locks of `ended` operations
     /// are replaced. If the lock cannot be written, the operation may run anyway: the error is returned as a
     /// warning, and each step tries again. Fails only with [`LockError::Held`].
     pub async fn acquire(
         dialer: Dialer,
         poll: PollHandle,
         confirmed: &ConfirmedPlan,
-        owner: &str,
+        user: &str,
         ended: Vec<PlanId>,
         ttl: Duration,
     ) -> Result<(Self, Option<LockError>), LockError> {
-        let plan = confirmed.plan();
-        let holder = Arc::new(LockState {
+        let state = Arc::new(LockState {
             dialer,
             poll,
-            cluster: plan.cluster,
             permit: confirmed.permit(),
-            value: format!("{owner}, cluster {}, plan {}", plan.cluster, plan.id),
+            holder: LockHolder::of_this_process(user, confirmed.plan()),
             ended,
             ttl,
             lease: Mutex::new(None),
             revision: OnceLock::new(),
             unwritten_step: watch::Sender::new(None),
         });
-        let warning = match holder.write_key(&mut *holder.lease.lock().await, ttl).await {
+        let warning = match state.write_key(&mut *state.lease.lock().await, ttl).await {
             Err(held @ LockError::Held(..)) => return Err(held),
             written => written.err(),
         };
         let mut renewal = JoinSet::new();
-        let renewed = Arc::clone(&holder);
+        let renewed = Arc::clone(&state);
         renewal.spawn(async move {
             loop {
                 sleep(renewed.ttl / 12).await;
@@ -175,35 +170,35 @@ impl ClusterLock {
                 renewed.write_step().await;
             }
         });
-        Ok((Self { holder, renewal }, warning))
+        Ok((Self { state, renewal }, warning))
     }
 
     /// Returns whether the cluster has accepted the key of this lock.
     pub(super) fn was_written(&self) -> bool {
-        self.holder.revision.get().is_some()
+        self.state.revision.get().is_some()
     }
 
     pub(super) async fn lease(&self) -> Option<LeaseId> {
-        self.holder.lease.lock().await.as_ref().map(|lease| lease.id)
+        self.state.lease.lock().await.as_ref().map(|lease| lease.id)
     }
 
     /// Makes sure, right before a step, that no other process holds the lock.
     /// A lock that cannot be written is no error.
     pub async fn check(&self) -> Result<(), LockError> {
-        self.check_with_ttl(self.holder.ttl).await
+        self.check_with_ttl(self.state.ttl).await
     }
 
     /// Works like [`Self::check`], and gives the lock this time to live.
     pub(super) async fn check_with_ttl(&self, ttl: Duration) -> Result<(), LockError> {
-        let holder = &self.holder;
-        let mut lease = holder.lease.lock().await;
+        let state = &self.state;
+        let mut lease = state.lease.lock().await;
         if let Some(held) = &*lease
             && held.ttl == ttl
-            && time_since_boot().saturating_sub(held.renewed_at) <= holder.ttl / 4
+            && time_since_boot().saturating_sub(held.renewed_at) <= state.ttl / 4
         {
             return Ok(());
         }
-        match holder.write_key(&mut lease, ttl).await {
+        match state.write_key(&mut lease, ttl).await {
             Err(problem @ LockError::NotWritten(_)) => {
                 tracing::warn!("{problem}");
                 Ok(())
@@ -215,20 +210,21 @@ impl ClusterLock {
     /// Tells other processes which step runs next.
     /// The operation does not depend on it, so after a failure the next renewal of the lock tries again.
     pub(crate) async fn announce(&self, step: &str, announcement: &Announcement) {
-        self.holder.unwritten_step.send_replace(Some(describe_step(step, announcement)));
-        let _ = timeout(ANNOUNCE_TIMEOUT, Box::pin(self.holder.write_step())).await;
+        let record = LockRecord::new(self.state.holder.clone(), Some(step), announcement.clone());
+        self.state.unwritten_step.send_replace(Some(record.into_json()));
+        let _ = timeout(ANNOUNCE_TIMEOUT, Box::pin(self.state.write_step())).await;
     }
 
     /// Makes sure that a connection leads to the cluster with our lock, because another cluster can have the
     /// same id. If the member does not return the lock, the check passes: a sick cluster can still be helped.
     pub async fn check_connection(&self, connection: &Connection) -> Result<(), EtcdError> {
         // The lease stays locked until the response, so that the lock is not written again meanwhile.
-        let lease = self.holder.lease.lock().await;
+        let lease = self.state.lease.lock().await;
         if lease.is_none() {
             return Ok(());
         }
-        match connection.lock_holder().await {
-            Ok(value) if value.as_ref() != Some(&self.holder.value) => {
+        match self.state.has_key(connection).await {
+            Ok(false) => {
                 let reason = "the cluster lock is missing: this is another cluster with the same id, or \
                     the lock was removed";
                 Err(EtcdError::Unreachable { reason: reason.into() }.not_sent())
@@ -240,9 +236,9 @@ impl ClusterLock {
     /// Grants and revokes a lease without keys. That writes to the db of every member, and makes no revision.
     pub(super) async fn write_empty_lease(&self) -> Result<(), EtcdError> {
         with_timeout(async {
-            let connection = self.holder.connect().await?;
-            let lease = connection.grant_lease(&self.holder.permit, TTL).await?;
-            connection.revoke_lease(&self.holder.permit, lease).await
+            let connection = self.state.connect().await?;
+            let lease = connection.grant_lease(&self.state.permit, TTL).await?;
+            connection.revoke_lease(&self.state.permit, lease).await
         })
         .await
     }
@@ -250,10 +246,10 @@ impl ClusterLock {
     /// Removes the lock. If that fails, the lock expires.
     pub async fn release(mut self) {
         // Waits for a renewal that is taking the lock again.
-        let lease = self.holder.lease.lock().await.take();
+        let lease = self.state.lease.lock().await.take();
         self.renewal.abort_all();
         let Some(lease) = lease else { return };
-        let call = async { self.holder.connect().await?.revoke_lease(&self.holder.permit, lease.id).await };
+        let call = async { self.state.connect().await?.revoke_lease(&self.state.permit, lease.id).await };
         if let Err(error) = with_timeout(call).await {
             tracing::warn!("the cluster lock cannot be removed and will expire: {error}");
         }
@@ -269,11 +265,12 @@ impl LockState {
             // The connection of the poller is already open.
             // On a slow network a new one takes longer than the call.
             if let Some(open) = self.poll.connection(endpoint)
-                && let Ok(connection) = Box::pin(open.verify_member(self.cluster, id, LOCK_TIMEOUT)).await
+                && let Ok(connection) =
+                    Box::pin(open.verify_member(self.holder.cluster, id, LOCK_TIMEOUT)).await
             {
                 return Ok(connection);
             }
-            match Box::pin(self.dialer.connect_to(endpoint, self.cluster, id)).await {
+            match Box::pin(self.dialer.connect_to(endpoint, self.holder.cluster, id)).await {
                 Ok(connection) => return Ok(connection),
                 Err(e) => error = e,
             }
@@ -281,9 +278,42 @@ impl LockState {
         Err(error)
     }
 
-    fn may_replace(&self, value: &str) -> bool {
-        let has_ended = self.ended.iter().any(|plan| value.ends_with(&format!(", plan {plan}")));
-        value == self.value || has_ended || is_from_snapshot(value, self.cluster)
+    /// Returns whether the key names this holder.
+    async fn has_key(&self, connection: &Connection) -> Result<bool, EtcdError> {
+        let value = read_value(connection, LOCK_TIMEOUT).await?;
+        Ok(value.is_some_and(|value| value.holder() == Some(&self.holder)))
+    }
+
+    /// A value that cannot be read is never replaced: its process may still run.
+    fn may_replace(&self, value: &LockValue) -> bool {
+        let Some(holder) = value.holder() else { return false };
+        let has_ended = self.ended.contains(&holder.plan);
+        *holder == self.holder || has_ended || value.is_from_snapshot(self.holder.cluster)
+    }
+
+    async fn try_key(&self, connection: &Connection, ttl: Duration) -> Result<LockAttempt, EtcdError> {
+        let own = LockRecord::new(self.holder.clone(), None, Announcement::default()).into_json();
+        if let Some(revision) = self.revision.get()
+            && !connection.had_lock(&own, *revision).await?
+        {
+            return Ok(LockAttempt::OtherCluster);
+        }
+        let put =
+            connection.acquire_lock(&self.permit, &own, ttl, |old| self.may_replace(&LockValue::parse(old)));
+        match put.await {
+            Ok(LockResult::Ours(lease, revision)) => Ok(LockAttempt::Written(lease, revision)),
+            Ok(LockResult::Theirs(value)) => Ok(LockAttempt::Held(LockValue::parse(&value))),
+            // A read-only cluster still returns the holder of the lock.
+            Err(error) => match read_value(connection, LOCK_TIMEOUT).await {
+                // Under CORRUPT etcd does not remove expired leases, so the key of an ended process stays.
+                Ok(Some(value))
+                    if !self.may_replace(&value) && !connection.is_lock_expired().await.unwrap_or(false) =>
+                {
+                    Ok(LockAttempt::Held(value))
+                }
+                _ => Err(error),
+            },
+        }
     }
 
     /// Puts the key under a new lease.
@@ -291,33 +321,13 @@ impl LockState {
         let renewed_at = time_since_boot();
         let call = Box::pin(async {
             let connection = self.connect().await?;
-            if let Some(revision) = self.revision.get()
-                && !connection.had_lock(&self.value, *revision).await?
-            {
-                return Ok((connection, None));
-            }
-            match connection
-                .acquire_lock(&self.permit, &self.value, ttl, |value| self.may_replace(value))
-                .await
-            {
-                Ok(locked) => Ok((connection, Some(locked))),
-                // A read-only cluster still returns the holder of the lock.
-                Err(error) => match connection.lock_holder().await {
-                    // Under CORRUPT etcd does not remove expired leases, so the key of an ended process
-                    // stays.
-                    Ok(Some(value))
-                        if !self.may_replace(&value)
-                            && !connection.is_lock_expired().await.unwrap_or(false) =>
-                    {
-                        Ok((connection, Some(LockResult::Theirs(value))))
-                    }
-                    _ => Err(error),
-                },
-            }
+            let attempt = self.try_key(&connection, ttl).await?;
+            Ok((connection, attempt))
         });
-        match with_timeout(call).await.map_err(LockError::NotWritten)? {
-            (_, None) => Err(LockError::OtherCluster),
-            (connection, Some(LockResult::Ours(id, revision))) => {
+        let (connection, attempt) = with_timeout(call).await.map_err(LockError::NotWritten)?;
+        match attempt {
+            LockAttempt::OtherCluster => Err(LockError::OtherCluster),
+            LockAttempt::Written(id, revision) => {
                 self.revision.get_or_init(|| revision);
                 if let Some(old) = lease.replace(LockLease { id, ttl, renewed_at }) {
                     // The key does not belong to the old lease any more.
@@ -325,7 +335,7 @@ impl LockState {
                 }
                 Ok(())
             }
-            (_, Some(LockResult::Theirs(value))) => {
+            LockAttempt::Held(value) => {
                 *lease = None;
                 Err(LockError::Held(value, self.poll.view().connection.clone()))
             }
@@ -337,8 +347,7 @@ impl LockState {
         let lease = self.lease.lock().await;
         let step = self.unwritten_step.borrow().clone();
         let (Some(lease), Some(step)) = (&*lease, step) else { return };
-        let call =
-            async { self.connect().await?.announce_step(&self.permit, lease.id, &self.value, &step).await };
+        let call = async { self.connect().await?.update_lock(&self.permit, lease.id, &step).await };
         match with_timeout(call).await {
             Ok(()) => self.unwritten_step.send_modify(|newest| _ = newest.take_if(|newest| *newest == step)),
             Err(error) => tracing::warn!("the cluster lock does not name the step yet: {error}"),
@@ -352,8 +361,7 @@ impl LockState {
             let requested_at = time_since_boot();
             let call = async {
                 let connection = self.connect().await?;
-                Ok(connection.renew_lock(&self.permit, held.id).await?
-                    && connection.lock_holder().await?.as_ref() == Some(&self.value))
+                Ok(connection.renew_lock(&self.permit, held.id).await? && self.has_key(&connection).await?)
             };
             match with_timeout(call).await {
                 Ok(true) => held.renewed_at = requested_at,

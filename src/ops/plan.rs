@@ -37,9 +37,10 @@ pub struct Step {
     /// The member that the step defragments.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member_name: Option<String>,
-    /// The expected duration of the call.
-    pub estimate: Option<Duration>,
-    /// What the estimate of a defragmentation is based on.
+    /// The expected duration of a call that has no forecast.
+    #[serde(rename = "estimate")]
+    pub fixed_estimate: Option<Duration>,
+    /// The expected stall of a defragmentation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forecast: Option<StallForecast>,
     /// The db size when the plan was made.
@@ -59,12 +60,20 @@ impl Step {
             action,
             title,
             member_name: None,
-            estimate: None,
+            fixed_estimate: None,
             forecast: None,
             before: None,
             after: None,
             etcdctl,
             note: None,
+        }
+    }
+
+    /// Returns the expected duration of the call.
+    pub const fn estimate(&self) -> Option<Duration> {
+        match self.forecast {
+            Some(forecast) => Some(forecast.time),
+            None => self.fixed_estimate,
         }
     }
 }
@@ -216,6 +225,6 @@ impl Plan {
 
     /// Returns the sum over all steps, or `None` if one is unknown.
     pub fn estimate(&self) -> Option<Duration> {
-        self.steps.iter().map(|s| s.estimate).sum()
+        self.steps.iter().map(Step::estimate).sum()
     }
 }

@@ -47,7 +47,8 @@ pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
 }
 
 fn read_limited(file: File) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
+    // An empty buffer grows from 32 bytes, with one system call for each size.
+    let mut bytes = Vec::with_capacity(4096);
     if file.take(MAX_SIZE + 1).read_to_end(&mut bytes)? as u64 > MAX_SIZE {
         let reason = format!("it is larger than {} MiB", MAX_SIZE >> 20);
         return Err(io::Error::new(ErrorKind::FileTooLarge, reason));

@@ -65,7 +65,7 @@ impl PrometheusClient {
         let (cacert, cert, key) = (settings.cacert.clone(), settings.cert.clone(), settings.key.clone());
         let files = TlsFiles { cacert, cert, key, ..TlsFiles::default() };
         let tls = https_config(is_tls.then_some(files)).map_err(|error| {
-            let mut reason = error.0;
+            let mut reason = error.to_string();
             for flag in ["cacert", "cert", "key"] {
                 reason = reason.replace(&format!("--{flag}"), &format!("--prometheus-{flag}"));
             }

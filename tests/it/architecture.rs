@@ -192,6 +192,35 @@ fn sources_and_tasks_cannot_change_the_state() {
     }
 }
 
+#[test]
+fn lint_compiles_each_fuzz_target() {
+    let modules = fs::read_to_string(root().join("tests/fuzz_targets.rs")).unwrap();
+    for file in sources(&root().join("tests/fuzz/fuzz_targets")) {
+        let line = format!("mod {};", file.file_stem().unwrap().display());
+        assert!(modules.contains(&line), "tests/fuzz_targets.rs needs `{line}`");
+    }
+}
+
+/// Without the variables of `support.rs`, root uses `/etc/etcdtop` and `/var/lib/etcdtop`.
+#[test]
+fn tests_do_not_start_etcdtop_with_the_directories_of_this_machine() {
+    // The program of `support/host.rs` has a root directory of its own.
+    let exempt = ["it/architecture.rs", "it/support.rs", "it/support/host.rs"];
+    for file in sources(&root().join("tests/it")) {
+        if exempt.iter().any(|name| file.ends_with(name)) {
+            continue;
+        }
+        let text = fs::read_to_string(&file).unwrap();
+        for call in ["Command::new(program())", ".env_clear()"] {
+            assert!(
+                !text.contains(call),
+                "{}: use clean_command or bare_command, not {call}",
+                file.display()
+            );
+        }
+    }
+}
+
 /// Reads a page of `docs/` and replaces the table that has the same first line as `table`.
 fn with_table(name: &str, table: &str) -> String {
     let page = fs::read_to_string(root().join("docs").join(name)).unwrap();

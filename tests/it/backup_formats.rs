@@ -3,12 +3,13 @@
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 
 use etcdtop::snapshot::SnapshotMetadata;
 use itertools::Itertools;
 
 use crate::cli::{json, run};
+use crate::support::bare_command;
 use crate::support::cluster::{TestCluster, program};
 use crate::support::fake::{FakeEtcd, FakeReplies};
 use crate::support::job::JobHost;
@@ -28,8 +29,8 @@ fn text(path: &Path) -> &str {
 
 /// Runs `snapshot save -` without a home directory.
 async fn save_to_pipe(endpoints: String) -> Output {
-    let mut save = Command::new(program());
-    save.args(["snapshot", "save", "-", "--endpoints", &endpoints]).current_dir("/proc").env_clear();
+    let mut save = bare_command(program());
+    save.args(["snapshot", "save", "-", "--endpoints", &endpoints]).current_dir("/proc");
     tokio::task::spawn_blocking(move || save.output().unwrap()).await.unwrap()
 }
 
@@ -80,8 +81,8 @@ fn snapshot_is_not_mixed_with_messages() {
         [(">f 2>&1", 2), (">>f 2>>f", 2), ("2>&1 | cat", 2), ("&>/dev/null", 4), (">f 2>log", 4)]
     {
         let script = format!("set -o pipefail; \"$0\" snapshot save - --endpoints=127.0.0.1:1 {redirection}");
-        let mut shell = Command::new("bash");
-        shell.args(["-c", &script]).arg(program()).current_dir(&directory).env_clear();
+        let mut shell = bare_command("bash");
+        shell.args(["-c", &script]).arg(program()).current_dir(&directory);
         assert_eq!(shell.output().unwrap().status.code(), Some(code), "{redirection}");
     }
 }

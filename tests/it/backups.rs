@@ -12,11 +12,11 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::cli::{RunOutput, json, run_with};
-use crate::packaging::{command, tool};
+use crate::packaging::tool;
 use crate::support::cluster::TestCluster;
 use crate::support::process::{install, is_alive, send};
 use crate::support::pty::Pty;
-use crate::support::wait_for;
+use crate::support::{bare_command, wait_for};
 
 const REMOTE: &str = "rclone::local:@/second";
 
@@ -235,13 +235,8 @@ async fn copy_that_s3_refused_can_be_repeated() {
     let remote = format!(":s3,provider=Other,endpoint='http://127.0.0.1:{port}',access_key_id=etcdtop");
     let bucket = format!("{remote},secret_access_key=hunter2:backups");
     let rclone = |args: &[&str]| {
-        let mut rclone = command(tool("rclone"));
-        rclone
-            .env_clear()
-            .args(["--config=", "--retries=1", "--low-level-retries=1"])
-            .args(args)
-            .output()
-            .unwrap()
+        let mut rclone = bare_command(tool("rclone"));
+        rclone.args(["--config=", "--retries=1", "--low-level-retries=1"]).args(args).output().unwrap()
     };
     let file = host.expand("@/first/a.db");
     wait_for("the S3 server", || {

@@ -2,14 +2,14 @@
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use etcdtop::cli::Cli;
 use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::support::capacity::reserve_blocking;
-use crate::support::clean_environment;
+use crate::support::clean_command;
 use crate::support::clock::slow_clock;
 use crate::support::cluster::{TestCluster, program};
 use crate::support::process::{children, send};
@@ -37,13 +37,7 @@ pub fn run_with_slow_clock(args: &[&str]) -> RunOutput {
 }
 
 pub fn run_with(args: &[&str], env: &[(&str, &str)]) -> RunOutput {
-    let mut command = Command::new(program());
-    for (name, value) in clean_environment() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
+    let mut command = clean_command(program());
     let output = command.args(args).envs(env.iter().copied()).stdin(Stdio::null()).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     RunOutput { code: output.status.code().unwrap_or(-1), out: text(output.stdout), err: text(output.stderr) }
@@ -112,7 +106,7 @@ fn other_errors_do_not_exit_2() {
     assert_eq!(run(&["health", "--record", "x"]).code, 3, "wrong usage is exit code 3: unknown");
     // Standard output goes to a full disk.
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let mut show = Command::new(program());
+    let mut show = clean_command(program());
     let show = show.args(["config", "show"]).env("XDG_CONFIG_HOME", "/nonexistent").stdout(full);
     assert_eq!(show.status().unwrap().code(), Some(1));
 }
@@ -250,7 +244,7 @@ fn each_global_flag_is_listed_completed_and_in_the_man_page() {
 #[test]
 fn closed_pipe_is_not_an_error() {
     let mut child =
-        Command::new(program()).args(["man"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        clean_command(program()).args(["man"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     drop(child.stdout.take());
     let output = child.wait_with_output().unwrap();
     assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
@@ -284,7 +278,7 @@ async fn health_has_exit_codes_of_monitoring_plugins() {
 #[test]
 fn secrets_are_not_visible_to_other_processes() {
     let _reservation = reserve_blocking(1);
-    let mut lab = Command::new(program())
+    let mut lab = clean_command(program())
         .args(["lab", "--no-dashboard", "--members", "1", "--load", "none"])
         .envs([("XDG_CONFIG_HOME", "/nonexistent"), ("ETCDCTL_USER", "root:s3cret")])
         .envs([("ETCDTOP_USER", "root"), ("ETCDTOP_PASSWORD", "s3cret"), ("OTHER_VARIABLE", "stays")])
@@ -316,7 +310,7 @@ fn secrets_are_not_visible_to_other_processes() {
 #[test]
 fn killed_lab_leaves_no_etcd() {
     let _reservation = reserve_blocking(1);
-    let mut lab = Command::new(program())
+    let mut lab = clean_command(program())
         .args(["lab", "--no-dashboard", "--members", "1", "--load", "none"])
         .env("XDG_CONFIG_HOME", "/nonexistent")
         .stdin(Stdio::null())

@@ -4,7 +4,7 @@
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use etcdtop::sandbox::SandboxOptions;
 use tempfile::TempDir;
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::cli::{json, run, run_with};
 use crate::support::capacity::reserve_blocking;
 use crate::support::certs::TestCerts;
-use crate::support::clean_environment;
+use crate::support::clean_command;
 use crate::support::cluster::{TestCluster, program};
 use crate::support::pty::Pty;
 
@@ -173,13 +173,7 @@ fn environment(process: &str) -> String {
 #[test]
 fn processes_of_a_lab_do_not_inherit_credentials() {
     let _reservation = reserve_blocking(1);
-    let mut command = Command::new(program());
-    for (name, value) in clean_environment() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
+    let mut command = clean_command(program());
     let mut lab = command
         .args(["lab", "--no-dashboard", "--members", "1", "--load", "none"])
         .envs([("ETCDTOP_PASSWORD", "s3cret"), ("ETCDCTL_USER", "root:s3cret")])

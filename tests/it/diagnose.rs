@@ -2,13 +2,13 @@
 //! dashboard.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::Value;
 
 use crate::cli::{json, run, run_blocking};
-use crate::support::clean_environment;
+use crate::support::clean_command;
 use crate::support::cluster::{TestCluster, program};
 use crate::support::pty::Pty;
 
@@ -84,13 +84,7 @@ impl Drop for KillOnDropChild {
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_prints_new_and_resolved_findings() {
     let cluster = TestCluster::new().await;
-    let mut command = Command::new(program());
-    for (name, value) in clean_environment() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
+    let mut command = clean_command(program());
     let endpoints = cluster.endpoints_text();
     let mut child = KillOnDropChild(
         command

@@ -1,7 +1,7 @@
 //! Restore drills: drills that succeed, drills that cannot run, and access to the restored etcd.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use etcdtop::drill::ExpectedContents;
 use etcdtop::etcd::Dialer;
@@ -13,8 +13,8 @@ use crate::cli::{RunOutput, run, run_with};
 use crate::support::cluster::{TestCluster, binaries, program};
 use crate::support::operate::fill;
 use crate::support::process::{children, send, wait_until_stopped};
-use crate::support::wait_for;
 use crate::support::wrapped_etcd::WrappedEtcd;
+use crate::support::{clean_command, wait_for};
 
 const FILE: &str = "tests/data/snapshot-3.6.db";
 
@@ -125,7 +125,7 @@ impl Drop for RunningDrill {
 #[test]
 fn restored_etcd_refuses_clients_without_the_certificate() {
     let etcd = WrappedEtcd::stopping_its_caller("etcd");
-    let mut command = Command::new(program());
+    let mut command = clean_command(program());
     command.envs(etcd.env());
     let mut drill =
         RunningDrill(command.args(["snapshot", "drill", FILE]).stderr(Stdio::null()).spawn().unwrap());

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use etcd_client::proto::{PbMember, PbMemberListResponse, PbStatusResponse};
 use etcdtop::sandbox::SandboxOptions;
@@ -11,7 +11,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cli::{RunOutput, json, run, run_with};
-use crate::support::clean_environment;
+use crate::support::clean_command;
 use crate::support::cluster::{TestCluster, program};
 use crate::support::fake::{FakeEtcd, FakeReplies, header};
 use crate::support::process::send;
@@ -263,13 +263,7 @@ async fn signal_stops_all_snapshots_at_a_safe_point() {
     let file = dir.path().join("c.toml");
     std::fs::write(&file, config).unwrap();
     let directory = dir.path().join("backups");
-    let mut command = Command::new(program());
-    for (name, value) in clean_environment() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
+    let mut command = clean_command(program());
     let mut child = command
         .env("XDG_STATE_HOME", dir.path().join("state"))
         .args(["snapshot", "save", "--all-contexts", "-o", "json", "--config"])

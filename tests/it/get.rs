@@ -6,11 +6,10 @@ use tokio::time::{Duration, Instant, sleep};
 
 use crate::cli::{RunOutput, json, run};
 use crate::kubernetes_objects::{ENCRYPTED_KIND, read_with_kubectl, real_object};
-use crate::packaging::command;
 use crate::support::cluster::{TestCluster, program};
 use crate::support::pty::Pty;
 use crate::support::writes::client;
-use crate::support::{wait_for, wait_timeout};
+use crate::support::{clean_command, wait_for, wait_timeout};
 
 /// Repeats the put if a slow disk makes it fail. Returns its revision.
 pub async fn put(cluster: &TestCluster, key: &str, value: &[u8]) -> i64 {
@@ -145,7 +144,7 @@ async fn snapshot_has_a_deleted_object_until_the_compaction() {
     let mut details = json(&from_file(&[key, "--metadata", "-o", "json"]));
     assert!(details["delete_revision"].take().as_i64() > Some(written));
     assert_eq!(details, live);
-    let raw = command(program()).args(["snapshot", "get", &file, key, "--raw"]).output().unwrap();
+    let raw = clean_command(program()).args(["snapshot", "get", &file, key, "--raw"]).output().unwrap();
     assert_eq!(raw.stdout, deployment.value);
     assert_eq!(from_file(&[key, "--revision", &first.to_string()]).out, "first\n");
     let again = from_file(&["again"]);

@@ -17,7 +17,7 @@ use crate::support::certs::{CertPair, TestCerts};
 use crate::support::cluster::{TestCluster, program};
 use crate::support::process::{is_alive, wait_for_process};
 use crate::support::pty::Pty;
-use crate::support::{clean_environment, wait_for};
+use crate::support::{clean_command, wait_for};
 
 const PODS: &str = include_str!("../data/kubectl/kubeadm-pods.json");
 const CONTEXT: &str = "kubernetes-admin@kubernetes";
@@ -93,13 +93,7 @@ impl Laptop {
 
     /// `line` is a line of bash, in which `plugin` stands for `kubectl etcdtop`.
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new("bash");
-        for (name, value) in clean_environment() {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
+        let mut command = clean_command("bash");
         command.envs(self.variables()).current_dir(self.home()).stdin(Stdio::null());
         command.envs([("ETCDTOP_DIAL_TIMEOUT", "30s"), ("ETCDTOP_COMMAND_TIMEOUT", "30s")]);
         command.args(["-c", &line.replace("plugin ", "kubectl-etcdtop ")]);

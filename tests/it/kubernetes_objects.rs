@@ -10,7 +10,8 @@ use flate2::read::GzDecoder;
 use itertools::Itertools;
 use serde_json::{Value, json};
 
-use crate::packaging::{command, tool};
+use crate::packaging::tool;
+use crate::support::clean_command;
 
 pub const ENCRYPTED_KIND: &str = "PodTemplate";
 
@@ -56,7 +57,7 @@ pub fn read_with_kubectl(yaml: &str) -> Vec<Value> {
         "-ojson",
         "-f",
     ];
-    let output = command(tool("kubectl")).args(arguments).arg(file.path()).output().unwrap();
+    let output = clean_command(tool("kubectl")).args(arguments).arg(file.path()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::Deserializer::from_slice(&output.stdout).into_iter().map(Result::unwrap).collect()
 }

@@ -15,17 +15,11 @@ use crate::support::cluster::TestCluster;
 use crate::support::process::{child_with_name, children, is_alive, members, send};
 use crate::support::pty::Pty;
 use crate::support::wrapped_etcd::WrappedEtcd;
-use crate::support::{clean_environment, wait_for};
+use crate::support::{clean_command, wait_for};
 
 fn lab(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdtop"));
+    let mut command = clean_command(env!("CARGO_BIN_EXE_etcdtop"));
     command.arg("lab").args(args).stdin(Stdio::null());
-    for (name, value) in clean_environment() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
     command
 }
 

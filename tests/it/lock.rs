@@ -6,6 +6,7 @@ use etcd_client::{Client, GetOptions, PutOptions};
 use etcdtop::model::ClusterId;
 use etcdtop::ops::engine::live_cluster::LiveCluster;
 use etcdtop::ops::journal::{Journal, OperationOutcome};
+use etcdtop::ops::lock::value::LockValue;
 use etcdtop::ops::lock::{self, ClusterLock, KEY, LockError};
 use etcdtop::ops::plan::{DefragOptions, PlanId, PlanRequest};
 use etcdtop::ops::{AccessMode, ConfirmedPlan, Engine, EngineTimeouts, OperationEvent, Progress, confirm};
@@ -55,21 +56,21 @@ impl LockTest {
         confirm(plan, &AccessMode::ReadWrite, &name).unwrap()
     }
 
-    async fn acquire(&self, owner: &str, ended: Vec<PlanId>) -> Result<ClusterLock, LockError> {
+    async fn acquire(&self, user: &str, ended: Vec<PlanId>) -> Result<ClusterLock, LockError> {
         let confirmed = self.confirmed(DefragOptions::default()).await;
-        self.acquire_for(&confirmed, owner, ended, TTL).await
+        self.acquire_for(&confirmed, user, ended, TTL).await
     }
 
     async fn acquire_for(
         &self,
         confirmed: &ConfirmedPlan,
-        owner: &str,
+        user: &str,
         ended: Vec<PlanId>,
         ttl: Duration,
     ) -> Result<ClusterLock, LockError> {
         let handle = self.poll_watch.poll().handle();
         let (lock, warning) =
-            ClusterLock::acquire(dialer(&self.cluster), handle, confirmed, owner, ended, ttl).await?;
+            ClusterLock::acquire(dialer(&self.cluster), handle, confirmed, user, ended, ttl).await?;
         assert!(warning.is_none(), "{warning:?}");
         Ok(lock)
     }
@@ -103,7 +104,7 @@ async fn lock_is_renewed_while_it_is_held_and_then_removed() {
     wait_for_async("the other lease to expire", is_expired).await;
     assert_eq!(test.lease().map(|(lease, _)| lease), Some(lease));
     match test.acquire("second", Vec::new()).await {
-        Err(LockError::Held(value, _)) => assert!(value.starts_with("first, cluster "), "{value}"),
+        Err(LockError::Held(value, _)) => assert_eq!(value.holder().unwrap().user, "first"),
         other => panic!("{other:?}"),
     }
     first.release().await;
@@ -132,9 +133,37 @@ async fn expired_lock_is_acquired_again_unless_another_process_has_it() {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
-    assert!(held.contains("is changing this cluster: another"), "{held}");
+    assert!(held.contains("an unknown process (its lock says \"another\")"), "{held}");
     lock.release().await;
     assert_eq!(test.cluster.etcdctl(&["get", KEY, "--print-value-only"]).trim(), "another");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lock_that_cannot_be_read_counts_as_held() {
+    let extra_args = vec!["--max-request-bytes=8000000".into()];
+    let options = SandboxOptions { members: 1, extra_args, ..SandboxOptions::default() };
+    let cluster = TestCluster::start(options).await;
+    let poll_watch = PollWatch::start(cluster.access(), &cluster.endpoints());
+    poll_watch.wait_until("a leader", |v| v.member_count() == 1 && v.leader.is_some()).await;
+    let job = JobHost::new(cluster.endpoints_text());
+    let mut client = Client::connect([cluster.endpoints_text()], None).await.unwrap();
+    let test = LockTest { cluster, poll_watch };
+    let confirmed = test.confirmed(DefragOptions::default()).await;
+    for (value, expected) in [
+        (Vec::new(), "an unknown process"),
+        (b"\x1b[2J\xff".to_vec(), r"\x1b[2J"),
+        (br#"{"version":2}"#.to_vec(), "a newer etcdtop"),
+        (vec![b'x'; 100_000], "too long to read"),
+        // The client accepts no response of this size.
+        (vec![b'x'; 5 << 20], "too long to read"),
+    ] {
+        client.put(KEY, value, None).await.unwrap();
+        let held = test.acquire_for(&confirmed, "second", Vec::new(), TTL).await.unwrap_err();
+        assert!(held.to_string().contains(expected), "{held}");
+        let refused = job.expect_exit(3, &["defrag", "--dry-run"]).await;
+        let unwrapped = refused.err.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(unwrapped.contains(expected), "{}", refused.all());
+    }
 }
 
 /// Defragments the leader for longer than `ttl`, the time to live of the lock, and tries to start a second operation during
@@ -184,7 +213,7 @@ async fn check_lock_during_long_defragmentation(ttl: Duration) {
     }
     assert!(!run.is_finished(), "the defragmentation did not wait for the snapshot");
     match test.acquire_for(&second, "second", Vec::new(), ttl).await {
-        Err(LockError::Held(value, _)) => assert!(value.starts_with("first, cluster "), "{value}"),
+        Err(LockError::Held(value, _)) => assert_eq!(value.holder().unwrap().user, "first"),
         other => panic!("a second operation got the lock: {other:?}"),
     }
     drop(snapshot);
@@ -210,7 +239,7 @@ async fn lock_of_killed_process_expires_or_is_replaced_by_its_host() {
     // A dropped lock is neither renewed nor removed, like the lock of a killed process.
     drop(test.acquire("first", Vec::new()).await.unwrap());
     let value = test.cluster.etcdctl(&["get", KEY, "--print-value-only"]);
-    let killed = PlanId(value.trim().rsplit_once(", plan ").unwrap().1.to_owned());
+    let killed = LockValue::parse(&value).holder().unwrap().plan.clone();
     drop(test.acquire("second", vec![killed]).await.unwrap());
     assert!(matches!(test.acquire("third", vec![PlanId::default()]).await, Err(LockError::Held(..))));
     wait_for_async("the lock to expire", || test.lease().is_none().then_some(())).await;

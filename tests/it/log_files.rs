@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use etcdtop::model::log::Cause;
 use flate2::write::GzEncoder;
 use itertools::Itertools;
 
 use crate::cli::{json, run};
+use crate::support::bare_command;
 use crate::support::cluster::program;
 
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/logs");
@@ -59,8 +60,8 @@ fn each_sample_names_its_cause_first_and_once() {
 
 #[test]
 fn old_trouble_in_a_compressed_pipe_is_named_as_earlier() {
-    let mut command = Command::new(program());
-    command.env_clear().args(["diagnose", "--config", "/dev/null", "--log", "-"]);
+    let mut command = bare_command(program());
+    command.args(["diagnose", "--config", "/dev/null", "--log", "-"]);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let read = |name| fs::read_to_string(sample(name)).unwrap();
     let log = read("late-heartbeats") + &read("healthy-start").replace("03-09", "03-10");

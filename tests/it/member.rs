@@ -265,6 +265,40 @@ async fn corrupt_leader_gives_no_data() {
     );
 }
 
+/// Returns the arguments of the command in the last line, with a confirmation.
+fn last_command<'a>(messages: &'a str, confirmation: &'a str) -> Vec<&'a str> {
+    let line = messages.lines().last().unwrap().trim();
+    let arguments = line.strip_prefix("etcdtop ").unwrap_or_else(|| panic!("no command: {messages}"));
+    arguments.split(' ').chain(["--confirm", confirmation]).collect()
+}
+
+/// The old member is the only endpoint, so the first command cannot be repeated.
+#[tokio::test]
+async fn replacement_that_ends_after_the_removal_prints_the_command_that_finishes_it() {
+    let mut cluster = start(NEWEST, 3).await;
+    let index = cluster.follower();
+    let (old, _) = listed(&cluster, index).unwrap();
+    let endpoint = cluster.members()[index].client.raw().to_owned();
+    let job = JobHost::new("");
+    let replace = ["member", "replace", &old, "--confirm", &old, "--endpoints", &endpoint];
+    let stopped = run_until_waiting(&job, &replace).await;
+
+    // The second run fails, because another client removes its learner.
+    let mut running = job.start(&last_command(&stopped, &old));
+    running.wait_for_event("the wait for the learner", |e| e["event"] == "waiting").await;
+    cluster.kill(index);
+    cluster.etcdctl(&["member", "remove", &wait_for("the learner", || listed(&cluster, index)).0]);
+    let (_, _, failed) = running.wait_for_exit().await;
+    assert!(failed.contains("the learner was removed") && failed.contains(" diagnose\n"), "{failed}");
+
+    let waiting = run_until_waiting(&job, &last_command(&failed, &old)).await;
+    follow_instructions(&mut cluster, index, &waiting);
+    let done = job.expect_exit(0, &last_command(&waiting, &old)).await;
+    assert!(!done.err.contains("Finish the replacement"), "{}", done.err);
+    let (new, is_learner) = listed(&cluster, index).unwrap();
+    assert!(new != old && !is_learner);
+}
+
 /// Clients and peers need certificates.
 #[tokio::test]
 async fn leader_is_replaced_over_tls_and_member_add_finishes_it() {

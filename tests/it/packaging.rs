@@ -15,7 +15,7 @@ use std::process::{Command, Output};
 use etcdtop::cli::Cli;
 use etcdtop::host::binaries::cache_directory;
 
-use crate::support::{clean_environment, require_test_rest};
+use crate::support::require_test_rest;
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -58,18 +58,6 @@ pub fn tool(program: &str) -> PathBuf {
     in_path(program).unwrap_or_else(|| {
         panic!("{program} is missing: install it with tools/scripts/fetch-tools {program}")
     })
-}
-
-/// A command that does not use the configuration of this machine.
-pub fn command(program: impl AsRef<Path>) -> Command {
-    let mut command = Command::new(program.as_ref());
-    for (name, value) in clean_environment() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
-    command
 }
 
 /// Runs a command and returns its standard output. Panics with the output if it fails.

@@ -1,11 +1,9 @@
 //! Commands that etcdtop prints reach the same cluster when they are pasted unchanged.
 
-use std::process::Command;
-
 use etcdtop::sandbox::SandboxOptions;
 
 use crate::cli::json;
-use crate::support::clean_environment;
+use crate::support::clean_command;
 use crate::support::cluster::{TestCluster, program};
 use crate::support::job::JobHost;
 
@@ -23,14 +21,8 @@ async fn compaction_after_a_deletion_does_not_reach_the_default_cluster() {
     let (_, printed) = report["steps"][1]["note"].as_str().unwrap().split_once("run: ").unwrap();
 
     // The function stands for the user who confirms each plan.
-    let mut shell = Command::new("bash");
+    let mut shell = clean_command("bash");
     shell.args(["-c", &format!("etcdtop() {{ \"$0\" \"$@\" --yes; }}; {printed}")]).arg(program());
-    for (name, value) in clean_environment() {
-        match value {
-            Some(value) => shell.env(name, value),
-            None => shell.env_remove(name),
-        };
-    }
     shell.env("XDG_STATE_HOME", job.directory()).env("ETCDCTL_ENDPOINTS", other.endpoints_text());
     let output = shell.output().unwrap();
     assert!(output.status.success(), "{printed}: {output:?}");

@@ -30,16 +30,10 @@ use crate::support::operate::{dialer, fill, plan, run_with_events};
 use crate::support::process::{send, wait_for_process};
 use crate::support::pty::Pty;
 use crate::support::watch::PollWatch;
-use crate::support::{clean_environment, wait_for};
+use crate::support::{clean_command, wait_for};
 
 pub fn etcdtop(args: &[&str]) -> Command {
-    let mut command = Command::new(program());
-    for (name, value) in clean_environment() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
+    let mut command = clean_command(program());
     command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }

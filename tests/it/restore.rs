@@ -2,14 +2,14 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cli::run_with;
 use crate::support::cluster::{TestCluster, binaries, program};
-use crate::support::{clean_environment, wait_for, wait_timeout};
+use crate::support::{clean_command, wait_for, wait_timeout};
 
 pub const NAMESPACE: &str = "/registry/namespaces/default";
 
@@ -52,13 +52,7 @@ impl Hosts {
     /// Runs a command on a host.
     pub fn run(&self, host: usize, command: &str) -> Output {
         let command = command.replace("/var/lib/etcd", self.data(host).to_str().unwrap());
-        let mut shell = Command::new("sh");
-        for (name, value) in clean_environment() {
-            match value {
-                Some(value) => shell.env(name, value),
-                None => shell.env_remove(name),
-            };
-        }
+        let mut shell = clean_command("sh");
         shell
             .args(["-c", &command])
             .env("PATH", &self.path)

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::support::cluster::{TestCluster, program};
 use crate::support::proxy::{FaultProxy, ProxyFault, behind_proxies, free_port};
-use crate::support::wait_for;
+use crate::support::{bare_command, wait_for};
 
 const VALUE_SIZE: u64 = 1 << 20;
 const OTHER_USER: u32 = 33;
@@ -67,10 +67,9 @@ impl Setup {
     }
 
     fn command(&self, program: &Path, endpoints: &str, line: &str) -> Command {
-        let mut command = Command::new("/usr/bin/env");
+        let mut command = bare_command("/usr/bin/env");
         command.args(self.launcher).arg(program).current_dir(self.directory.path());
-        command.env_clear().env("HOME", &self.home).env("PATH", "/usr/bin:/bin");
-        // Without these, root would use the directories of this machine.
+        command.env("HOME", &self.home).env("PATH", "/usr/bin:/bin");
         for name in ["XDG_CONFIG_HOME", "XDG_STATE_HOME", "XDG_DATA_HOME"] {
             command.env(name, self.home.join(name));
         }

@@ -307,7 +307,7 @@ async fn step_is_not_sent_to_member_of_another_cluster_with_the_same_id() {
         async |site: &TestCluster| dialer.connect_to(&site.endpoints()[1], cluster, member).await.unwrap();
     let (east, west) = (connect(&sites.east).await, connect(&sites.west).await);
     let timeout = Duration::from_secs(10);
-    let value = east.lock_holder().await.unwrap().unwrap();
+    let value = east.lock_value(timeout).await.unwrap().unwrap();
     let revision = east.status(timeout).await.unwrap().revision;
     for (connection, is_locked) in [(&east, true), (&west, false)] {
         assert_eq!(lock.check_connection(connection).await.is_ok(), is_locked);

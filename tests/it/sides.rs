@@ -77,6 +77,7 @@ const REVIEWED: &[(&str, &str, Reason)] = &[
     ("member/plan", "promote it, or remove it", Reason::NoOwnWrites),
     ("member/plan", "\"member replace {} --peer-urls", Reason::UserHasChosen),
     ("member/plan", "takes its place, replace it", Reason::UserHasChosen),
+    ("member/unfinished", "\"member replace {member} --new-name", Reason::UserHasChosen),
     ("member/instructions", "stop etcd, move its data aside", Reason::UserHasChosen),
     ("etcd-causes", "the others have your keys, replace the member", Reason::UserCompares),
     ("etcd-causes", "stop it, unless it is an etcd that has your data", Reason::UserCompares),

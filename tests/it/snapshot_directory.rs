@@ -14,8 +14,8 @@ use crate::support::cluster::{TestCluster, program};
 use crate::support::operate::fill;
 use crate::support::process::{child_with_name, is_alive, send, wait_for_process, wait_until_stopped};
 use crate::support::proxy::ProxyFault;
-use crate::support::wait_for;
 use crate::support::wrapped_etcd::WrappedEtcd;
+use crate::support::{clean_command, wait_for};
 
 /// Runs etcdtop without a terminal, with the home directory of the test.
 fn run(test: &OperationTest, args: &[&str]) -> RunOutput {
@@ -297,7 +297,7 @@ fn interrupt_during_verification_completes_the_save_or_leaves_no_file() {
     fill(&test.cluster, 24, 1, 512);
     let env = test.env();
     for _ in 0..4 {
-        let mut save = Command::new(program())
+        let mut save = clean_command(program())
             .args(["snapshot", "save", "--endpoints", &test.endpoints])
             .envs(env.iter().map(|(name, value)| (*name, value)))
             .stdout(Stdio::null())
@@ -345,7 +345,7 @@ fn sigterm_ends_save_during_the_removal_of_old_snapshots() {
     let mut metadata: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
     (metadata["size"], metadata["sha256"]) = (json!(size), json!("00".repeat(32)));
     std::fs::write(path, serde_json::to_vec(&metadata).unwrap()).unwrap();
-    let mut save = Command::new(program())
+    let mut save = clean_command(program())
         .args(["snapshot", "save", "--keep-last", "1", "--endpoints", &test.endpoints])
         .envs(test.env())
         .spawn()
@@ -371,7 +371,7 @@ fn drill_directories(below: &Path) -> Vec<PathBuf> {
 }
 
 fn drill_command(file: &Path, tmp: &Path) -> Command {
-    let mut command = Command::new(program());
+    let mut command = clean_command(program());
     command.args(["snapshot", "drill"]).arg(file).env("TMPDIR", tmp).stderr(Stdio::null());
     command
 }

@@ -23,6 +23,8 @@ pub mod watch;
 pub mod wrapped_etcd;
 pub mod writes;
 
+use std::ffi::OsStr;
+use std::process::Command;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
@@ -77,6 +79,33 @@ pub fn clean_environment() -> Vec<(String, Option<String>)> {
     }
     changes.push(("LC_ALL".into(), Some("C.UTF-8".into())));
     changes
+}
+
+/// Returns a command with [`clean_environment`].
+pub fn clean_command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    for (name, value) in clean_environment() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+    command
+}
+
+pub const XDG_DIRECTORIES: [&str; 3] = ["XDG_CONFIG_HOME", "XDG_STATE_HOME", "XDG_DATA_HOME"];
+
+/// Returns a command that inherits no variable, and has no directory for the files of etcdtop.
+pub fn bare_command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command.env_clear().envs(XDG_DIRECTORIES.map(|name| (name, no_directory())));
+    command
+}
+
+/// Returns the value of an XDG variable that gives etcdtop no directory. With an empty value, root would use
+/// the directories of this machine. So root gets a directory that it cannot create.
+pub fn no_directory() -> &'static str {
+    if rustix::process::geteuid().is_root() { "/proc/nonexistent" } else { "" }
 }
 
 /// Like [`wait_for`], for async tests: other tasks of the runtime continue.

@@ -152,7 +152,7 @@ fn planned_step(i: usize, step: &Step) -> StepJson<'_> {
         reason: None,
         before: step.before,
         after: step.after,
-        took_ms: step.estimate.map(|e| u64::try_from(e.as_millis()).unwrap_or(u64::MAX)),
+        took_ms: step.estimate().map(|e| u64::try_from(e.as_millis()).unwrap_or(u64::MAX)),
         forecast: step.forecast,
         forecast_source: step.forecast.map(|forecast| forecast.source),
         note: None,

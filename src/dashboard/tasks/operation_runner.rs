@@ -21,7 +21,7 @@ use crate::ops::engine::launch::{
 };
 use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::history::{self, OperationHistory};
-use crate::ops::journal::operation::Operation;
+use crate::ops::journal::operation::{Operation, OperationLine};
 use crate::ops::operations::snapshot::save::remove_stale_parts;
 use crate::ops::{
     AccessMode, EngineTimeouts, OperationEvent, Plan, SnapshotLister, StopMode, StopReason, StopRequest,
@@ -162,9 +162,9 @@ impl OperationRunner {
             Ok(Ok(prepared)) => {
                 let now = Timestamp::now();
                 let mut shown = Operation::new(prepared.confirmed.plan().clone(), now);
-                shown
-                    .log
-                    .extend(prepared.warnings.iter().map(|warning| (now, format!("warning: {warning}"))));
+                for warning in &prepared.warnings {
+                    shown.log.push(OperationLine::new(now, format!("warning: {warning}")));
+                }
                 let running = launch(prepared, EngineTimeouts::default());
                 if let Some(stop) = self.early_stop.take() {
                     // The stop arrives in time, because the engine writes the plan into the journal before it

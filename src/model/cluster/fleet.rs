@@ -113,7 +113,7 @@ pub struct ClusterSummary {
 const MAX_RESPONSE_AGE: Duration = Duration::from_secs(3);
 /// Enough for a scrape interval of 1 min, the 30 s that `VictoriaMetrics` waits, and the time until the next
 /// query.
-const MAX_SCRAPE_AGE: Duration = Duration::from_secs(150);
+const MAX_PROMETHEUS_SAMPLE_AGE: Duration = Duration::from_secs(150);
 /// A row from Prometheus says nothing about these.
 pub(crate) const NOT_IN_METRICS: &str = "latency, lag, hashes of the data, certificates, snapshots";
 
@@ -152,8 +152,11 @@ impl ClusterSummary {
     /// Returns the age of the last response, if the next one is late.
     pub(crate) fn late(&self, now: Timestamp) -> Option<Duration> {
         let old = time_between(self.answered?, now);
-        let max_age =
-            if self.selector.is_some() { MAX_SCRAPE_AGE } else { MAX_RESPONSE_AGE.max(self.interval * 2) };
+        let max_age = if self.selector.is_some() {
+            MAX_PROMETHEUS_SAMPLE_AGE
+        } else {
+            MAX_RESPONSE_AGE.max(self.interval * 2)
+        };
         Some(old).filter(|old| *old > max_age)
     }
 }

@@ -13,7 +13,6 @@ use super::live_cluster::LiveCluster;
 use crate::config::{Settings, env};
 use crate::etcd::Dialer;
 use crate::model::ClusterId;
-use crate::ops::journal::other_operation::describe_owner;
 use crate::ops::journal::{self, Journal, JournalError, OperationOutcome, history};
 use crate::ops::lock::{self, ClusterLock, LockError};
 use crate::ops::plan::conditions::Refusal;
@@ -32,7 +31,7 @@ pub enum LaunchError {
 impl LaunchError {
     pub(crate) fn refusal(&self) -> Refusal {
         match self {
-            Self::Lock(LockError::Held(holder, flags)) => crate::ops::lock::refuse_held_lock(holder, flags),
+            Self::Lock(LockError::Held(value, flags)) => lock::refuse_held_lock(value, flags),
             _ => self.to_string().into(),
         }
     }
@@ -113,8 +112,8 @@ pub async fn prepare(
         };
     let mut lock = None;
     if is_exclusive {
-        let owner = describe_owner(&plan.title);
-        let taken = ClusterLock::acquire(dialer.clone(), poll.clone(), &confirmed, &owner, ended, lock::TTL);
+        let user = journal::current_user(&env);
+        let taken = ClusterLock::acquire(dialer.clone(), poll.clone(), &confirmed, &user, ended, lock::TTL);
         let (held, problem) = Box::pin(taken).await?;
         lock = Some(held);
         warnings.extend(problem.map(|e| e.to_string()));

@@ -139,7 +139,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             // A guess, or a size from before the compaction, must not keep a job from its work.
             Some(_) if self.after_compaction.is_some() && self.stalls.is_empty() => None,
             Some(forecast) => forecast.is_measured().then_some(forecast.time),
-            None => self.step().estimate,
+            None => self.step().fixed_estimate,
         };
         let Some((estimate, left)) = estimate.zip(left) else { return Ok(()) };
         if estimate <= left {

@@ -37,6 +37,22 @@ pub struct StepTime {
     pub finished_at: Option<Timestamp>,
 }
 
+/// A line in the log of an operation. Older recordings store it as a list, so the order of the fields stays.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OperationLine {
+    pub at: Timestamp,
+    pub text: String,
+    /// Only the line that ends a step has an outcome.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<StepOutcome>,
+}
+
+impl OperationLine {
+    pub(crate) const fn new(at: Timestamp, text: String) -> Self {
+        Self { at, text, outcome: None }
+    }
+}
+
 /// A plan that runs or ran, with the state of each step.
 ///
 /// The history has its own types for the plan `P` and a step `S`: they are smaller, and they can hold what a
@@ -49,7 +65,7 @@ pub struct Operation<P = Plan, S = Step> {
     /// What the engine waits for.
     pub waiting: Option<String>,
     pub progress: Progress,
-    pub log: Vec<(Timestamp, String)>,
+    pub log: Vec<OperationLine>,
     /// Only steps that were started have a time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub times: Vec<StepTime>,
@@ -63,18 +79,18 @@ impl Operation {
     /// Returns an operation that starts at `at`, with all steps pending.
     pub fn new(plan: Plan, at: Timestamp) -> Self {
         let steps = plan.steps.clone();
-        let log = vec![(at, plan.title.clone())];
+        let log = vec![OperationLine::new(at, plan.title.clone())];
         Self { log, ..Self::with_steps(plan, steps) }
     }
 
     /// Returns the time of the first line of the log.
     pub fn started_at(&self) -> Timestamp {
-        self.log.first().map_or(self.plan.made_at, |(at, _)| *at)
+        self.log.first().map_or(self.plan.made_at, |line| line.at)
     }
 
     /// The clock of this host was set. All times move with it, so that durations stay right.
     pub(crate) fn set_clock(&mut self, by: SignedDuration) {
-        let mut times: Vec<_> = self.log.iter_mut().map(|(at, _)| at).collect();
+        let mut times: Vec<_> = self.log.iter_mut().map(|line| &mut line.at).collect();
         for (_, state) in &mut self.steps {
             if let StepState::Running(since) = state {
                 times.push(since);
@@ -190,14 +206,6 @@ impl Operation {
         self.result_notes().find_map(|note| Some(&note[note.find(JOURNAL_WARNING)?..]))
     }
 
-    /// Returns the outcome of the step that a line of the log has ended.
-    pub(crate) fn outcome_in(&self, line: &str) -> Option<&StepOutcome> {
-        self.steps.iter().find_map(|(step, state)| match state {
-            StepState::Ended(outcome, _) if line.strip_prefix(&step.title)?.starts_with(':') => Some(outcome),
-            _ => None,
-        })
-    }
-
     /// Returns what had filled the db before a recovery, or else how to find out.
     pub(crate) fn nospace_cause(&self) -> Option<&str> {
         if let Some((_, StepState::Ended(_, stats))) = self.steps.first()
@@ -233,19 +241,19 @@ impl Operation {
     }
 
     /// Updates the state and the log with an event that was received at `at`.
-    #[allow(clippy::needless_pass_by_value, reason = "callers have no more use for the event")]
     pub fn apply(&mut self, event: OperationEvent, at: Timestamp) {
         self.fold(event.clone(), at);
-        let Some(line) = self.describe_event(&event) else { return };
+        let Some(text) = self.describe_event(&event) else { return };
         if matches!(event, OperationEvent::Ended(_))
             && let Some(cause) = self.nospace_cause()
         {
-            self.log.push((at, cause.to_owned()));
+            self.log.push(OperationLine::new(at, cause.to_owned()));
         }
-        match event {
-            OperationEvent::StepStarted { at: started_at, .. } => self.log.push((started_at, line)),
-            _ => self.log.push((at, line)),
-        }
+        self.log.push(match event {
+            OperationEvent::StepStarted { at: started_at, .. } => OperationLine::new(started_at, text),
+            OperationEvent::StepEnded { end, .. } => OperationLine { at, text, outcome: Some(end) },
+            _ => OperationLine::new(at, text),
+        });
     }
 }
 
@@ -315,7 +323,7 @@ pub(crate) fn current_estimate(
     step: &Step,
     in_use: Option<Bytes>,
 ) -> Option<Duration> {
-    let forecast = match (step.forecast, step.estimate) {
+    let forecast = match (step.forecast, step.fixed_estimate) {
         (Some(forecast), _) => forecast,
         // The step of another tool has no plan.
         (None, None) => StallForecast::from_size(in_use?),
@@ -333,4 +341,29 @@ pub(crate) fn current_estimate(
     let forecast = forecast.update(in_use, &finished);
     // A single number would make a range look exact.
     forecast.is_measured().then_some(forecast.time)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{running_defrag, test_time};
+
+    #[test]
+    fn steps_with_the_same_title_keep_their_own_outcomes_in_the_log() {
+        let mut operation = running_defrag();
+        operation.steps[1] = operation.steps[0].clone();
+        let failed = StepOutcome::Failed("timed out".into());
+        for (step, end) in [(0, StepOutcome::Done), (1, failed.clone())] {
+            let stats = StepStats::default();
+            operation.apply(OperationEvent::StepEnded { step, end, stats }, test_time());
+        }
+        let outcomes: Vec<_> = operation.log.into_iter().map(|line| line.outcome).collect();
+        assert_eq!(outcomes, [None, Some(StepOutcome::Done), Some(failed)]);
+    }
+
+    #[test]
+    fn line_of_an_older_recording_is_read() {
+        let line: OperationLine = serde_json::from_value(serde_json::json!([test_time(), "text"])).unwrap();
+        assert_eq!(line, OperationLine::new(test_time(), "text".into()));
+    }
 }

@@ -8,15 +8,13 @@ use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
 
 use super::history::{OperationHistory, PastStep};
-use crate::config::env;
 use crate::diagnose::history::defragmentations::DefragmentationHistory;
 use crate::etcd::{Connection, EtcdError};
-use crate::host::host_name;
 use crate::model::text::printable;
 use crate::model::{AlarmKind, ClusterView, ConnectionFlags, MemberId, MemberState};
-use crate::ops::journal;
 use crate::ops::lock::announcement::{AnnouncedState, AnnouncedStep, Announcement};
-use crate::ops::lock::{advise_on_held_lock, is_from_snapshot, reachable_voters};
+use crate::ops::lock::value::LockValue;
+use crate::ops::lock::{advise_on_held_lock, reachable_voters, read_value};
 use crate::ops::plan::conditions::{Refusal, WAIT};
 use crate::ops::plan::{PlanId, PlanRequest};
 use crate::ops::table::StepKind;
@@ -30,10 +28,6 @@ const NEXT_VOTER_DELAY: Duration = Duration::from_millis(200);
 const MAX_READ_TIME: Duration = Duration::from_secs(120);
 /// The lock of a killed process can stay, and any client can write it.
 const MAX_AGE: Duration = Duration::from_secs(15 * 60);
-/// Any client can write the key, so the rest of a longer value is ignored.
-const MAX_VALUE_CHARS: usize = 500;
-/// The defragmentations of about 50 members fit into this many bytes.
-const MAX_ANNOUNCEMENT_BYTES: usize = 8_192;
 
 /// The result of reading the cluster lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -62,40 +56,29 @@ pub struct OtherOperation {
     pub has_lock: bool,
 }
 
-/// Describes this process and its operation for the value of the cluster lock.
-/// [`OtherOperation::parse`] reads the text.
-pub(in crate::ops) fn describe_owner(title: &str) -> String {
-    let user = journal::current_user(&env);
-    let host = host_name();
-    let process = std::process::id();
-    let now = Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ");
-    format!("{user} on {host}, process {process}, {title} since {now}")
-}
-
 impl OtherOperation {
-    /// Reads the value of the cluster lock: `USER on HOST, process N, TITLE since TIME, cluster ID, plan ID`,
-    /// the step in a second line, and the [`Announcement`] in a third one. Any other value is shown as it is.
-    pub fn parse(value: &str) -> Self {
-        let announcement = value.lines().nth(2).filter(|line| line.len() <= MAX_ANNOUNCEMENT_BYTES);
-        let announcement = announcement.and_then(|line| serde_json::from_str(line).ok()).unwrap_or_default();
-        let value: String = value.chars().take(MAX_VALUE_CHARS).collect();
-        let mut lines = value.lines().map(|line| printable(line).into_owned());
-        let holder = lines.next().unwrap_or_default();
-        let step = lines.next();
-        let plan = holder.rsplit_once(", plan ").map(|(_, plan)| PlanId(plan.to_owned()));
-        let by = holder.clone();
-        let mut other =
-            Self { title: "An operation".into(), step, by, since: None, plan, announcement, has_lock: true };
-        if let Some((owner, _)) = holder.rsplit_once(", plan ")
-            && let Some((rest, since)) = owner.rsplit_once(" since ")
-            && let Some((user, rest)) = rest.split_once(", process ")
-            && let Some((process, title)) = rest.split_once(", ")
-        {
-            other.title = title.into();
-            other.by = format!("{user}, process {process}");
-            other.since = since.split(',').next().and_then(|time| time.parse().ok());
+    pub fn from_lock(value: LockValue) -> Self {
+        let by = value.describe_process();
+        match value {
+            LockValue::Readable(record) => Self {
+                title: record.holder.title,
+                step: record.step,
+                by,
+                since: Some(record.holder.since),
+                plan: Some(record.holder.plan),
+                announcement: record.announcement,
+                has_lock: true,
+            },
+            _ => Self {
+                title: "An operation".into(),
+                step: None,
+                by,
+                since: None,
+                plan: None,
+                announcement: Announcement::default(),
+                has_lock: true,
+            },
         }
-        other
     }
 
     /// Returns the member that it defragments now.
@@ -194,13 +177,13 @@ pub async fn read_lock(poll: &PollHandle) -> Result<LockStatus, EtcdError> {
                 sleep(NEXT_VOTER_DELAY * i).await;
             }
             let value = read_to_the_end(connection.clone()).await?;
-            let value = value.filter(|value| !cluster.is_some_and(|id| is_from_snapshot(value, id)));
+            let value = value.filter(|value| !cluster.is_some_and(|id| value.is_from_snapshot(id)));
             let Some(value) = value else { return Ok(LockStatus::Free) };
             // Under CORRUPT etcd does not remove expired leases, so the key of an ended process stays.
             if is_corrupt && connection.is_lock_expired().await? {
                 return Ok(LockStatus::Free);
             }
-            Ok(LockStatus::Held(Box::new(OtherOperation::parse(&value))))
+            Ok(LockStatus::Held(Box::new(OtherOperation::from_lock(value))))
         })
     });
     let reads: Vec<_> = reads.collect();
@@ -213,8 +196,8 @@ pub async fn read_lock(poll: &PollHandle) -> Result<LockStatus, EtcdError> {
 
 /// Reads the value of the lock in a task that goes on when the caller stops waiting.
 /// etcd counts a cancelled read as a failed call, which raises its alert about failed requests.
-async fn read_to_the_end(connection: Connection) -> Result<Option<String>, EtcdError> {
-    let read = tokio::spawn(async move { connection.lock_value(MAX_READ_TIME).await });
+async fn read_to_the_end(connection: Connection) -> Result<Option<LockValue>, EtcdError> {
+    let read = tokio::spawn(async move { read_value(&connection, MAX_READ_TIME).await });
     read.await.unwrap_or_else(|error| Err(EtcdError::ConnectionLost { reason: error.to_string() }))
 }
 
@@ -222,39 +205,10 @@ async fn read_to_the_end(connection: Connection) -> Result<Option<String>, EtcdE
 mod tests {
     use super::*;
     use crate::ops::journal::history::PastOperation;
+    use crate::testing::{lock_of_alice, test_time};
 
     fn lock(plan: &str) -> LockStatus {
-        let value = format!("{}, cluster 1a, plan {plan}\ndefragment m2", describe_owner("Roll, since noon"));
-        LockStatus::Held(Box::new(OtherOperation::parse(&value)))
-    }
-
-    #[test]
-    fn value_of_the_lock_is_read_back() {
-        let other = OtherOperation::find(&OperationHistory::default(), &lock("p1"), None).unwrap();
-        assert_eq!(
-            (other.title.as_str(), other.step.as_deref()),
-            ("Roll, since noon", Some("defragment m2"))
-        );
-        assert!(other.by.ends_with(&format!(", process {}", std::process::id())), "{}", other.by);
-        assert_eq!((other.since.is_some(), other.plan), (true, Some(PlanId("p1".into()))));
-    }
-
-    #[test]
-    fn defragmentations_in_the_lock_are_read_back() {
-        let defragmentations =
-            vec![AnnouncedStep::new(crate::model::MemberId(7), AnnouncedState::Running); 9];
-        let announcement = Announcement { defragmentations, ..Announcement::default() };
-        let step = crate::ops::lock::describe_step("defragment\nm2", &announcement);
-        assert_eq!(OtherOperation::parse(&format!("holder\n{step}")).announcement, announcement);
-        assert_eq!(OtherOperation::parse("holder\nstep\n{").announcement, Announcement::default());
-    }
-
-    #[test]
-    fn foreign_value_is_shortened_and_cannot_control_the_terminal() {
-        let other = OtherOperation::parse(&format!("\x1b[2J\n\x1b[H{}", "x".repeat(100_000)));
-        let text =
-            format!("{} {}", other.describe_with_advice(&ConnectionFlags::default()), other.step.unwrap());
-        assert!(!text.contains('\x1b') && text.len() < 1_000, "{text}");
+        lock_of_alice(plan, test_time(), "{}")
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::ops::operations::defrag::forecast::{ForecastSource, StallForecast};
 use crate::ops::outcome::{StepOutcome, StepStats};
 use crate::ops::plan::{Step, StepAction};
 
-/// The third line of the lock, in JSON. It has no text, because any client can write the lock.
+/// The part of the lock that other processes decide on. It has no text, because any client can write it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Announcement {
@@ -57,7 +57,7 @@ impl AnnouncedStep {
     }
 
     pub(in crate::ops) fn pending(step: &Step) -> Option<Self> {
-        let duration_ms = step.estimate.as_ref().map(Duration::as_millis).and_then(|ms| ms.try_into().ok());
+        let duration_ms = step.estimate().and_then(|time| time.as_millis().try_into().ok());
         let announced = Self::new(step.action.defragmented_member()?, AnnouncedState::Pending);
         let source = step.forecast.map(|forecast| forecast.source);
         Some(Self { before: step.before, after: step.after, duration_ms, source, ..announced })
@@ -93,7 +93,8 @@ impl AnnouncedStep {
         let estimate = duration_ms.map(Duration::from_millis);
         let forecast =
             estimate.zip(self.source).map(|(time, source)| StallForecast { time, in_use: after, source });
-        (Step { estimate, forecast, before, after, ..step }, step_state)
+        let fixed_estimate = if forecast.is_some() { None } else { estimate };
+        (Step { fixed_estimate, forecast, before, after, ..step }, step_state)
     }
 
     /// Returns the times of the call, for the step with this index.

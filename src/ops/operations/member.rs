@@ -5,6 +5,7 @@ pub(crate) mod checks;
 mod instructions;
 pub(in crate::ops) mod plan;
 mod removal;
+pub(crate) mod unfinished;
 
 use serde::{Deserialize, Serialize};
 

@@ -78,7 +78,7 @@ pub fn move_to_best_voter(
             m.latency,
         )
     })?;
-    Some(Step { estimate: Some(Duration::from_secs(1)), ..Step::move_leader(view, from, best.id?) })
+    Some(Step { fixed_estimate: Some(Duration::from_secs(1)), ..Step::move_leader(view, from, best.id?) })
 }
 
 fn other_healthy_voters(view: &ClusterView, except: Option<MemberId>) -> impl Iterator<Item = &MemberView> {

@@ -18,7 +18,7 @@ use crate::poll::endpoint::report::{EndpointReport, ReportBody, ScrapeError};
 
 /// `defrag_inflight` stays valid this long when later scrapes fail.
 /// A member that does not respond is scraped every second or two, and one scrape may get lost on a busy host.
-const MAX_SCRAPE_AGE: Duration = Duration::from_secs(3);
+const MAX_DEFRAG_GAUGE_AGE: Duration = Duration::from_secs(3);
 
 /// `Status` waits for each commit of the db.
 /// With a slow disk, the member counts as hung only after this time.
@@ -252,7 +252,7 @@ impl EndpointState {
     fn metrics_while_hung(&self) -> Option<&MetricsSample> {
         let row = &self.row;
         let (last, successful) = row.scrape_requested_at.zip(row.metrics_requested_at)?;
-        let is_newest = last.duration_since(successful).unsigned_abs() < MAX_SCRAPE_AGE;
+        let is_newest = last.duration_since(successful).unsigned_abs() < MAX_DEFRAG_GAUGE_AGE;
         // The member had not responded for a while when it was called hung.
         let silent_since = row.since.checked_sub(HUNG_AFTER).unwrap_or(row.since);
         let is_current = row.state == MemberState::Hung && is_newest && row.metrics_at >= Some(silent_since);

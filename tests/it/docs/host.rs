@@ -17,7 +17,7 @@ use crate::cli::RunOutput;
 use crate::support::cluster::{TestCluster, program};
 use crate::support::process::send;
 use crate::support::pty::Pty;
-use crate::support::{clean_environment, wait_timeout};
+use crate::support::{clean_command, wait_timeout};
 
 /// The states of a cluster that a page can require.
 pub const STATES: &[&str] = &[
@@ -195,14 +195,8 @@ impl DocsHost {
             "etcdtop" => program(),
             name => self.programs.join(name),
         };
-        let mut command = Command::new("timeout");
+        let mut command = clean_command("timeout");
         command.args(["--foreground", "--signal=KILL", &wait_timeout().as_secs().to_string()]).arg(path);
-        for (name, value) in clean_environment() {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
         command
             .args(&words[1..])
             .envs(self.env.iter().chain(&self.exported).map(|(n, v)| (n, v)))

@@ -4,7 +4,6 @@
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +34,7 @@ use tokio::time::{Instant, timeout};
 use super::answer_table::{AnswerStep, answers_of};
 use crate::support::capacity::reserve;
 use crate::support::cluster::{NEWEST, binaries, program};
+use crate::support::{XDG_DIRECTORIES, bare_command};
 
 /// The number of scenarios that run at the same time. Each one has three members.
 const JOBS: usize = 3;
@@ -185,9 +185,10 @@ async fn scenarios_run_without_root() {
         std::fs::copy(from, &to).unwrap();
         set_mode(&to, 0o755);
     }
-    let mut command = Command::new(path("tests"));
+    let mut command = bare_command(path("tests"));
     command.args(["--ignored", "--exact", "lab::answers::scenarios_run_without_root"]);
-    command.env_clear().env("HOME", home.path()).env(PROGRAM_VARIABLE, path("etcdtop"));
+    command.env("HOME", home.path()).env(PROGRAM_VARIABLE, path("etcdtop"));
+    command.envs(XDG_DIRECTORIES.map(|name| (name, "")));
     command.env("TMPDIR", path("tmp")).env("ETCDTOP_CACHE", path("cache"));
     if rustix::process::geteuid().is_root() {
         command.uid(NOBODY).gid(NOBODY);

@@ -3,12 +3,13 @@
 use std::fs;
 use std::process::Command;
 
-use super::{command, name, output_text, run_successfully, tool};
+use super::{name, output_text, run_successfully, tool};
+use crate::support::clean_command;
 use crate::support::cluster::program;
 
 fn pages() -> Vec<(String, String)> {
     let directory = tempfile::tempdir().unwrap();
-    run_successfully(command(program()).arg("man").arg("--dir").arg(directory.path().join("new")));
+    run_successfully(clean_command(program()).arg("man").arg("--dir").arg(directory.path().join("new")));
     let mut found: Vec<_> = fs::read_dir(directory.path().join("new"))
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -66,7 +67,7 @@ fn each_man_page_has_its_sections() {
 
 #[test]
 fn man_without_a_directory_prints_the_main_page() {
-    let page = run_successfully(command(program()).arg("man"));
+    let page = run_successfully(clean_command(program()).arg("man"));
     assert!(pages().contains(&("etcdtop.1".into(), page)));
 }
 
@@ -74,7 +75,7 @@ fn man_without_a_directory_prints_the_main_page() {
 #[test]
 fn man_with_an_invalid_directory_fails() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    let output = command(program()).arg("man").arg("--dir").arg(file.path()).output().unwrap();
+    let output = clean_command(program()).arg("man").arg("--dir").arg(file.path()).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{}", output_text(&output));
     assert!(output_text(&output).contains(file.path().to_str().unwrap()), "{}", output_text(&output));
 }

@@ -6,7 +6,8 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{command, output_text, root, run_successfully, tool};
+use super::{output_text, root, run_successfully, tool};
+use crate::support::clean_command;
 use crate::support::cluster::program;
 
 /// Creates a directory with the plugin files.
@@ -20,7 +21,7 @@ fn installed() -> TempDir {
 
 /// A command with this directory at the start of its `PATH`.
 fn with_path(program: &Path, directory: &Path) -> Command {
-    let mut command = command(program);
+    let mut command = clean_command(program);
     let rest = std::env::var_os("PATH").unwrap_or_default();
     let path = std::iter::once(directory.to_owned()).chain(std::env::split_paths(&rest));
     command.env("PATH", std::env::join_paths(path).unwrap()).env("HOME", directory).env_remove("KUBECONFIG");
@@ -31,14 +32,14 @@ fn with_path(program: &Path, directory: &Path) -> Command {
 fn help_of_the_plugin_names_kubectl() {
     let directory = installed();
     let plugin = directory.path().join("kubectl-etcdtop");
-    let help = run_successfully(command(&plugin).args(["snapshot", "save", "--help"]));
+    let help = run_successfully(clean_command(&plugin).args(["snapshot", "save", "--help"]));
     assert!(help.contains("Usage: kubectl etcdtop snapshot save"), "{help}");
-    let help = run_successfully(command(&plugin).arg("--help"));
+    let help = run_successfully(clean_command(&plugin).arg("--help"));
     assert!(help.contains("`kubectl etcdtop config show`"), "{help}");
-    let wrong = command(&plugin).args(["snapshot", "bogus"]).output().unwrap();
+    let wrong = clean_command(&plugin).args(["snapshot", "bogus"]).output().unwrap();
     assert_eq!(wrong.status.code(), Some(2), "{}", output_text(&wrong));
     assert!(output_text(&wrong).contains("Usage: kubectl etcdtop snapshot"), "{}", output_text(&wrong));
-    let help = run_successfully(command(program()).arg("--help"));
+    let help = run_successfully(clean_command(program()).arg("--help"));
     assert!(!help.contains("kubectl"), "{help}");
 }
 
@@ -48,14 +49,14 @@ fn plugin_output_matches_etcdtop() {
     let plugin = directory.path().join("kubectl-etcdtop");
     for args in [&["--version"][..], &["completions", "bash"], &["man"], &["lab", "--list"]] {
         assert_eq!(
-            run_successfully(command(&plugin).args(args)),
-            run_successfully(command(program()).args(args)),
+            run_successfully(clean_command(&plugin).args(args)),
+            run_successfully(clean_command(program()).args(args)),
             "{args:?}"
         );
     }
     for args in [&["status", "--bogus"][..], &["health", "--bogus"], &["snapshot", "verify", "/nonexistent"]]
     {
-        let code = |p: &Path| command(p).args(args).output().unwrap().status.code();
+        let code = |p: &Path| clean_command(p).args(args).output().unwrap().status.code();
         assert_eq!(code(&plugin), code(&program()), "{args:?}");
     }
 }

@@ -28,8 +28,11 @@ async fn nospace_is_announced_and_the_restored_lock_does_not_block_its_recovery(
     let status: serde_json::Value =
         serde_json::from_slice(&member.shell("etcdtop status -o json").stdout).unwrap();
     let cluster = status["cluster_id"].as_str().unwrap();
-    let holder = "root on m1, process 1, Deletion since 2026-01-01T00:00:00Z";
-    member.put("etcdtop/lock", &format!("{holder}, cluster {cluster}, plan p1"));
+    let holder = json!({
+        "user": "root", "host": "m1", "process": 1, "title": "Deletion",
+        "since": "2026-01-01T00:00:00Z", "cluster": cluster, "plan": "p1",
+    });
+    member.put("etcdtop/lock", &json!({"version": 1, "holder": holder}).to_string());
     assert_eq!(member.shell("etcdtop compact --keep 1 --dry-run").status.code(), Some(3));
     fill(&member.cluster, 1, 1_000, 128);
     member.save("prod.db");

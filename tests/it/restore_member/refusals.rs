@@ -8,8 +8,8 @@ use rustix::process::geteuid;
 
 use super::{ALONE, POD, RestoreHost, restore_directories, set_mode};
 use crate::cli::{RunOutput, run_with};
-use crate::packaging::command;
 use crate::support::cluster::program;
+use crate::support::{clean_command, no_directory};
 
 /// Runs the command of a refusal. It must not need quotes.
 fn follow(host: &RestoreHost, refusal: &RunOutput, more: &str) -> RunOutput {
@@ -87,7 +87,7 @@ fn dry_run_refuses_what_the_real_run_refuses() {
 #[test]
 fn restore_needs_no_temporary_directory_and_no_home() {
     let host = RestoreHost::without_cluster();
-    let missing = [("TMPDIR", "/nonexistent"), ("HOME", ""), ("XDG_STATE_HOME", "")];
+    let missing = [("TMPDIR", "/nonexistent"), ("HOME", ""), ("XDG_STATE_HOME", no_directory())];
     let output = host.with_command(&format!("{ALONE} --confirm=m1"), |args, env| {
         run_with(args, &[env, &missing].concat())
     });
@@ -96,7 +96,7 @@ fn restore_needs_no_temporary_directory_and_no_home() {
 
 /// Runs etcdtop after `script`, which can mount file systems below `$0`, the directory of the host.
 fn run_after_mount(host: &RestoreHost, script: &str, flags: &str) -> (Option<i32>, String) {
-    let mut shell = command("/usr/bin/unshare");
+    let mut shell = clean_command("/usr/bin/unshare");
     shell.args([
         if geteuid().is_root() { "-m" } else { "-Urm" },
         "sh",

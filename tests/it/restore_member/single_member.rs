@@ -1,6 +1,6 @@
 //! A real cluster of one member with its host, on which tests follow printed commands.
 
-use std::process::{Command, Output};
+use std::process::Output;
 
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::Value;
@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{RestoreHost, retry};
 use crate::cli::json;
 use crate::support::cluster::{NEWEST, TestCluster, program};
-use crate::support::{clean_environment, wait_timeout};
+use crate::support::{clean_command, wait_timeout};
 
 pub struct SingleMember {
     pub cluster: TestCluster,
@@ -71,13 +71,7 @@ impl SingleMember {
     pub fn shell(&self, line: &str) -> Output {
         let programs = [program(), self.host.path("bin/etcdutl"), self.cluster.binaries().etcdctl.clone()];
         let directories = programs.iter().map(|p| p.parent().unwrap().display().to_string());
-        let mut shell = Command::new("sh");
-        for (name, value) in clean_environment() {
-            match value {
-                Some(value) => shell.env(name, value),
-                None => shell.env_remove(name),
-            };
-        }
+        let mut shell = clean_command("sh");
         shell.env("PATH", directories.collect::<Vec<_>>().join(":") + ":/usr/bin:/bin");
         shell
             .env("ETCDTOP_ENDPOINTS", self.cluster.endpoints_text())

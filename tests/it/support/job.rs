@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
-use super::clean_environment;
+use super::clean_command;
 use super::clock::slow_clock;
 use super::cluster::program;
 use crate::cli::RunOutput;
@@ -57,13 +57,7 @@ impl JobHost {
     }
 
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(program());
-        for (name, value) in clean_environment() {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
+        let mut command = Command::from(clean_command(program()));
         command
             .args(args)
             .env("XDG_STATE_HOME", self.directory().join("state"))

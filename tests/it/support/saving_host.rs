@@ -1,7 +1,6 @@
 //! A shell for backup scripts, with a cluster that can lose its data.
 
 use std::fs;
-use std::process::Command;
 
 use etcd_client::{Client, PutOptions, Txn, TxnOp};
 use etcdtop::sandbox::SandboxOptions;
@@ -10,7 +9,7 @@ use itertools::Itertools;
 use tempfile::TempDir;
 
 use super::cluster::{TestCluster, fast_election_args, program};
-use super::wait_timeout;
+use super::{bare_command, wait_timeout};
 
 /// A single member, and the current directory of the commands.
 pub struct SavingHost {
@@ -38,8 +37,8 @@ impl SavingHost {
     /// Returns both outputs.
     #[track_caller]
     pub fn expect(&self, line: &str, code: i32, text: &str) -> String {
-        let mut shell = Command::new("/bin/sh");
-        shell.args(["-ec", line]).current_dir(self.directory.path()).env_clear();
+        let mut shell = bare_command("/bin/sh");
+        shell.args(["-ec", line]).current_dir(self.directory.path());
         let programs = [program(), self.cluster.binaries().etcd.clone()];
         let path = programs.map(|program| program.parent().unwrap().display().to_string()).join(":");
         shell.env("PATH", format!("{path}:/usr/bin:/bin"));

@@ -84,9 +84,9 @@ impl LogTable {
         }
         if let Some(own) = own {
             // Its end is an event too.
-            for (at, line) in own.log.iter().dropping_back(own.end.iter().len()) {
-                let severity = own.outcome_in(line).map_or(Severity::Note, StepOutcome::severity);
-                self.add_own(*at, severity, line.clone(), LogSubject::Step(own.plan.id.clone()));
+            for line in own.log.iter().dropping_back(own.end.iter().len()) {
+                let severity = line.outcome.as_ref().map_or(Severity::Note, StepOutcome::severity);
+                self.add_own(line.at, severity, line.text.clone(), LogSubject::Step(own.plan.id.clone()));
             }
         }
         for (recorded_at, event) in shown.recorded_events().collect_vec().into_iter().rev() {

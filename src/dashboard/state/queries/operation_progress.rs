@@ -357,7 +357,7 @@ mod tests {
     fn very_long_estimates_of_a_recording_do_not_overflow() {
         let mut operation = running_defrag();
         for (step, _) in &mut operation.steps {
-            step.estimate = Some(Duration::MAX);
+            step.fixed_estimate = Some(Duration::MAX);
             step.forecast = None;
         }
         let progress = OperationProgress::new(&state_with(healthy(3)).shown, &operation);

@@ -114,7 +114,7 @@ fn describe(step: &Step, glyphs: &Glyphs) -> String {
         (Some(before), None) => format!(", {before}"),
         _ => step.note.as_ref().map_or_else(String::new, |note| format!(", {note}")),
     };
-    let estimate = match (step.forecast, step.estimate) {
+    let estimate = match (step.forecast, step.fixed_estimate) {
         (Some(forecast), _) => format!(", {forecast}"),
         (None, Some(time)) => format!(", {}", about(time)),
         (None, None) => String::new(),

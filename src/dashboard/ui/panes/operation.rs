@@ -106,12 +106,12 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation:
 
 /// The newest line is first.
 fn draw_log(state: &State, canvas: &mut ThemedBuffer<'_>, mut area: Rect, operation: &Operation) {
-    for (at, line) in operation.log.iter().rev().take(area.height.into()) {
-        let mark = match operation.outcome_in(line) {
+    for line in operation.log.iter().rev().take(area.height.into()) {
+        let mark = match &line.outcome {
             Some(outcome) => steps::mark(outcome, canvas.theme, canvas.glyphs),
             None => (canvas.glyphs.note, canvas.theme.muted),
         };
-        area = canvas.timed_text(area, &state.format_event_time(*at), mark, line);
+        area = canvas.timed_text(area, &state.format_event_time(line.at), mark, &line.text);
     }
 }
 

@@ -5,7 +5,8 @@ use itertools::Itertools;
 use super::*;
 use crate::dashboard::state::Effect;
 use crate::model::{ClusterId, MemberId};
-use crate::ops::journal::other_operation::{LockStatus, OtherOperation};
+use crate::ops::journal::other_operation::LockStatus;
+use crate::testing::lock_of_alice;
 
 fn feed(s: &mut State, mut view: ClusterEvidence) {
     view.at = s.shown.view.at + Duration::from_secs(1);
@@ -30,10 +31,7 @@ fn effects_of(s: &mut State, key: &str) -> Vec<Effect> {
 }
 
 fn held_lock() -> Message {
-    let value = "alice on cp2, process 7, Rolling defragmentation of prod-eu1 since 2027-01-15T07:59:00Z, \
-        plan p\n\
-        defragment m2";
-    Message::Lock(LockStatus::Held(Box::new(OtherOperation::parse(value))))
+    Message::Lock(lock_of_alice("p", "2027-01-15T07:59:00Z".parse().unwrap(), "{}"))
 }
 
 #[test]
@@ -162,15 +160,10 @@ fn second_dashboard_shows_the_progress_of_the_first() {
         let (before, after): (u64, u64) = (before << 20, 281 << 20);
         format!(r#"{{"member":{member},"state":"{state}","before":{before},"after":{after},"started_at":{started_at},"duration_ms":{ms}}}"#)
     });
-    let since = time(0).replace('"', "");
-    let value = format!(
-        "alice on cp2, process 7, Rolling defragmentation of prod-eu1 since {since}, plan p\n\
-         defragment m2\n\
-         {{\"defragmentations\":[{}]}}",
-        steps.join(",")
-    );
+    let since = crate::testing::test_time() + Duration::from_secs(30);
+    let announcement = format!(r#"{{"defragmentations":[{}]}}"#, steps.join(","));
     s.shown.operations.operation = None;
-    update(&mut s, Message::Lock(LockStatus::Held(Box::new(OtherOperation::parse(&value)))));
+    update(&mut s, Message::Lock(lock_of_alice("p", since, &announcement)));
     let second = text(&mut s, 80, 24);
     assert_eq!(storage(&second), storage(&first));
     for expected in

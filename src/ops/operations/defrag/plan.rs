@@ -340,7 +340,6 @@ impl<'a> PlanBuilder<'a> {
             let title = format!("defragment {}", m.label());
             let etcdctl = etcdctl_for_member(&self.input.view, id, "defrag");
             self.plan.steps.push(Step {
-                estimate: Some(forecast.time),
                 forecast: Some(forecast),
                 before: m.db_size(),
                 after: m.in_use(),

@@ -59,7 +59,7 @@ impl PlanBuilder<'_> {
         let etcdctl =
             self.input.view.connection.etcdctl(&format!("check perf --load={load} --prefix={prefix}"));
         let step = Step::new(action, format!("write {rate} keys/s for {duration}"), etcdctl);
-        self.plan.steps.push(Step { estimate: Some(options.duration()), ..step });
+        self.plan.steps.push(Step { fixed_estimate: Some(options.duration()), ..step });
     }
 
     fn usage_checks(&mut self, usage: ClusterUsage) {

@@ -8,6 +8,7 @@ use crate::diagnose::repair::ObjectionKind;
 use crate::host::Etcdutl;
 use crate::ops::plan::CheckResult::{Pass, Warn};
 use crate::ops::plan::conditions::Refusal;
+use crate::ops::plan::guard::AccessMode;
 use crate::ops::plan::{CheckResult, PreflightCheck};
 use crate::snapshot::{SnapshotMetadata, Verification, held_before};
 
@@ -45,6 +46,14 @@ impl RestoreChecks {
             self.block(reason, next);
         } else {
             self.warn(Refusal::new(reason, next).to_string());
+        }
+    }
+
+    /// A dry run is allowed in read-only mode.
+    pub fn check_read_only(&mut self, mode: &AccessMode, is_dry_run: bool) {
+        if let AccessMode::ReadOnly(setting) = mode {
+            let reason = format!("read-only ({setting})");
+            self.block_or_warn(!is_dry_run, reason, "a restore needs a run without that setting");
         }
     }
 

@@ -29,7 +29,7 @@ const MAKE_WRITABLE: &str = "check the path, run as root, or mount its disk read
 impl RestoreChecks {
     /// Changes nothing, except that it may mount the image of etcd for a moment.
     /// `warn` reports an image that stays mounted.
-    pub async fn new(restore: &MemberRestore, warn: impl Fn(&str)) -> Self {
+    pub(super) async fn new(restore: &MemberRestore, warn: impl Fn(&str)) -> Self {
         let mut checks = Self::default();
         if restore.request.survivor.is_none() {
             checks.check_snapshot(restore);

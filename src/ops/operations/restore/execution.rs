@@ -1,4 +1,4 @@
-//! The steps of a restore.
+//! Runs the steps of a confirmed restore.
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
@@ -8,11 +8,12 @@ use jiff::Timestamp;
 use thiserror::Error;
 
 use super::check_list::RestoreChecks;
+use super::plan::{ConfirmedRestore, RestoreAction};
 use super::survivor::Survivor;
 use super::target::MemberRestore;
 use crate::config::env;
 use crate::diagnose::repair::ObjectionKind;
-use crate::host::data::restore::{RestoreDirectory, RestoreStage, resolve};
+use crate::host::data::restore::{RestoreDirectory, resolve};
 use crate::host::static_pods::{ETCD, MANIFESTS};
 use crate::host::{Etcdutl, RestoreEntry, RestoreStart, child};
 use crate::model::text::quoted_path;
@@ -26,46 +27,6 @@ use crate::snapshot::{Damage, Snapshot, SnapshotError, VerifyDepth, verify_fast,
 /// The kubelet waits up to five minutes before it starts a container that has failed.
 const KUBELET_TIMEOUT: Duration = Duration::from_secs(360);
 const KUBELET_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The steps of a restore, in their order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RestoreAction {
-    Prepare,
-    StopPods,
-    Replace,
-    StartEtcd,
-    StartOtherPods,
-}
-
-impl RestoreAction {
-    /// Returns the steps that an earlier run has not finished.
-    /// etcdutl runs first: if it fails, nothing has been stopped.
-    pub fn remaining(restore: &MemberRestore) -> Vec<Self> {
-        let replaces = restore.stage < RestoreStage::Replaced;
-        let moves_pods = restore.request.moves_pods;
-        let starts =
-            moves_pods && (restore.stage < RestoreStage::Finished || restore.request.pods.has_stopped_pods());
-        let steps = [
-            (Self::Prepare, restore.stage == RestoreStage::NotPrepared),
-            (Self::StopPods, replaces && moves_pods),
-            (Self::Replace, replaces),
-            (Self::StartEtcd, starts),
-            (Self::StartOtherPods, starts),
-        ];
-        steps.into_iter().filter_map(|(step, is_needed)| is_needed.then_some(step)).collect()
-    }
-
-    /// Returns the line of the step in the plan and the journal.
-    pub const fn title(self) -> &'static str {
-        match self {
-            Self::Prepare => "create the new data",
-            Self::StopPods => "stop the control plane",
-            Self::Replace => "swap old and new data",
-            Self::StartEtcd => "start etcd",
-            Self::StartOtherPods => "start the control plane",
-        }
-    }
-}
 
 /// Why a confirmed restore did not start or finish.
 #[derive(Debug, Error)]
@@ -107,8 +68,8 @@ pub struct RestoreRun<'a> {
 }
 
 impl<'a> RestoreRun<'a> {
-    /// The caller must have refused blocking checks, and the user must have confirmed the plan.
-    pub fn start(restore: &'a MemberRestore, checks: RestoreChecks) -> Result<Self, RestoreRunError> {
+    pub fn start(confirmed: ConfirmedRestore<'a>) -> Result<Self, RestoreRunError> {
+        let (restore, checks) = confirmed.into_parts();
         let started = restore.data.start_restore(&restore.id.to_string());
         match started.and_then(|directory| directory.write_journal(&start_entry(restore)).map(|()| directory))
         {

@@ -6,7 +6,7 @@ use itertools::Itertools;
 use serde::Serialize;
 
 use super::check_list::RestoreChecks;
-use super::execution::RestoreAction;
+use super::plan::RestoreAction;
 use super::target::MemberRestore;
 use super::wal::WalSetting;
 use crate::advice::copy_table::CopyRow;

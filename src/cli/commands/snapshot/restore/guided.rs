@@ -8,7 +8,7 @@ use color_eyre::eyre::{WrapErr, eyre};
 use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
 
-use super::steps::{RestoreRunArgs, check_read_only, format_plan, print_report};
+use super::steps::{RestoreRunArgs, format_plan, print_report};
 use crate::cli::connect::{access, first_poll_timeout, require_one_cluster};
 use crate::cli::exit::Exit;
 use crate::cli::headless::text::MAX_WIDTH;
@@ -18,6 +18,7 @@ use crate::etcd::ConnectionOptions;
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::{printable, wrap};
 use crate::model::{ClusterEvidence, MemberStatus};
+use crate::ops::engine::launch::access_mode;
 use crate::ops::operations::restore::{ExpectedCluster, GuidedRecovery, GuidedRequest};
 use crate::ops::plan::CheckResult;
 use crate::poll::{ClusterPoller, PollOptions, known_members};
@@ -31,7 +32,7 @@ pub async fn run(settings: &Settings, args: &RestoreRunArgs, request: GuidedRequ
     let access = if has_endpoints { Some(access(settings)?) } else { None };
     let view = first_view(settings, access.as_ref()).await?;
     let mut recovery = GuidedRecovery::new(request, &view);
-    check_read_only(settings, args, &mut recovery.checks);
+    recovery.checks.check_read_only(&access_mode(settings), args.dry_run);
     let mut report = recovery.report();
     let plan = format_plan(&report, args);
     if let Some(reason) = recovery.checks.first(CheckResult::Block) {

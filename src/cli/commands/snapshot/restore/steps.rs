@@ -15,8 +15,9 @@ use crate::cli::output::{indented, print_result, print_warning, write_refusal, w
 use crate::config::Settings;
 use crate::host::static_pods::MANIFEST_DIRECTORY;
 use crate::model::text::{printable, wrap};
+use crate::ops::engine::launch::access_mode;
 use crate::ops::operations::restore::{
-    MemberRestore, RestoreAction, RestoreChecks, RestoreReport, RestoreRun, RestoreRunError,
+    ConfirmedRestore, MemberRestore, RestoreAction, RestorePlan, RestoreReport, RestoreRun, RestoreRunError,
 };
 use crate::ops::plan::CheckResult;
 use crate::ops::plan::conditions::Refusal;
@@ -68,31 +69,29 @@ pub async fn check_and_restore(
     if let Some(progress) = restore.earlier_progress() {
         stderr_line!("etcdtop: an earlier run has not finished: {progress}");
     }
-    let mut checks = RestoreChecks::new(restore, print_warning).await;
-    check_read_only(settings, args, &mut checks);
-    let steps = RestoreAction::remaining(restore);
-    let mut report = RestoreReport::new(restore, &steps, &checks);
-    let plan = format_plan(&report, args);
+    let plan = RestorePlan::new(restore, access_mode(settings), args.dry_run, print_warning).await;
+    let checks = plan.checks();
+    let steps = plan.steps().to_vec();
+    let mut report = RestoreReport::new(restore, &steps, checks);
+    let text = format_plan(&report, args);
     if let Some(reason) = checks.first(CheckResult::Block) {
         if !args.dry_run && !settings.read_only.value {
             report_undo(checks.undo_earlier_run(restore));
         }
-        return print_report(settings, &report, &plan, Exit::Refused, Some(reason));
+        return print_report(settings, &report, &text, Exit::Refused, Some(reason));
     }
     if args.dry_run {
         let has_confirmation = args.confirmation().is_flag() && !steps.is_empty();
-        if has_confirmation && let Err(e) = args.confirmation().confirm_restore(&restore.name, &checks) {
-            return print_report(settings, &report, &plan, Exit::Refused, Some(e.into()));
+        if has_confirmation && let Err(e) = args.confirmation().confirm_restore(&restore.name, checks) {
+            return print_report(settings, &report, &text, Exit::Refused, Some(e.into()));
         }
-        return print_report(settings, &report, &plan, Exit::Done, None);
+        return print_report(settings, &report, &text, Exit::Done, None);
     }
-    if !steps.is_empty() {
-        write_stderr(&plan);
-        if let Err(reason) = args.confirmation().confirm_restore(&restore.name, &checks) {
-            return print_report(settings, &report, "", Exit::Refused, Some(reason.into()));
-        }
-    }
-    let run = match RestoreRun::start(restore, checks) {
+    let confirmed = match confirm(plan, &text, &restore.name, args) {
+        Ok(confirmed) => confirmed,
+        Err(reason) => return print_report(settings, &report, "", Exit::Refused, Some(reason.into())),
+    };
+    let run = match RestoreRun::start(confirmed) {
         Ok(run) => run,
         Err(e @ RestoreRunError::Locked) => {
             return print_report(settings, &report, "", Exit::Refused, Some(e.to_string().into()));
@@ -121,12 +120,20 @@ pub async fn check_and_restore(
     Ok(Exit::Done)
 }
 
-pub(super) fn check_read_only(settings: &Settings, args: &RestoreRunArgs, checks: &mut RestoreChecks) {
-    if settings.read_only.value {
-        // A dry run is allowed in read-only mode.
-        let reason = format!("read-only ({})", settings.read_only.origin);
-        checks.block_or_warn(!args.dry_run, reason, "a restore needs a run without that setting");
-    }
+/// Shows the `text` of the plan and asks for the `name` of the member, unless no step is left.
+fn confirm<'a>(
+    plan: RestorePlan<'a>,
+    text: &str,
+    name: &str,
+    args: &RestoreRunArgs,
+) -> Result<ConfirmedRestore<'a>, String> {
+    let typed = if plan.steps().is_empty() {
+        String::new()
+    } else {
+        write_stderr(text);
+        args.confirmation().confirm_restore(name, plan.checks())?
+    };
+    plan.confirm(&typed).map_err(|error| error.to_string())
 }
 
 pub(super) fn print_report(

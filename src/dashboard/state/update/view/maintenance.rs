@@ -19,7 +19,7 @@ const MAX_COMMIT_TIME: Duration = Duration::from_secs(10);
 /// A member that answers only `/metrics` for longer than this is hung, whatever the cause.
 const MAX_BUSY_TIME: Duration = Duration::from_secs(60);
 /// A member that does not respond is scraped every second or two.
-const MAX_SCRAPE_AGE: Duration = Duration::from_secs(3);
+const MAX_SIGN_OF_LIFE_AGE: Duration = Duration::from_secs(3);
 
 /// An operation that has loaded the cluster since the view on screen.
 struct Maintenance {
@@ -114,7 +114,7 @@ fn other_operation(shown: &Observation, view: &ClusterView) -> Option<Maintenanc
 fn is_busy(m: &MemberView, maintenance: &Maintenance, now: Timestamp) -> bool {
     let hung_time = time_between(m.since, now);
     let has_recent_scrape =
-        m.metrics_at.is_some_and(|at| at >= m.since && time_between(at, now) < MAX_SCRAPE_AGE);
+        m.metrics_at.is_some_and(|at| at >= m.since && time_between(at, now) < MAX_SIGN_OF_LIFE_AGE);
     m.state == MemberState::Hung
         && m.status.is_some()
         && m.since >= maintenance.since

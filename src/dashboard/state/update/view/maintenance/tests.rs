@@ -6,10 +6,11 @@ use crate::dashboard::state::{Message, State, update};
 use crate::model::VerdictKind;
 use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
-use crate::ops::journal::other_operation::{LockStatus, OtherOperation};
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest};
 use crate::recording::RecordingEntry;
-use crate::testing::{cluster_without_findings, defrag_plan, test_time, with_state, with_time};
+use crate::testing::{
+    cluster_without_findings, defrag_plan, lock_of_alice, test_time, with_state, with_time,
+};
 
 const COMPACT: PlanRequest = PlanRequest::Compact(KeepRevisions::Last(10));
 
@@ -29,15 +30,12 @@ fn running(request: &PlanRequest) -> State {
 }
 
 fn second_dashboard() -> State {
-    with_lock(at(0), "")
+    with_lock(at(0), "{}")
 }
 
-/// `announcement` is the third line of the lock.
 fn with_lock(since: Timestamp, announcement: &str) -> State {
     let mut s = state_with(cluster_without_findings(3));
-    let lock =
-        OtherOperation::parse(&format!("a on b, process 1, X since {since}, plan p\nstep\n{announcement}"));
-    update(&mut s, Message::Lock(LockStatus::Held(Box::new(lock))));
+    update(&mut s, Message::Lock(lock_of_alice("p", since, announcement)));
     s
 }
 
@@ -135,7 +133,7 @@ fn defragmentation_by_another_etcdtop_is_no_warning() {
 #[test]
 fn lock_without_load_or_with_a_wrong_time_hides_no_hung_member() {
     use MemberState::{Hung, Ok};
-    for (since, announcement) in [(at(0), r#"{"is_member_operation":true}"#), (at(86_400), "")] {
+    for (since, announcement) in [(at(0), r#"{"is_member_operation":true}"#), (at(86_400), "{}")] {
         let verdict = verdict_after(&mut with_lock(since, announcement), view_at(2, [Ok, Hung, Ok]));
         assert_eq!(verdict, VerdictKind::Degraded, "{since} {announcement}");
     }

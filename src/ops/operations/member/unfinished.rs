@@ -1,0 +1,83 @@
+//! The next steps after a replacement that has ended half way. The cluster may lack a voter then.
+
+use itertools::Itertools;
+
+use super::{MemberChange, MemberRequest};
+use crate::advice::next_step::NextStep;
+use crate::model::ClusterEvidence;
+use crate::model::text::shell_quoted;
+use crate::ops::journal::operation::{Operation, StepState};
+use crate::ops::outcome::OperationOutcome;
+use crate::ops::plan::PlanRequest;
+
+/// Returns no step for another operation, and if the removal was never started.
+/// `before` is the view from the start of the operation.
+pub(crate) fn advise_on_replacement(
+    operation: &Operation,
+    outcome: &OperationOutcome,
+    before: &ClusterEvidence,
+) -> NextStep {
+    let PlanRequest::Member(MemberRequest::Replace { member, new, .. }) = &operation.plan.request else {
+        return NextStep::default();
+    };
+    let removal = MemberChange::RemoveMember { member: *member };
+    let mut steps = operation.steps.iter();
+    if steps
+        .any(|(step, state)| step.action.member_change() == Some(&removal) && *state == StepState::Pending)
+    {
+        return NextStep::default();
+    }
+    // The id can never mean the new member. With the flags, the command is also right if the removal failed.
+    let arguments = format!(
+        "member replace {member} --new-name={} --peer-urls={}",
+        shell_quoted(&new.name),
+        shell_quoted(&new.peer_urls.join(","))
+    );
+    let finish = NextStep::etcdtop("finish the replacement, on this host", arguments);
+    let next = match outcome {
+        OperationOutcome::Done => return NextStep::default(),
+        OperationOutcome::StoppedByUser(_) => finish,
+        OperationOutcome::CheckFailed(_) | OperationOutcome::Failed(_) | OperationOutcome::Unknown(_) => {
+            NextStep::etcdtop("find the cause", "diagnose").then(finish)
+        }
+    };
+    let others = before.voters().filter(|m| m.id != Some(*member) && m.state.is_responding());
+    let endpoints = others.filter_map(|m| m.endpoint.as_ref()).collect_vec();
+    next.with_flags(&before.connection.reaching_one_of(&endpoints))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ops::outcome::{StepOutcome, StepStats, StopPoint, StopReason};
+    use crate::ops::plan::conditions::Refusal;
+    use crate::testing::{defrag_plan, healthy, replace_request, test_time};
+
+    #[test]
+    fn each_early_end_after_the_start_of_the_removal_has_the_command_that_finishes() {
+        let view = healthy(3);
+        let plan = defrag_plan(&view, &replace_request(&view.members[2]));
+        let command = format!("member replace {} --new-name=m3 --peer-urls=", view.members[2].id.unwrap());
+        for outcome in [
+            OperationOutcome::Done,
+            OperationOutcome::StoppedByUser(StopPoint { cause: StopReason::CtrlC, place: String::new() }),
+            OperationOutcome::CheckFailed(String::new()),
+            OperationOutcome::Failed(String::new()),
+            OperationOutcome::Unknown(String::new()),
+        ] {
+            for removal in [
+                StepState::Pending,
+                StepState::Running(test_time()),
+                StepState::Settling(StepOutcome::Done, None),
+                StepState::Ended(StepOutcome::Unknown(String::new()), StepStats::default()),
+                StepState::Ended(StepOutcome::Done, StepStats::default()),
+            ] {
+                let mut operation = Operation::new(plan.clone(), test_time());
+                operation.steps[0].1 = removal.clone();
+                let text = Refusal::new("", advise_on_replacement(&operation, &outcome, &view)).to_string();
+                let is_half_done = outcome != OperationOutcome::Done && removal != StepState::Pending;
+                assert_eq!(text.contains(&command), is_half_done, "{outcome:?}, {removal:?}: {text}");
+            }
+        }
+    }
+}
