@@ -21,6 +21,7 @@ use super::prometheus::{
     DEFAULT_CLUSTER_LABELS, PrometheusSettings, parse_labels, parse_selector, parse_url,
 };
 use super::settings::{Secret, SettingRow, Settings};
+use crate::host::ClientAccess;
 use crate::model::Endpoint;
 use crate::model::endpoint::{Transport, without_secrets};
 use crate::model::text::printable;
@@ -136,7 +137,7 @@ pub(super) fn resolve(mut layers: Layers<'_>) -> Result<Settings, ConfigError> {
     let mut warnings: Vec<_> = layers.choose_target()?.into_iter().collect();
     let mut is_chosen_by_caller = false;
     if layers.find("endpoints").is_none() && layers.find("discovery_srv").is_none() {
-        let found = layers.inputs.host.client_access();
+        let found = ClientAccess::find(&layers.inputs.host);
         let origin = Origin::Host { what: found.label, path: found.path };
         warnings.extend(found.warnings);
         layers.host_candidates = found.candidates;

@@ -19,7 +19,7 @@ use super::error::EtcdError;
 use super::tls::{self, OwnDefect, ReloadingTls};
 use crate::config::ConfigError;
 use crate::host::log::own_calls::record_connection;
-use crate::host::{HostFiles, SudoCaller, UntrustedServer, server_user};
+use crate::host::{HostFiles, SudoCaller, UntrustedServer, check_server_user, server_user};
 use crate::kubectl::{self, KubectlError};
 use crate::model::Endpoint;
 use crate::model::endpoint::{Address, Transport};
@@ -249,7 +249,7 @@ impl PortOwner {
             }
             ServerSocket::Unix { uid } => Some(uid),
         };
-        user.map_or(Ok(()), |uid| HostFiles::this().check_server(uid))
+        user.map_or(Ok(()), |uid| check_server_user(&HostFiles::this(), uid))
     }
 }
 

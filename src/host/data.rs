@@ -2,7 +2,7 @@
 
 mod copies;
 pub(crate) mod directory;
-mod disks;
+pub(super) mod disks;
 mod mounts;
 pub(super) mod reader;
 pub(super) mod repair_evidence;

@@ -2,11 +2,11 @@
 
 mod api_server;
 mod certificates;
-mod conflicts;
+pub(super) mod conflicts;
 mod definition;
 mod error_context;
-mod exit_error;
-mod file_access;
+pub(super) mod exit_error;
+pub(super) mod file_access;
 pub(super) mod file_times;
 pub(super) mod member;
 mod selection;

@@ -16,9 +16,9 @@ mod report;
 #[cfg(test)]
 pub(super) mod sample;
 mod slow_requests;
-mod sources;
+pub(super) mod sources;
 
-mod supervisor;
+pub(super) mod supervisor;
 #[cfg(test)]
 mod tests;
 

@@ -4,7 +4,7 @@ mod cgroup;
 pub(super) mod clients;
 pub(super) mod container_engine;
 mod cpu;
-mod oom_kills;
+pub(super) mod oom_kills;
 pub(super) mod peers;
 pub(super) mod procfs;
 pub(super) mod record;

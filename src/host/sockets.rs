@@ -26,11 +26,9 @@ pub(super) fn tcp_sockets(process: &Path) -> Vec<TcpSocket> {
     files.flat_map(io::read_to_string).flat_map(|table| parse_sockets(&table)).collect()
 }
 
-impl HostFiles {
-    /// Returns the listening sockets in the network of this host.
-    pub(super) fn listeners(&self) -> Vec<TcpSocket> {
-        tcp_sockets(&self.path("/proc/self")).into_iter().filter(|socket| socket.is_listening).collect()
-    }
+/// Returns the listening sockets in the network of this host.
+pub(super) fn listening_sockets(host: &HostFiles) -> Vec<TcpSocket> {
+    tcp_sockets(&host.path("/proc/self")).into_iter().filter(|socket| socket.is_listening).collect()
 }
 
 /// Returns whether a listener at one address prevents a listener at the other.

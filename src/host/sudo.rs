@@ -13,6 +13,7 @@ use itertools::Itertools;
 use super::files::HostFiles;
 use super::process::trust::UntrustedServer;
 use super::sockets::{is_address_in_use, server_user};
+use crate::host::process::trust::is_configured_user;
 use crate::os::{IS_LINUX, account_id, is_own_user};
 
 /// The bits of a mode for the group and for others.
@@ -59,7 +60,7 @@ impl SudoCaller {
     /// Fails if the caller controls the processes of `uid`, and that is not the configured user of etcd.
     pub fn check_user(self, uid: u32) -> Result<(), UntrustedServer> {
         let host = HostFiles::this();
-        if (uid == self.uid || self.has_subordinate_id(&host, uid)) && !host.is_configured_user(uid) {
+        if (uid == self.uid || self.has_subordinate_id(&host, uid)) && !is_configured_user(&host, uid) {
             return Err(UntrustedServer::SudoCaller(self.uid));
         }
         Ok(())

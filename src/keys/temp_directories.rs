@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools;
 
 use crate::config::{Settings, snapshot_dir};
-use crate::host::HostFiles;
+use crate::host::{HostFiles, etcd_devices};
 use crate::model::Bytes;
 use crate::model::text::{printable, shell_quoted};
 use crate::snapshot::{DirectoryError, create_file_on_disk};
@@ -42,7 +42,7 @@ impl TempDirectories {
             Self::Named(directory) => (vec![directory], Vec::new()),
             Self::Candidates(directories) => (
                 directories.iter().filter(|directory| directory.is_dir()).unique().collect(),
-                HostFiles::this().etcd_devices(),
+                etcd_devices(&HostFiles::this()),
             ),
         };
         directories.sort_by_key(|directory| is_on_device(directory, &etcd_devices));

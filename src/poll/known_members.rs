@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::config::{Origin, Settings, state_directory};
-use crate::host::HostFiles;
+use crate::host::{HostFiles, other_member_urls};
 use crate::model::{ClusterEvidence, Endpoint, ListedMember, MemberView};
 use crate::os::{PathRule, files};
 
@@ -34,7 +34,7 @@ pub(super) fn configured(settings: &Settings) -> Vec<Endpoint> {
     if authority(settings).is_none() {
         return Vec::new();
     }
-    HostFiles::this().other_members().iter().filter_map(|url| Endpoint::parse(url).ok()).collect()
+    other_member_urls(&HostFiles::this()).iter().filter_map(|url| Endpoint::parse(url).ok()).collect()
 }
 
 /// Writes down the members of a view for the next run.

@@ -25,7 +25,10 @@ use crate::advice::installation::layout::is_name_of_talos;
 use crate::config::{Settings, state_directory};
 use crate::etcd::Dialer;
 use crate::etcd::probe::{probe_addresses, probe_peer_port};
-use crate::host::{DataReader, HostFiles, has_changed_files, is_own_address, report_log};
+use crate::host::{
+    DataReader, HostFiles, SeenProcess, has_changed_files, inspect_host, is_own_address, may_have_containers,
+    report_log, stored_setups,
+};
 use crate::kubectl::read_evidence;
 use crate::model::cluster::change::ClusterChange;
 use crate::model::host::local_etcd::LocalEtcd;
@@ -86,7 +89,7 @@ impl LocalOptions {
         if is_found_here && let [endpoint] = settings.endpoints.value.as_slice() {
             let host = HostFiles::this();
             let setup =
-                host.stored_setups().find(|s| s.client_url().is_some_and(|url| url.same_address(endpoint)));
+                stored_setups(&host).find(|s| s.client_url().is_some_and(|url| url.same_address(endpoint)));
             peer_urls.extend(setup.iter().flat_map(|setup| setup.peer_urls().map(Into::into)));
             let credentials = setup.and_then(|setup| setup.peer_credentials());
             peer_port =
@@ -109,11 +112,11 @@ impl LocalOptions {
         let file = state_directory().map(|directory| directory.join(PROCESS_FILE));
         let before = file.as_deref().and_then(read_json);
         let memory = |is_first| self.survey.memory(is_first);
-        let etcd = host.inspect(view, self.is_found_here, before.as_ref(), reader, memory)?;
+        let etcd = inspect_host(&host, view, self.is_found_here, before.as_ref(), reader, memory)?;
         if etcd.is_found_by_endpoint && self.remembers_other_cluster(&etcd) {
             return None;
         }
-        let seen = host.seen_process(&etcd).filter(|seen| Some(seen) != before.as_ref());
+        let seen = SeenProcess::find(&host, &etcd).filter(|seen| Some(seen) != before.as_ref());
         if let Some((file, seen)) = file.zip(seen) {
             write_or_warn(&file, &seen);
         }
@@ -290,7 +293,7 @@ impl LocalPoller {
         }
         // Any endpoint on this host can be the published port of a container.
         let may_be_container = view.members.iter().filter_map(|m| m.endpoint.as_ref()).any(is_here)
-            && HostFiles::this().may_have_containers();
+            && may_have_containers(&HostFiles::this());
         let mut probes = None;
         let has_network_peers = view.members.iter().flat_map(|m| &m.peer_urls).any(is_remote);
         if is_found_here || may_be_container || has_network_peers || view.is_unidentified() {

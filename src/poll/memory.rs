@@ -9,7 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use super::known_members::{read_json, write_json, write_or_warn};
 use crate::config::{Origin, Settings, state_directory};
-use crate::host::{DirectoryStamp, HostFiles, RememberedState, has_unique_writes};
+use crate::host::{
+    DirectoryStamp, HostFiles, RememberedState, has_etcd, has_unique_writes, is_port_taken, stored_setups,
+    used_data_dir,
+};
 use crate::model::cluster::change::{ClusterChange, ClusterRecord};
 use crate::model::installation::InstallationKind;
 use crate::model::metrics::totals::ClusterTotals;
@@ -108,9 +111,9 @@ impl MemoryFile {
         let origin = settings.target_origin();
         let host = HostFiles::this();
         let path = directory.join(THIS_HOST);
-        if settings.is_for_this_host() && (*origin != Origin::Default || path.exists() || host.has_etcd()) {
+        if settings.is_for_this_host() && (*origin != Origin::Default || path.exists() || has_etcd(&host)) {
             // An ordinary user without stored settings runs test clusters.
-            let raises_alarm = rustix::process::geteuid().is_root() || host.stored_setups().next().is_some();
+            let raises_alarm = rustix::process::geteuid().is_root() || stored_setups(&host).next().is_some();
             return Some(Self { path, raises_alarm, host: Some(host) });
         }
         let context = settings.pods.as_ref().map(|pods| &pods.context);
@@ -140,7 +143,7 @@ impl MemoryFile {
 
     fn memory_of(&self, now: &PolledRecord) -> Memory {
         let data_dir = match &self.host {
-            Some(host) if !now.is_own_member_down => host.used_data_dir(),
+            Some(host) if !now.is_own_member_down => used_data_dir(host),
             _ => None,
         };
         let data = data_dir.as_ref().and_then(|path| DirectoryStamp::read(&path.join("member")));
@@ -173,7 +176,7 @@ impl MemoryFile {
     /// After a higher revision of another etcd on the same port, the intact data of this host would count as
     /// lost.
     fn store_unless_foreign(&self, memory: &Memory) {
-        if !self.host.as_ref().is_some_and(HostFiles::is_port_taken) {
+        if !self.host.as_ref().is_some_and(is_port_taken) {
             write_or_warn(&self.path, memory);
         }
     }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use etcdtop::host::{HostFiles, PodManifest};
+use etcdtop::host::{ClientAccess, HostFiles, PodManifest, SettingsSource};
 use etcdtop::sandbox::free_ports;
 use tempfile::TempDir;
 
@@ -28,7 +28,7 @@ fn host(files: &[(&str, &str)]) -> (TempDir, HostFiles) {
 }
 
 fn endpoint(files: &[(&str, &str)]) -> Option<String> {
-    host(files).1.client_access().values.remove("endpoints")
+    ClientAccess::find(&host(files).1).values.remove("endpoints")
 }
 
 #[tokio::test]
@@ -46,7 +46,7 @@ async fn config_file_of_a_real_etcd_wins_over_its_flags_and_environment() {
     let process = format!("proc/{}", etcd.id().unwrap());
     std::os::unix::fs::symlink(format!("/{process}"), root.path().join(&process)).unwrap();
     std::os::unix::fs::symlink("/proc/self", root.path().join("proc/self")).unwrap();
-    assert_eq!(host.client_access().values["endpoints"], client);
+    assert_eq!(ClientAccess::find(&host).values["endpoints"], client);
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn unit_is_read_as_systemd_reads_it() {
         EnvironmentFile=/env\nExecStart=/bin/bash -c \"GOMAXPROCS=$(nproc) /usr/bin/etcd --log-level=\\\"${LEVEL}\\\"\"\n";
     let (_root, host) =
         host(&[(UNIT, unit), ("env", "ETCD_DATA_DIR='/file'\nexport LEVEL=warn\n#ETCD_NAME=b\n")]);
-    let settings = host.unit().unwrap().settings.unwrap();
+    let settings = SettingsSource::from_unit(&host).unwrap().settings.unwrap();
     let values = ["name", "wal-dir", "data-dir", "log-level"].map(|name| settings.get(name).unwrap());
     assert_eq!(values, ["node1", "/a b", "/file", "warn"]);
 }
@@ -88,7 +88,7 @@ fn yaml_at_the_usual_paths_is_read_without_a_process() {
             assert_eq!(endpoint(&[(path, text)]).unwrap(), "http://127.0.0.1:1111", "{text}");
         }
         assert_eq!(endpoint(&[(path, "#ETCD_NAME=m1\n")]), None);
-        assert!(host(&[(path, "DAEMON_ARGS=\n")]).1.client_access().warnings.is_empty());
+        assert!(ClientAccess::find(&host(&[(path, "DAEMON_ARGS=\n")]).1).warnings.is_empty());
     }
 }
 
@@ -97,7 +97,7 @@ fn certificates_of_a_config_file_count_only_in_their_sections() {
     let config = "client-transport-security: {cert-file: /c}\npeer-transport-security:\n    cert-file: /p\n\
         key-file: /ignored\nquota-backend-bytes: 8589934592\nlog-outputs: [stderr, /log]\nwal-dir:\n";
     let (_root, host) = host(&[("etc/etcd/etcd.conf", config)]);
-    let settings = host.settings_files().next().unwrap().settings.unwrap();
+    let settings = SettingsSource::from_usual_files(&host).next().unwrap().settings.unwrap();
     let names = ["cert-file", "peer-cert-file", "key-file", "quota-backend-bytes", "log-outputs", "wal-dir"];
     let expected = [Some("/c"), Some("/p"), None, Some("8589934592"), Some("stderr,/log"), None];
     assert_eq!(names.map(|name| settings.get(name)), expected);
@@ -108,7 +108,7 @@ fn broken_config_file_is_reported_without_its_contents() {
     let laughs = (1..12).map(|n| format!("a{n}: &a{n} [{}]\n", format!("*a{},", n - 1).repeat(9)));
     let laughs = laughs.fold("a0: &a0 s3cret\n".to_owned(), |text, line| text + &line);
     for text in ["discovery-password: s3cret\nname: [", "s3cret", &laughs, &"[".repeat(100_000)] {
-        let access = host(&[("etc/etcd/etcd.conf", text)]).1.client_access();
+        let access = ClientAccess::find(&host(&[("etc/etcd/etcd.conf", text)]).1);
         let [warning] = &access.warnings[..] else { panic!("{access:?}") };
         assert!(
             warning.contains("/etc/etcd/etcd.conf is not valid") && !warning.contains("s3cret"),
@@ -126,7 +126,7 @@ fn kubespray_certificate_with_the_inventory_name_is_found() {
     for (env_file, expected) in [(&admin, "admin-a"), (&member, "member-a")] {
         let mut files: Vec<_> = names.iter().map(|name| (name.as_str(), "x")).collect();
         files.push(("etc/etcd.env", env_file));
-        let values = host(&files).1.client_access().values;
+        let values = ClientAccess::find(&host(&files).1).values;
         assert!(values["cert"].ends_with(&file(expected)), "{values:?}");
         assert!(values["key"].ends_with(&file(&format!("{expected}-key"))), "{values:?}");
     }

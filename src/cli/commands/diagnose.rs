@@ -34,6 +34,7 @@ use crate::dashboard::keymap;
 use crate::dashboard::state::Keymap;
 use crate::diagnose::Sources;
 use crate::etcd::{ConnectionOptions, Dialer};
+use crate::host::{may_have_containers, stored_setups};
 use crate::keys::{KeyReader, estimate_sizes};
 use crate::model::MemberState;
 use crate::model::units::age;
@@ -162,7 +163,7 @@ async fn options_without_tls(
     error: Report,
 ) -> Result<PollOptions> {
     let host = HostFiles::this();
-    let may_have_member = host.stored_setups().next().is_some() || host.may_have_containers();
+    let may_have_member = stored_setups(&host).next().is_some() || may_have_containers(&host);
     if !error.is::<ConfigError>() || !may_have_member {
         return Err(error);
     }

@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::config::{Flags, HostFiles, SETTINGS, ThemeName};
+use crate::host::other_member_urls;
 
 mod target;
 
@@ -237,8 +238,8 @@ fn kubeadms_manifest_names_the_other_members() {
         --initial-cluster=cp1=https://10.0.0.1:2380,cp2=https://10.0.0.2:2380,cp3=https://[fd00::3]:2380\n";
     let host = |case: &ConfigCase| HostFiles::tree(case.dir.path(), "cp2");
     let case = ConfigCase::new().host_file("etc/kubernetes/manifests/etcd.yaml", manifest);
-    assert_eq!(host(&case).other_members(), ["https://10.0.0.1:2379", "https://[fd00::3]:2379"]);
-    assert_eq!(host(&ConfigCase::new()).other_members(), Vec::<String>::new());
+    assert_eq!(other_member_urls(&host(&case)), ["https://10.0.0.1:2379", "https://[fd00::3]:2379"]);
+    assert_eq!(other_member_urls(&host(&ConfigCase::new())), Vec::<String>::new());
 }
 
 /// The files of the packages of Fedora, RHEL and Debian.

@@ -15,6 +15,10 @@ pub struct DataDir {
 }
 
 impl DataDir {
+    pub(crate) fn from_setup(host: &HostFiles, setup: &EtcdSetup) -> Option<Self> {
+        Some(Self { path: host.path(setup.path("data-dir")?) })
+    }
+
     /// Returns `member/`, which etcd creates at its first start.
     pub fn member(&self) -> PathBuf {
         self.path.join("member")
@@ -36,14 +40,8 @@ impl DataDir {
     }
 }
 
-impl HostFiles {
-    pub(crate) fn data_dir_of(&self, setup: &EtcdSetup) -> Option<DataDir> {
-        Some(DataDir { path: self.path(setup.path("data-dir")?) })
-    }
-
-    pub(crate) fn wal_of(&self, setup: &EtcdSetup, data: &DataDir) -> PathBuf {
-        setup.path("wal-dir").map_or_else(|| data.wal(), |path| self.path(path))
-    }
+pub(crate) fn wal_directory(host: &HostFiles, setup: &EtcdSetup, data: &DataDir) -> PathBuf {
+    setup.path("wal-dir").map_or_else(|| data.wal(), |path| host.path(path))
 }
 
 /// bbolt locks the database while it is open. The lock is also visible outside a container.

@@ -6,56 +6,55 @@ use itertools::Itertools;
 use procfs_core::process::MountInfo;
 use procfs_core::{FromBufRead, LockType, Locks};
 
+use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::{HostFiles, read_text, resolve};
 use crate::host::process::trust::{HostTrust, data_directories, mount_of, read_mounts};
 
-impl HostFiles {
-    /// Returns whether an etcd uses the disk of `path`, or may use it. The path does not need to exist.
-    pub(crate) fn may_share_disk_with_etcd(&self, path: &Path) -> bool {
-        let mounts = read_mounts(&self.path("/proc/self"));
-        match (disk_of_path(&mounts, path), self.etcd_disks(&mounts)) {
-            (Some(disk), Some(disks)) => disks.contains(&disk),
-            _ => true,
+/// Returns whether an etcd uses the disk of `path`, or may use it. The path does not need to exist.
+pub(crate) fn may_share_disk_with_etcd(host: &HostFiles, path: &Path) -> bool {
+    let mounts = read_mounts(&host.path("/proc/self"));
+    match (disk_of_path(&mounts, path), etcd_disks(host, &mounts)) {
+        (Some(disk), Some(disks)) => disks.contains(&disk),
+        _ => true,
+    }
+}
+
+/// Returns `None` if a disk is unknown.
+fn etcd_disks(host: &HostFiles, mounts: &[MountInfo]) -> Option<Vec<String>> {
+    let servers = HostTrust::read(host).servers();
+    // A container, or a `/proc` with `hidepid`, hides other processes, also the first thread of the kernel.
+    if servers.is_empty() && read_text(host.path("/proc/2/comm")).trim() != "kthreadd" {
+        return None;
+    }
+    let mut disks = Vec::new();
+    // Each user can read the locks, but not the open files of etcd.
+    let Locks(locks) = Locks::from_buf_read(host.read("/proc/locks").ok()?.as_bytes()).ok()?;
+    for server in &servers {
+        let server_mounts = read_mounts(&server.directory);
+        for lock in &locks {
+            // The locks of the WAL cover a whole file, and have no process id.
+            let can_be_wal = lock.lock_type == LockType::ODF && lock.offset_last.is_none();
+            if lock.pid != Some(server.pid.cast_signed()) && !can_be_wal {
+                continue;
+            }
+            let device = format!("{}:{}", lock.devmaj, lock.devmin);
+            let mount = server_mounts.iter().find(|mount| mount.majmin == device);
+            disks.push(mount.map_or(device, |mount| disk_of_mount(mounts, mount)));
         }
     }
-
-    /// Returns `None` if a disk is unknown.
-    fn etcd_disks(&self, mounts: &[MountInfo]) -> Option<Vec<String>> {
-        let servers = HostTrust::new(self).servers();
-        // A container, or a `/proc` with `hidepid`, hides other processes, also the first thread of the kernel.
-        if servers.is_empty() && read_text(self.path("/proc/2/comm")).trim() != "kthreadd" {
+    // A stopped etcd needs the space when it starts.
+    let mut paths = data_directories().map(|path| host.path(path)).filter(|p| p.exists()).collect_vec();
+    for setup in stored_setups(host) {
+        let data = setup.path("data-dir");
+        if data.is_none() && servers.is_empty() {
             return None;
         }
-        let mut disks = Vec::new();
-        // Each user can read the locks, but not the open files of etcd.
-        let Locks(locks) = Locks::from_buf_read(self.read("/proc/locks").ok()?.as_bytes()).ok()?;
-        for server in &servers {
-            let server_mounts = read_mounts(&server.directory);
-            for lock in &locks {
-                // The locks of the WAL cover a whole file, and have no process id.
-                let can_be_wal = lock.lock_type == LockType::ODF && lock.offset_last.is_none();
-                if lock.pid != Some(server.pid.cast_signed()) && !can_be_wal {
-                    continue;
-                }
-                let device = format!("{}:{}", lock.devmaj, lock.devmin);
-                let mount = server_mounts.iter().find(|mount| mount.majmin == device);
-                disks.push(mount.map_or(device, |mount| disk_of_mount(mounts, mount)));
-            }
-        }
-        // A stopped etcd needs the space when it starts.
-        let mut paths = data_directories().map(|path| self.path(path)).filter(|p| p.exists()).collect_vec();
-        for setup in self.stored_setups() {
-            let data = setup.path("data-dir");
-            if data.is_none() && servers.is_empty() {
-                return None;
-            }
-            paths.extend(data.into_iter().chain(setup.path("wal-dir")));
-        }
-        for path in paths {
-            disks.push(disk_of_path(mounts, &path)?);
-        }
-        Some(disks)
+        paths.extend(data.into_iter().chain(setup.path("wal-dir")));
     }
+    for path in paths {
+        disks.push(disk_of_path(mounts, &path)?);
+    }
+    Some(disks)
 }
 
 fn disk_of_path(mounts: &[MountInfo], path: &Path) -> Option<String> {

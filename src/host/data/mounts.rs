@@ -5,24 +5,22 @@ use std::path::{Path, PathBuf};
 
 use crate::host::files::{HostFiles, entries, has_extension, read_text, resolve};
 
-impl HostFiles {
-    /// Returns the mount point in `/etc/fstab` or in a mount unit of systemd that contains `path`, if nothing
-    /// is mounted there.
-    pub(super) fn missing_disk(&self, path: &Path) -> Option<PathBuf> {
-        let fstab = self.read("/etc/fstab").unwrap_or_default();
-        let mounts = self.read("/proc/self/mounts").ok()?;
-        let units = entries(&self.path("/etc/systemd/system")).filter(|unit| has_extension(unit, "mount"));
-        let of_units = units.filter_map(|unit| {
-            read_text(unit).lines().find_map(|line| Some(PathBuf::from(line.trim().strip_prefix("Where=")?)))
-        });
-        let expected = mount_points(&fstab).chain(of_units).filter(|point| point.parent().is_some());
-        expected.filter(|point| point.is_absolute()).find(|point| {
-            // The kernel lists a mount point without links.
-            let real = self.path(point).canonicalize().unwrap_or_else(|_| self.path(point));
-            let contains = path.starts_with(self.path(point)) || resolve_links(path).starts_with(&real);
-            contains && !mount_points(&mounts).any(|mounted| self.path(mounted) == real)
-        })
-    }
+/// Returns the mount point in `/etc/fstab` or in a mount unit of systemd that contains `path`, if nothing
+/// is mounted there.
+pub(super) fn missing_disk(host: &HostFiles, path: &Path) -> Option<PathBuf> {
+    let fstab = host.read("/etc/fstab").unwrap_or_default();
+    let mounts = host.read("/proc/self/mounts").ok()?;
+    let units = entries(&host.path("/etc/systemd/system")).filter(|unit| has_extension(unit, "mount"));
+    let of_units = units.filter_map(|unit| {
+        read_text(unit).lines().find_map(|line| Some(PathBuf::from(line.trim().strip_prefix("Where=")?)))
+    });
+    let expected = mount_points(&fstab).chain(of_units).filter(|point| point.parent().is_some());
+    expected.filter(|point| point.is_absolute()).find(|point| {
+        // The kernel lists a mount point without links.
+        let real = host.path(point).canonicalize().unwrap_or_else(|_| host.path(point));
+        let contains = path.starts_with(host.path(point)) || resolve_links(path).starts_with(&real);
+        contains && !mount_points(&mounts).any(|mounted| host.path(mounted) == real)
+    })
 }
 
 /// A data directory is often a link to a disk, and leads nowhere while that disk is not mounted.
@@ -71,7 +69,7 @@ mod tests {
             ("/data/etcd", Some("/data")),
             ("/link", Some("/data")),
         ] {
-            assert_eq!(host.missing_disk(&host.path(path)), expected.map(PathBuf::from), "{path}");
+            assert_eq!(missing_disk(&host, &host.path(path)), expected.map(PathBuf::from), "{path}");
         }
     }
 }

@@ -10,8 +10,9 @@ use super::copies::{
     ClusterIdentity, MAX_UNPACKED_SIZE, directory_with_space, private_copies, remove_damaged_copies,
 };
 use super::directory::{DataDir, wal_files};
+use super::mounts::missing_disk;
 use super::reader::DataReader;
-use super::unused::{DirectoryStamp, has_unique_writes, renamed_databases};
+use super::unused::{DirectoryStamp, has_unique_writes, other_member_directories, renamed_databases};
 use crate::host::files::{HostFiles, entries, has_extension, is_absent, modified_at};
 use crate::host::settings::reader::is_literal;
 use crate::host::settings::setup::EtcdSetup;
@@ -58,86 +59,82 @@ pub struct RememberedState {
     pub snapshot_directories: Vec<PathBuf>,
 }
 
-impl HostFiles {
-    /// Returns the evidence without asking any member, so all peers are unreachable.
-    pub fn repair_evidence(
-        &self,
-        files: MemberFiles<'_>,
-        memory: &RememberedState,
-        reader: &mut DataReader,
-    ) -> RepairEvidence {
-        let db = Snapshot::open(&files.data.database()).ok();
-        let members = db.as_ref().and_then(|db| stored_members(db).ok()).unwrap_or_default();
-        let own = read_own_member(files, db.as_ref(), &members);
-        let stamp = DirectoryStamp::read(&files.data.member());
-        let changed_data =
-            memory.changed_data.filter(|(changed, _)| Some(*changed) == stamp && !own.is_restored());
-        let remembered = memory
-            .cluster
-            .as_ref()
-            .filter(|record| is_about(record, &own, changed_data.map(|(_, revision)| revision)));
-        let remembered_members = remembered.iter().flat_map(|record| &record.members);
-        let mut evidence = RepairEvidence {
-            read_at: jiff::Timestamp::now(),
-            is_member_list_unknown: members.is_empty() && remembered.is_none(),
-            revision_after_loss: remembered.and(changed_data).map(|(_, revision)| revision),
-            remembered_revision: remembered.map(|record| record.revision),
-            remembered_names: remembered_members.map(|(_, name)| name.clone()).collect(),
-            has_cluster_changed: memory.changed_at.is_some(),
-            missing_disk: [&files.data.path, files.wal].into_iter().find_map(|path| self.missing_disk(path)),
-            own,
-            ..RepairEvidence::default()
-        };
-        let old_data = files.data.old_databases();
-        add_peers(&mut evidence, members, files, &old_data, memory, remembered);
-        evidence.containers = files.setup.map(|setup| setup.containers.clone()).unwrap_or_default();
-        evidence.peers.sort_by_key(|peer| peer.label().clone());
+/// Returns the evidence without asking any member, so all peers are unreachable.
+pub fn read_repair_evidence(
+    host: &HostFiles,
+    files: MemberFiles<'_>,
+    memory: &RememberedState,
+    reader: &mut DataReader,
+) -> RepairEvidence {
+    let db = Snapshot::open(&files.data.database()).ok();
+    let members = db.as_ref().and_then(|db| stored_members(db).ok()).unwrap_or_default();
+    let own = read_own_member(files, db.as_ref(), &members);
+    let stamp = DirectoryStamp::read(&files.data.member());
+    let changed_data =
+        memory.changed_data.filter(|(changed, _)| Some(*changed) == stamp && !own.is_restored());
+    let remembered = memory
+        .cluster
+        .as_ref()
+        .filter(|record| is_about(record, &own, changed_data.map(|(_, revision)| revision)));
+    let remembered_members = remembered.iter().flat_map(|record| &record.members);
+    let mut evidence = RepairEvidence {
+        read_at: jiff::Timestamp::now(),
+        is_member_list_unknown: members.is_empty() && remembered.is_none(),
+        revision_after_loss: remembered.and(changed_data).map(|(_, revision)| revision),
+        remembered_revision: remembered.map(|record| record.revision),
+        remembered_names: remembered_members.map(|(_, name)| name.clone()).collect(),
+        has_cluster_changed: memory.changed_at.is_some(),
+        missing_disk: [&files.data.path, files.wal].into_iter().find_map(|path| missing_disk(host, path)),
+        own,
+        ..RepairEvidence::default()
+    };
+    let old_data = files.data.old_databases();
+    add_peers(&mut evidence, members, files, &old_data, memory, remembered);
+    evidence.containers = files.setup.map(|setup| setup.containers.clone()).unwrap_or_default();
+    evidence.peers.sort_by_key(|peer| peer.label().clone());
 
-        evidence.first_start_ids = first_start_ids(files.setup, &evidence.peers);
+    evidence.first_start_ids = first_start_ids(files.setup, &evidence.peers);
 
-        if is_empty_start(&evidence, files.data, memory) {
-            evidence.own.origin = DataOrigin::EmptyStart;
-        } else if db.as_ref().is_some_and(|db| has_new_wal(db, files.wal, reader)) {
-            (evidence.own.origin, evidence.own.data) = (DataOrigin::NewWal, evidence.own.data.rejected());
-        }
-
-        // An etcd that has started empty has a history of its own.
-        let has_history = evidence.own.data.revision().is_some() && !evidence.has_lost_data();
-        let own_db =
-            if has_history && evidence.own.origin != DataOrigin::EmptyStart { db.as_ref() } else { None };
-        let identity = ClusterIdentity {
-            cluster_id: remembered.map(|record| record.cluster_id).or(evidence.own.cluster_id),
-            db: own_db,
-            own: &evidence.own,
-            remembered,
-            changed_at: memory.changed_at,
-            max_unpacked_size: if files.is_copy_needed { MAX_UNPACKED_SIZE } else { 0 },
-        };
-        let directories = self.other_member_directories(files.data, memory.data_dir.as_deref());
-        let places =
-            [&[self.path("/var/lib"), self.path("/var/tmp")], &memory.snapshot_directories[..]].concat();
-        let databases = directories.iter().map(|member| member.join("snap/db"));
-        let databases =
-            databases.chain(renamed_databases(files.data)).chain(private_copies(&places)).unique();
-        let found =
-            identity.find_copies(&memory.snapshot_directories, &old_data, &databases.collect_vec(), reader);
-        (evidence.copies, evidence.damaged_copies, evidence.unread_copies) =
-            (found.usable, found.damaged, found.unread);
-        evidence.own.setup.copy_directory =
-            directory_with_space(&[&files.data.member().join("snap"), files.wal], &places);
-        if files.is_copy_needed {
-            remove_damaged_copies(&mut evidence, own_db.and_then(|db| newest_revision(db).ok()), reader);
-        }
-        if evidence.own.data.revision().is_none() {
-            evidence.own.unapplied_entries = entries_after_best_copy(&evidence, files.report).unwrap_or(0);
-        }
-        evidence.writes = newest_writes(&evidence, own_db);
-        let last_used = directories.iter().find(|path| DirectoryStamp::read(path) == memory.member_directory);
-        evidence.unused_data = last_used
-            .filter(|path| is_missed(path, &evidence.own, files.data))
-            .and_then(|path| read_unused_data(path, files, memory, reader));
-        evidence
+    if is_empty_start(&evidence, files.data, memory) {
+        evidence.own.origin = DataOrigin::EmptyStart;
+    } else if db.as_ref().is_some_and(|db| has_new_wal(db, files.wal, reader)) {
+        (evidence.own.origin, evidence.own.data) = (DataOrigin::NewWal, evidence.own.data.rejected());
     }
+
+    // An etcd that has started empty has a history of its own.
+    let has_history = evidence.own.data.revision().is_some() && !evidence.has_lost_data();
+    let own_db =
+        if has_history && evidence.own.origin != DataOrigin::EmptyStart { db.as_ref() } else { None };
+    let identity = ClusterIdentity {
+        cluster_id: remembered.map(|record| record.cluster_id).or(evidence.own.cluster_id),
+        db: own_db,
+        own: &evidence.own,
+        remembered,
+        changed_at: memory.changed_at,
+        max_unpacked_size: if files.is_copy_needed { MAX_UNPACKED_SIZE } else { 0 },
+    };
+    let directories = other_member_directories(host, files.data, memory.data_dir.as_deref());
+    let places = [&[host.path("/var/lib"), host.path("/var/tmp")], &memory.snapshot_directories[..]].concat();
+    let databases = directories.iter().map(|member| member.join("snap/db"));
+    let databases = databases.chain(renamed_databases(files.data)).chain(private_copies(&places)).unique();
+    let found =
+        identity.find_copies(&memory.snapshot_directories, &old_data, &databases.collect_vec(), reader);
+    (evidence.copies, evidence.damaged_copies, evidence.unread_copies) =
+        (found.usable, found.damaged, found.unread);
+    evidence.own.setup.copy_directory =
+        directory_with_space(&[&files.data.member().join("snap"), files.wal], &places);
+    if files.is_copy_needed {
+        remove_damaged_copies(&mut evidence, own_db.and_then(|db| newest_revision(db).ok()), reader);
+    }
+    if evidence.own.data.revision().is_none() {
+        evidence.own.unapplied_entries = entries_after_best_copy(&evidence, files.report).unwrap_or(0);
+    }
+    evidence.writes = newest_writes(&evidence, own_db);
+    let last_used = directories.iter().find(|path| DirectoryStamp::read(path) == memory.member_directory);
+    evidence.unused_data = last_used
+        .filter(|path| is_missed(path, &evidence.own, files.data))
+        .and_then(|path| read_unused_data(path, files, memory, reader));
+    evidence
 }
 
 /// Adds `members`, the list in the db, and then the members that only other sources know.

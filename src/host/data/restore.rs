@@ -129,7 +129,7 @@ impl DataDir {
     /// Returns the rule for this path and for `--wal-dir`.
     /// The owner of a directory that any user could have made proves nothing.
     pub(crate) fn path_rule(&self) -> PathRule {
-        let owner = self.owner().ok().filter(|owner| HostTrust::new(&HostFiles::this()).has_user(owner.uid));
+        let owner = self.owner().ok().filter(|owner| HostTrust::read(&HostFiles::this()).has_user(owner.uid));
         owner.map_or(PathRule::Named, |owner| PathRule::Data { etcd_user: owner.uid })
     }
 
@@ -170,7 +170,7 @@ impl DataDir {
     }
 
     fn find_process(&self, has_file: impl Fn(&HostProcess, &OpenFile) -> bool) -> Option<u32> {
-        let mut trust = HostTrust::new(&HostFiles::this());
+        let mut trust = HostTrust::read(&HostFiles::this());
         trust.add_data_directory(&self.path);
         let process = trust
             .trusted_servers()

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::directory::{DataDir, is_database_open};
 use crate::advice::installation::layout::USUAL_DATA_DIR;
+use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::{HostFiles, entries, file_name};
 use crate::snapshot::{HistoryComparison, Snapshot, compare_history, is_compressed, newest_revision};
 
@@ -26,29 +27,30 @@ impl DirectoryStamp {
     }
 }
 
-impl HostFiles {
-    /// Returns the data directory of the first etcd of this host.
-    /// `None` unless etcd runs with it: the settings can be newer than the process.
-    pub fn used_data_dir(&self) -> Option<PathBuf> {
-        let data = self.data_dir_of(&self.stored_setups().next()?)?;
-        data.is_database_open().ok()?.then_some(data.path)
-    }
+/// Returns the data directory of the first etcd of this host.
+/// `None` unless etcd runs with it: the settings can be newer than the process.
+pub fn used_data_dir(host: &HostFiles) -> Option<PathBuf> {
+    let data = DataDir::from_setup(host, &stored_setups(host).next()?)?;
+    data.is_database_open().ok()?.then_some(data.path)
+}
 
-    /// Returns the former `member` directories in and next to `data`, `remembered` and the usual data
-    /// directory. They can be of any cluster.
-    pub(super) fn other_member_directories(&self, data: &DataDir, remembered: Option<&Path>) -> Vec<PathBuf> {
-        let roots =
-            [Some(data.path.clone()), remembered.map(Path::to_owned), Some(self.path(USUAL_DATA_DIR))];
-        let roots = roots.into_iter().flatten().unique().collect_vec();
-        let nearby =
-            roots.iter().flat_map(|root| with_similar_names(root)).flat_map(|root| subdirectories(&root));
-        let candidates = nearby.flat_map(|path| [path.join("member"), path]);
-        let own = data.member().canonicalize().ok();
-        candidates
-            .filter(|path| is_unused(&path.join("snap/db")) && path.canonicalize().ok() != own)
-            .unique_by(|path| path.canonicalize().ok())
-            .collect()
-    }
+/// Returns the former `member` directories in and next to `data`, `remembered` and the usual data
+/// directory. They can be of any cluster.
+pub(super) fn other_member_directories(
+    host: &HostFiles,
+    data: &DataDir,
+    remembered: Option<&Path>,
+) -> Vec<PathBuf> {
+    let roots = [Some(data.path.clone()), remembered.map(Path::to_owned), Some(host.path(USUAL_DATA_DIR))];
+    let roots = roots.into_iter().flatten().unique().collect_vec();
+    let nearby =
+        roots.iter().flat_map(|root| with_similar_names(root)).flat_map(|root| subdirectories(&root));
+    let candidates = nearby.flat_map(|path| [path.join("member"), path]);
+    let own = data.member().canonicalize().ok();
+    candidates
+        .filter(|path| is_unused(&path.join("snap/db")) && path.canonicalize().ok() != own)
+        .unique_by(|path| path.canonicalize().ok())
+        .collect()
 }
 
 /// Returns whether the `member` directory `old` has writes that `new` lacks.
@@ -118,7 +120,7 @@ mod tests {
         fs::set_permissions(host.path("/tmp"), fs::Permissions::from_mode(0o1777)).unwrap();
         symlink(host.path("/tmp/etcd.old"), host.path("/var/lib/etcd/link")).unwrap();
         let data = DataDir { path: host.path("/var/lib/etcd/default") };
-        let found = host.other_member_directories(&data, Some(&host.path("/tmp/etcd")));
+        let found = other_member_directories(&host, &data, Some(&host.path("/tmp/etcd")));
         assert_eq!(found, renamed.map(|path| host.path(path)));
     }
 }

@@ -10,12 +10,14 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
 
+use super::containers::container_clusters;
+use super::distribution::{configured_path, has_other_datastore, stored_setups};
 use super::settings_source::SettingsSource;
 use crate::advice::installation::layout::Credentials;
 use crate::host::files::HostFiles;
 use crate::host::process::container_engine::DOCKER_CONTAINERS;
 use crate::host::process::procfs::HostProcess;
-use crate::host::process::trust::HostTrust;
+use crate::host::process::trust::{HostTrust, etcd_processes};
 use crate::host::settings::reader::{EtcdSettings, has_variable};
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::unit::parse_variables;
@@ -46,6 +48,104 @@ pub struct ClientAccess {
 }
 
 impl ClientAccess {
+    /// Finds the endpoint and the TLS files of the etcd of this host. It opens no connection.
+    pub fn find(host: &HostFiles) -> Self {
+        let servers = etcd_processes(host).into_iter().filter(HostProcess::is_lasting_server);
+        // An etcd of the caller of sudo counts only if the host has no other.
+        let mut processes =
+            servers.min_set_by_key(|process| is_caller(process.uid) && !is_own_user(process.uid));
+        let mut access = Self::from_processes(host, &processes);
+        if let Some(caller) = SudoCaller::find()
+            && processes.iter().any(|process| caller.check_user(process.uid).is_err())
+        {
+            processes.retain(|process| caller.check_user(process.uid).is_ok());
+            let without = Self::from_processes(host, &processes).values;
+            access.is_chosen_by_caller =
+                ["endpoints", "cacert"].iter().any(|name| access.values.get(name) != without.get(name));
+        }
+        access
+    }
+
+    fn from_processes(host: &HostFiles, processes: &[HostProcess]) -> Self {
+        let mut warnings = Vec::new();
+        let running = processes.iter().map(|p| Candidate::from_process(p, &mut warnings)).collect_vec();
+        let setup = stored_setups(host).next();
+        let of_distribution = usual_access(host, setup.as_ref(), processes);
+        let mut access = of_distribution.unwrap_or_else(|| {
+            let mut access = installed_access(host, &running, warnings);
+            let of_process = processes.iter().exactly_one().ok().map(HostProcess::installation_kind);
+            access.set_kind(setup.map(|setup| setup.kind).or(of_process));
+            access
+        });
+        if let Some(endpoint) = access.values.get("endpoints") {
+            let others = running.iter().filter(|process| process.has_other_address(endpoint));
+            access.warnings.extend(others.map(|other| {
+                format!("this host also runs {}; to use that one, name it with --endpoints", other.describe())
+            }));
+        } else if running.is_empty() {
+            access.warnings.extend(untrusted_process_warning(host));
+            access.add_containers(host);
+        }
+        access
+    }
+
+    /// Each member needs an endpoint, because the URLs in the member list work only in the network of the
+    /// containers.
+    fn add_containers(&mut self, host: &HostFiles) {
+        let clusters = container_clusters(host);
+        let [setup] = clusters.as_slice() else {
+            let lists = clusters.iter().map(container_endpoints);
+            self.candidates.extend(lists.map(|list| format!("containers at {list}")));
+            return;
+        };
+        (self.label, self.path) = ("etcd's containers".into(), DOCKER_CONTAINERS.into());
+        let endpoints = container_endpoints(setup);
+        if endpoints.starts_with("https://") {
+            self.add_server_files(host, |name| setup.path(name));
+        }
+        self.values.insert("endpoints", endpoints);
+        self.set_kind(Some(setup.installation().kind));
+    }
+
+    fn add_candidate(&mut self, host: &HostFiles, candidate: &Candidate) {
+        let Candidate { label, path, settings, .. } = candidate;
+        (self.label, self.path) = (label.clone(), path.clone());
+        if candidate.has_tls() {
+            self.add_server_files(host, |name| settings.get(name).map(PathBuf::from));
+        }
+        self.values.insert("endpoints", candidate.endpoint().into());
+    }
+
+    /// Uses the certificate of the server as that of the client. `path_of` returns the file of a setting.
+    fn add_server_files(&mut self, host: &HostFiles, path_of: impl Fn(&str) -> Option<PathBuf>) {
+        if let Some(cacert) = path_of("trusted-ca-file") {
+            self.add_files(host, &[("cacert", cacert)]);
+        }
+        if let Some(files) = key_pair(path_of("cert-file"), path_of("key-file")) {
+            self.add_files(host, &files);
+        }
+    }
+
+    /// Adds all files or none, and returns whether it has added them.
+    /// A file that exists but cannot be read adds a warning.
+    fn add_files(&mut self, host: &HostFiles, files: &[(&'static str, PathBuf)]) -> bool {
+        let failure = files.iter().find_map(|(_, file)| Some((file, files::open(host.path(file)).err()?)));
+        let Some((file, error)) = failure else {
+            for (name, file) in files {
+                self.values.insert(name, host.path(file).display().to_string());
+            }
+            return true;
+        };
+        let reason = match error.kind() {
+            ErrorKind::NotFound | ErrorKind::NotADirectory => return false,
+            ErrorKind::PermissionDenied => "permission denied; run as root, or copy the files".into(),
+            _ => error.to_string(),
+        };
+        let label = &self.label;
+        self.warnings.push(format!("found {label}, but {} cannot be read: {reason}", file.display()));
+        false
+    }
+
     fn set_kind(&mut self, kind: Option<InstallationKind>) {
         if let Some(kind) = kind
             && !self.values.is_empty()
@@ -125,173 +225,104 @@ fn choose<'a>(stored: &'a [Candidate], running: &'a [Candidate]) -> Vec<&'a Cand
     vec![running.iter().find(|process| process.can_complete(stored)).unwrap_or(stored)]
 }
 
-impl HostFiles {
-    /// Finds the endpoint and the TLS files of the etcd of this host. It opens no connection.
-    pub fn client_access(&self) -> ClientAccess {
-        let servers = self.etcd_processes().into_iter().filter(HostProcess::is_lasting_server);
-        // An etcd of the caller of sudo counts only if the host has no other.
-        let mut processes =
-            servers.min_set_by_key(|process| is_caller(process.uid) && !is_own_user(process.uid));
-        let mut access = self.access_with(&processes);
-        if let Some(caller) = SudoCaller::find()
-            && processes.iter().any(|process| caller.check_user(process.uid).is_err())
-        {
-            processes.retain(|process| caller.check_user(process.uid).is_ok());
-            let without = self.access_with(&processes).values;
-            access.is_chosen_by_caller =
-                ["endpoints", "cacert"].iter().any(|name| access.values.get(name) != without.get(name));
-        }
-        access
-    }
+/// Tries the certificates of the kind of `setup` first.
+/// Those of other kinds can remain from an earlier installation.
+fn usual_access(
+    host: &HostFiles,
+    setup: Option<&EtcdSetup>,
+    processes: &[HostProcess],
+) -> Option<ClientAccess> {
+    // A package with its default settings says nothing about the cluster.
+    let setup = setup.filter(|s| s.kind != InstallationKind::Systemd || s.has_network_address());
+    let own_kind = setup.map(|setup| setup.kind);
+    let kinds = own_kind.into_iter().chain(InstallationKind::ON_HOSTS);
+    kinds.filter(|kind| !has_other_datastore(host, *kind)).find_map(|kind| {
+        let credentials = kind.layout().credentials.iter();
+        let mut accepted =
+            credentials.filter(|d| setup.is_none_or(|s| s.kind == kind || may_accept(host, s, d)));
+        let mut access = accepted
+            .find_map(|credentials| DistributionSearch { host, credentials, setup, processes }.access())?;
+        // Certificates alone can be those of a client.
+        access.set_kind(own_kind.or((!kind.row().can_inspect_host).then_some(kind)));
+        Some(access)
+    })
+}
 
-    fn access_with(&self, processes: &[HostProcess]) -> ClientAccess {
-        let mut warnings = Vec::new();
-        let running = processes.iter().map(|p| Candidate::from_process(p, &mut warnings)).collect_vec();
-        let setup = self.stored_setups().next();
-        let of_distribution = self.usual_access(setup.as_ref(), processes);
-        let mut access = of_distribution.unwrap_or_else(|| {
-            let mut access = self.installed_access(&running, warnings);
-            let of_process = processes.iter().exactly_one().ok().map(HostProcess::installation_kind);
-            access.set_kind(setup.map(|setup| setup.kind).or(of_process));
-            access
-        });
-        if let Some(endpoint) = access.values.get("endpoints") {
-            let others = running.iter().filter(|process| process.has_other_address(endpoint));
-            access.warnings.extend(others.map(|other| {
-                format!("this host also runs {}; to use that one, name it with --endpoints", other.describe())
-            }));
-        } else if running.is_empty() {
-            access.warnings.extend(self.untrusted_process_warning());
-            self.add_containers(&mut access);
-        }
-        access
-    }
+/// Returns false if this etcd has no TLS, or another CA.
+fn may_accept(host: &HostFiles, setup: &EtcdSetup, d: &Credentials) -> bool {
+    let trusted = setup.path("trusted-ca-file").and_then(|file| host.read(file).ok());
+    let authority = host.read(configured_path(host, d.directory).join(d.cacert)).unwrap_or_default();
+    setup.settings.client_url().is_none_or(|url| url.starts_with("https://"))
+        && trusted.is_none_or(|trusted| trusted.contains(authority.trim()))
+}
 
-    /// Tries the certificates of the kind of `setup` first.
-    /// Those of other kinds can remain from an earlier installation.
-    fn usual_access(&self, setup: Option<&EtcdSetup>, processes: &[HostProcess]) -> Option<ClientAccess> {
-        // A package with its default settings says nothing about the cluster.
-        let setup = setup.filter(|s| s.kind != InstallationKind::Systemd || s.has_network_address());
-        let own_kind = setup.map(|setup| setup.kind);
-        let kinds = own_kind.into_iter().chain(InstallationKind::ON_HOSTS);
-        kinds.filter(|kind| !self.has_other_datastore(*kind)).find_map(|kind| {
-            let credentials = kind.layout().credentials.iter();
-            let mut accepted =
-                credentials.filter(|d| setup.is_none_or(|s| s.kind == kind || self.may_accept(s, d)));
-            let mut access = accepted.find_map(|d| self.distribution_access(d, setup, processes))?;
-            // Certificates alone can be those of a client.
-            access.set_kind(own_kind.or((!kind.row().can_inspect_host).then_some(kind)));
-            Some(access)
-        })
-    }
-
-    /// Returns false if this etcd has no TLS, or another CA.
-    fn may_accept(&self, setup: &EtcdSetup, d: &Credentials) -> bool {
-        let trusted = setup.path("trusted-ca-file").and_then(|file| self.read(file).ok());
-        let authority = self.read(self.configured_path(d.directory).join(d.cacert)).unwrap_or_default();
-        setup.settings.client_url().is_none_or(|url| url.starts_with("https://"))
-            && trusted.is_none_or(|trusted| trusted.contains(authority.trim()))
-    }
-
-    fn installed_access(&self, running: &[Candidate], mut warnings: Vec<String>) -> ClientAccess {
-        let stored = self.unit().into_iter().chain(self.settings_files());
-        let stored = stored
-            .map(|found| Candidate::new(found, &mut warnings))
-            .take_while_inclusive(|found| found.url.is_none())
-            .collect_vec();
-        let mut access = ClientAccess { warnings, ..ClientAccess::default() };
-        match choose(&stored, running)[..] {
-            [only] if only.url.is_none() && only.data_dir().is_none() => {}
-            [only] => self.add_candidate(&mut access, only),
-            ref several => {
-                access.candidates =
-                    several.iter().map(|candidate| self.describe_with_command(candidate)).collect();
-            }
-        }
-        access
-    }
-
-    fn describe_with_command(&self, candidate: &Candidate) -> String {
-        let mut access = ClientAccess::default();
-        self.add_candidate(&mut access, candidate);
-        let flags = access.values.iter().sorted_by_key(|(name, _)| **name != "endpoints");
-        let flags =
-            flags.map(|(name, value)| format!("--{name}={}", shell_quoted(&printable(value)))).join(" ");
-        match candidate.url {
-            Some(_) => format!("{}:\n    etcdtop {flags} diagnose", candidate.describe()),
-            None => candidate.describe(),
+fn installed_access(host: &HostFiles, running: &[Candidate], mut warnings: Vec<String>) -> ClientAccess {
+    let stored = SettingsSource::from_unit(host).into_iter().chain(SettingsSource::from_usual_files(host));
+    let stored = stored
+        .map(|found| Candidate::new(found, &mut warnings))
+        .take_while_inclusive(|found| found.url.is_none())
+        .collect_vec();
+    let mut access = ClientAccess { warnings, ..ClientAccess::default() };
+    match choose(&stored, running)[..] {
+        [only] if only.url.is_none() && only.data_dir().is_none() => {}
+        [only] => access.add_candidate(host, only),
+        ref several => {
+            access.candidates =
+                several.iter().map(|candidate| describe_with_command(host, candidate)).collect();
         }
     }
+    access
+}
 
-    /// Each member needs an endpoint, because the URLs in the member list work only in the network of the
-    /// containers.
-    fn add_containers(&self, access: &mut ClientAccess) {
-        let clusters = self.container_clusters();
-        let [setup] = clusters.as_slice() else {
-            let lists = clusters.iter().map(container_endpoints);
-            access.candidates.extend(lists.map(|list| format!("containers at {list}")));
-            return;
-        };
-        (access.label, access.path) = ("etcd's containers".into(), DOCKER_CONTAINERS.into());
-        let endpoints = container_endpoints(setup);
-        if endpoints.starts_with("https://") {
-            self.add_server_files(access, |name| setup.path(name));
-        }
-        access.values.insert("endpoints", endpoints);
-        access.set_kind(Some(setup.installation().kind));
+fn describe_with_command(host: &HostFiles, candidate: &Candidate) -> String {
+    let mut access = ClientAccess::default();
+    access.add_candidate(host, candidate);
+    let flags = access.values.iter().sorted_by_key(|(name, _)| **name != "endpoints");
+    let flags = flags.map(|(name, value)| format!("--{name}={}", shell_quoted(&printable(value)))).join(" ");
+    match candidate.url {
+        Some(_) => format!("{}:\n    etcdtop {flags} diagnose", candidate.describe()),
+        None => candidate.describe(),
     }
+}
 
-    fn add_candidate(&self, access: &mut ClientAccess, candidate: &Candidate) {
-        let Candidate { label, path, settings, .. } = candidate;
-        (access.label, access.path) = (label.clone(), path.clone());
-        if candidate.has_tls() {
-            self.add_server_files(access, |name| settings.get(name).map(PathBuf::from));
-        }
-        access.values.insert("endpoints", candidate.endpoint().into());
-    }
+/// The warning has no text that the process can choose.
+fn untrusted_process_warning(host: &HostFiles) -> Option<String> {
+    let trust = HostTrust::read(host);
+    let mut servers = trust.servers().into_iter().filter(HostProcess::is_lasting_server);
+    let HostProcess { pid, uid, .. } = servers.find(|p| !p.is_trusted && trust.has_host_network(p))?;
+    Some(format!(
+        "the etcd process {pid} (uid {uid}) is ignored, because it belongs to another user or to a \
+         pod; if it is yours, give its address with --endpoints"
+    ))
+}
 
-    /// Uses the certificate of the server as that of the client. `path_of` returns the file of a setting.
-    fn add_server_files(&self, access: &mut ClientAccess, path_of: impl Fn(&str) -> Option<PathBuf>) {
-        if let Some(cacert) = path_of("trusted-ca-file") {
-            self.add_files(access, &[("cacert", cacert)]);
-        }
-        if let Some(files) = key_pair(path_of("cert-file"), path_of("key-file")) {
-            self.add_files(access, &files);
-        }
-    }
+/// The search for the endpoint and the certificates of one distribution.
+struct DistributionSearch<'a> {
+    host: &'a HostFiles,
+    credentials: &'a Credentials,
+    setup: Option<&'a EtcdSetup>,
+    processes: &'a [HostProcess],
+}
 
-    /// The warning has no text that the process can choose.
-    fn untrusted_process_warning(&self) -> Option<String> {
-        let trust = HostTrust::new(self);
-        let mut servers = trust.servers().into_iter().filter(HostProcess::is_lasting_server);
-        let HostProcess { pid, uid, .. } = servers.find(|p| !p.is_trusted && trust.has_host_network(p))?;
-        Some(format!(
-            "the etcd process {pid} (uid {uid}) is ignored, because it belongs to another user or to a \
-             pod; if it is yours, give its address with --endpoints"
-        ))
-    }
-
+impl DistributionSearch<'_> {
     /// Returns `None` if this host does not belong to the distribution.
-    fn distribution_access(
-        &self,
-        d: &Credentials,
-        setup: Option<&EtcdSetup>,
-        processes: &[HostProcess],
-    ) -> Option<ClientAccess> {
-        let cacert = self.configured_path(d.directory).join(d.cacert);
-        let mut access =
-            ClientAccess { label: d.name.into(), path: cacert.parent()?.into(), ..ClientAccess::default() };
-        let has_authority = self.add_files(&mut access, &[("cacert", cacert.clone())]);
+    fn access(&self) -> Option<ClientAccess> {
+        let cacert = configured_path(self.host, self.credentials.directory).join(self.credentials.cacert);
+        let mut access = ClientAccess {
+            label: self.credentials.name.into(),
+            path: cacert.parent()?.into(),
+            ..ClientAccess::default()
+        };
+        let has_authority = access.add_files(self.host, &[("cacert", cacert.clone())]);
         if !has_authority && access.warnings.is_empty() {
             return None;
         }
-        let settings = self.distribution_settings(d, setup, &cacert, processes);
+        let settings = self.settings(&cacert);
         // The endpoint always has TLS, because certificates exist.
         let url =
             settings.iter().filter_map(EtcdSettings::client_url).find(|url| url.starts_with("https://"));
         access.values.insert("endpoints", url.unwrap_or_else(|| "https://127.0.0.1:2379".into()));
-        if has_authority && self.key_pairs(d, &settings).iter().any(|pair| self.add_files(&mut access, pair))
-        {
+        if has_authority && self.key_pairs(&settings).iter().any(|pair| access.add_files(self.host, pair)) {
             access.warnings.clear();
         }
         access.warnings.truncate(1);
@@ -300,19 +331,19 @@ impl HostFiles {
 
     /// Returns the settings in the files of the distribution, and then those of each running etcd with the
     /// same CA.
-    fn distribution_settings(
-        &self,
-        d: &Credentials,
-        setup: Option<&EtcdSetup>,
-        cacert: &Path,
-        processes: &[HostProcess],
-    ) -> Vec<EtcdSettings> {
-        let service = d.env_file.into_iter().flat_map(|file| [self.unit(), self.settings_file(d.name, file)]);
-        let stored =
-            service.filter_map(|found| found?.settings.ok()).chain(setup.map(|setup| setup.settings.clone()));
-        let authority = self.read(cacert).ok();
+    fn settings(&self, cacert: &Path) -> Vec<EtcdSettings> {
+        let service = self.credentials.env_file.into_iter().flat_map(|file| {
+            [
+                SettingsSource::from_unit(self.host),
+                SettingsSource::from_file(self.host, self.credentials.name, file),
+            ]
+        });
+        let stored = service
+            .filter_map(|found| found?.settings.ok())
+            .chain(self.setup.map(|setup| setup.settings.clone()));
+        let authority = self.host.read(cacert).ok();
         // A pod may run an etcd with its own files under the same paths.
-        let running = processes.iter().filter_map(|process| {
+        let running = self.processes.iter().filter_map(|process| {
             let settings = process.etcd_settings().ok()?;
             let theirs = process
                 .read_chosen_file(&process.path(&format!("root/{}", settings.get("trusted-ca-file")?)));
@@ -322,41 +353,21 @@ impl HostFiles {
     }
 
     /// Returns the client certificates that may exist, the best first.
-    fn key_pairs(&self, d: &Credentials, settings: &[EtcdSettings]) -> Vec<KeyPair> {
-        let directory = self.configured_path(d.directory);
+    fn key_pairs(&self, settings: &[EtcdSettings]) -> Vec<KeyPair> {
+        let directory = configured_path(self.host, self.credentials.directory);
         // The key of `client.crt` is `client.key`, and the key of `admin.pem` is `admin-key.pem`.
-        let usual = d.certs.iter().map(|cert| {
+        let usual = self.credentials.certs.iter().map(|cert| {
             let key = cert.replace(".crt", ".key").replace(".pem", "-key.pem");
-            let [cert, key] = [*cert, key.as_str()].map(|name| name.replace("{host}", &self.host_name));
+            let [cert, key] = [*cert, key.as_str()].map(|name| name.replace("{host}", &self.host.host_name));
             [("cert", directory.join(cert)), ("key", directory.join(key))]
         });
-        let Some(env_file) = d.env_file else { return usual.collect() };
+        let Some(env_file) = self.credentials.env_file else { return usual.collect() };
         // kubespray names its files after the host in its inventory, which can differ from the host name.
-        let variables = parse_variables(&self.read(env_file).unwrap_or_default());
+        let variables = parse_variables(&self.host.read(env_file).unwrap_or_default());
         let of_etcdctl = key_pair(variables.get("ETCDCTL_CERT"), variables.get("ETCDCTL_KEY"))
             .or_else(|| key_pair(variables.get("ETCDCTL_CERT_FILE"), variables.get("ETCDCTL_KEY_FILE")));
         let of_member = settings.iter().filter_map(|s| key_pair(s.get("cert-file"), s.get("key-file")));
         usual.chain(of_etcdctl).chain(of_member).collect()
-    }
-
-    /// Adds all files or none, and returns whether it has added them.
-    /// A file that exists but cannot be read adds a warning.
-    fn add_files(&self, access: &mut ClientAccess, files: &[(&'static str, PathBuf)]) -> bool {
-        let failure = files.iter().find_map(|(_, file)| Some((file, files::open(self.path(file)).err()?)));
-        let Some((file, error)) = failure else {
-            for (name, file) in files {
-                access.values.insert(name, self.path(file).display().to_string());
-            }
-            return true;
-        };
-        let reason = match error.kind() {
-            ErrorKind::NotFound | ErrorKind::NotADirectory => return false,
-            ErrorKind::PermissionDenied => "permission denied; run as root, or copy the files".into(),
-            _ => error.to_string(),
-        };
-        let label = &access.label;
-        access.warnings.push(format!("found {label}, but {} cannot be read: {reason}", file.display()));
-        false
     }
 }
 

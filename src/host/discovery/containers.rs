@@ -9,11 +9,12 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools;
 
 use crate::host::files::{HostFiles, resolve};
+use crate::host::process::container_engine::{list_containers, stored_containers};
 use crate::host::settings::container::Container;
 use crate::host::settings::reader::EtcdSettings;
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::unit::unit_files;
-use crate::host::sockets::is_own_address;
+use crate::host::sockets::{is_own_address, listening_sockets};
 use crate::model::endpoint::DEFAULT_CLIENT_PORT;
 use crate::model::installation::LocalContainer;
 use crate::model::{ClusterView, Endpoint, MemberView};
@@ -130,78 +131,72 @@ fn candidates(
     all.iter().filter(move |c| (c.is_active() || with_stopped) && c.client_url().is_some())
 }
 
-impl HostFiles {
-    /// Without a unit, a settings file is the input of a container or a leftover, unless it has its own data
-    /// or is of another member.
-    pub(crate) fn yields_to_container(
-        &self,
-        file: &EtcdSettings,
-        containers: impl FnOnce(&Self) -> Vec<Container>,
-    ) -> bool {
-        let data =
-            file.get("data-dir").map(PathBuf::from).filter(|path| self.path(path).join("member").exists());
-        let urls = file.get("initial-advertise-peer-urls");
-        unit_files(self).is_empty()
-            && containers(self).iter().any(|c| {
-                let has_data = data.is_none() || data == c.data_dir();
-                let has_client_url = file
-                    .client_url()
-                    .is_none_or(|url| Endpoint::parse(&url).is_ok_and(|url| c.has_endpoint(&url)));
-                match urls {
-                    Some(urls) => {
-                        urls.split(',').any(|url| c.peer_urls().contains(&url.into()))
-                            && (has_data || c.is_active())
-                    }
-                    None => has_data && has_client_url,
+/// Without a unit, a settings file is the input of a container or a leftover, unless it has its own data
+/// or is of another member.
+pub(crate) fn yields_to_container(
+    host: &HostFiles,
+    file: &EtcdSettings,
+    containers: impl FnOnce(&HostFiles) -> Vec<Container>,
+) -> bool {
+    let data = file.get("data-dir").map(PathBuf::from).filter(|path| host.path(path).join("member").exists());
+    let urls = file.get("initial-advertise-peer-urls");
+    unit_files(host).is_empty()
+        && containers(host).iter().any(|c| {
+            let has_data = data.is_none() || data == c.data_dir();
+            let has_client_url = file
+                .client_url()
+                .is_none_or(|url| Endpoint::parse(&url).is_ok_and(|url| c.has_endpoint(&url)));
+            match urls {
+                Some(urls) => {
+                    urls.split(',').any(|url| c.peer_urls().contains(&url.into()))
+                        && (has_data || c.is_active())
                 }
-            })
-    }
-
-    /// Returns one member of the cluster of `view`, and the endpoint of the view that leads to it.
-    pub(crate) fn container_of(&self, view: &ClusterView) -> Option<(EtcdSetup, Option<Endpoint>)> {
-        choose(&self.containers(), view)
-    }
-
-    /// Returns the settings of the container that has this data directory. The path must have no links.
-    pub fn container_with_data(&self, data_dir: &Path) -> Option<EtcdSetup> {
-        let all = self.containers();
-        let with_data = all.iter().filter(|c| c.data_dir().is_some_and(|path| resolve(&path) == data_dir));
-        let own = with_data.max_by_key(|c| c.started_at())?;
-        Some(own.to_setup(&newest(all.iter().filter(|c| c.is_peer_of(own)))))
-    }
-
-    /// Returns the endpoint of the container that has this data directory.
-    pub(crate) fn container_endpoint(&self, data_dir: &Path) -> Option<Endpoint> {
-        self.container_with_data(&resolve(data_dir))?.container?.client_url()
-    }
-
-    /// Returns the name and the data directory of each container that has a WAL.
-    pub fn container_data(&self) -> Vec<(String, PathBuf)> {
-        let all = self.containers().into_iter().filter_map(|c| Some((c.name().to_owned(), c.data_dir()?)));
-        all.filter(|(_, path)| path.join("member/wal").exists()).sorted().collect()
-    }
-
-    /// Returns one member of each cluster that runs in Docker, or only of the cluster at etcd's default port.
-    /// It runs no program.
-    pub(super) fn container_clusters(&self) -> Vec<EtcdSetup> {
-        let all = self.stored_containers();
-        let active =
-            candidates(&all, || self.listeners().iter().any(|s| s.local.port() == DEFAULT_CLIENT_PORT));
-        let mut clusters = Vec::<&Container>::new();
-        for container in active.sorted_by_key(|c| c.name()) {
-            if !clusters.iter().any(|known| known.is_peer_of(container)) {
-                clusters.push(container);
+                None => has_data && has_client_url,
             }
+        })
+}
+
+/// Returns one member of the cluster of `view`, and the endpoint of the view that leads to it.
+pub(crate) fn container_of(host: &HostFiles, view: &ClusterView) -> Option<(EtcdSetup, Option<Endpoint>)> {
+    choose(&list_containers(host), view)
+}
+
+/// Returns the settings of the container that has this data directory. The path must have no links.
+pub fn container_with_data(host: &HostFiles, data_dir: &Path) -> Option<EtcdSetup> {
+    let all = list_containers(host);
+    let with_data = all.iter().filter(|c| c.data_dir().is_some_and(|path| resolve(&path) == data_dir));
+    let own = with_data.max_by_key(|c| c.started_at())?;
+    Some(own.to_setup(&newest(all.iter().filter(|c| c.is_peer_of(own)))))
+}
+
+/// Returns the endpoint of the container that has this data directory.
+pub(crate) fn container_endpoint(host: &HostFiles, data_dir: &Path) -> Option<Endpoint> {
+    container_with_data(host, &resolve(data_dir))?.container?.client_url()
+}
+
+/// Returns the name and the data directory of each container that has a WAL.
+pub fn container_data(host: &HostFiles) -> Vec<(String, PathBuf)> {
+    let all = list_containers(host).into_iter().filter_map(|c| Some((c.name().to_owned(), c.data_dir()?)));
+    all.filter(|(_, path)| path.join("member/wal").exists()).sorted().collect()
+}
+
+/// Returns one member of each cluster that runs in Docker, or only of the cluster at etcd's default port.
+/// It runs no program.
+pub(super) fn container_clusters(host: &HostFiles) -> Vec<EtcdSetup> {
+    let all = stored_containers(host);
+    let active =
+        candidates(&all, || listening_sockets(host).iter().any(|s| s.local.port() == DEFAULT_CLIENT_PORT));
+    let mut clusters = Vec::<&Container>::new();
+    for container in active.sorted_by_key(|c| c.name()) {
+        if !clusters.iter().any(|known| known.is_peer_of(container)) {
+            clusters.push(container);
         }
-        // While the cluster at the default port is stopped, another one must not take its place.
-        let default = all.iter().filter(|c| c.client_url().is_some_and(|url| url.is_default_client_url()));
-        let default = default.max_set_by_key(|c| c.is_active());
-        clusters.retain(|first| default.is_empty() || default.iter().any(|c| c.is_peer_of(first)));
-        clusters
-            .iter()
-            .map(|first| first.to_setup(&newest(all.iter().filter(|c| c.is_peer_of(first)))))
-            .collect()
     }
+    // While the cluster at the default port is stopped, another one must not take its place.
+    let default = all.iter().filter(|c| c.client_url().is_some_and(|url| url.is_default_client_url()));
+    let default = default.max_set_by_key(|c| c.is_active());
+    clusters.retain(|first| default.is_empty() || default.iter().any(|c| c.is_peer_of(first)));
+    clusters.iter().map(|first| first.to_setup(&newest(all.iter().filter(|c| c.is_peer_of(first))))).collect()
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use x509_parser::prelude::{ExtendedKeyUsage, FromDer, GeneralName, ParsedExtensi
 use crate::host::files::HostFiles;
 use crate::host::settings::reader::has_variable;
 use crate::host::settings::setup::EtcdSetup;
-use crate::host::settings::static_pods::API_SERVER;
+use crate::host::settings::static_pods::{API_SERVER, find_manifest};
 use crate::model::endpoint::Transport;
 use crate::model::host::local_etcd::{CertificateAuthority, CertificateFile, CertificateRole};
 use crate::model::host::settings::{TlsProblem, table};
@@ -28,116 +28,97 @@ const KEY_PAIRS: [(&str, &str); 3] = [
     ("peer-client-cert-file", "peer-client-key-file"),
 ];
 
-impl HostFiles {
+/// The TLS files that the settings of one member name.
+pub(super) struct MemberTls<'a> {
+    pub(super) host: &'a HostFiles,
+    pub(super) setup: &'a EtcdSetup,
+}
+
+impl MemberTls<'_> {
     /// A file that cannot be read or parsed has no problem.
-    pub(super) fn tls_problems(&self, setup: &EtcdSetup, row: &MemberView) -> Problems {
+    pub(super) fn problems(&self, row: &MemberView) -> Problems {
         let mut problems = Problems::new();
         // A process without stored settings may see other files than the host.
-        if setup.kind != InstallationKind::Unknown {
+        if self.setup.kind != InstallationKind::Unknown {
             let files = table::compared_names().filter(|name| name.ends_with("-file"));
-            let missing = files.filter(|name| setup.path(name).is_some_and(|path| self.is_missing(&path)));
+            let missing = files
+                .filter(|name| self.setup.path(name).is_some_and(|path| is_missing_file(self.host, &path)));
             problems.extend(missing.map(|name| (name, TlsProblem::MissingFile)));
         }
         for (certificate, key) in KEY_PAIRS {
-            if setup.path(key).is_some_and(|key| self.is_other_key(&key, setup.path(certificate))) {
+            if self
+                .setup
+                .path(key)
+                .is_some_and(|key| is_other_key(self.host, &key, self.setup.path(certificate)))
+            {
                 problems.push((key, TlsProblem::OtherKey));
             }
         }
         for (name, urls) in [("cert-file", &row.client_urls), ("peer-cert-file", &row.peer_urls)] {
-            let chain = self.chain(setup.path(name));
+            let chain = read_chain(self.host, self.setup.path(name));
             let Some(der) = chain.first() else { continue };
             problems.extend(missing_host(der, urls).map(|host| (name, TlsProblem::MissingHost(host))));
             if lacks_usage(der, |usage| usage.server_auth) {
                 problems.push((name, TlsProblem::MissingServerUsage));
             }
         }
-        problems.extend(self.peer_client_problems(setup));
+        problems.extend(self.peer_client_problems());
         problems.retain(|(name, _)| {
             let listeners = if name.starts_with("peer-") { "listen-peer-urls" } else { "listen-client-urls" };
-            setup.settings.get(listeners).is_some_and(|urls| urls.contains("https://"))
+            self.setup.settings.get(listeners).is_some_and(|urls| urls.contains("https://"))
         });
         problems
     }
 
     /// Assumes that the other members have the same settings as this one.
-    fn peer_client_problems(&self, setup: &EtcdSetup) -> Problems {
+    fn peer_client_problems(&self) -> Problems {
         const CA_FILE: &str = "peer-trusted-ca-file";
         let mut problems = Problems::new();
         // etcd demands a client certificate as soon as it has a CA file.
-        if setup.settings.get(CA_FILE).is_none() {
+        if self.setup.settings.get(CA_FILE).is_none() {
             return problems;
         }
-        let has_client_certificate = setup.settings.get("peer-client-cert-file").is_some();
+        let has_client_certificate = self.setup.settings.get("peer-client-cert-file").is_some();
         let name = if has_client_certificate { "peer-client-cert-file" } else { "peer-cert-file" };
-        let chain = self.chain(setup.path(name));
+        let chain = read_chain(self.host, self.setup.path(name));
         let Some(der) = chain.first() else { return problems };
         if lacks_client_usage(der) {
             problems.push((name, TlsProblem::MissingClientUsage));
         }
-        let allowed = setup.settings.get("peer-cert-allowed-cn").zip(common_name(der));
+        let allowed = self.setup.settings.get("peer-cert-allowed-cn").zip(common_name(der));
         if allowed.is_some_and(|(names, own)| !names.split(',').any(|name| name == own)) {
             problems.push((name, TlsProblem::ForbiddenName));
         }
-        problems.extend(self.missing_issuer(CA_FILE, setup.path(CA_FILE), setup.path(name)));
+        problems.extend(missing_issuer(self.host, CA_FILE, self.setup.path(CA_FILE), self.setup.path(name)));
         problems
     }
 
-    /// Without its directory, the path is probably one in a container.
-    pub(super) fn is_missing(&self, path: &Path) -> bool {
-        let path = self.path(path);
-        !has_variable(&path.to_string_lossy())
-            && path.parent().is_some_and(Path::exists)
-            && path.symlink_metadata().is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound)
-    }
-
-    pub(crate) fn chain(&self, path: Option<PathBuf>) -> Vec<CertificateDer<'static>> {
-        let text = path.and_then(|path| self.read(path).ok()).unwrap_or_default();
-        CertificateDer::pem_slice_iter(text.as_bytes()).map_while(Result::ok).collect()
-    }
-
-    pub(super) fn is_other_key(&self, key: &Path, certificate: Option<PathBuf>) -> bool {
-        let pem = self.read(key).unwrap_or_default();
-        let Ok(key) = PrivateKeyDer::from_pem_slice(pem.as_bytes()) else { return false };
-        let pair =
-            CertifiedKey::from_der(self.chain(certificate), key, &rustls::crypto::ring::default_provider());
-        matches!(pair, Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch)))
-    }
-
-    pub(super) fn missing_issuer(
-        &self,
-        ca_setting: &'static str,
-        ca_file: Option<PathBuf>,
-        certificate: Option<PathBuf>,
-    ) -> Option<(&'static str, TlsProblem)> {
-        let path = certificate.as_ref()?.display().to_string();
-        let (chain, authorities) = (self.chain(certificate), self.chain(ca_file));
-        let pairs = itertools::iproduct!(&authorities, &chain);
-        let is_trusted = pairs.map(|(ca, der)| ca == der || may_have_issued(ca, der)).max()?;
-        (!is_trusted).then(|| (ca_setting, TlsProblem::MissingIssuer(path.into())))
-    }
-
-    pub(super) fn certificates(&self, setup: &EtcdSetup) -> Vec<CertificateFile> {
-        let urls = setup.peer_urls().filter_map(|url| Endpoint::parse(url).ok());
+    pub(super) fn certificates(&self) -> Vec<CertificateFile> {
+        let urls = self.setup.peer_urls().filter_map(|url| Endpoint::parse(url).ok());
         let hosts: Vec<_> =
             urls.filter(|url| url.transport() == Transport::Tls).map(|url| url.host().into()).collect();
-        let of_api_server = if setup.pod.is_some() { self.manifest(API_SERVER) } else { None };
+        let of_api_server =
+            if self.setup.pod.is_some() { find_manifest(self.host, API_SERVER) } else { None };
         let of_api_server = of_api_server.and_then(|pod| pod.flag("etcd-certfile")).map(PathBuf::from);
-        let of_peer = if hosts.is_empty() { None } else { setup.path("peer-cert-file") };
+        let of_peer = if hosts.is_empty() { None } else { self.setup.path("peer-cert-file") };
         let files = [
-            (CertificateRole::Server, setup.path("cert-file"), &[][..]),
+            (CertificateRole::Server, self.setup.path("cert-file"), &[][..]),
             (CertificateRole::Peer, of_peer, &hosts),
             (CertificateRole::ApiServer, of_api_server, &[]),
         ];
-        files.into_iter().filter_map(|(role, path, hosts)| self.certificate(role, &path?, hosts)).collect()
+        files
+            .into_iter()
+            .filter_map(|(role, path, hosts)| read_certificate(self.host, role, &path?, hosts))
+            .collect()
     }
 
     /// The file can have an authority and its renewal. Then the later end counts.
-    pub(super) fn peer_authority(&self, setup: &EtcdSetup) -> Option<CertificateAuthority> {
-        if !setup.peer_urls().any(|url| url.starts_with("https://")) {
+    pub(super) fn peer_authority(&self) -> Option<CertificateAuthority> {
+        if !self.setup.peer_urls().any(|url| url.starts_with("https://")) {
             return None;
         }
-        let chain = self.chain(setup.path("peer-cert-file"));
-        let trusted = self.chain(setup.path("peer-trusted-ca-file"));
+        let chain = read_chain(self.host, self.setup.path("peer-cert-file"));
+        let trusted = read_chain(self.host, self.setup.path("peer-trusted-ca-file"));
         let issuers = trusted.iter().filter(|ca| chain.iter().any(|der| may_have_issued(ca, der)));
         let issuer = issuers.filter_map(|ca| parse(ca)).max_by_key(|ca| ca.validity().not_after)?;
         Some(CertificateAuthority {
@@ -145,22 +126,61 @@ impl HostFiles {
             not_after: Timestamp::from_second(issuer.validity().not_after.timestamp()).ok()?,
         })
     }
+}
 
-    /// Reads the first certificate of a file, which must be valid for `hosts`.
-    /// Returns `None` if the file has none.
-    fn certificate(&self, role: CertificateRole, path: &Path, hosts: &[String]) -> Option<CertificateFile> {
-        let der = CertificateDer::from_pem_slice(self.read(path).ok()?.as_bytes()).ok()?;
-        let certificate = parse(&der)?;
-        let missing_host =
-            hosts.iter().find(|host| is_valid_for(&der, host) != Some(true) && !has_wildcard_for(&der, host));
-        Some(CertificateFile {
-            role,
-            path: path.display().to_string().into(),
-            not_before: Timestamp::from_second(certificate.validity().not_before.timestamp()).ok()?,
-            not_after: Timestamp::from_second(certificate.validity().not_after.timestamp()).ok()?,
-            missing_host: missing_host.map(|host| host.as_str().into()),
-        })
-    }
+/// Without its directory, the path is probably one in a container.
+pub(super) fn is_missing_file(host: &HostFiles, path: &Path) -> bool {
+    let path = host.path(path);
+    !has_variable(&path.to_string_lossy())
+        && path.parent().is_some_and(Path::exists)
+        && path.symlink_metadata().is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound)
+}
+
+pub(crate) fn read_chain(host: &HostFiles, path: Option<PathBuf>) -> Vec<CertificateDer<'static>> {
+    let text = path.and_then(|path| host.read(path).ok()).unwrap_or_default();
+    CertificateDer::pem_slice_iter(text.as_bytes()).map_while(Result::ok).collect()
+}
+
+pub(super) fn is_other_key(host: &HostFiles, key: &Path, certificate: Option<PathBuf>) -> bool {
+    let pem = host.read(key).unwrap_or_default();
+    let Ok(key) = PrivateKeyDer::from_pem_slice(pem.as_bytes()) else { return false };
+    let pair =
+        CertifiedKey::from_der(read_chain(host, certificate), key, &rustls::crypto::ring::default_provider());
+    matches!(pair, Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch)))
+}
+
+pub(super) fn missing_issuer(
+    host: &HostFiles,
+    ca_setting: &'static str,
+    ca_file: Option<PathBuf>,
+    certificate: Option<PathBuf>,
+) -> Option<(&'static str, TlsProblem)> {
+    let path = certificate.as_ref()?.display().to_string();
+    let (chain, authorities) = (read_chain(host, certificate), read_chain(host, ca_file));
+    let pairs = itertools::iproduct!(&authorities, &chain);
+    let is_trusted = pairs.map(|(ca, der)| ca == der || may_have_issued(ca, der)).max()?;
+    (!is_trusted).then(|| (ca_setting, TlsProblem::MissingIssuer(path.into())))
+}
+
+/// Reads the first certificate of a file, which must be valid for `hosts`.
+/// Returns `None` if the file has none.
+fn read_certificate(
+    host: &HostFiles,
+    role: CertificateRole,
+    path: &Path,
+    hosts: &[String],
+) -> Option<CertificateFile> {
+    let der = CertificateDer::from_pem_slice(host.read(path).ok()?.as_bytes()).ok()?;
+    let certificate = parse(&der)?;
+    let missing_host =
+        hosts.iter().find(|host| is_valid_for(&der, host) != Some(true) && !has_wildcard_for(&der, host));
+    Some(CertificateFile {
+        role,
+        path: path.display().to_string().into(),
+        not_before: Timestamp::from_second(certificate.validity().not_before.timestamp()).ok()?,
+        not_after: Timestamp::from_second(certificate.validity().not_after.timestamp()).ok()?,
+        missing_host: missing_host.map(|host| host.as_str().into()),
+    })
 }
 
 fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
@@ -236,7 +256,8 @@ mod tests {
         std::fs::write(root.path().join("peer.crt"), pem).unwrap();
         let files = HostFiles::tree(root.path(), "m1");
         for (host, is_missing) in [("m1.internal", false), ("m1.example", true)] {
-            let peer = files.certificate(CertificateRole::Peer, Path::new("/peer.crt"), &[host.to_owned()]);
+            let peer =
+                read_certificate(&files, CertificateRole::Peer, Path::new("/peer.crt"), &[host.to_owned()]);
             assert_eq!(peer.unwrap().missing_host.is_some(), is_missing, "{host}");
         }
     }

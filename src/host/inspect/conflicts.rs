@@ -6,11 +6,16 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use crate::host::data::directory::{DataDir, wal_directory};
+use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::{HostFiles, entries, file_name, is_same_file};
+use crate::host::log::sources::read_setup_log;
 use crate::host::process::procfs::{HostProcess, OpenFile, is_server_name};
+use crate::host::process::search::process_of;
+use crate::host::process::trust::etcd_processes;
 use crate::host::settings::reader::DEFAULT_CLIENT_URL;
 use crate::host::settings::setup::EtcdSetup;
-use crate::host::sockets::is_conflict;
+use crate::host::sockets::{is_conflict, listening_sockets};
 use crate::model::Endpoint;
 use crate::model::endpoint::Address;
 use crate::model::host::local_etcd::BlockingProcess;
@@ -21,83 +26,80 @@ use crate::model::units::time_between;
 /// The age of a process is known only in whole seconds.
 const AGE_MARGIN: Duration = Duration::from_secs(2);
 
-impl HostFiles {
-    /// Returns `None` unless the log complains about a port or a lock, and another process still has it.
-    pub(super) fn find_blocker(&self, setup: &EtcdSetup, log: &LogReport) -> Option<BlockingProcess> {
-        let cause =
-            log.cause().filter(|c| matches!(c, Cause::PortInUse | Cause::DataInUse | Cause::DbLocked))?;
-        let mut processes = HostProcess::find_in(&self.path("/proc"), |_| true);
-        processes.retain(|p| p.pid != std::process::id());
-        let files = self.locked_paths(setup);
-        let (process, port) = if cause == Cause::PortInUse {
-            self.find_listener(setup, &processes).map(|(p, port)| (p, Some(port)))?
-        } else {
-            (processes.iter().find(|p| opened(p, &files).any(|file| has_lock(p, &file)))?, None)
-        };
-        // The member itself has them if its newest start has succeeded, or if it still loads its db.
-        let is_other = if cause == Cause::DbLocked {
-            processes
-                .iter()
-                .any(|p| p != process && is_server_name(&p.name) && opened(p, &files).next().is_some())
-        } else {
-            let failure = log.events.iter().rfind(|(_, event)| *event == LogEvent::Failed);
-            failure.is_some_and(|(at, _)| process.age() > time_between(*at, Timestamp::now()) + AGE_MARGIN)
-        };
-        (is_other || !is_server_name(&process.name)).then(|| blocker(process, port, cause))
-    }
+/// Returns `None` unless the log complains about a port or a lock, and another process still has it.
+pub(super) fn find_blocker(host: &HostFiles, setup: &EtcdSetup, log: &LogReport) -> Option<BlockingProcess> {
+    let cause = log.cause().filter(|c| matches!(c, Cause::PortInUse | Cause::DataInUse | Cause::DbLocked))?;
+    let mut processes = HostProcess::find_in(&host.path("/proc"), |_| true);
+    processes.retain(|p| p.pid != std::process::id());
+    let files = locked_paths(host, setup);
+    let (process, port) = if cause == Cause::PortInUse {
+        find_listener(host, setup, &processes).map(|(p, port)| (p, Some(port)))?
+    } else {
+        (processes.iter().find(|p| opened(p, &files).any(|file| has_lock(p, &file)))?, None)
+    };
+    // The member itself has them if its newest start has succeeded, or if it still loads its db.
+    let is_other = if cause == Cause::DbLocked {
+        processes
+            .iter()
+            .any(|p| p != process && is_server_name(&p.name) && opened(p, &files).next().is_some())
+    } else {
+        let failure = log.events.iter().rfind(|(_, event)| *event == LogEvent::Failed);
+        failure.is_some_and(|(at, _)| process.age() > time_between(*at, Timestamp::now()) + AGE_MARGIN)
+    };
+    (is_other || !is_server_name(&process.name)).then(|| blocker(process, port, cause))
+}
 
-    /// Returns the process at a port of `setup`, if no etcd uses the data of `setup`.
-    /// Its responses say nothing about that data.
-    pub(super) fn find_other_etcd(
-        &self,
-        setup: &EtcdSetup,
-        has_cluster_changed: bool,
-    ) -> Option<BlockingProcess> {
-        let data = self.data_dir_of(setup)?;
-        if !data.database().exists() || data.is_database_open().ok()? {
-            return None;
-        }
-        let mut processes = HostProcess::find_in(&self.path("/proc"), |_| true);
-        // In a crash loop, the member itself has its peer port for a moment.
-        let own = self.process_of(setup, self.etcd_processes());
-        processes.retain(|p| Some(p) != own.as_ref());
-        let (process, port) = self.find_listener(setup, &processes)?;
-        // Without one of these signs, the settings may be those of a package that is not in use.
-        let is_wanted = has_cluster_changed || self.log_of(setup)?.cause() == Some(Cause::PortInUse);
-        is_wanted.then(|| blocker(process, Some(port), Cause::PortInUse))
+/// Returns the process at a port of `setup`, if no etcd uses the data of `setup`.
+/// Its responses say nothing about that data.
+pub(super) fn find_other_etcd(
+    host: &HostFiles,
+    setup: &EtcdSetup,
+    has_cluster_changed: bool,
+) -> Option<BlockingProcess> {
+    let data = DataDir::from_setup(host, setup)?;
+    if !data.database().exists() || data.is_database_open().ok()? {
+        return None;
     }
+    let mut processes = HostProcess::find_in(&host.path("/proc"), |_| true);
+    // In a crash loop, the member itself has its peer port for a moment.
+    let own = process_of(host, setup, etcd_processes(host));
+    processes.retain(|p| Some(p) != own.as_ref());
+    let (process, port) = find_listener(host, setup, &processes)?;
+    // Without one of these signs, the settings may be those of a package that is not in use.
+    let is_wanted = has_cluster_changed || read_setup_log(host, setup)?.cause() == Some(Cause::PortInUse);
+    is_wanted.then(|| blocker(process, Some(port), Cause::PortInUse))
+}
 
-    /// Returns whether the first etcd of this host exits because another process has its port.
-    pub fn is_port_taken(&self) -> bool {
-        self.stored_setups().next().is_some_and(|setup| self.find_other_etcd(&setup, false).is_some())
-    }
+/// Returns whether the first etcd of this host exits because another process has its port.
+pub fn is_port_taken(host: &HostFiles) -> bool {
+    stored_setups(host).next().is_some_and(|setup| find_other_etcd(host, &setup, false).is_some())
+}
 
-    fn locked_paths(&self, setup: &EtcdSetup) -> Vec<PathBuf> {
-        let Some(data) = self.data_dir_of(setup) else { return Vec::new() };
-        entries(&self.wal_of(setup, &data)).chain([data.database()]).collect()
-    }
+fn locked_paths(host: &HostFiles, setup: &EtcdSetup) -> Vec<PathBuf> {
+    let Some(data) = DataDir::from_setup(host, setup) else { return Vec::new() };
+    entries(&wal_directory(host, setup, &data)).chain([data.database()]).collect()
+}
 
-    fn find_listener<'a>(
-        &self,
-        setup: &EtcdSetup,
-        processes: &'a [HostProcess],
-    ) -> Option<(&'a HostProcess, u16)> {
-        if !setup.has_host_network() {
-            return None;
-        }
-        let settings = [
-            ("listen-peer-urls", DEFAULT_PEER_URL),
-            ("listen-client-urls", DEFAULT_CLIENT_URL),
-            ("listen-client-http-urls", ""),
-            ("listen-metrics-urls", ""),
-        ];
-        let sockets = self.listeners();
-        let urls = settings.into_iter().flat_map(|(name, default)| setup.settings.list(name, default));
-        urls.filter_map(|url| Endpoint::parse(url).ok()).find_map(|url| {
-            let socket = sockets.iter().find(|s| collides(&url, s.local))?;
-            Some((processes.iter().find(|p| p.sockets().contains(&socket.inode))?, socket.local.port()))
-        })
+fn find_listener<'a>(
+    host: &HostFiles,
+    setup: &EtcdSetup,
+    processes: &'a [HostProcess],
+) -> Option<(&'a HostProcess, u16)> {
+    if !setup.has_host_network() {
+        return None;
     }
+    let settings = [
+        ("listen-peer-urls", DEFAULT_PEER_URL),
+        ("listen-client-urls", DEFAULT_CLIENT_URL),
+        ("listen-client-http-urls", ""),
+        ("listen-metrics-urls", ""),
+    ];
+    let sockets = listening_sockets(host);
+    let urls = settings.into_iter().flat_map(|(name, default)| setup.settings.list(name, default));
+    urls.filter_map(|url| Endpoint::parse(url).ok()).find_map(|url| {
+        let socket = sockets.iter().find(|s| collides(&url, s.local))?;
+        Some((processes.iter().find(|p| p.sockets().contains(&socket.inode))?, socket.local.port()))
+    })
 }
 
 fn blocker(process: &HostProcess, port: Option<u16>, cause: Cause) -> BlockingProcess {

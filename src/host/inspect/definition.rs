@@ -7,11 +7,12 @@ use itertools::Itertools;
 
 use super::file_times::{changed_at, stat_file};
 use super::versions::{image_version, program_version};
+use crate::host::discovery::settings_source::{SettingsSource, setting_places};
 use crate::host::files::{HostFiles, file_name, is_same_file, resolve};
 use crate::host::process::procfs::HostProcess;
 use crate::host::settings::reader::{EtcdSettings, SettingsError, has_variable};
 use crate::host::settings::setup::EtcdSetup;
-use crate::host::settings::static_pods::{ETCD, MANIFEST_DIRECTORY};
+use crate::host::settings::static_pods::{ETCD, MANIFEST_DIRECTORY, StaticPods, read_manifest};
 use crate::host::settings::unit::{ServiceUnit, find_unit};
 use crate::model::Endpoint;
 use crate::model::host::files::{
@@ -33,7 +34,7 @@ pub(super) struct MemberDefinition<'a> {
 impl<'a> MemberDefinition<'a> {
     pub(super) fn new(host: &'a HostFiles, setup: &'a EtcdSetup, process: Option<&'a HostProcess>) -> Self {
         let has_unit = setup.kind == InstallationKind::Systemd
-            && host.unit().is_some_and(|unit| match unit.settings {
+            && SettingsSource::from_unit(host).is_some_and(|unit| match unit.settings {
                 Ok(settings) => settings.is_empty() || settings == setup.settings,
                 Err(_) => true,
             });
@@ -119,7 +120,7 @@ impl<'a> MemberDefinition<'a> {
             paths.extend(unit.environment_files());
         }
         if self.setup.kind == InstallationKind::Systemd {
-            let mut usual = self.host.settings_files();
+            let mut usual = SettingsSource::from_usual_files(self.host);
             let own = usual.find(|file| file.settings.as_ref().is_ok_and(|s| *s == self.setup.settings));
             paths.extend(own.map(|file| file.path));
         }
@@ -150,9 +151,9 @@ impl<'a> MemberDefinition<'a> {
         }
         let data_dir = self.setup.path("data-dir").map(|path| resolve(&path)).unwrap_or_default();
         let mut files = Vec::new();
-        for copy in self.host.static_pods().copies(&[ETCD], &data_dir).sorted() {
+        for copy in StaticPods::on_host(self.host).copies(&[ETCD], &data_dir).sorted() {
             let path = Path::new(MANIFEST_DIRECTORY).join(&*file_name(&copy));
-            let Some(pod) = self.host.read_manifest(&path) else { continue };
+            let Some(pod) = read_manifest(self.host, &path) else { continue };
             let Some(mut file) = stat_file(self.host, &path, FileRole::OtherManifest) else { continue };
             file.version = pod.image().and_then(image_version);
             if let Some((stored, running)) = pod.etcd_settings(self.host).ok().zip(running) {
@@ -241,7 +242,7 @@ impl<'a> MemberDefinition<'a> {
             // A script or an image may add a setting.
             differences.retain(|difference| difference.stored.is_some());
         }
-        let places = self.host.setting_places(self.setup);
+        let places = setting_places(self.host, self.setup);
         for difference in differences {
             let place = places.iter().find(|place| place.name == difference.name).map(|place| &place.file);
             let candidates = files.iter_mut().filter(|file| file.role.has_settings());
@@ -263,7 +264,7 @@ pub(super) fn report_invalid_unit(host: &HostFiles) -> FileReport {
     let setup = EtcdSetup::new(InstallationKind::Systemd, EtcdSettings::default());
     let mut files = MemberDefinition::new(host, &setup, None).settings_files();
     if let Some(SettingsError::Unreadable { path, .. } | SettingsError::Invalid { path, .. }) =
-        host.unit().and_then(|unit| unit.settings.err())
+        SettingsSource::from_unit(host).and_then(|unit| unit.settings.err())
         && files.iter().all(|file| Path::new(file.path.raw()) != path)
     {
         files.extend(stat_file(host, &path, FileRole::Config));

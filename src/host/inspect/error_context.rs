@@ -14,7 +14,7 @@ use crate::advice::causes::{Remedy, join_steps};
 use crate::host::files::{HostFiles, resolve};
 use crate::host::process::procfs::HostProcess;
 use crate::host::settings::setup::EtcdSetup;
-use crate::host::sockets::{is_conflict, is_own_address};
+use crate::host::sockets::{is_conflict, is_own_address, listening_sockets};
 use crate::model::UntrustedText;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::text::{quoted_path, shortened};
@@ -24,83 +24,76 @@ use crate::snapshot::DirectorySpace;
 const MAX_LINES: usize = 5;
 const MAX_VALUE_CHARS: usize = 300;
 
-impl HostFiles {
-    /// Adds one line for each path, address and setting in the exit error, or in the advice for it.
-    pub(super) fn with_error_context(&self, setup: &EtcdSetup, etcd: LocalEtcd) -> LocalEtcd {
-        let Some(error) = etcd.log.as_ref().and_then(|log| log.exit_error.as_ref()) else { return etcd };
-        let advice = match error.known.map(|cause| &cause.row().remedy) {
-            Some(Remedy::OnHost(steps) | Remedy::Flags { by_user: steps, .. }) => {
-                join_steps(steps).to_string()
-            }
-            _ => String::new(),
-        };
-        let words = [error.quote.raw(), &advice]
-            .into_iter()
-            .flat_map(|text| text.split([' ', '"', '\'', ',', ';', '(', ')', '=']));
-        let lines = words.map(|word| word.trim_end_matches([':', '.'])).unique().filter_map(|word| {
-            if let Some(name) = word.strip_prefix("--") {
-                describe_setting(setup, name)
-            } else if word.starts_with('/') {
-                self.describe_path(&setup.host_path(word.as_ref())?)
-            } else {
-                self.describe_address(setup, word.parse().ok()?)
-            }
-        });
-        let error_context = lines.take(MAX_LINES).map(UntrustedText::new).collect();
-        LocalEtcd { error_context, ..etcd }
-    }
-
-    /// Describes the nearest parent if the path does not exist.
-    fn describe_path(&self, path: &Path) -> Option<String> {
-        let (found, stat) = path.ancestors().find_map(|p| Some((p, self.path(p).metadata().ok()?)))?;
-        let name = match quoted_path(found) {
-            parent if found != path => format!("{} does not exist; {parent}", quoted_path(path)),
-            name => name,
-        };
-        let passwd = self.read("/etc/passwd").unwrap_or_default();
-        let uid = stat.uid().to_string();
-        let mut accounts = passwd.lines().filter_map(|line| line.split(':').next_tuple());
-        let user = accounts.find(|(_, _, id)| *id == uid).map(|(name, _, _)| name);
-        let mut line = format!("{name}: owner {}, mode {:o}", user.unwrap_or(&uid), stat.mode() & 0o777);
-        let mounts = MountInfos::from_read(self.read("/proc/self/mountinfo").unwrap_or_default().as_bytes());
-        let real = resolve(found);
-        let mounts = mounts.into_iter().flatten().filter(|mount| real.starts_with(&mount.mount_point));
-        if let Some(mount) = mounts.max_by_key(|mount| mount.mount_point.as_os_str().len()) {
-            let access = if mount.mount_options.contains_key("ro") { ", read-only" } else { "" };
-            line += &format!("; on {} ({}{access})", quoted_path(&mount.mount_point), mount.fs_type);
-        }
-        let space = statvfs(self.path(found)).ok()?;
-        let inodes = if space.f_files > 0 {
-            format!(" and {} inodes", thousands(space.f_favail))
+/// Adds one line for each path, address and setting in the exit error, or in the advice for it.
+pub(super) fn with_error_context(host: &HostFiles, setup: &EtcdSetup, etcd: LocalEtcd) -> LocalEtcd {
+    let Some(error) = etcd.log.as_ref().and_then(|log| log.exit_error.as_ref()) else { return etcd };
+    let advice = match error.known.map(|cause| &cause.row().remedy) {
+        Some(Remedy::OnHost(steps) | Remedy::Flags { by_user: steps, .. }) => join_steps(steps).to_string(),
+        _ => String::new(),
+    };
+    let words = [error.quote.raw(), &advice]
+        .into_iter()
+        .flat_map(|text| text.split([' ', '"', '\'', ',', ';', '(', ')', '=']));
+    let lines = words.map(|word| word.trim_end_matches([':', '.'])).unique().filter_map(|word| {
+        if let Some(name) = word.strip_prefix("--") {
+            describe_setting(setup, name)
+        } else if word.starts_with('/') {
+            describe_path(host, &setup.host_path(word.as_ref())?)
         } else {
-            String::new()
-        };
-        Some(format!("{line}, {}{inodes} free", DirectorySpace::from(space).free))
-    }
-
-    fn name_in_hosts_file(&self, address: IpAddr) -> Option<String> {
-        let text = self.read("/etc/hosts").ok()?;
-        let mut entries = text.lines().filter_map(|line| line.split_whitespace().next_tuple());
-        entries.find(|(first, _)| first.parse() == Ok(address)).map(|(_, name)| name.into())
-    }
-
-    fn describe_address(&self, setup: &EtcdSetup, address: SocketAddr) -> Option<String> {
-        if !setup.has_host_network() {
-            return None;
+            describe_address(host, setup, word.parse().ok()?)
         }
-        let ip = address.ip();
-        if !ip.is_unspecified() && !ip.is_loopback() && !is_own_address(&ip.to_string()) {
-            let origin = self.name_in_hosts_file(ip).map(|name| format!("; /etc/hosts gives it to {name}"));
-            let origin = origin.unwrap_or_default();
-            return Some(format!("{address}: this host does not have that address{origin}"));
-        }
-        let Some(socket) = self.listeners().into_iter().find(|s| is_conflict(s.local, address)) else {
-            return Some(format!("{address}: nothing listens there now"));
-        };
-        let processes = HostProcess::find_in(&self.path("/proc"), |_| true);
-        let process = processes.iter().find(|p| p.sockets().contains(&socket.inode))?;
-        Some(format!("{address}: process {} ({}) listens there", process.pid, process.name))
+    });
+    let error_context = lines.take(MAX_LINES).map(UntrustedText::new).collect();
+    LocalEtcd { error_context, ..etcd }
+}
+
+/// Describes the nearest parent if the path does not exist.
+fn describe_path(host: &HostFiles, path: &Path) -> Option<String> {
+    let (found, stat) = path.ancestors().find_map(|p| Some((p, host.path(p).metadata().ok()?)))?;
+    let name = match quoted_path(found) {
+        parent if found != path => format!("{} does not exist; {parent}", quoted_path(path)),
+        name => name,
+    };
+    let passwd = host.read("/etc/passwd").unwrap_or_default();
+    let uid = stat.uid().to_string();
+    let mut accounts = passwd.lines().filter_map(|line| line.split(':').next_tuple());
+    let user = accounts.find(|(_, _, id)| *id == uid).map(|(name, _, _)| name);
+    let mut line = format!("{name}: owner {}, mode {:o}", user.unwrap_or(&uid), stat.mode() & 0o777);
+    let mounts = MountInfos::from_read(host.read("/proc/self/mountinfo").unwrap_or_default().as_bytes());
+    let real = resolve(found);
+    let mounts = mounts.into_iter().flatten().filter(|mount| real.starts_with(&mount.mount_point));
+    if let Some(mount) = mounts.max_by_key(|mount| mount.mount_point.as_os_str().len()) {
+        let access = if mount.mount_options.contains_key("ro") { ", read-only" } else { "" };
+        line += &format!("; on {} ({}{access})", quoted_path(&mount.mount_point), mount.fs_type);
     }
+    let space = statvfs(host.path(found)).ok()?;
+    let inodes =
+        if space.f_files > 0 { format!(" and {} inodes", thousands(space.f_favail)) } else { String::new() };
+    Some(format!("{line}, {}{inodes} free", DirectorySpace::from(space).free))
+}
+
+fn name_in_hosts_file(host: &HostFiles, address: IpAddr) -> Option<String> {
+    let text = host.read("/etc/hosts").ok()?;
+    let mut entries = text.lines().filter_map(|line| line.split_whitespace().next_tuple());
+    entries.find(|(first, _)| first.parse() == Ok(address)).map(|(_, name)| name.into())
+}
+
+fn describe_address(host: &HostFiles, setup: &EtcdSetup, address: SocketAddr) -> Option<String> {
+    if !setup.has_host_network() {
+        return None;
+    }
+    let ip = address.ip();
+    if !ip.is_unspecified() && !ip.is_loopback() && !is_own_address(&ip.to_string()) {
+        let origin = name_in_hosts_file(host, ip).map(|name| format!("; /etc/hosts gives it to {name}"));
+        let origin = origin.unwrap_or_default();
+        return Some(format!("{address}: this host does not have that address{origin}"));
+    }
+    let Some(socket) = listening_sockets(host).into_iter().find(|s| is_conflict(s.local, address)) else {
+        return Some(format!("{address}: nothing listens there now"));
+    };
+    let processes = HostProcess::find_in(&host.path("/proc"), |_| true);
+    let process = processes.iter().find(|p| p.sockets().contains(&socket.inode))?;
+    Some(format!("{address}: process {} ({}) listens there", process.pid, process.name))
 }
 
 /// A token can be a secret.

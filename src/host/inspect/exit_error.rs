@@ -8,8 +8,10 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::advice::causes::Remedy;
-use crate::host::data::directory::{DataDir, wal_files};
+use crate::host::data::directory::{DataDir, wal_directory, wal_files};
+use crate::host::discovery::settings_source::settings_changed_at;
 use crate::host::files::{HostFiles, is_absent};
+use crate::host::log::sources::read_setup_log;
 use crate::host::settings::setup::EtcdSetup;
 use crate::model::host::repair::{OwnData, OwnRole, RepairEvidence};
 use crate::model::log::{Cause, LogEvent, LogReport};
@@ -76,21 +78,24 @@ pub(super) fn exit_cause(log: &LogReport) -> Option<Cause> {
     log.exit_error.as_ref()?.known
 }
 
-impl HostFiles {
-    /// Adds what only the recent log shows: the member was removed before its db had that, or its db is too
-    /// old for its WAL.
-    pub fn apply_logged_error(&self, setup: &EtcdSetup, data: &DataDir, evidence: &mut RepairEvidence) {
-        let file_times = DataFileTimes::read(&data.database(), &self.wal_of(setup, data));
-        let Some(mut log) = self.log_of(setup).filter(|log| log.last_line_at > data.restored_at()) else {
-            return;
-        };
-        forget_error_of_former_files(&mut log, &file_times);
-        forget_old_error(&mut log, evidence.own.data, self.settings_changed_at(), Timestamp::now());
-        let known = exit_cause(&log);
-        if known.is_some_and(|known| known.row().remedy == Remedy::Membership || known == Cause::DbBehindWal)
-        {
-            apply_exit_error(&log, evidence);
-        }
+/// Adds what only the recent log shows: the member was removed before its db had that, or its db is too
+/// old for its WAL.
+pub fn apply_logged_error(
+    host: &HostFiles,
+    setup: &EtcdSetup,
+    data: &DataDir,
+    evidence: &mut RepairEvidence,
+) {
+    let file_times = DataFileTimes::read(&data.database(), &wal_directory(host, setup, data));
+    let Some(mut log) = read_setup_log(host, setup).filter(|log| log.last_line_at > data.restored_at())
+    else {
+        return;
+    };
+    forget_error_of_former_files(&mut log, &file_times);
+    forget_old_error(&mut log, evidence.own.data, settings_changed_at(host), Timestamp::now());
+    let known = exit_cause(&log);
+    if known.is_some_and(|known| known.row().remedy == Remedy::Membership || known == Cause::DbBehindWal) {
+        apply_exit_error(&log, evidence);
     }
 }
 

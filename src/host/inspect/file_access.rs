@@ -25,6 +25,18 @@ struct ServiceAccount {
 }
 
 impl ServiceAccount {
+    fn read(host: &HostFiles, passwd: &str) -> Option<Self> {
+        let user = unit_user(host)?;
+        let (name, _, uid, gid) = rows(passwd).find(|(name, _, uid, _)| *name == user || *uid == user)?;
+        let of_unit = ["Group", "SupplementaryGroups"].map(|key| unit_values(host, key)).concat().join(" ");
+        let groups = host.read("/etc/group").unwrap_or_default();
+        let groups = rows(&groups).filter(|(group, _, _, users)| {
+            users.split(',').contains(&name) || of_unit.split(' ').contains(group)
+        });
+        let groups = groups.map(|(_, _, id, _)| id).chain([gid]).filter_map(|id| id.parse().ok()).collect();
+        Some(Self { name: name.into(), uid: uid.parse().ok().filter(|uid| *uid != 0)?, groups })
+    }
+
     fn can_use(&self, stat: &Metadata, access: u32) -> bool {
         let of_group = if self.groups.contains(&stat.gid()) { 3 } else { 0 };
         let shift = if stat.uid() == self.uid { 6 } else { of_group };
@@ -125,60 +137,45 @@ fn may_have_other_files(directory: &Path) -> bool {
             || entries(directory).any(|p| !is_data_of_etcd(&p) && !p.ends_with("lost+found")))
 }
 
-impl HostFiles {
-    fn service_account(&self, passwd: &str) -> Option<ServiceAccount> {
-        let user = unit_user(self)?;
-        let (name, _, uid, gid) = rows(passwd).find(|(name, _, uid, _)| *name == user || *uid == user)?;
-        let of_unit = ["Group", "SupplementaryGroups"].map(|key| unit_values(self, key)).concat().join(" ");
-        let groups = self.read("/etc/group").unwrap_or_default();
-        let groups = rows(&groups).filter(|(group, _, _, users)| {
-            users.split(',').contains(&name) || of_unit.split(' ').contains(group)
-        });
-        let groups = groups.map(|(_, _, id, _)| id).chain([gid]).filter_map(|id| id.parse().ok()).collect();
-        Some(ServiceAccount { name: name.into(), uid: uid.parse().ok().filter(|uid| *uid != 0)?, groups })
+pub(super) fn denied_file(host: &HostFiles, setup: &EtcdSetup) -> Option<DeniedFile> {
+    if setup.kind != InstallationKind::Systemd {
+        return None;
     }
+    let passwd = host.read("/etc/passwd").ok()?;
+    let account = ServiceAccount::read(host, &passwd)?;
+    // The data directory can also have files of other programs.
+    let data = [
+        (setup.path("data-dir"), READ | WRITE, false),
+        (setup.path("data-dir").map(|path| path.join("member")), READ | WRITE, true),
+        (setup.path("wal-dir"), READ | WRITE, true),
+    ];
+    let files = setup.settings.names().chain(["config-file"]).filter(|name| name.ends_with("-file"));
+    let needs = data.into_iter().chain(files.map(|name| (setup.path(name), READ, false)));
+    let found = needs
+        .filter_map(|(path, access, is_tree)| Some(account.check(&host.path(path?), access, is_tree)))
+        .concat();
+    let (file, _) = found.first()?;
+    let stat = file.metadata().ok()?;
+    let uid = stat.uid().to_string();
+    Some(DeniedFile {
+        user: account.name.into(),
+        path: quoted_path(file).into(),
+        owner: rows(&passwd).find(|row| row.2 == uid).map_or(uid.as_str(), |row| row.0).into(),
+        mode: stat.mode() & 0o777,
+        repair: found.iter().map(|(_, steps)| steps.clone()).unique().concat(),
+    })
+}
 
-    pub(super) fn denied_file(&self, setup: &EtcdSetup) -> Option<DeniedFile> {
-        if setup.kind != InstallationKind::Systemd {
-            return None;
-        }
-        let passwd = self.read("/etc/passwd").ok()?;
-        let account = self.service_account(&passwd)?;
-        // The data directory can also have files of other programs.
-        let data = [
-            (setup.path("data-dir"), READ | WRITE, false),
-            (setup.path("data-dir").map(|path| path.join("member")), READ | WRITE, true),
-            (setup.path("wal-dir"), READ | WRITE, true),
-        ];
-        let files = setup.settings.names().chain(["config-file"]).filter(|name| name.ends_with("-file"));
-        let needs = data.into_iter().chain(files.map(|name| (setup.path(name), READ, false)));
-        let found = needs
-            .filter_map(|(path, access, is_tree)| Some(account.check(&self.path(path?), access, is_tree)))
-            .concat();
-        let (file, _) = found.first()?;
-        let stat = file.metadata().ok()?;
-        let uid = stat.uid().to_string();
-        Some(DeniedFile {
-            user: account.name.into(),
-            path: quoted_path(file).into(),
-            owner: rows(&passwd).find(|row| row.2 == uid).map_or(uid.as_str(), |row| row.0).into(),
-            mode: stat.mode() & 0o777,
-            repair: found.iter().map(|(_, steps)| steps.clone()).unique().concat(),
+pub(crate) fn unmounted_files(host: &HostFiles, setup: &EtcdSetup) -> Vec<UnmountedFile> {
+    let names = setup.settings.names().filter(|name| name.ends_with("-file") && setup.path(name).is_none());
+    let paths = names.filter_map(|name| setup.settings.get(name)).map(Path::new);
+    paths
+        .filter(|path| path.is_absolute() && host.path(path).is_file())
+        .map(|path| UnmountedFile {
+            path: path.into(),
+            mount: setup.container.as_ref().and_then(|c| c.mount_with(path)),
         })
-    }
-
-    pub(crate) fn unmounted_files(&self, setup: &EtcdSetup) -> Vec<UnmountedFile> {
-        let names =
-            setup.settings.names().filter(|name| name.ends_with("-file") && setup.path(name).is_none());
-        let paths = names.filter_map(|name| setup.settings.get(name)).map(Path::new);
-        paths
-            .filter(|path| path.is_absolute() && self.path(path).is_file())
-            .map(|path| UnmountedFile {
-                path: path.into(),
-                mount: setup.container.as_ref().and_then(|c| c.mount_with(path)),
-            })
-            .collect()
-    }
+        .collect()
 }
 
 fn rows(text: &str) -> impl Iterator<Item = (&str, &str, &str, &str)> {

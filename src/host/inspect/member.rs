@@ -6,23 +6,36 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::certificates::MemberTls;
+use super::conflicts::{find_blocker, find_other_etcd};
 use super::definition::{report_invalid_manifest, report_invalid_unit};
+use super::error_context::with_error_context;
 use super::exit_error::{
     DataFileTimes, apply_exit_error, exit_cause, forget_error_of_former_files, forget_old_error,
     forget_removal,
 };
+use super::file_access::{denied_file, unmounted_files};
 use super::file_times::find_baseline;
-use super::selection::{HostMember, is_down};
-use crate::host::data::directory::DataDir;
+use super::selection::{HostMember, MemberSearch, is_down};
+use super::settings::settings_report;
+use crate::host::data::directory::{DataDir, wal_directory};
 use crate::host::data::reader::DataReader;
-use crate::host::data::repair_evidence::{MemberFiles, RememberedState};
+use crate::host::data::repair_evidence::{MemberFiles, RememberedState, read_repair_evidence};
+use crate::host::discovery::distribution::{etcd_with_invalid_manifest, etcd_with_invalid_unit};
+use crate::host::discovery::settings_source::{setting_places, settings_changed_at};
 use crate::host::files::{HostFiles, free_space, lacks_inodes};
+use crate::host::log::sources::read_setup_log;
+use crate::host::log::supervisor::read_supervisor;
 use crate::host::log::without_exit;
+use crate::host::process::oom_kills::read_oom_kills;
 use crate::host::process::procfs::HostProcess;
 use crate::host::process::record::SeenProcess;
+use crate::host::process::search::process_of;
+use crate::host::process::trust::etcd_processes;
 use crate::host::settings::container::Container;
 use crate::host::settings::reader::is_literal;
 use crate::host::settings::setup::EtcdSetup;
+use crate::host::settings::static_pods::StaticPods;
 use crate::host::settings::unit::member_units;
 use crate::model::host::local_etcd::{LocalEtcd, LocalRestore};
 use crate::model::units::time_between;
@@ -35,149 +48,147 @@ const START_TIME: Duration = Duration::from_secs(10);
 /// After this time, a member with another cluster id has a new problem, and must not get the old snapshot.
 const MAX_RESTORE_AGE: Duration = Duration::from_secs(3 * 86_400);
 
-impl HostFiles {
-    /// Returns `None` if no etcd of this host belongs to the cluster of `view`. `is_found_here` means that
-    /// the user has not selected the cluster. The files of a member are verified only if it is down, and has
-    /// not been stopped on purpose. `memory` gets whether this is the first etcd of the host.
-    pub fn inspect(
-        &self,
-        view: &ClusterEvidence,
-        is_found_here: bool,
-        last_process: Option<&SeenProcess>,
-        reader: &mut DataReader,
-        memory: impl FnOnce(bool) -> RememberedState,
-    ) -> Option<LocalEtcd> {
-        if !IS_LINUX {
-            // Without `/proc`, a running etcd would count as stopped.
-            return None;
-        }
-        let processes = self.etcd_processes();
-        if is_found_here
-            && processes.is_empty()
-            && let Some(mut etcd) = self.etcd_with_invalid_manifest()
-            && is_down(view, &etcd)
-        {
-            etcd.settings.files = report_invalid_manifest(self);
-            return Some(etcd);
-        }
-        let Some(member) = self.find_member(view, is_found_here, &processes, last_process) else {
-            let mut etcd = self.etcd_with_invalid_unit(view.at)?;
-            etcd.settings.files = report_invalid_unit(self);
-            return (is_found_here && processes.is_empty() && is_down(view, &etcd)).then_some(etcd);
-        };
-        let host = self.with_unit(member.setup.unit.clone());
-        // The user of a second unit is trusted only for the member of that unit.
-        let is_other_unit = !member.is_default && member.setup.unit.is_some();
-        let processes = if is_other_unit { host.etcd_processes() } else { processes };
-        host.inspect_member(view, member, processes, reader, memory)
+/// Returns `None` if no etcd of this host belongs to the cluster of `view`. `is_found_here` means that
+/// the user has not selected the cluster. The files of a member are verified only if it is down, and has
+/// not been stopped on purpose. `memory` gets whether this is the first etcd of the host.
+pub fn inspect_host(
+    host: &HostFiles,
+    view: &ClusterEvidence,
+    is_found_here: bool,
+    last_process: Option<&SeenProcess>,
+    reader: &mut DataReader,
+    memory: impl FnOnce(bool) -> RememberedState,
+) -> Option<LocalEtcd> {
+    if !IS_LINUX {
+        // Without `/proc`, a running etcd would count as stopped.
+        return None;
     }
+    let processes = etcd_processes(host);
+    if is_found_here
+        && processes.is_empty()
+        && let Some(mut etcd) = etcd_with_invalid_manifest(host)
+        && is_down(view, &etcd)
+    {
+        etcd.settings.files = report_invalid_manifest(host);
+        return Some(etcd);
+    }
+    let search = MemberSearch { host, view, is_found_here };
+    let Some(member) = search.find(&processes, last_process) else {
+        let mut etcd = etcd_with_invalid_unit(host, view.at)?;
+        etcd.settings.files = report_invalid_unit(host);
+        return (is_found_here && processes.is_empty() && is_down(view, &etcd)).then_some(etcd);
+    };
+    let host = host.with_unit(member.setup.unit.clone());
+    // The user of a second unit is trusted only for the member of that unit.
+    let is_other_unit = !member.is_default && member.setup.unit.is_some();
+    let processes = if is_other_unit { etcd_processes(&host) } else { processes };
+    inspect_member(&host, view, member, processes, reader, memory)
+}
 
-    fn inspect_member(
-        &self,
-        view: &ClusterEvidence,
-        member: HostMember,
-        processes: Vec<HostProcess>,
-        reader: &mut DataReader,
-        memory: impl FnOnce(bool) -> RememberedState,
-    ) -> Option<LocalEtcd> {
-        let HostMember { mut setup, mut etcd, is_default } = member;
-        let row = view.row_of(&etcd)?;
-        if setup.is_name_guessed && row.listed && !row.name.is_empty() {
-            setup.settings.set("name", row.name.raw());
-            etcd.name = row.name.clone();
-        }
-        let process = self.process_of(&setup, processes);
-        let process = process.as_ref();
-        let has_started = row.state.is_responding() || process.is_some_and(|p| p.age() > START_TIME);
-        etcd.has_process = process.is_some();
-        etcd.pid = process.map(|process| process.pid);
-        etcd.units = member_units(self).map(|unit| unit.name).collect();
-        etcd.certificates = self.certificates(&setup);
-        etcd.peer_authority = self.peer_authority(&setup);
-        etcd.settings = self.settings_report(&setup, process, row);
-        if !has_started {
-            etcd.unmounted_files = self.unmounted_files(&setup);
-            etcd.denied_file = self.denied_file(&setup);
-            if process.is_none() {
-                etcd.supervisor = self.supervisor(&setup, view.at);
-            }
-        }
-        let data = self.data_dir_of(&setup);
-        let file_times =
-            data.as_ref().map(|data| DataFileTimes::read(&data.database(), &self.wal_of(&setup, data)));
-        if !row.state.is_healthy() {
-            etcd.setting_places = self.setting_places(&setup);
-            etcd.log = self.log_of(&setup);
-            if let Some(log) = &etcd.log
-                && !row.state.is_responding()
-            {
-                etcd.blocker = self.find_blocker(&setup, log);
-            }
-            if has_started {
-                etcd.log = etcd.log.map(without_exit);
-            } else {
-                etcd.oom_kills =
-                    setup.container.as_ref().map_or_else(|| self.oom_kills(), Container::oom_kills);
-            }
-        }
-        // A process that fails our handshake is not in a crash loop.
-        if !has_started && row.state != MemberState::Tls {
-            let wal = data.as_ref().map(|data| self.wal_of(&setup, data));
-            etcd.settings.files.baseline = find_baseline(etcd.log.as_ref(), wal.as_deref());
-        }
-        if etcd.blocker.is_none() && (row.state.is_responding() || row.separate.is_some()) {
-            etcd.blocker = self.find_other_etcd(&setup, view.alarming_change().is_some());
-        }
-        let Some((data, file_times)) = data.zip(file_times) else {
-            return Some(self.with_error_context(&setup, etcd));
-        };
-        let wal = self.wal_of(&setup, &data);
-        let created = data.member().metadata().and_then(|directory| directory.created());
-        etcd.data_created_at = created.ok().and_then(|at| at.try_into().ok());
-        etcd.disk_free = [&data.path, &wal].into_iter().filter_map(|path| free_space(path)).min();
-        etcd.lacks_inodes = [&data.path, &wal].into_iter().any(|path| lacks_inodes(path));
-        etcd.has_deleted_db =
-            process.is_some() && !data.database().exists() && data.has_etcd_with_deleted_database();
-        etcd.restore_directories = data.restore_directories();
-        read_last_restore(&data, &mut etcd, view.at);
-        let pods = self.static_pods();
-        if pods.has_stopped_pods() || !has_started {
-            etcd.interrupted_restore = data.interrupted_restore(&pods);
-        }
-        if !has_started && !etcd.log.as_ref().is_some_and(|log| log.is_stopped) {
-            etcd.data = Some(reader.read(&data.database(), &wal));
-        }
-        // A learner still reports a leader that is dead.
-        let has_problem = !row.state.is_healthy()
-            || row.learner
-            || view.outage().is_some()
-            || view.alarming_change().is_some();
-        let may_be_split = view.member_count() == 1 && etcd.initial_peer_urls.len() > etcd.peer_urls.len();
-        // After a restore, the members of the old cluster may start again.
-        if has_problem || may_be_split || !etcd.restore_directories.is_empty() {
-            let files = MemberFiles {
-                data: &data,
-                wal: &wal,
-                setup: Some(&setup),
-                report: etcd.data.as_ref(),
-                is_copy_needed: view.leader.is_none() || view.change.is_some(),
-            };
-            let mut evidence = self.repair_evidence(files, &memory(is_default), reader);
-            evidence.own.setup.is_default = is_default;
-            etcd.old_peer_url = old_peer_url(&setup, &etcd, &evidence.own.peer_urls);
-            if let Some(log) = &mut etcd.log {
-                let changed_at = self.settings_changed_at().filter(|at| !etcd.has_process && *at <= view.at);
-                if etcd.has_process || row.state == MemberState::Unstarted {
-                    forget_removal(log, &file_times);
-                }
-                forget_error_of_former_files(log, &file_times);
-                forget_old_error(log, evidence.own.data, changed_at, view.at);
-                apply_exit_error(log, &mut evidence);
-            }
-            etcd.repair = Some(evidence);
-        }
-        Some(self.with_error_context(&setup, etcd))
+fn inspect_member(
+    host: &HostFiles,
+    view: &ClusterEvidence,
+    member: HostMember,
+    processes: Vec<HostProcess>,
+    reader: &mut DataReader,
+    memory: impl FnOnce(bool) -> RememberedState,
+) -> Option<LocalEtcd> {
+    let HostMember { mut setup, mut etcd, is_default } = member;
+    let row = view.row_of(&etcd)?;
+    if setup.is_name_guessed && row.listed && !row.name.is_empty() {
+        setup.settings.set("name", row.name.raw());
+        etcd.name = row.name.clone();
     }
+    let process = process_of(host, &setup, processes);
+    let process = process.as_ref();
+    let has_started = row.state.is_responding() || process.is_some_and(|p| p.age() > START_TIME);
+    etcd.has_process = process.is_some();
+    etcd.pid = process.map(|process| process.pid);
+    etcd.units = member_units(host).map(|unit| unit.name).collect();
+    let tls = MemberTls { host, setup: &setup };
+    etcd.certificates = tls.certificates();
+    etcd.peer_authority = tls.peer_authority();
+    etcd.settings = settings_report(host, &setup, process, row);
+    if !has_started {
+        etcd.unmounted_files = unmounted_files(host, &setup);
+        etcd.denied_file = denied_file(host, &setup);
+        if process.is_none() {
+            etcd.supervisor = read_supervisor(host, &setup, view.at);
+        }
+    }
+    let data = DataDir::from_setup(host, &setup);
+    let file_times =
+        data.as_ref().map(|data| DataFileTimes::read(&data.database(), &wal_directory(host, &setup, data)));
+    if !row.state.is_healthy() {
+        etcd.setting_places = setting_places(host, &setup);
+        etcd.log = read_setup_log(host, &setup);
+        if let Some(log) = &etcd.log
+            && !row.state.is_responding()
+        {
+            etcd.blocker = find_blocker(host, &setup, log);
+        }
+        if has_started {
+            etcd.log = etcd.log.map(without_exit);
+        } else {
+            etcd.oom_kills =
+                setup.container.as_ref().map_or_else(|| read_oom_kills(host), Container::oom_kills);
+        }
+    }
+    // A process that fails our handshake is not in a crash loop.
+    if !has_started && row.state != MemberState::Tls {
+        let wal = data.as_ref().map(|data| wal_directory(host, &setup, data));
+        etcd.settings.files.baseline = find_baseline(etcd.log.as_ref(), wal.as_deref());
+    }
+    if etcd.blocker.is_none() && (row.state.is_responding() || row.separate.is_some()) {
+        etcd.blocker = find_other_etcd(host, &setup, view.alarming_change().is_some());
+    }
+    let Some((data, file_times)) = data.zip(file_times) else {
+        return Some(with_error_context(host, &setup, etcd));
+    };
+    let wal = wal_directory(host, &setup, &data);
+    let created = data.member().metadata().and_then(|directory| directory.created());
+    etcd.data_created_at = created.ok().and_then(|at| at.try_into().ok());
+    etcd.disk_free = [&data.path, &wal].into_iter().filter_map(|path| free_space(path)).min();
+    etcd.lacks_inodes = [&data.path, &wal].into_iter().any(|path| lacks_inodes(path));
+    etcd.has_deleted_db =
+        process.is_some() && !data.database().exists() && data.has_etcd_with_deleted_database();
+    etcd.restore_directories = data.restore_directories();
+    read_last_restore(&data, &mut etcd, view.at);
+    let pods = StaticPods::on_host(host);
+    if pods.has_stopped_pods() || !has_started {
+        etcd.interrupted_restore = data.interrupted_restore(&pods);
+    }
+    if !has_started && !etcd.log.as_ref().is_some_and(|log| log.is_stopped) {
+        etcd.data = Some(reader.read(&data.database(), &wal));
+    }
+    // A learner still reports a leader that is dead.
+    let has_problem =
+        !row.state.is_healthy() || row.learner || view.outage().is_some() || view.alarming_change().is_some();
+    let may_be_split = view.member_count() == 1 && etcd.initial_peer_urls.len() > etcd.peer_urls.len();
+    // After a restore, the members of the old cluster may start again.
+    if has_problem || may_be_split || !etcd.restore_directories.is_empty() {
+        let files = MemberFiles {
+            data: &data,
+            wal: &wal,
+            setup: Some(&setup),
+            report: etcd.data.as_ref(),
+            is_copy_needed: view.leader.is_none() || view.change.is_some(),
+        };
+        let mut evidence = read_repair_evidence(host, files, &memory(is_default), reader);
+        evidence.own.setup.is_default = is_default;
+        etcd.old_peer_url = old_peer_url(&setup, &etcd, &evidence.own.peer_urls);
+        if let Some(log) = &mut etcd.log {
+            let changed_at = settings_changed_at(host).filter(|at| !etcd.has_process && *at <= view.at);
+            if etcd.has_process || row.state == MemberState::Unstarted {
+                forget_removal(log, &file_times);
+            }
+            forget_error_of_former_files(log, &file_times);
+            forget_old_error(log, evidence.own.data, changed_at, view.at);
+            apply_exit_error(log, &mut evidence);
+        }
+        etcd.repair = Some(evidence);
+    }
+    Some(with_error_context(host, &setup, etcd))
 }
 
 /// Returns the first of the peer URLs in the db, if etcd serves none of them.

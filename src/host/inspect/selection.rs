@@ -2,13 +2,19 @@
 
 use itertools::Itertools;
 
+use crate::host::discovery::containers::{container_of, yields_to_container};
+use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::HostFiles;
+use crate::host::log::supervisor::read_supervisor;
+use crate::host::process::container_engine::list_containers;
 use crate::host::process::procfs::HostProcess;
 use crate::host::process::record::SeenProcess;
+use crate::host::process::search::process_of;
+use crate::host::process::trust::{etcd_processes, has_etcd};
 use crate::host::settings::reader::{DEFAULT_CLIENT_URL, EtcdSettings};
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::unit::member_units;
-use crate::host::sockets::is_own_address;
+use crate::host::sockets::{is_own_address, listening_sockets};
 use crate::model::host::local_etcd::{LocalEtcd, UnitState};
 use crate::model::host::settings::covers;
 use crate::model::installation::InstallationKind;
@@ -36,110 +42,119 @@ impl HostMember {
     }
 }
 
-impl HostFiles {
+/// The search for a member of the cluster of `view`.
+pub(super) struct MemberSearch<'a> {
+    pub(super) host: &'a HostFiles,
+    pub(super) view: &'a ClusterView,
+    /// Whether the user has not selected the cluster.
+    pub(super) is_found_here: bool,
+}
+
+impl MemberSearch<'_> {
     /// Tries the stored settings, the containers, the processes, the other units, the listen URLs, and last
     /// the process of an earlier run.
-    pub(super) fn find_member(
+    pub(super) fn find(
         &self,
-        view: &ClusterView,
-        is_found_here: bool,
         processes: &[HostProcess],
         last_process: Option<&SeenProcess>,
     ) -> Option<HostMember> {
-        for (index, setup) in self.numbered_setups() {
-            if let Some(member) = HostMember::on_host(view, setup, is_found_here) {
+        for (index, setup) in numbered_setups(self.host) {
+            if let Some(member) = HostMember::on_host(self.view, setup, self.is_found_here) {
                 return Some(HostMember { is_default: index == 0, ..member });
             }
         }
-        if let Some((setup, endpoint)) = self.container_of(view)
-            && let Some(member) = HostMember::new(view, setup, endpoint)
+        if let Some((setup, endpoint)) = container_of(self.host, self.view)
+            && let Some(member) = HostMember::new(self.view, setup, endpoint)
         {
             return Some(member);
         }
-        let mut of_units = self.other_setups().filter_map(|setup| HostMember::new(view, setup, None));
+        let mut of_units =
+            other_setups(self.host).filter_map(|setup| HostMember::new(self.view, setup, None));
         let mut running = processes.iter().filter_map(EtcdSetup::from_process);
-        if let Some(member) = running.find_map(|setup| HostMember::on_host(view, setup, is_found_here)) {
+        if let Some(member) =
+            running.find_map(|setup| HostMember::on_host(self.view, setup, self.is_found_here))
+        {
             // Only the stored settings can be compared with the process.
             return Some(of_units.find(|stored| stored.setup.unit == member.setup.unit).unwrap_or(member));
         }
-        let found = of_units
-            .next()
-            .or_else(|| self.find_by_endpoint(view))
-            .or_else(|| self.find_removed_container(view, is_found_here));
+        let found =
+            of_units.next().or_else(|| self.find_by_endpoint()).or_else(|| self.find_removed_container());
         if found.is_some() {
             return found;
         }
-        HostMember::on_host(view, last_process?.to_setup(), is_found_here).filter(|m| is_down(view, &m.etcd))
+        HostMember::on_host(self.view, last_process?.to_setup(), self.is_found_here)
+            .filter(|m| is_down(self.view, &m.etcd))
     }
 
-    /// Skips a settings file that belongs to a container, or to another unit than the first.
-    fn numbered_setups(&self) -> impl Iterator<Item = (usize, EtcdSetup)> {
-        self.stored_setups().enumerate().filter(|(index, setup)| {
-            if setup.kind != InstallationKind::Systemd {
-                return true;
-            }
-            let is_of_other_unit = *index > 0 && self.other_setups().any(|s| s.settings == setup.settings);
-            // Only a program can list the containers of Podman.
-            !is_of_other_unit && !self.yields_to_container(&setup.settings, Self::containers)
-        })
-    }
-
-    /// Returns the settings of the units after the first one.
-    fn other_setups(&self) -> impl Iterator<Item = EtcdSetup> {
-        let units = member_units(self).filter(|unit| unit.container_settings().is_none()).skip(1);
-        units.filter_map(|unit| {
-            let settings = unit.settings().ok().filter(|settings| !unit.yields_to_process(settings))?;
-            Some(unit_setup(unit.name, settings))
-        })
-    }
-
-    fn find_by_endpoint(&self, view: &ClusterView) -> Option<HostMember> {
-        for (index, setup) in self.numbered_setups() {
-            if let Some(member) = self.at_endpoint(view, setup) {
+    fn find_by_endpoint(&self) -> Option<HostMember> {
+        for (index, setup) in numbered_setups(self.host) {
+            if let Some(member) = self.at_endpoint(setup) {
                 return Some(HostMember { is_default: index == 0, ..member });
             }
         }
-        self.other_setups().find_map(|setup| self.at_endpoint(view, setup))
+        other_setups(self.host).find_map(|setup| self.at_endpoint(setup))
     }
 
     /// Without any reply, an endpoint stands for the etcd that should listen there.
     /// If another process listens there, it can be a tunnel to another cluster.
-    fn at_endpoint(&self, view: &ClusterView, setup: EtcdSetup) -> Option<HostMember> {
-        if !view.is_unidentified() {
+    fn at_endpoint(&self, setup: EtcdSetup) -> Option<HostMember> {
+        if !self.view.is_unidentified() {
             return None;
         }
-        let mut rows = view.members.iter().filter(|m| m.state != MemberState::Connecting);
+        let mut rows = self.view.members.iter().filter(|m| m.state != MemberState::Connecting);
         let row = rows.find(|m| m.endpoint.as_ref().is_some_and(|url| should_listen_at(&setup, url)))?;
         if row.state != MemberState::Refused {
             let port = row.endpoint.as_ref()?.tcp_port()?;
-            let processes = self.with_unit(setup.unit.clone()).etcd_processes();
-            let own = self.process_of(&setup, processes).map(|p| p.sockets()).unwrap_or_default();
-            if self.listeners().iter().any(|s| s.local.port() == port && !own.contains(&s.inode)) {
+            let processes = etcd_processes(&self.host.with_unit(setup.unit.clone()));
+            let own = process_of(self.host, &setup, processes).map(|p| p.sockets()).unwrap_or_default();
+            if listening_sockets(self.host).iter().any(|s| s.local.port() == port && !own.contains(&s.inode))
+            {
                 return None;
             }
         }
-        let mut member = HostMember::new(view, setup, row.endpoint.clone())?;
+        let mut member = HostMember::new(self.view, setup, row.endpoint.clone())?;
         member.etcd.is_found_by_endpoint = true;
         Some(member)
     }
 
-    fn find_removed_container(&self, view: &ClusterView, is_found_here: bool) -> Option<HostMember> {
-        let units = member_units(self).collect_vec();
+    fn find_removed_container(&self) -> Option<HostMember> {
+        let units = member_units(self.host).collect_vec();
         // Such a unit gives no endpoint, so etcdtop has polled the default one.
-        let is_only_etcd = is_found_here && units.len() == 1 && !self.has_etcd();
+        let is_only_etcd = self.is_found_here && units.len() == 1 && !has_etcd(self.host);
         let default = if is_only_etcd { Endpoint::parse(DEFAULT_CLIENT_URL).ok() } else { None };
         units.into_iter().find_map(|unit| {
             let settings = unit.container_settings()?;
             let setup = unit_setup(unit.name.clone(), settings.clone());
             // The container of an active unit may be hidden from this user.
-            if self.supervisor(&setup, view.at)?.state == UnitState::Active {
+            if read_supervisor(self.host, &setup, self.view.at)?.state == UnitState::Active {
                 return None;
             }
-            let member = HostMember::new(view, setup, default.clone())
-                .or_else(|| self.at_endpoint(view, unit_setup(unit.name, settings)))?;
-            is_down(view, &member.etcd).then_some(member)
+            let member = HostMember::new(self.view, setup, default.clone())
+                .or_else(|| self.at_endpoint(unit_setup(unit.name, settings)))?;
+            is_down(self.view, &member.etcd).then_some(member)
         })
     }
+}
+
+/// Skips a settings file that belongs to a container, or to another unit than the first.
+fn numbered_setups(host: &HostFiles) -> impl Iterator<Item = (usize, EtcdSetup)> {
+    stored_setups(host).enumerate().filter(|(index, setup)| {
+        if setup.kind != InstallationKind::Systemd {
+            return true;
+        }
+        let is_of_other_unit = *index > 0 && other_setups(host).any(|s| s.settings == setup.settings);
+        // Only a program can list the containers of Podman.
+        !is_of_other_unit && !yields_to_container(host, &setup.settings, list_containers)
+    })
+}
+
+/// Returns the settings of the units after the first one.
+fn other_setups(host: &HostFiles) -> impl Iterator<Item = EtcdSetup> {
+    let units = member_units(host).filter(|unit| unit.container_settings().is_none()).skip(1);
+    units.filter_map(|unit| {
+        let settings = unit.settings().ok().filter(|settings| !unit.yields_to_process(settings))?;
+        Some(unit_setup(unit.name, settings))
+    })
 }
 
 fn unit_setup(name: String, settings: EtcdSettings) -> EtcdSetup {

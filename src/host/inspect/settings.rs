@@ -4,9 +4,13 @@ use std::path::Path;
 
 use itertools::Itertools;
 
+use super::api_server::api_server_report;
+use super::certificates::MemberTls;
 use super::definition::MemberDefinition;
+use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::HostFiles;
 use crate::host::process::procfs::HostProcess;
+use crate::host::process::trust::etcd_processes;
 use crate::host::settings::reader::{EtcdSettings, has_variable};
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::sockets::own_addresses;
@@ -49,86 +53,89 @@ impl HostProcess {
     }
 }
 
-impl HostFiles {
-    /// If a distribution writes the settings at each start, only its addresses and the API server are
-    /// compared.
-    pub(super) fn settings_report(
-        &self,
-        setup: &EtcdSetup,
-        process: Option<&HostProcess>,
-        row: &MemberView,
-    ) -> SettingsReport {
-        if setup.kind.layout().launcher.is_some() {
-            let settings = process
-                .and_then(HostProcess::member_settings)
-                .unwrap_or_else(|| member_settings(&setup.settings, Some(&self.path("/proc/self"))));
-            let api_server = if process.is_some() { self.api_server_report(setup, &settings) } else { None };
-            let files = MemberDefinition::new(self, setup, process).report(None);
-            return SettingsReport { settings, files, api_server, ..SettingsReport::default() };
-        }
-        if setup.kind.is_managed() {
-            let files = MemberDefinition::new(self, setup, process).report(None);
-            return SettingsReport { files, ..SettingsReport::default() };
-        }
-        let is_on_host = setup.container.is_none();
-        let mut process = process.cloned();
-        if process.is_none() && is_on_host {
-            // A process is not found by its data directory after that setting has changed.
-            process = self.etcd_processes().into_iter().find(|p| {
-                EtcdSetup::from_process(p).is_some_and(|running| running.peer_urls().eq(setup.peer_urls()))
+/// If a distribution writes the settings at each start, only its addresses and the API server are
+/// compared.
+pub(super) fn settings_report(
+    host: &HostFiles,
+    setup: &EtcdSetup,
+    process: Option<&HostProcess>,
+    row: &MemberView,
+) -> SettingsReport {
+    if setup.kind.layout().launcher.is_some() {
+        let settings = process
+            .and_then(HostProcess::member_settings)
+            .unwrap_or_else(|| member_settings(&setup.settings, Some(&host.path("/proc/self"))));
+        let api_server = if process.is_some() { api_server_report(host, setup, &settings) } else { None };
+        let files = MemberDefinition::new(host, setup, process).report(None);
+        return SettingsReport { settings, files, api_server, ..SettingsReport::default() };
+    }
+    if setup.kind.is_managed() {
+        let files = MemberDefinition::new(host, setup, process).report(None);
+        return SettingsReport { files, ..SettingsReport::default() };
+    }
+    let is_on_host = setup.container.is_none();
+    let mut process = process.cloned();
+    if process.is_none() && is_on_host {
+        // A process is not found by its data directory after that setting has changed.
+        process = etcd_processes(host).into_iter().find(|p| {
+            EtcdSetup::from_process(p).is_some_and(|running| running.peer_urls().eq(setup.peer_urls()))
+        });
+    }
+    let network = is_on_host.then(|| host.path("/proc/self"));
+    let running = process.as_ref().and_then(HostProcess::member_settings);
+    let tls_problems = MemberTls { host, setup }.problems(row);
+    let settings = running.unwrap_or_else(|| member_settings(&setup.settings, network.as_deref()));
+    let mut report = SettingsReport { settings, tls_problems, ..SettingsReport::default() };
+    if is_on_host && let Some(process) = &process {
+        // A unit can give etcd other files than the host has, for example in a container.
+        if setup.pod.is_none() {
+            report.tls_problems.retain(|(name, problem)| {
+                let file = setup.settings.get(name).map(|path| process.path(&format!("root{path}")));
+                *problem != TlsProblem::MissingFile || !file.is_some_and(|file| file.exists())
             });
         }
-        let network = is_on_host.then(|| self.path("/proc/self"));
-        let running = process.as_ref().and_then(HostProcess::member_settings);
-        let tls_problems = self.tls_problems(setup, row);
-        let settings = running.unwrap_or_else(|| member_settings(&setup.settings, network.as_deref()));
-        let mut report = SettingsReport { settings, tls_problems, ..SettingsReport::default() };
-        if is_on_host && let Some(process) = &process {
-            // A unit can give etcd other files than the host has, for example in a container.
-            if setup.pod.is_none() {
-                report.tls_problems.retain(|(name, problem)| {
-                    let file = setup.settings.get(name).map(|path| process.path(&format!("root{path}")));
-                    *problem != TlsProblem::MissingFile || !file.is_some_and(|file| file.exists())
-                });
-            }
-            report.api_server = self.api_server_report(setup, &report.settings);
-        }
-        self.compare_files(setup, process.as_ref(), &mut report);
-        report
+        report.api_server = api_server_report(host, setup, &report.settings);
     }
+    compare_files(host, setup, process.as_ref(), &mut report);
+    report
+}
 
-    /// Sets `files`, and `pending`, which follows from them.
-    fn compare_files(&self, setup: &EtcdSetup, process: Option<&HostProcess>, report: &mut SettingsReport) {
-        let running = match process {
-            Some(process) if setup.container.is_none() => process.complete_settings(),
-            _ => None,
-        };
-        let Some(running) = running else {
-            report.files = MemberDefinition::new(self, setup, process).report(None);
-            return;
-        };
-        // The settings of such a process are read from the file as it is now.
-        if running.has_config_file() {
-            let found = MemberDefinition::new(self, setup, process).report(None);
-            // `chmod` gives the file a mark, but it is no reason for a restart.
-            let mut written = found.files.iter().filter(|file| !file.has_older_mtime);
-            if written.any(|file| file.role == FileRole::Config && found.is_newer(file)) {
-                report.pending = vec!["config-file"];
-            }
-            report.files = found;
-            return;
+/// Sets `files`, and `pending`, which follows from them.
+fn compare_files(
+    host: &HostFiles,
+    setup: &EtcdSetup,
+    process: Option<&HostProcess>,
+    report: &mut SettingsReport,
+) {
+    let running = match process {
+        Some(process) if setup.container.is_none() => process.complete_settings(),
+        _ => None,
+    };
+    let Some(running) = running else {
+        report.files = MemberDefinition::new(host, setup, process).report(None);
+        return;
+    };
+    // The settings of such a process are read from the file as it is now.
+    if running.has_config_file() {
+        let found = MemberDefinition::new(host, setup, process).report(None);
+        // `chmod` gives the file a mark, but it is no reason for a restart.
+        let mut written = found.files.iter().filter(|file| !file.has_older_mtime);
+        if written.any(|file| file.role == FileRole::Config && found.is_newer(file)) {
+            report.pending = vec!["config-file"];
         }
-        let stored = match setup.kind {
-            InstallationKind::Process | InstallationKind::Unknown => {
-                self.stored_setups().find(|stored| is_same_member(&running, &stored.settings))
-            }
-            _ => None,
-        };
-        let definition = MemberDefinition::new(self, stored.as_ref().unwrap_or(setup), process);
-        report.files = definition.report(Some(&running));
-        if definition.has_new_settings(&report.files.files) {
-            report.pending = pending_settings(&report.files);
+        report.files = found;
+        return;
+    }
+    let stored = match setup.kind {
+        InstallationKind::Process | InstallationKind::Unknown => {
+            stored_setups(host).find(|stored| is_same_member(&running, &stored.settings))
         }
+        _ => None,
+    };
+    let definition = MemberDefinition::new(host, stored.as_ref().unwrap_or(setup), process);
+    report.files = definition.report(Some(&running));
+    if definition.has_new_settings(&report.files.files) {
+        report.pending = pending_settings(&report.files);
     }
 }
 

@@ -13,7 +13,8 @@ use crate::snapshot::has_v2_entries_to_replay;
 
 /// The member runs `from`, and is to run `to`. This can take as long as reading its WAL.
 pub fn inspect_for_upgrade(pid: u32, from: MinorVersion, to: MinorVersion) -> HostValue<LocalMember> {
-    let process = HostTrust::new(&HostFiles::this()).servers().into_iter().find(|process| process.pid == pid);
+    let process =
+        HostTrust::read(&HostFiles::this()).servers().into_iter().find(|process| process.pid == pid);
     let process = process.ok_or("its process has ended")?;
     let has_v2_entries = if (from, to) == (V3_6, V3_7) { has_v2_entries(&process) } else { None };
     Ok(LocalMember { flags: flags_in_use(&process, from, to)?, has_v2_entries })

@@ -11,10 +11,14 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use super::report::LogSummary;
-use super::sources::{journal, pod_log_files};
+use super::sources::{files_of_pod, journal, pod_log_files};
+use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::{HostFiles, entries, has_extension, is_same_file};
-use crate::host::process::container_engine::{docker_log_file, timed_log};
+use crate::host::process::container_engine::{container_engines, docker_log_file, timed_log};
+use crate::host::process::oom_kills::read_oom_kills;
 use crate::host::process::procfs::{HostProcess, OpenFile};
+use crate::host::process::search::process_of;
+use crate::host::process::trust::etcd_processes;
 use crate::host::settings::unit::unit_name;
 use crate::model::host::HostValue;
 use crate::model::host::local_etcd::OomKills;
@@ -191,7 +195,7 @@ impl LogFollower {
             self.read_from(source)
         })?;
         if self.process.is_trusted && report.times_of(LogEvent::Started).count() > 1 {
-            self.oom_kills = HostFiles::this().oom_kills();
+            self.oom_kills = read_oom_kills(&HostFiles::this());
         }
         Some(report)
     }
@@ -250,15 +254,17 @@ fn find_sources(process: &HostProcess) -> Vec<LogSource> {
         && process.is_trusted
     {
         sources.push(LogSource::File(docker_log_file(id)));
-        sources.extend(HostFiles::this().engines().map(|engine| LogSource::Container(engine, id.into())));
+        sources.extend(
+            container_engines(&HostFiles::this()).map(|engine| LogSource::Container(engine, id.into())),
+        );
     }
     sources.push(LogSource::Journal(match unit_of(&cgroups, unit_name(&HostFiles::this()).as_deref()) {
         Some(unit) if process.is_trusted => format!("--unit={unit}.service"),
         _ => format!("_PID={}", process.pid),
     }));
     let host = HostFiles::this();
-    let setup = host.stored_setups().find(|setup| {
-        host.process_of(setup, host.etcd_processes()).is_some_and(|own| own.pid == process.pid)
+    let setup = stored_setups(&host).find(|setup| {
+        process_of(&host, setup, etcd_processes(&host)).is_some_and(|own| own.pid == process.pid)
     });
     sources.extend(setup.and_then(|setup| usual_source(&host, &setup.installation())));
     sources
@@ -269,7 +275,7 @@ fn usual_source(host: &HostFiles, installation: &Installation) -> Option<LogSour
     let layout = installation.kind.layout();
     let unit = installation.unit.as_deref().or(layout.unit);
     match layout.pod_logs {
-        Some(prefix) => host.files_of_pod(prefix).pop().map(|(_, file)| LogSource::Pod(file)),
+        Some(prefix) => files_of_pod(host, prefix).pop().map(|(_, file)| LogSource::Pod(file)),
         None => unit.map(|unit| LogSource::Journal(format!("--unit={unit}.service"))),
     }
 }

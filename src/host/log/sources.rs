@@ -8,6 +8,7 @@ use jiff::tz::TimeZone;
 
 use super::report::{LogSummary, report_log};
 use crate::advice::installation::layout::POD_LOG_DIRECTORY;
+use crate::host::discovery::containers::container_with_data;
 use crate::host::files::{HostFiles, entries, file_name, modified_at, read_end, resolve};
 use crate::host::process::container_engine::{docker_log_file, timed_log};
 use crate::host::settings::container::Container;
@@ -42,63 +43,59 @@ pub(super) fn pod_log_files(directory: &Path) -> Vec<(u64, PathBuf)> {
     numbered.sorted().tail(4).collect()
 }
 
-impl HostFiles {
-    /// The error in the log of a pod comes first: RKE2 only logs that it has waited for that pod.
-    pub(crate) fn log_of(&self, setup: &EtcdSetup) -> Option<LogReport> {
-        if let Some(container) = &setup.container {
-            return container.log();
-        }
-        let layout = setup.kind.layout();
-        let of_pod = layout.pod_logs.and_then(|prefix| self.pod_log(prefix));
-        if layout.static_pod.is_some() || of_pod.as_ref().is_some_and(|log| log.exit_error.is_some()) {
-            return of_pod;
-        }
-        of_pod.into_iter().chain(self.service_log(setup)).max_by_key(|log| log.last_line_at)
+/// The error in the log of a pod comes first: RKE2 only logs that it has waited for that pod.
+pub(crate) fn read_setup_log(host: &HostFiles, setup: &EtcdSetup) -> Option<LogReport> {
+    if let Some(container) = &setup.container {
+        return container.log();
     }
+    let layout = setup.kind.layout();
+    let of_pod = layout.pod_logs.and_then(|prefix| pod_log(host, prefix));
+    if layout.static_pod.is_some() || of_pod.as_ref().is_some_and(|log| log.exit_error.is_some()) {
+        return of_pod;
+    }
+    of_pod.into_iter().chain(service_log(host, setup)).max_by_key(|log| log.last_line_at)
+}
 
-    /// Returns the files of the newest pod whose directory starts with `prefix`.
-    pub(super) fn files_of_pod(&self, prefix: &str) -> Vec<(u64, PathBuf)> {
-        let pods = entries(&self.path(POD_LOG_DIRECTORY)).filter(|pod| file_name(pod).starts_with(prefix));
-        let directories = pods.map(|pod| pod.join("etcd")).filter(|path| path.is_dir());
-        directories.max_by_key(|path| modified_at(path)).map(|path| pod_log_files(&path)).unwrap_or_default()
-    }
+/// Returns the files of the newest pod whose directory starts with `prefix`.
+pub(super) fn files_of_pod(host: &HostFiles, prefix: &str) -> Vec<(u64, PathBuf)> {
+    let pods = entries(&host.path(POD_LOG_DIRECTORY)).filter(|pod| file_name(pod).starts_with(prefix));
+    let directories = pods.map(|pod| pod.join("etcd")).filter(|path| path.is_dir());
+    directories.max_by_key(|path| modified_at(path)).map(|path| pod_log_files(&path)).unwrap_or_default()
+}
 
-    fn pod_log(&self, prefix: &str) -> Option<LogReport> {
-        let files = self.files_of_pod(prefix);
-        let log = files.iter().filter_map(|(_, file)| read_log_file(file).ok()).join("\n");
-        let (restarts, file) = files.last()?;
-        let report = report_log(&file.display().to_string(), &log)?;
-        Some(LogReport { restarts: Some(*restarts), ..report })
-    }
+fn pod_log(host: &HostFiles, prefix: &str) -> Option<LogReport> {
+    let files = files_of_pod(host, prefix);
+    let log = files.iter().filter_map(|(_, file)| read_log_file(file).ok()).join("\n");
+    let (restarts, file) = files.last()?;
+    let report = report_log(&file.display().to_string(), &log)?;
+    Some(LogReport { restarts: Some(*restarts), ..report })
+}
 
-    /// Uses the log with the newest line, because files of an earlier setup may still exist.
-    fn service_log(&self, setup: &EtcdSetup) -> Option<LogReport> {
-        let (settings, layout) = (&setup.settings, setup.kind.layout());
-        let outputs = settings.list("log-outputs", "").filter(|o| o.starts_with('/'));
-        let files = outputs.chain(layout.log_files.iter().copied()).map(|file| self.path(file));
-        let files = files.filter_map(|file| Some((file.display().to_string(), read_log_file(&file).ok()?)));
-        let journal = setup
-            .installation()
-            .journal_unit()
-            .and_then(|unit| journal(&[&format!("--unit={unit}.service")]));
-        let output = setup.output.as_ref().and_then(|(file, owner)| {
-            PathRule::Named.check_existing(file).ok()?;
-            Some((file.display().to_string(), read_end(file, MAX_READ, Some(*owner)).ok()?))
-        });
-        let logs = files.chain(output).chain(journal.map(|log| ("journald".into(), log)));
-        let reports = logs.filter_map(|(source, log)| {
-            let mut summary = LogSummary::in_zone(TimeZone::system());
-            summary.unit.clone_from(&setup.unit);
-            summary.report_text(&source, &log)
-        });
-        let of_container = if layout.launcher.is_none() { self.container_log(setup) } else { None };
-        reports.chain(of_container).max_by_key(|report| report.last_line_at)
-    }
+/// Uses the log with the newest line, because files of an earlier setup may still exist.
+fn service_log(host: &HostFiles, setup: &EtcdSetup) -> Option<LogReport> {
+    let (settings, layout) = (&setup.settings, setup.kind.layout());
+    let outputs = settings.list("log-outputs", "").filter(|o| o.starts_with('/'));
+    let files = outputs.chain(layout.log_files.iter().copied()).map(|file| host.path(file));
+    let files = files.filter_map(|file| Some((file.display().to_string(), read_log_file(&file).ok()?)));
+    let journal =
+        setup.installation().journal_unit().and_then(|unit| journal(&[&format!("--unit={unit}.service")]));
+    let output = setup.output.as_ref().and_then(|(file, owner)| {
+        PathRule::Named.check_existing(file).ok()?;
+        Some((file.display().to_string(), read_end(file, MAX_READ, Some(*owner)).ok()?))
+    });
+    let logs = files.chain(output).chain(journal.map(|log| ("journald".into(), log)));
+    let reports = logs.filter_map(|(source, log)| {
+        let mut summary = LogSummary::in_zone(TimeZone::system());
+        summary.unit.clone_from(&setup.unit);
+        summary.report_text(&source, &log)
+    });
+    let of_container = if layout.launcher.is_none() { container_log(host, setup) } else { None };
+    reports.chain(of_container).max_by_key(|report| report.last_line_at)
+}
 
-    /// Returns the log of a container that runs with stored settings, as with kubespray.
-    fn container_log(&self, setup: &EtcdSetup) -> Option<LogReport> {
-        self.container_with_data(&resolve(&setup.path("data-dir")?))?.container?.log()
-    }
+/// Returns the log of a container that runs with stored settings, as with kubespray.
+fn container_log(host: &HostFiles, setup: &EtcdSetup) -> Option<LogReport> {
+    container_with_data(host, &resolve(&setup.path("data-dir")?))?.container?.log()
 }
 
 impl Container {
@@ -137,7 +134,7 @@ mod tests {
             ("/var/log/pods/kube-system_etcd-m1_7/etcd/9.log", "panic: bad page"),
             ("/var/log/pods/kube-system_etcd-m1_7/etcd/10.log", ""),
         ]);
-        let report = host.pod_log("kube-system_etcd-").unwrap();
+        let report = pod_log(&host, "kube-system_etcd-").unwrap();
         assert_eq!((report.restarts, report.exit_error.unwrap().quote.raw()), (Some(10), "panic: bad page"));
     }
 
@@ -148,7 +145,7 @@ mod tests {
             ("/var/log/etcd/etcd.log", r#"{"log":"2026-01-02 03:04:05.6 C | new\n"}"#),
         ]);
         let report =
-            host.service_log(&EtcdSetup::new(InstallationKind::Systemd, EtcdSettings::default())).unwrap();
+            service_log(&host, &EtcdSetup::new(InstallationKind::Systemd, EtcdSettings::default())).unwrap();
         assert_eq!(report.exit_error.unwrap().quote.raw(), "new");
     }
 }

@@ -44,32 +44,34 @@ enum ErrorRank {
     Fatal,
 }
 
-impl HostFiles {
-    /// Returns `None` if systemd does not run, or does not start this kind.
-    pub(crate) fn supervisor(&self, setup: &EtcdSetup, now: Timestamp) -> Option<SupervisorReport> {
-        let (unit, files) = setup.kind.supervisor();
-        let unit = setup.unit.as_deref().or(unit)?;
-        let mut command = SYSTEMCTL.iter().find_map(|path| programs::command(&self.path(path)).ok())?;
-        let output = command.env_clear().args(["is-active", unit]).output().ok()?;
-        let state = String::from_utf8_lossy(&output.stdout).trim().parse().ok()?;
-        let mut report = SupervisorReport { unit: unit.into(), state, errors: Vec::new(), file: None };
-        let since = report.is_started().then(|| format!("--since=-{}s", MAX_AGE.as_secs()));
-        let filter = [&format!("--unit={unit}.service"), since.as_deref().unwrap_or("--boot")];
-        let of_unit = journal_errors(&journal(&filter).unwrap_or_default(), state);
-        let mut errors = of_unit.into_iter().map(|error| (error, None)).collect_vec();
-        for file in files {
-            let path = self.path(file);
-            if report.is_started() && modified_at(&path).is_some_and(|at| time_between(at, now) < MAX_AGE) {
-                let log = read_log_file(&path).unwrap_or_default();
-                errors.extend(file_errors(&log, state).into_iter().map(|error| (error, Some(*file))));
-            }
+/// Returns `None` if systemd does not run, or does not start this kind.
+pub(crate) fn read_supervisor(
+    host: &HostFiles,
+    setup: &EtcdSetup,
+    now: Timestamp,
+) -> Option<SupervisorReport> {
+    let (unit, files) = setup.kind.supervisor();
+    let unit = setup.unit.as_deref().or(unit)?;
+    let mut command = SYSTEMCTL.iter().find_map(|path| programs::command(&host.path(path)).ok())?;
+    let output = command.env_clear().args(["is-active", unit]).output().ok()?;
+    let state = String::from_utf8_lossy(&output.stdout).trim().parse().ok()?;
+    let mut report = SupervisorReport { unit: unit.into(), state, errors: Vec::new(), file: None };
+    let since = report.is_started().then(|| format!("--since=-{}s", MAX_AGE.as_secs()));
+    let filter = [&format!("--unit={unit}.service"), since.as_deref().unwrap_or("--boot")];
+    let of_unit = journal_errors(&journal(&filter).unwrap_or_default(), state);
+    let mut errors = of_unit.into_iter().map(|error| (error, None)).collect_vec();
+    for file in files {
+        let path = host.path(file);
+        if report.is_started() && modified_at(&path).is_some_and(|at| time_between(at, now) < MAX_AGE) {
+            let log = read_log_file(&path).unwrap_or_default();
+            errors.extend(file_errors(&log, state).into_iter().map(|error| (error, Some(*file))));
         }
-        errors.sort_by_key(|((rank, _), _)| *rank);
-        report.file = errors.last().and_then(|(_, file)| file.map(Into::into));
-        let newest = errors.into_iter().rev().map(|(error, _)| error).dedup_by(|a, b| a.0 == b.0);
-        report.errors = newest.take(2).map(|(_, text)| text).collect();
-        Some(report)
     }
+    errors.sort_by_key(|((rank, _), _)| *rank);
+    report.file = errors.last().and_then(|(_, file)| file.map(Into::into));
+    let newest = errors.into_iter().rev().map(|(error, _)| error).dedup_by(|a, b| a.0 == b.0);
+    report.errors = newest.take(2).map(|(_, text)| text).collect();
+    Some(report)
 }
 
 /// Returns the errors of the last process that has any. Only the format of Kubernetes has a process id.

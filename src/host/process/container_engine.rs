@@ -77,44 +77,42 @@ fn is_docker_running() -> bool {
     HostProcess::find(|name| name == "dockerd").iter().any(|process| process.uid == 0)
 }
 
-impl HostFiles {
-    /// Returns whether this host has the files of an engine.
-    pub fn may_have_containers(&self) -> bool {
-        PODMAN_STATE.iter().chain([&DOCKER_SOCKET, &DOCKER_CONTAINERS]).any(|path| self.path(path).exists())
-    }
+/// Returns whether this host has the files of an engine.
+pub fn may_have_containers(host: &HostFiles) -> bool {
+    PODMAN_STATE.iter().chain([&DOCKER_SOCKET, &DOCKER_CONTAINERS]).any(|path| host.path(path).exists())
+}
 
-    /// Returns the engines that can be asked.
-    pub(crate) fn engines(&self) -> impl Iterator<Item = InstallationKind> {
-        // systemd would start a stopped Docker for a request to its socket.
-        let has_docker = self.path(DOCKER_SOCKET).exists() && is_docker_running();
-        let has_podman =
-            rustix::process::geteuid().is_root() && PODMAN_STATE.iter().any(|path| self.path(path).exists());
-        let docker = has_docker.then_some(InstallationKind::Docker);
-        docker.into_iter().chain(has_podman.then_some(InstallationKind::Podman))
-    }
+/// Returns the engines that can be asked.
+pub(crate) fn container_engines(host: &HostFiles) -> impl Iterator<Item = InstallationKind> {
+    // systemd would start a stopped Docker for a request to its socket.
+    let has_docker = host.path(DOCKER_SOCKET).exists() && is_docker_running();
+    let has_podman =
+        rustix::process::geteuid().is_root() && PODMAN_STATE.iter().any(|path| host.path(path).exists());
+    let docker = has_docker.then_some(InstallationKind::Docker);
+    docker.into_iter().chain(has_podman.then_some(InstallationKind::Podman))
+}
 
-    /// Returns the containers with etcd in any state. It runs no program on a host without an engine.
-    pub(crate) fn containers(&self) -> Vec<Container> {
-        let mut containers = Vec::new();
-        for engine in self.engines() {
-            let found = inspect(engine).unwrap_or_default();
-            containers.extend(found.into_iter().filter_map(|json| Container::new(self, engine, json)));
+/// Returns the containers with etcd in any state. It runs no program on a host without an engine.
+pub(crate) fn list_containers(host: &HostFiles) -> Vec<Container> {
+    let mut containers = Vec::new();
+    for engine in container_engines(host) {
+        let found = inspect(engine).unwrap_or_default();
+        containers.extend(found.into_iter().filter_map(|json| Container::new(host, engine, json)));
+    }
+    if containers.is_empty() {
+        containers = stored_containers(host);
+        if !containers.is_empty() && !is_docker_running() {
+            return containers.into_iter().map(|c| c.with_stopped_engine(host)).collect();
         }
-        if containers.is_empty() {
-            containers = self.stored_containers();
-            if !containers.is_empty() && !is_docker_running() {
-                return containers.into_iter().map(|c| c.with_stopped_engine(self)).collect();
-            }
-        }
-        containers
     }
+    containers
+}
 
-    /// Returns the same from the files of Docker, which only root can read.
-    /// It cannot wait for a daemon that hangs.
-    pub(crate) fn stored_containers(&self) -> Vec<Container> {
-        let found = entries(&self.path(DOCKER_CONTAINERS)).filter_map(|directory| read_stored(&directory));
-        found.filter_map(|json| Container::new(self, InstallationKind::Docker, json)).collect()
-    }
+/// Returns the same from the files of Docker, which only root can read.
+/// It cannot wait for a daemon that hangs.
+pub(crate) fn stored_containers(host: &HostFiles) -> Vec<Container> {
+    let found = entries(&host.path(DOCKER_CONTAINERS)).filter_map(|directory| read_stored(&directory));
+    found.filter_map(|json| Container::new(host, InstallationKind::Docker, json)).collect()
 }
 
 /// Joins Docker's files of a container to what `inspect` would print.

@@ -12,20 +12,18 @@ use super::trust::HostTrust;
 use crate::host::files::HostFiles;
 use crate::model::host::local_etcd::OomKills;
 
-impl HostFiles {
-    /// Returns `None` if there was no kill since the boot, or if this user may not read the log.
-    pub(crate) fn oom_kills(&self) -> Option<OomKills> {
-        let flags = OFlags::NONBLOCK | OFlags::CLOEXEC;
-        #[allow(clippy::disallowed_methods)] // a device at a fixed path
-        let log = File::from(rustix::fs::open(self.path("/dev/kmsg"), flags, Mode::empty()).ok()?);
-        let trust = HostTrust::new(self);
-        // The kernel escapes bytes outside ASCII. After the last record, a read fails.
-        let records = BufReader::new(log).lines().map_while(Result::ok);
-        let kills: Vec<_> = records.filter_map(|line| kill_time(&line, |uid| trust.has_user(uid))).collect();
-        let uptime = Duration::try_from(clock_gettime(ClockId::Monotonic)).ok()?;
-        let last_at = Timestamp::now().checked_sub(uptime.saturating_sub(*kills.last()?)).ok()?;
-        Some(OomKills { count: kills.len(), last_at })
-    }
+/// Returns `None` if there was no kill since the boot, or if this user may not read the log.
+pub(crate) fn read_oom_kills(host: &HostFiles) -> Option<OomKills> {
+    let flags = OFlags::NONBLOCK | OFlags::CLOEXEC;
+    #[allow(clippy::disallowed_methods)] // a device at a fixed path
+    let log = File::from(rustix::fs::open(host.path("/dev/kmsg"), flags, Mode::empty()).ok()?);
+    let trust = HostTrust::read(host);
+    // The kernel escapes bytes outside ASCII. After the last record, a read fails.
+    let records = BufReader::new(log).lines().map_while(Result::ok);
+    let kills: Vec<_> = records.filter_map(|line| kill_time(&line, |uid| trust.has_user(uid))).collect();
+    let uptime = Duration::try_from(clock_gettime(ClockId::Monotonic)).ok()?;
+    let last_at = Timestamp::now().checked_sub(uptime.saturating_sub(*kills.last()?)).ok()?;
+    Some(OomKills { count: kills.len(), last_at })
 }
 
 /// Returns the time after the boot.

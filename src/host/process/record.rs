@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::procfs::HostProcess;
+use super::trust::etcd_processes;
 use crate::host::files::{HostFiles, is_same_file};
 use crate::host::settings::reader::EtcdSettings;
 use crate::host::settings::setup::EtcdSetup;
@@ -36,6 +37,15 @@ pub struct SeenProcess {
 }
 
 impl SeenProcess {
+    /// Returns `None` unless `etcd` runs as a plain process.
+    pub fn find(host: &HostFiles, etcd: &LocalEtcd) -> Option<Self> {
+        if etcd.installation.kind != InstallationKind::Process || !etcd.has_process {
+            return None;
+        }
+        let mut servers = etcd_processes(host).into_iter().filter(HostProcess::is_lasting_server);
+        servers.find_map(|process| Self::read(&process, etcd))
+    }
+
     /// Returns `None` unless the process is `etcd`, and has the files of the host.
     fn read(process: &HostProcess, etcd: &LocalEtcd) -> Option<Self> {
         let mut setup = EtcdSetup::from_process(process)?;
@@ -80,16 +90,5 @@ impl EtcdSetup {
         let unit = member_units(&host).find(|unit| unit.has_cgroup(&cgroups)).map(|unit| unit.name);
         let kind = if unit.is_some() { InstallationKind::Systemd } else { process.installation_kind() };
         Some(Self { unit, output, ..Self::new(kind, process.etcd_settings().ok()?) })
-    }
-}
-
-impl HostFiles {
-    /// Returns `None` unless `etcd` runs as a plain process.
-    pub fn seen_process(&self, etcd: &LocalEtcd) -> Option<SeenProcess> {
-        if etcd.installation.kind != InstallationKind::Process || !etcd.has_process {
-            return None;
-        }
-        let mut servers = self.etcd_processes().into_iter().filter(HostProcess::is_lasting_server);
-        servers.find_map(|process| SeenProcess::read(&process, etcd))
     }
 }

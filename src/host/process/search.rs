@@ -8,8 +8,9 @@ use std::path::Path;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::procfs::{DB_FILE, HostProcess, number_after};
+use super::procfs::{DB_FILE, HostProcess, is_server_name, number_after};
 use super::trust::HostTrust;
+use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::{HostFiles, read_text};
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::sockets::{TcpSocket, tcp_sockets};
@@ -66,7 +67,7 @@ impl SoughtMember {
     fn find_protected(&self, trust: &HostTrust, processes: &[HostProcess]) -> Option<MemberProcess> {
         let trusted = processes.iter().filter(|p| p.is_trusted && trust.has_host_network(p));
         let process = trusted.exactly_one().ok()?.clone();
-        let setup = HostFiles::this().stored_setups().find(|setup| {
+        let setup = stored_setups(&HostFiles::this()).find(|setup| {
             setup.name() == self.name.raw()
                 && setup.client_url().is_some_and(|url| url.tcp_port() == self.endpoint.tcp_port())
                 && setup.path("data-dir").is_some()
@@ -106,11 +107,13 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
         // A plan must say that the disk of a member that may run here is not checked.
         return members.iter().map(|m| m.endpoint.is_loopback().then_some(Err(NEEDS_LINUX))).collect();
     }
-    let trust = HostTrust::new(&HostFiles::this());
-    let processes = trust.servers();
+    let mut processes = HostProcess::find(is_server_name);
+    // `HostTrust` reads all units of systemd, which is slow.
     if processes.is_empty() {
         return members.iter().map(|_| None).collect();
     }
+    let trust = HostTrust::read(&HostFiles::this());
+    trust.mark_trusted(&mut processes);
     let sockets = tcp_sockets(Path::new("/proc/self"));
     let boot_time = number_after(&read_text("/proc/stat"), "btime").unwrap_or_default();
     // `etcd gateway` and `etcd grpc-proxy` have no write-ahead log.
@@ -135,7 +138,10 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
 /// Finds an API server that has the other end of one of etcd's connections.
 pub(super) fn find_api_server(etcd: &HostProcess) -> Option<HostProcess> {
     let candidates = HostProcess::find(|name| name == "kube-apiserver");
-    let trust = HostTrust::new(&HostFiles::this());
+    if candidates.is_empty() {
+        return None;
+    }
+    let trust = HostTrust::read(&HostFiles::this());
     candidates.into_iter().filter(|candidate| trust.has_user(candidate.uid)).find(|candidate| {
         let sockets = tcp_sockets(&etcd.directory);
         let of_etcd = etcd.sockets();
@@ -146,28 +152,30 @@ pub(super) fn find_api_server(etcd: &HostProcess) -> Option<HostProcess> {
     })
 }
 
-impl HostFiles {
-    pub(crate) fn process_of(&self, setup: &EtcdSetup, processes: Vec<HostProcess>) -> Option<HostProcess> {
-        if let Some(container) = &setup.container {
-            return HostProcess::from_directory(self.path(format!("/proc/{}", container.pid()?)));
-        }
-        if let Some(process) = self.embedding_process(setup.kind) {
-            return Some(process);
-        }
-        let data_dir = setup.settings.get("data-dir");
-        // The settings of a protected process are unknown, so it may be this etcd.
-        processes
-            .into_iter()
-            .find(|p| p.is_protected() || p.etcd_settings().is_ok_and(|s| s.get("data-dir") == data_dir))
+pub(crate) fn process_of(
+    host: &HostFiles,
+    setup: &EtcdSetup,
+    processes: Vec<HostProcess>,
+) -> Option<HostProcess> {
+    if let Some(container) = &setup.container {
+        return HostProcess::from_directory(host.path(format!("/proc/{}", container.pid()?)));
     }
+    if let Some(process) = embedding_process(host, setup.kind) {
+        return Some(process);
+    }
+    let data_dir = setup.settings.get("data-dir");
+    // The settings of a protected process are unknown, so it may be this etcd.
+    processes
+        .into_iter()
+        .find(|p| p.is_protected() || p.etcd_settings().is_ok_and(|s| s.get("data-dir") == data_dir))
+}
 
-    /// k3s also runs while its etcd has stopped, or waits to join.
-    fn embedding_process(&self, kind: InstallationKind) -> Option<HostProcess> {
-        let name = kind.layout().embedding_process?;
-        let trust = HostTrust::new(self);
-        let mut named = trust.trusted_servers().filter(|p| p.name == name && trust.has_host_network(p));
-        named.find(|p| p.is_protected() || p.open_files().any(|file| file.target.contains(DB_FILE)))
-    }
+/// k3s also runs while its etcd has stopped, or waits to join.
+fn embedding_process(host: &HostFiles, kind: InstallationKind) -> Option<HostProcess> {
+    let name = kind.layout().embedding_process?;
+    let trust = HostTrust::read(host);
+    let mut named = trust.trusted_servers().filter(|p| p.name == name && trust.has_host_network(p));
+    named.find(|p| p.is_protected() || p.open_files().any(|file| file.target.contains(DB_FILE)))
 }
 
 #[cfg(test)]

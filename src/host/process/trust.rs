@@ -17,6 +17,7 @@ use itertools::Itertools;
 use procfs_core::process::MountInfo;
 
 use super::procfs::{HostProcess, is_server_name};
+use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::{HostFiles, read_text, resolve};
 use crate::host::settings::unit::unit_user;
 use crate::model::installation::InstallationKind;
@@ -113,7 +114,7 @@ fn network_id(process: &Path) -> Option<u64> {
 
 impl HostTrust {
     /// Reads the accounts, and the data directories of the stored settings and of the distributions.
-    pub(crate) fn new(host: &HostFiles) -> Self {
+    pub(crate) fn read(host: &HostFiles) -> Self {
         let proc = host.path("/proc");
         let users = configured_accounts(host);
         let mut trust =
@@ -141,11 +142,15 @@ impl HostTrust {
     /// Returns all processes with the name of a server, by process id, and sets their `is_trusted`.
     pub(crate) fn servers(&self) -> Vec<HostProcess> {
         let mut processes = HostProcess::find_in(&self.proc, is_server_name);
-        for process in &mut processes {
+        self.mark_trusted(&mut processes);
+        processes
+    }
+
+    pub(super) fn mark_trusted(&self, processes: &mut [HostProcess]) {
+        for process in processes {
             let is_of_host = self.has_user(process.uid) && self.has_host_files(process);
             process.is_trusted = (is_of_host || is_started_by_engine(process)) && !process.can_be_setuid();
         }
-        processes
     }
 
     pub(crate) fn trusted_servers(&self) -> impl Iterator<Item = HostProcess> + use<> {
@@ -176,7 +181,7 @@ fn configured_accounts(host: &HostFiles) -> Vec<u32> {
 }
 
 fn configured_directories(host: &HostFiles) -> Vec<PathBuf> {
-    let stored = host.stored_setups().filter_map(|setup| setup.path("data-dir"));
+    let stored = stored_setups(host).filter_map(|setup| setup.path("data-dir"));
     stored.chain(data_directories().map(PathBuf::from)).map(|directory| host.path(directory)).collect()
 }
 
@@ -207,52 +212,49 @@ fn is_engine_cgroup(path: &str) -> bool {
     ids.any(|id| !id.trim_end_matches("/container").contains('/'))
 }
 
-impl HostFiles {
-    /// Returns the trusted etcd processes in the network of this host, by process id.
-    pub(crate) fn etcd_processes(&self) -> Vec<HostProcess> {
-        let trust = HostTrust::new(self);
-        trust.trusted_servers().filter(|p| p.name == "etcd" && trust.has_host_network(p)).collect()
-    }
+/// Returns the trusted etcd processes in the network of this host, by process id.
+pub(crate) fn etcd_processes(host: &HostFiles) -> Vec<HostProcess> {
+    let trust = HostTrust::read(host);
+    trust.trusted_servers().filter(|p| p.name == "etcd" && trust.has_host_network(p)).collect()
+}
 
-    /// Returns whether this host has settings of etcd, or runs one.
-    /// Unlike [`Self::client_access`], it counts a container with a published port.
-    pub(crate) fn has_etcd(&self) -> bool {
-        self.stored_setups().next().is_some()
-            || HostTrust::new(self).trusted_servers().any(|p| p.is_lasting_server())
-    }
+/// Returns whether this host has settings of etcd, or runs one.
+/// Unlike `ClientAccess::find`, it counts a container with a published port.
+pub(crate) fn has_etcd(host: &HostFiles) -> bool {
+    stored_setups(host).next().is_some()
+        || HostTrust::read(host).trusted_servers().any(|p| p.is_lasting_server())
+}
 
-    /// Returns whether root has chosen this user for etcd. Having run sudo does not count.
-    pub(crate) fn is_configured_user(&self, uid: u32) -> bool {
-        configured_accounts(self).contains(&uid)
-            || configured_directories(self).iter().any(|directory| appointed_owner(directory) == Some(uid))
-            || self.etcd_processes().iter().any(|process| process.uid == uid && is_started_by_engine(process))
-    }
+/// Returns whether root has chosen this user for etcd. Having run sudo does not count.
+pub(crate) fn is_configured_user(host: &HostFiles, uid: u32) -> bool {
+    configured_accounts(host).contains(&uid)
+        || configured_directories(host).iter().any(|directory| appointed_owner(directory) == Some(uid))
+        || etcd_processes(host).iter().any(|process| process.uid == uid && is_started_by_engine(process))
+}
 
-    /// Checks that a server with this user can be the etcd of this host.
-    /// While etcd is down, any user can take its port.
-    pub(crate) fn check_server(&self, uid: u32) -> Result<(), UntrustedServer> {
-        let trust = HostTrust::new(self);
-        let mut processes = trust.servers();
-        processes.retain(|process| process.uid == uid && trust.has_host_network(process));
-        match processes.first() {
-            _ if processes.iter().any(|process| process.is_trusted) => Ok(()),
-            _ if !trust.has_user(uid) => Err(UntrustedServer::User(uid)),
-            // Root in a pod has the uid of root.
-            Some(process) if !process.can_be_setuid() => Err(UntrustedServer::Pod(process.pid)),
-            // A tunnel, or the published port of a container.
-            _ => Ok(()),
-        }
+/// Checks that a server with this user can be the etcd of this host.
+/// While etcd is down, any user can take its port.
+pub(crate) fn check_server_user(host: &HostFiles, uid: u32) -> Result<(), UntrustedServer> {
+    let trust = HostTrust::read(host);
+    let mut processes = trust.servers();
+    processes.retain(|process| process.uid == uid && trust.has_host_network(process));
+    match processes.first() {
+        _ if processes.iter().any(|process| process.is_trusted) => Ok(()),
+        _ if !trust.has_user(uid) => Err(UntrustedServer::User(uid)),
+        // Root in a pod has the uid of root.
+        Some(process) if !process.can_be_setuid() => Err(UntrustedServer::Pod(process.pid)),
+        // A tunnel, or the published port of a container.
+        _ => Ok(()),
     }
+}
 
-    /// Returns the devices with data of an etcd.
-    /// Only root can see the files of another user's process, so the usual directories count too.
-    pub(crate) fn etcd_devices(&self) -> Vec<u64> {
-        let open =
-            HostTrust::new(self).trusted_servers().flat_map(|process| process.open_files().collect_vec());
-        let data = open.filter(|file| file.is_database() || file.is_wal()).map(|file| file.link);
-        let paths = data_directories().map(|directory| self.path(directory)).chain(data);
-        paths.filter_map(|path| Some(path.metadata().ok()?.dev())).unique().collect()
-    }
+/// Returns the devices with data of an etcd.
+/// Only root can see the files of another user's process, so the usual directories count too.
+pub(crate) fn etcd_devices(host: &HostFiles) -> Vec<u64> {
+    let open = HostTrust::read(host).trusted_servers().flat_map(|process| process.open_files().collect_vec());
+    let data = open.filter(|file| file.is_database() || file.is_wal()).map(|file| file.link);
+    let paths = data_directories().map(|directory| host.path(directory)).chain(data);
+    paths.filter_map(|path| Some(path.metadata().ok()?.dev())).unique().collect()
 }
 
 /// Returns the usual data directories of all kinds.
@@ -290,7 +292,7 @@ mod tests {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, text).unwrap();
         }
-        HostTrust::new(&HostFiles::tree(root.path(), "m1")).servers()[0].is_trusted
+        HostTrust::read(&HostFiles::tree(root.path(), "m1")).servers()[0].is_trusted
     }
 
     #[test]

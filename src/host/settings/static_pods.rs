@@ -30,6 +30,11 @@ pub struct StaticPods {
 }
 
 impl StaticPods {
+    pub(crate) fn on_host(host: &HostFiles) -> Self {
+        let running = host.path(MANIFEST_DIRECTORY);
+        Self { stopped: running.with_file_name(STOPPED_DIRECTORY), running }
+    }
+
     /// Creates no directory. Fails if the path cannot be made absolute.
     pub fn new(manifests: &Path) -> io::Result<Self> {
         let running = std::path::absolute(manifests)?;
@@ -95,20 +100,13 @@ fn move_existing(names: &[&str], from: &Path, to: &Path) -> io::Result<()> {
     existing.try_for_each(|name| move_durably(&from.join(name), &to.join(name)))
 }
 
-impl HostFiles {
-    /// A restore may have stopped the pod.
-    pub(crate) fn manifest(&self, name: &str) -> Option<PodManifest> {
-        let running = Path::new(MANIFEST_DIRECTORY);
-        let paths = [running.join(name), running.with_file_name(STOPPED_DIRECTORY).join(name)];
-        paths.iter().find_map(|path| self.read_manifest(path))
-    }
+/// A restore may have stopped the pod.
+pub(crate) fn find_manifest(host: &HostFiles, name: &str) -> Option<PodManifest> {
+    let running = Path::new(MANIFEST_DIRECTORY);
+    let paths = [running.join(name), running.with_file_name(STOPPED_DIRECTORY).join(name)];
+    paths.iter().find_map(|path| read_manifest(host, path))
+}
 
-    pub(crate) fn read_manifest(&self, path: &Path) -> Option<PodManifest> {
-        PodManifest::parse(path, &self.read(path).ok()?).ok()
-    }
-
-    pub(crate) fn static_pods(&self) -> StaticPods {
-        let running = self.path(MANIFEST_DIRECTORY);
-        StaticPods { stopped: running.with_file_name(STOPPED_DIRECTORY), running }
-    }
+pub(crate) fn read_manifest(host: &HostFiles, path: &Path) -> Option<PodManifest> {
+    PodManifest::parse(path, &host.read(path).ok()?).ok()
 }

@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::Path;
 
-use etcdtop::host::HostFiles;
+use etcdtop::host::{ClientAccess, HostFiles};
 use etcdtop_fuzz::{choose, directory, write_seeds};
 use libfuzzer_sys::fuzz_target;
 
@@ -38,5 +38,5 @@ fuzz_target!(init: write_seeds("host", SEEDS.map(Into::into)), |data: &[u8]| {
     write(&process, "etcd.yaml", data);
     write(&process, "ca.crt", b"");
     let root = choose(&[control_plane, package, process], data).clone();
-    let _ = HostFiles::tree(root, "host").client_access();
+    let _ = ClientAccess::find(&HostFiles::tree(root, "host"));
 });

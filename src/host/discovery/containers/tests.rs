@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::host::inspect::file_access::unmounted_files;
 use crate::model::installation::InstallationKind;
 use crate::model::{ClusterEvidence, MemberState};
 use crate::testing::{healthy, with_state};
@@ -167,7 +168,7 @@ fn settings_file_needs_a_unit_or_its_own_member_to_outrank_a_container() {
         settings.set("data-dir", "/own");
         settings.set("initial-advertise-peer-urls", &format!("http://{peer}:2380"));
         assert_eq!(
-            host.yields_to_container(&settings, |_| vec![parse(json).unwrap()]),
+            yields_to_container(&host, &settings, |_| vec![parse(json).unwrap()]),
             expected,
             "{file} {peer}"
         );
@@ -183,7 +184,7 @@ fn settings_file_outranks_a_container_at_another_client_url() {
     {
         let mut settings = EtcdSettings::default();
         settings.set("listen-client-urls", url);
-        assert_eq!(host.yields_to_container(&settings, |_| vec![container()]), expected, "{url}");
+        assert_eq!(yields_to_container(&host, &settings, |_| vec![container()]), expected, "{url}");
     }
 }
 
@@ -200,7 +201,7 @@ fn file_of_the_host_needs_a_mount_or_the_path_of_its_mount() {
         "Mounts": [{"Source": "/srv/pki", "Destination": "/certs"}],
     }));
     let setup = container.unwrap().to_setup(&[]);
-    let advice = setup.installation().mount_advice(&host.unmounted_files(&setup)).to_string();
+    let advice = setup.installation().mount_advice(&unmounted_files(&host, &setup)).to_string();
     let expected = "replace /srv/pki with /certs in etcd's settings; add the volume \
         /srv/other/b:/srv/other/b:ro; add the volume /etc/c:/etc/c:ro; if it has data, stop it, and copy \
         its data";

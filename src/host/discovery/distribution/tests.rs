@@ -1,6 +1,7 @@
 use std::fs;
 
 use super::*;
+use crate::host::discovery::client_access::ClientAccess;
 
 type File<'a> = (&'a str, &'a str);
 
@@ -26,7 +27,7 @@ fn host(files: &[File]) -> (tempfile::TempDir, HostFiles) {
 
 /// Returns the kind, and the source of the endpoint.
 fn recognise(files: &[File]) -> [String; 2] {
-    let mut access = host(files).1.client_access();
+    let mut access = ClientAccess::find(&host(files).1);
     [access.values.remove("installation").unwrap_or_default(), access.label]
 }
 
@@ -41,10 +42,10 @@ fn leftovers_do_not_hide_the_real_installation() {
 #[test]
 fn running_service_wins_over_an_old_manifest() {
     let (_root, host) = host(&[SERVICE, MOVED, ("/data/member/snap/db", "")]);
-    assert_eq!(host.stored_setups().next().unwrap().kind, InstallationKind::Kubeadm);
+    assert_eq!(stored_setups(&host).next().unwrap().kind, InstallationKind::Kubeadm);
     let db = fs::File::open(host.path("/data/member/snap/db")).unwrap();
     db.lock().unwrap();
-    assert_eq!(host.stored_setups().next().unwrap().kind, InstallationKind::Systemd);
+    assert_eq!(stored_setups(&host).next().unwrap().kind, InstallationKind::Systemd);
 }
 
 #[test]
@@ -73,15 +74,15 @@ fn data_dir_of_k3s_moves_its_certificates_data_and_snapshots() {
         ("/k3s/server/token", ""),
         ("/k3s/server/tls/etcd/server-ca.crt", ""),
     ]);
-    assert_eq!(host.client_access().path, Path::new("/k3s/server/tls/etcd"));
-    assert_eq!(host.stored_setups().next().unwrap().path("data-dir"), Some("/k3s/server/db/etcd".into()));
-    assert!(host.snapshot_directories().contains(&host.path("/k3s/server/db/snapshots")));
+    assert_eq!(ClientAccess::find(&host).path, Path::new("/k3s/server/tls/etcd"));
+    assert_eq!(stored_setups(&host).next().unwrap().path("data-dir"), Some("/k3s/server/db/etcd".into()));
+    assert!(distribution_snapshot_directories(&host).contains(&host.path("/k3s/server/db/snapshots")));
 }
 
 #[test]
 fn server_without_data_knows_the_server_that_it_has_joined() {
     let (_root, host) = host(&[K3S, (K3S_SETTINGS, "server: https://10.0.0.1:6443")]);
-    assert_eq!(host.other_members(), ["https://10.0.0.1:2379"]);
+    assert_eq!(other_member_urls(&host), ["https://10.0.0.1:2379"]);
 }
 
 #[test]
@@ -93,9 +94,9 @@ fn talos_is_recognised_in_a_pod_with_its_certificates() {
 fn manifest_in_a_home_directory_counts_only_on_openshift() {
     let pod = "spec: {containers: [{command: [sh, -c, exec etcd --name=a]}]}";
     let moved = ("/home/core/assets/manifests-stopped/etcd-pod.yaml", pod);
-    assert!(host(&[moved]).1.stored_setups().next().is_none());
+    assert!(stored_setups(&host(&[moved]).1).next().is_none());
     let certificate = ("/etc/kubernetes/static-pod-resources/etcd-certs/a", "");
-    assert_eq!(host(&[moved, certificate]).1.stored_setups().next().unwrap().name(), "a");
+    assert_eq!(stored_setups(&host(&[moved, certificate]).1).next().unwrap().name(), "a");
 }
 
 #[test]
@@ -107,7 +108,7 @@ fn peer_url_is_not_that_of_another_server_in_the_certificate() {
         ("/proc/self/net/if_inet6", "fd000000000000000000000000000002 02 40 00 80 eth0"),
     ]);
     assert_eq!(
-        host.certified_peer_urls(Path::new("/peer.crt")),
+        certified_peer_urls(&host, Path::new("/peer.crt")),
         "https://10.0.0.2:2380,https://[fd00::2]:2380"
     );
 }
@@ -119,7 +120,7 @@ fn manifest_that_does_not_parse_is_named_with_its_error() {
     std::fs::create_dir_all(host.path(MANIFEST_DIRECTORY)).unwrap();
     let error_of = |text| {
         std::fs::write(host.path(MANIFEST_DIRECTORY).join("etcd.yaml"), text).unwrap();
-        host.etcd_with_invalid_manifest()?.definition_error
+        etcd_with_invalid_manifest(&host)?.definition_error
     };
     assert_eq!(error_of("kind: Pod"), None);
     for text in ["a: b: c", "a: [", "- a"] {

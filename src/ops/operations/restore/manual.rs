@@ -9,7 +9,7 @@ use crate::advice::installation::Manual;
 use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair, list_copies};
 use crate::host::data::directory::DataDir;
 use crate::host::data::restore::resolve;
-use crate::host::{DataReader, EtcdSetup, HostFiles, MemberFiles};
+use crate::host::{DataReader, EtcdSetup, HostFiles, MemberFiles, read_repair_evidence};
 use crate::model::ConnectionFlags;
 use crate::model::host::repair::RepairEvidence;
 use crate::model::installation::Installation;
@@ -81,7 +81,8 @@ impl ManualRecovery {
             report: report.as_ref(),
             is_copy_needed: true,
         };
-        let mut evidence = HostFiles::this().repair_evidence(files, &self.survey.memory(true), &mut reader);
+        let mut evidence =
+            read_repair_evidence(&HostFiles::this(), files, &self.survey.memory(true), &mut reader);
         evidence.own.setup.installation = self.installation.clone();
         let credentials = setup.peer_credentials();
         if is_running {

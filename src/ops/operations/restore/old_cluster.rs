@@ -5,8 +5,8 @@ use itertools::Itertools;
 
 use super::check_list::RestoreChecks;
 use super::target::MemberRestore;
-use crate::host::HostFiles;
 use crate::host::data::restore::resolve;
+use crate::host::{HostFiles, stored_setups};
 use crate::model::cluster::change::ClusterRecord;
 use crate::model::keys::revisions::format_revision;
 use crate::model::membership::MemberRecord;
@@ -29,7 +29,7 @@ impl OldCluster {
     fn read(restore: &MemberRestore) -> Self {
         let db = Snapshot::open(&restore.data.database()).ok();
         // The memory is about the first etcd of a host.
-        let first = HostFiles::this().stored_setups().next().and_then(|setup| setup.path("data-dir"));
+        let first = stored_setups(&HostFiles::this()).next().and_then(|setup| setup.path("data-dir"));
         let is_first = first.is_none_or(|path| resolve(&path) == restore.data.path);
         Self {
             members: db.as_ref().and_then(|db| stored_members(db).ok()).unwrap_or_default(),

@@ -12,7 +12,10 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::{ClusterRequest, Objection, ObjectionKind, check_new_cluster, list_copies};
 use crate::host::data::restore::resolve;
 use crate::host::static_pods::{ETCD, MANIFESTS};
-use crate::host::{DataReader, EtcdSetup, HostFiles, MemberFiles};
+use crate::host::{
+    DataReader, EtcdSetup, HostFiles, MemberFiles, apply_logged_error, container_with_data,
+    read_repair_evidence, stored_setups,
+};
 use crate::model::host::repair::RepairEvidence;
 use crate::model::text::quoted_path;
 use crate::model::{Revision, UntrustedText};
@@ -119,9 +122,9 @@ impl MemberRestore {
     async fn collect_evidence(&self) -> RepairEvidence {
         let host = HostFiles::this();
         let options = &self.request.survey;
-        let setups: Vec<_> = host.stored_setups().collect();
+        let setups: Vec<_> = stored_setups(&host).collect();
         let setup = setups.iter().find(|setup| has_data_dir(setup, &self.data.path));
-        let container = if setup.is_none() { host.container_with_data(&self.data.path) } else { None };
+        let container = if setup.is_none() { container_with_data(&host, &self.data.path) } else { None };
         let setup = setup.or(container.as_ref());
         let is_first =
             container.is_none() && setups.first().is_none_or(|first| has_data_dir(first, &self.data.path));
@@ -134,7 +137,8 @@ impl MemberRestore {
             Some(survivor) if self.has_old_data() => Some(&survivor.data),
             _ => None,
         };
-        let mut evidence = host.repair_evidence(
+        let mut evidence = read_repair_evidence(
+            &host,
             MemberFiles { data: &self.data, wal: &self.wal(), setup, report, is_copy_needed: true },
             &memory,
             &mut self.reader(),
@@ -146,7 +150,7 @@ impl MemberRestore {
         } else if let Some(setup) = setup
             && report.is_some()
         {
-            host.apply_logged_error(setup, &self.data, &mut evidence);
+            apply_logged_error(&host, setup, &self.data, &mut evidence);
         }
         options.ask_peers(&mut evidence, credentials.as_ref()).await;
         evidence

@@ -10,8 +10,8 @@ use super::plan::RestoreAction;
 use super::target::MemberRestore;
 use super::wal::WalSetting;
 use crate::advice::copy_table::CopyRow;
-use crate::host::HostFiles;
 use crate::host::static_pods::API_SERVER;
+use crate::host::{HostFiles, container_endpoint};
 use crate::model::installation::InstallationKind;
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::{printable, shell_quoted};
@@ -163,7 +163,7 @@ fn connection_after(restore: &MemberRestore) -> ConnectionFlags {
     let given = &restore.request.connection;
     if restore.installation().kind == InstallationKind::Podman
         && given.etcdtop.is_empty()
-        && let Some(endpoint) = HostFiles::this().container_endpoint(&restore.data.path)
+        && let Some(endpoint) = container_endpoint(&HostFiles::this(), &restore.data.path)
         && !endpoint.is_default_client_url()
     {
         return ConnectionFlags { is_sudo: given.is_sudo, ..ConnectionFlags::of_endpoints(endpoint.raw()) };

@@ -15,7 +15,10 @@ use crate::advice::next_step::NextStep;
 use crate::host::data::directory::DataDir;
 use crate::host::data::restore::{RestoreStage, resolve};
 use crate::host::static_pods::{API_SERVER, ETCD, MANIFEST_DIRECTORY, StaticPods};
-use crate::host::{DataReader, EtcdSettings, HostFiles, PodManifest, SettingsError};
+use crate::host::{
+    DataReader, EtcdSettings, HostFiles, PodManifest, SettingsError, container_with_data, moved_manifest,
+    stored_setups,
+};
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::membership::MemberRecord;
 use crate::model::text::{quoted_path, shell_quoted};
@@ -138,7 +141,7 @@ impl MemberRestore {
         let etcd_pod = EtcdPod::read(&request.pods);
         let pod = etcd_pod.as_ref().ok().and_then(Option::as_ref);
         let Some(path) = request.data_dir.as_deref().map(resolve).or_else(|| pod?.data_directory()) else {
-            let stored = HostFiles::this().stored_setups().find_map(|setup| setup.path("data-dir"));
+            let stored = stored_setups(&HostFiles::this()).find_map(|setup| setup.path("data-dir"));
             let missing =
                 stored.map_or(RestoreError::UnknownDataDirectory, RestoreError::UnnamedDataDirectory);
             return Err(etcd_pod.err().map_or(missing, RestoreError::Manifest));
@@ -215,7 +218,7 @@ impl MemberRestore {
             wal_dir: wal_dir.filter(|wal| *wal != data.wal()),
             wal_setting,
             stage: data.stage(&id.to_string()),
-            moved_manifest: HostFiles::this().moved_manifest(&data),
+            moved_manifest: moved_manifest(&HostFiles::this(), &data),
             data,
             etcd_pod,
             id,
@@ -262,8 +265,8 @@ impl MemberRestore {
         if self.request.moves_pods {
             return InstallationKind::Kubeadm.into();
         }
-        let setup = HostFiles::this().stored_setups().find(|setup| has_data_dir(setup, &self.data.path));
-        let setup = setup.or_else(|| HostFiles::this().container_with_data(&self.data.path));
+        let setup = stored_setups(&HostFiles::this()).find(|setup| has_data_dir(setup, &self.data.path));
+        let setup = setup.or_else(|| container_with_data(&HostFiles::this(), &self.data.path));
         let found = setup.map(|setup| setup.installation()).unwrap_or_default();
         let chosen = self.request.installation.filter(|kind| kind.row().repairs == Repairs::Etcdtop);
         Installation { kind: chosen.unwrap_or(found.kind), ..found }

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::host::data::restore::resolve;
-use crate::host::{EtcdSettings, EtcdSetup, HostFiles, PodManifest};
+use crate::host::{EtcdSettings, EtcdSetup, HostFiles, PodManifest, stored_setups};
 
 /// The directory of the WAL, according to the settings of etcd on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(super) enum WalSetting {
 impl WalSetting {
     /// Reads the settings that have this data directory.
     pub fn find(data: &Path) -> Self {
-        let own = HostFiles::this().stored_setups().find(|setup| has_data_dir(setup, &resolve(data)));
+        let own = stored_setups(&HostFiles::this()).find(|setup| has_data_dir(setup, &resolve(data)));
         own.map_or(Self::Unknown, |setup| Self::new(&setup.settings, |_| setup.path("wal-dir")))
     }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
 
-use crate::host::HostFiles;
+use crate::host::{HostFiles, distribution_snapshot_directories, is_snapshot_of_member};
 use crate::model::{ClusterId, ClusterView, KeyRecord};
 use crate::snapshot::{
     FileStamp, SavedSnapshot, Snapshot, SnapshotError, is_of_cluster, list, newest, unpacked_size,
@@ -18,7 +18,7 @@ const MAX_UNPACKED_SIZE: u64 = 256 << 20;
 
 /// Returns the snapshots without a metadata file in the directories of k3s and RKE2, except in `directory`.
 pub fn distribution_snapshots(host: &HostFiles, directory: &Path) -> Vec<SavedSnapshot> {
-    let others = host.snapshot_directories().into_iter().filter(|other| other != directory);
+    let others = distribution_snapshot_directories(host).into_iter().filter(|other| other != directory);
     let saved = others.filter_map(|other| list(&other).ok()).flat_map(|listing| listing.snapshots);
     saved.filter(|s| s.metadata.is_none()).collect()
 }
@@ -56,7 +56,7 @@ impl OtherToolSearch {
         let mut compare = |path: &Path| {
             let size = unpacked_size(path)?.0;
             if size > MAX_UNPACKED_SIZE {
-                return Some(self.host.is_snapshot_of_member(path, view));
+                return Some(is_snapshot_of_member(&self.host, path, view));
             }
             bytes_left = bytes_left.checked_sub(size)?;
             match Snapshot::open(path) {
@@ -116,7 +116,7 @@ mod tests {
         // The member name decides for a file that is too large to unpack.
         for (name, is_member) in [("m2", true), ("other", false)] {
             fs::write(db.join("etcd/name"), name).unwrap();
-            assert_eq!(host.is_snapshot_of_member(&file, &view), is_member);
+            assert_eq!(is_snapshot_of_member(&host, &file, &view), is_member);
         }
     }
 }

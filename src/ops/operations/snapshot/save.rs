@@ -12,7 +12,7 @@ use super::partial_file::PartFile;
 use super::stream::copy;
 use super::writer::{DiskLimits, SnapshotWriter, WrittenSnapshot, disk_error, internal_error};
 use crate::etcd::EtcdError;
-use crate::host::HostFiles;
+use crate::host::{HostFiles, may_share_disk_with_etcd};
 use crate::model::keys::revisions::format_revision;
 use crate::model::units::quantity;
 use crate::model::{Bytes, MemberId, MemberView, Revision, UntrustedText};
@@ -149,7 +149,7 @@ fn first_free(file: PathBuf, is_free: impl Fn(&PathBuf) -> bool) -> PathBuf {
 /// Like [`check_directory`], but a disk that etcd does not use needs no spare space.
 pub fn snapshot_space(directory: &Path) -> Result<DirectorySpace, DirectoryError> {
     Ok(DirectorySpace {
-        can_be_filled: !HostFiles::this().may_share_disk_with_etcd(directory),
+        can_be_filled: !may_share_disk_with_etcd(&HostFiles::this(), directory),
         ..check_directory(directory)?
     })
 }

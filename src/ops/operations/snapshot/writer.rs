@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::etcd::EtcdError;
-use crate::host::HostFiles;
+use crate::host::{HostFiles, may_share_disk_with_etcd};
 use crate::model::Bytes;
 use crate::model::units::age;
 use crate::os::{is_on_block_device, set_direct_io};
@@ -52,7 +52,7 @@ impl DiskLimits {
             stall: Duration::from_secs(30),
             sync: Duration::from_secs(1_800),
             is_output: false,
-            is_shared: path.is_none_or(|path| HostFiles::this().may_share_disk_with_etcd(&path)),
+            is_shared: path.is_none_or(|path| may_share_disk_with_etcd(&HostFiles::this(), &path)),
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::config::{HostFiles, Settings};
 use crate::host::binaries::cache_directory;
 use crate::host::data::directory::DataDir;
 use crate::host::static_pods::{ETCD, StaticPods};
+use crate::host::{container_data, stored_setups};
 use crate::ops::operations::restore::{MemberRestore, RestoreError, RestoreRequest, Survivor};
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::planner::PlanError;
@@ -51,9 +52,9 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
     // The manifest may be among those that an interrupted run has stopped.
     let pod = pods.read(ETCD).ok().flatten();
     let of_pod = pod.as_ref().and_then(|pod| pod.data_directory(&pod.etcd_settings(&host).ok()?));
-    let setup = host.stored_setups().next();
+    let setup = stored_setups(&host).next();
     let path = args.data_dir.clone().or(of_pod).or_else(|| setup.as_ref()?.path("data-dir"));
-    let path = path.ok_or_else(|| match host.container_data() {
+    let path = path.ok_or_else(|| match container_data(&host) {
         containers if containers.is_empty() => RestoreError::UnknownDataDirectory,
         containers => RestoreError::UnnamedContainer(containers),
     })?;

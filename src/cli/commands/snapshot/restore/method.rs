@@ -12,7 +12,7 @@ use crate::cli::headless::text::MAX_WIDTH;
 use crate::cli::output::wrap_note;
 use crate::config::Settings;
 use crate::host::data::restore::resolve;
-use crate::host::{EtcdSetup, HostFiles};
+use crate::host::{EtcdSetup, HostFiles, stored_setups};
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::text::printable;
 use crate::ops::operations::restore::ManualRecovery;
@@ -49,7 +49,7 @@ fn find_installation(
     settings: &Settings,
     data_dir: Option<&Path>,
 ) -> Option<(Installation, Option<EtcdSetup>)> {
-    let setup = if settings.pods.is_none() { HostFiles::this().stored_setups().next() } else { None };
+    let setup = if settings.pods.is_none() { stored_setups(&HostFiles::this()).next() } else { None };
     let local = setup.as_ref().map(|setup| setup.installation().kind);
     let kind = settings
         .chosen_installation()
