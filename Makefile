@@ -57,7 +57,7 @@ echo "Slowest tests on real clusters:"; sort -rn $(TARGET)/tmp/durations.txt | h
 endef
 
 test: rust ## run the tests that need only the newest etcd (built if it is missing)
-	@$(call fetch-during,etcd-3.7 source-3.7,$(CARGO) test --locked --lib --test it --no-run)
+	@$(call fetch-during,etcd-3.7 source-3.7 dump-wal,$(CARGO) test --locked --lib --test it --no-run)
 	@$(call run-tests,)
 
 test-rest: rust ## run the other tests: older versions of etcd, packages, test hosts, slow tests; needs Debian and root

@@ -12,6 +12,7 @@ pub(crate) mod data;
 mod discovery;
 mod files;
 mod inspect;
+pub(crate) mod lab;
 pub mod log;
 mod process;
 mod programs;

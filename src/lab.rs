@@ -20,6 +20,7 @@ pub use clients::fill_data::{MAINTENANCE_QUOTA, fill_for_maintenance};
 pub use clients::load::{Load, LoadKind};
 pub use clients::prometheus::{LabPrometheus, find_tool};
 pub use clients::reader::{READER_ARGUMENT, reader_main};
+pub use controller::LabController;
 pub use directories::{snapshot_directory, state_directory};
 pub use slow_defrag::{db_directories, slow_down_defrag};
 

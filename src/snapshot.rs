@@ -49,9 +49,11 @@ pub use verify::checks::{
     SnapshotStatus, VerifyDepth, VerifyReport, verify_fast, verify_file, verify_streamed,
 };
 pub use verify::leaf_summaries::{LeafScanner, LeafSummaries};
-pub use wal::{
-    WalContents, WalError, WalPut, has_v2_entries_to_replay, read_wal, read_wal_contents, read_wal_ids,
-};
+pub use wal::put::{PutCondition, WalPut};
+pub use wal::raft_log::{RaftEntry, RaftLog};
+pub use wal::records::WalError;
+pub use wal::tail::WalTail;
+pub use wal::{has_v2_entries_to_replay, read_wal, read_wal_ids};
 
 #[cfg(test)]
 mod hostile_tests;

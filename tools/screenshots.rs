@@ -92,9 +92,19 @@ fn lab(directory: &Path) -> Result<()> {
         s.keys("\r")?;
         s.wait("step 2 of", 60).map(|()| s)
     };
-    let s = start(80, 24, "write")?;
+    let mut s = start(80, 24, "partition")?;
+    for (action, result) in [("2", "step 3 of"), ("3", "SOLVED")] {
+        pause(2);
+        s.keys("A")?;
+        s.wait("Actions on the lab", 5)?;
+        s.keys(action)?;
+        s.keys("\r")?;
+        s.wait(result, 60)?;
+    }
+    s.wait("was: ", 5)?;
+    s.wait("HEALTHY", 120)?;
     pause(12);
-    s.save_screenshot(directory, "write")?;
+    s.save_screenshot(directory, "partition")?;
     s.quit()?;
     let mut s = start(120, 40, "pages")?;
     s.keys("c")?;

@@ -8,27 +8,34 @@ use strsim::damerau_levenshtein;
 use super::error::ConfigError;
 use super::setting_table::SETTINGS;
 use super::settings::Settings;
+use crate::host::lab::{ENV_FILE, current_lab};
 use crate::model::text::printable;
+use crate::os::files;
 
 /// Variables that are not settings.
 const OTHERS: &[&str] = &[
     "CONFIG",
     "CONTEXT",
     "CACHE",
+    "LAB",
     #[cfg(debug_assertions)]
     "TEST_KEY_GAP_MS",
 ];
 
 /// Returns a variable of the environment, if it is text.
 /// Root has the directories of systemd's timers unless XDG variables name others: `sudo etcdtop` must find
-/// the snapshots that a timer saved, and its journal and locks.
+/// the snapshots that a timer saved, and its journal and locks. The shell of a lab has its own directories.
 pub fn env(name: &str) -> Option<String> {
     let set = std::env::var(name).ok();
-    let of_root = match name {
-        "XDG_CONFIG_HOME" => "/etc",
-        "XDG_STATE_HOME" | "XDG_DATA_HOME" => "/var/lib",
+    let (of_root, of_lab) = match name {
+        "XDG_CONFIG_HOME" => ("/etc", "config"),
+        "XDG_STATE_HOME" => ("/var/lib", "state"),
+        "XDG_DATA_HOME" => ("/var/lib", "data"),
         _ => return set,
     };
+    if let Some(lab) = current_lab() {
+        return Some(lab.join(of_lab).display().to_string());
+    }
     let is_root = rustix::process::geteuid().is_root();
     set.filter(|directory| !directory.is_empty()).or_else(|| is_root.then(|| of_root.to_owned()))
 }
@@ -63,8 +70,13 @@ pub fn snapshot_dir(settings: &Settings) -> PathBuf {
 }
 
 /// Returns a warning for each unknown name that starts with `ETCDTOP_`. Fails if it is similar to a variable
-/// that selects or protects the cluster.
+/// that selects or protects the cluster, or if the variables belong to a lab that has ended.
 pub fn check_variables(names: impl IntoIterator<Item = String>) -> Result<Vec<String>, ConfigError> {
+    if current_lab().is_some_and(|lab| files::open_own(&lab.join(ENV_FILE)).is_err()) {
+        return Err(ConfigError::Invalid(
+            "the lab of ETCDTOP_LAB has ended: leave this shell with exit".into(),
+        ));
+    }
     let mut warnings = Vec::new();
     let known: Vec<_> =
         SETTINGS.iter().map(|s| s.name).chain(OTHERS.iter().copied()).map(str::to_uppercase).collect();

@@ -4,6 +4,7 @@
 //! The loop awaits nothing but its one `select!`, and never blocks: a terminal or a disk that hangs must not
 //! keep the program from ending on SIGTERM.
 
+use std::process::Command;
 use std::time::Duration;
 
 use color_eyre::Result;
@@ -15,6 +16,7 @@ use super::state::burst::KeyBurst;
 use super::state::queries::operation_progress::operation_share;
 use super::state::update::{next_deadline, update};
 use super::state::{Effect, Message, State, ToastKind};
+use super::terminal::shell::ForegroundShell;
 use super::terminal::{Painter, TerminalGuard, TerminalInput, clipboard, output, progress};
 use super::ui;
 use crate::config::FleetContexts;
@@ -41,6 +43,8 @@ pub(super) enum Reply {
     Nothing,
     /// The state gets this message before the next effect starts.
     Message(Box<Message>),
+    /// This shell gets the terminal until it exits.
+    Shell(Box<Command>),
     Exit(ExitReason),
 }
 
@@ -87,6 +91,9 @@ struct EventLoop<'a, S> {
     state: &'a mut State,
     source: &'a mut S,
     guard: &'a TerminalGuard,
+    input: &'a mut TerminalInput,
+    /// While a shell has the terminal, the loop reads no key and draws nothing.
+    shell: Option<ForegroundShell>,
     /// Earliest time for a frame that no key asked for.
     min_frame_time: Instant,
     /// `None` while nothing has changed.
@@ -104,8 +111,9 @@ pub(super) async fn run<S: Source>(
     state.display.style.set_background(input.background());
     guard.set_mouse(state.display.mouse);
     let burst = KeyBurst::new(key_gap());
+    let min_frame_time = Instant::now();
     let mut this =
-        EventLoop { state, source, guard, min_frame_time: Instant::now(), frame_due_at: None, burst };
+        EventLoop { state, source, guard, input, shell: None, min_frame_time, frame_due_at: None, burst };
     this.redraw_all();
     // The first frame is drawn before anything is connected.
     this.advance()?;
@@ -118,14 +126,22 @@ pub(super) async fn run<S: Source>(
         tokio::select! {
             biased;
             signal = signals.next() => match signal {
+                // Ctrl-C, Ctrl-\ and Ctrl-Z are meant for the shell, also before it has its own process group.
+                Signal::Terminate(2 | 3) | Signal::Suspend | Signal::Continue if this.shell.is_some() => {}
                 Signal::Terminate(number) => return Ok(ExitReason::Signal(number)),
                 Signal::Suspend => this.suspend()?,
                 Signal::Continue => this.reacquire()?,
             },
-            messages = input.next() => {
+            Some(()) = wait_for_shell(this.shell.as_mut()) => {
+                // The shell also exits when the terminal is closed.
+                if this.close_shell().is_err() {
+                    return Ok(ExitReason::Signal(1));
+                }
+            }
+            messages = this.input.next(), if this.shell.is_none() => {
                 // The terminal was closed.
                 let Some(messages) = messages else { return Ok(ExitReason::Signal(1)) };
-                if this.state.display.style.set_background(input.background()) {
+                if this.state.display.style.set_background(this.input.background()) {
                     this.request_draw();
                 }
                 // Keys whose pause is over come first.
@@ -162,6 +178,11 @@ pub(super) async fn run<S: Source>(
     }
 }
 
+async fn wait_for_shell(shell: Option<&mut ForegroundShell>) -> Option<()> {
+    shell?.wait().await;
+    Some(())
+}
+
 /// Tests set the time that tells typed keys from a paste, because a busy machine delivers their keys
 /// together. A release ignores the variable, because it can turn off the protection against pastes.
 fn key_gap() -> Option<Duration> {
@@ -179,6 +200,10 @@ impl<S: Source> EventLoop<'_, S> {
     }
 
     fn draw(&mut self) -> Result<()> {
+        self.frame_due_at = None;
+        if self.shell.is_some() {
+            return Ok(());
+        }
         let (width, height) = self.state.display.size;
         let mut frame = Painter::blank(width, height);
         let layout = ui::draw(self.state, frame.area, &mut frame);
@@ -186,7 +211,6 @@ impl<S: Source> EventLoop<'_, S> {
         output::show(frame)?;
         progress::show(operation_share(self.state));
         self.min_frame_time = Instant::now() + S::FRAME_INTERVAL;
-        self.frame_due_at = None;
         Ok(())
     }
 
@@ -258,11 +282,34 @@ impl<S: Source> EventLoop<'_, S> {
                             return Ok(Some(reason));
                         }
                     }
+                    Reply::Shell(command) => self.open_shell(*command)?,
                     Reply::Exit(reason) => return Ok(Some(reason)),
                 },
             }
         }
         Ok(None)
+    }
+
+    fn open_shell(&mut self, command: Command) -> Result<()> {
+        // The keys that wait must not act on a dashboard that the user cannot see.
+        self.burst = KeyBurst::new(key_gap());
+        self.input.pause();
+        self.guard.release();
+        match ForegroundShell::start(command) {
+            Ok(shell) => self.shell = Some(shell),
+            Err(error) => {
+                self.close_shell()?;
+                self.handle(error_toast(&color_eyre::eyre::eyre!("the shell does not start: {error}")))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn close_shell(&mut self) -> Result<()> {
+        self.shell = None;
+        self.reacquire()?;
+        self.input.resume();
+        Ok(())
     }
 
     fn suspend(&mut self) -> Result<()> {

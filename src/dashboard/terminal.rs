@@ -8,6 +8,7 @@ pub(crate) mod input;
 pub(crate) mod output;
 pub(crate) mod paint;
 pub(crate) mod progress;
+pub(super) mod shell;
 
 pub use guard::TerminalGuard;
 pub use input::TerminalInput;

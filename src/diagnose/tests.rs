@@ -357,8 +357,8 @@ fn first_next_step_depends_on_the_member_states() {
         ),
         (
             of([NoLeader, Refused, Refused]),
-            "save a snapshot now: it needs no quorum; repair the other voters, and do not restart m1; on m2, m3, \
-             check the data (etcdtop diagnose); start etcd there if its data is good",
+            "save a snapshot now: it needs no quorum; repair the other voters, and meanwhile do not \
+             restart m1; on m2, m3, check the data (etcdtop diagnose); start etcd there if its data is good",
         ),
         (
             learner(of([Refused, Refused, Ok])),

@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use etcd_client::{
-    AlarmAction, GetOptions, KeyValue, ResponseHeader, WatchClient, WatchOptions, WatchStream,
+    Compare, CompareOp, GetOptions, KeyValue, ResponseHeader, Txn, TxnOp, WatchClient, WatchOptions,
+    WatchStream,
 };
 
 use super::connection::Connection;
 use super::error::EtcdError;
-use super::mutate::alarm_arguments;
 use super::permit::Permit;
 use super::stream::Dialer;
-use crate::model::{AlarmKind, Endpoint, MemberId, Revision, UntrustedText};
+use crate::model::{Endpoint, Revision, UntrustedText};
 
 /// Time limit for one call of the lab.
 pub(crate) const LIMIT: Duration = Duration::from_secs(2);
@@ -43,6 +43,19 @@ impl Connection {
             .map(drop)
     }
 
+    /// Returns false, and writes nothing, if the key has another `mod_revision`.
+    pub(crate) async fn put_if_unchanged(
+        &self,
+        permit: &Permit,
+        key: &str,
+        value: &str,
+        mod_revision: Revision,
+    ) -> Result<bool, EtcdError> {
+        let is_unchanged = Compare::mod_revision(key, CompareOp::Equal, mod_revision.0);
+        let txn = Txn::new().when([is_unchanged]).and_then([TxnOp::put(key, value, None)]);
+        Ok(self.call_with_permit(permit, Duration::from_secs(30), self.kv().txn(txn)).await?.succeeded())
+    }
+
     /// Returns the value and the revision of its put, or `None` if the key does not exist.
     pub(crate) async fn read_text(
         &self,
@@ -63,19 +76,6 @@ impl Connection {
     /// Reads all keys with this prefix and their values in one call, only to cause load.
     pub(crate) async fn read_and_discard(&self, prefix: &str) -> Result<(), EtcdError> {
         self.call(LIMIT, self.kv().get(prefix, Some(GetOptions::new().with_prefix()))).await.map(drop)
-    }
-
-    /// Raises an alarm for a member, as etcd does when it finds a problem.
-    pub(crate) async fn raise_alarm(
-        &self,
-        permit: &Permit,
-        member: MemberId,
-        kind: AlarmKind,
-    ) -> Result<(), EtcdError> {
-        let (kind, options) = alarm_arguments(member, kind);
-        let mut maintenance = self.maintenance();
-        let call = maintenance.alarm(AlarmAction::Activate, kind, Some(options));
-        self.call_with_permit(permit, LIMIT, call).await.map(drop)
     }
 }
 

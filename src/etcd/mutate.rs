@@ -44,7 +44,7 @@ pub(crate) struct StoredKeys {
 }
 
 /// Returns the arguments of `Maintenance.Alarm` for one alarm of one member.
-pub(super) fn alarm_arguments(member: MemberId, kind: AlarmKind) -> (AlarmType, AlarmOptions) {
+fn alarm_arguments(member: MemberId, kind: AlarmKind) -> (AlarmType, AlarmOptions) {
     let kind = match kind {
         AlarmKind::NoSpace => AlarmType::Nospace,
         AlarmKind::Corrupt => AlarmType::Corrupt,

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use rustix::fs::statvfs;
 
+use super::lab::current_lab;
 use crate::model::Bytes;
 use crate::os::files;
 use crate::snapshot::DirectorySpace;
@@ -38,9 +39,17 @@ impl HostFiles {
     }
 
     /// Returns the path at which etcdtop can open a file of the host.
+    /// In the shell of a lab, the host has only the files of the kernel and of that lab.
     pub(super) fn path(&self, file: impl AsRef<Path>) -> PathBuf {
         let file = file.as_ref();
-        self.root.join(file.strip_prefix("/").unwrap_or(file))
+        let below = file.strip_prefix("/").unwrap_or(file);
+        if let Some(lab) = current_lab()
+            && !["proc", "sys", "dev"].iter().any(|kernel| below.starts_with(kernel))
+            && !resolve(file).starts_with(resolve(lab))
+        {
+            return lab.join("host").join(below);
+        }
+        self.root.join(below)
     }
 
     pub(super) fn read(&self, file: impl AsRef<Path>) -> io::Result<String> {

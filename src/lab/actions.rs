@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
+use super::clients::load::LoadKind;
 use super::view::ActionChoice;
+use super::view::diagram::SHOPS;
 use crate::advice::installation::examples::{DELETE_DATA, RESTART, START, STOP};
 use crate::model::units::thousands;
 use crate::model::{Bytes, ClusterView, MemberId};
@@ -11,7 +13,7 @@ use crate::model::{Bytes, ClusterView, MemberId};
 /// Kubernetes operators that run in [`InjectedFault::HotLoop`].
 const OPERATORS: [&str; 3] = ["backup-operator", "cert-operator", "dns-operator"];
 /// Processes that run in [`InjectedFault::ReadLoop`]. Linux keeps 15 bytes of a name.
-const READERS: [&str; 3] = ["audit-agent", "cost-exporter", "status-page"];
+pub(super) const READERS: [&str; 3] = ["audit-agent", "cost-exporter", "status-page"];
 /// [`InjectedFault::AddMistypedLearner`] uses this address.
 /// It is on loopback, so the members call no other host.
 pub(super) const MISTYPED_ADDRESS: &str = "127.0.0.11";
@@ -22,8 +24,12 @@ pub const UPGRADE_TO: &str = "3.7";
 pub(super) const MESSAGE_KEY: &str = "lab/message";
 pub const PRICE_KEY: &str = "lab/price";
 pub const COLOR_KEY: &str = "lab/color";
+/// A put of this key fits into a column of the Raft log, in a terminal of 80 columns.
+pub const SHORT_KEY: &str = "color";
 pub(super) const LOCK_KEY: &str = "lab/lock";
 pub(super) const LOCK_TTL: Duration = Duration::from_secs(45);
+/// Delay of [`LabAction::SlowNetwork`] in each direction. It is well below the election timeout.
+pub(super) const NETWORK_DELAY: Duration = Duration::from_millis(200);
 
 /// A slot stands for a member in the texts of a scenario.
 /// The lab assigns real members at random for each run, so that users do not learn the names by heart.
@@ -35,6 +41,8 @@ pub enum MemberSlot {
     C,
     /// The user adds this member.
     New,
+    /// The member with this index, whatever its part in the scenario.
+    At(usize),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,8 +65,15 @@ impl SlotAssignment {
 
     /// The index starts at 0.
     pub fn index(&self, slot: MemberSlot) -> usize {
-        let index = if slot == MemberSlot::New { None } else { self.members.get(slot as usize).copied() };
-        index.unwrap_or(self.members.len())
+        let position = match slot {
+            MemberSlot::A => 0,
+            MemberSlot::B => 1,
+            MemberSlot::C => 2,
+            MemberSlot::New => return self.members.len(),
+            MemberSlot::At(index) => return index,
+        };
+        // In a smaller cluster, the last member has the remaining slots.
+        self.members.get(position).or(self.members.last()).copied().unwrap_or_default()
     }
 
     pub fn name(&self, slot: MemberSlot) -> String {
@@ -113,9 +128,8 @@ pub enum LabAction {
     WakeConsumer,
     /// Kill all members and delete their data.
     DestroyAllDisks,
-    /// Restore the member with this index from the newest snapshot.
-    /// The order of a restore depends on names, so this is no slot.
-    Restore(usize),
+    /// Kill one member and delete its data.
+    DestroyDisk(MemberSlot),
     StartAll,
     UpgradeCheck,
     Upgrade(MemberSlot),
@@ -128,10 +142,17 @@ pub enum LabAction {
     DeleteKey(&'static str),
     /// Put a key through the leader, and follow it in the diagram.
     TracePut,
+    /// The client with this index in [`SHOPS`] sends a request.
+    Shop(usize, ShopRequest),
     /// Put small keys this many times.
     PutMany(usize),
     /// Cut a member off from its peers. Clients still reach it.
     CutOff(MemberSlot),
+    /// Cut a member off, and put [`SHORT_KEY`] through it at once. A leader without a quorum steps down
+    /// before a user can choose a second action.
+    CutOffAndPut(MemberSlot),
+    /// Put this key with this value, through this member.
+    PutThrough(MemberSlot, &'static str, &'static str),
     StopLockHolder,
     StartLockHolder,
     /// Run `etcdtop diagnose` on the data directory and the log of a member.
@@ -139,10 +160,50 @@ pub enum LabAction {
     /// Delete the data of a member, and start it.
     StartEmpty(MemberSlot),
     RecoverQuorum(MemberSlot),
+    /// Stop a member with SIGKILL.
+    Kill(MemberSlot),
+    /// Suspend a member with SIGSTOP.
+    Hang(MemberSlot),
+    Resume(MemberSlot),
+    /// Start a member that was added and never started. The data of an earlier member is deleted first.
+    Join(MemberSlot),
+    /// Delay the traffic between a member and its peers.
+    SlowNetwork(MemberSlot),
+    /// Replace the client that writes all the time.
+    SetLoad(LoadKind),
+    /// Write old revisions until etcd raises NOSPACE. A large quota is lowered first.
+    FillQuota,
+    /// Undo [`Self::FillQuota`].
+    FreeSpace,
+    /// Undo the faults of all members, and free the space.
+    RepairAll,
+    /// Replace the diagram on the Internals screen.
+    Show(DiagramKind),
+    HideDiagram,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShopRequest {
+    Read,
+    Put,
+    Txn,
+}
+
+impl ShopRequest {
+    fn choice(self, shop: &str) -> ActionChoice {
+        let (title, command) = match self {
+            Self::Read => ("reads the stock", "etcdctl get lab/stock -w fields"),
+            Self::Put => ("sells with a put", "etcdctl put lab/stock N"),
+            Self::Txn => ("sells with a Txn", "etcdctl txn --interactive"),
+        };
+        ActionChoice { title: format!("{shop} {title}"), command: command.into() }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiagramKind {
+    /// The writes to the stock of the shops.
+    Txn,
     /// Member C is the delayed one.
     Write,
     /// Members A and C read [`PRICE_KEY`].
@@ -159,12 +220,6 @@ pub enum DiagramKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InjectedFault {
     MakeLeader(MemberSlot),
-    /// Kill a member (SIGKILL).
-    Crash(MemberSlot),
-    /// Suspend a member (SIGSTOP).
-    Freeze(MemberSlot),
-    /// Delete the data of a killed member.
-    Wipe(MemberSlot),
     Isolate(MemberSlot),
     /// Delay all traffic of a member.
     Slow(MemberSlot, Duration),
@@ -179,11 +234,6 @@ pub enum InjectedFault {
         size: Bytes,
         per_second: u32,
     },
-    /// Write and delete keys, then compact: the db file gets many free pages.
-    Fragment {
-        live: Bytes,
-        free: Bytes,
-    },
     Seed,
     AddMistypedLearner,
     /// Start three Kubernetes operators.
@@ -193,10 +243,6 @@ pub enum InjectedFault {
     ReadLoop(MemberSlot),
     /// The watching client sleeps while hundreds of revisions are written.
     ConsumerSleeps,
-    /// Raise CORRUPT for a member, as etcd does when it finds a problem.
-    RaiseCorrupt(MemberSlot),
-    /// Disarm an alarm without a check, as a hasty colleague would.
-    Disarm,
     /// Write 10 MiB. Three quarters are the reports of [`LabAction::DeleteReports`].
     FillWithReports,
     /// Change one byte in the middle of the WAL of a member, and restart the member. It needs [`Self::Seed`].
@@ -214,47 +260,43 @@ impl LabAction {
             Self::DisarmByHand => ("disarm the alarm with etcdctl", "etcdctl alarm disarm"),
             Self::RaiseQuota => (
                 "raise the quota to 64 MiB, one member at a time",
-                &format!("--quota-backend-bytes=67108864; {RESTART} etcd   (on each)"),
+                &format!("# on each host: --quota-backend-bytes=67108864; {RESTART} etcd"),
             ),
-            Self::Start(_) => ("start {member}", &format!("{START} etcd   (on {member})")),
-            Self::ShutDown(_) => ("stop {member}", &format!("{STOP} etcd   (on {member})")),
-            Self::Restart(_) => ("restart {member}", &format!("{RESTART} etcd   (on {member})")),
+            Self::Start(_) => ("start {member}", &format!("# on {member}: {START} etcd")),
+            Self::ShutDown(_) => ("stop {member}", &format!("# on {member}: {STOP} etcd")),
+            Self::Restart(_) => ("restart {member}", &format!("# on {member}: {RESTART} etcd")),
             Self::Elect(_) => ("make {member} the leader", "etcdctl move-leader <id of {member}>"),
-            Self::RepairNetwork(_) => {
-                ("repair the network of {member}", "# replace the cable   (on {member})")
-            }
+            Self::RepairNetwork(_) => ("repair the network of {member}", "# on {member}: replace the cable"),
             Self::Remove(_) => ("remove {member} from the cluster", "etcdctl member remove <id of {member}>"),
             Self::AddVoter => ("add {member} as a voter", "etcdctl member add {member} --peer-urls=..."),
             Self::AddLearner => {
                 ("add {member} as a learner", "etcdctl member add {member} --learner --peer-urls=...")
             }
-            Self::StartNew => {
-                ("start {member} for the first time", "etcd --initial-cluster-state=existing   (on {member})")
+            Self::StartNew | Self::Join(_) => {
+                ("start {member} for the first time", "# on {member}: etcd --initial-cluster-state=existing")
             }
             Self::Promote => ("promote {member}", "etcdctl member promote <id of {member}>"),
-            Self::WakeConsumer => ("resume the consumer", &format!("{START} consumer   (on its host)")),
-            Self::DestroyAllDisks => {
-                ("disaster: all members stop, and all disks are lost", &format!("{DELETE_DATA}   (on each)"))
+            Self::WakeConsumer => ("resume the consumer", &format!("# on its host: {START} consumer")),
+            Self::DestroyAllDisks => (
+                "disaster: all members stop, and all disks are lost",
+                &format!("# on each host: {DELETE_DATA}"),
+            ),
+            Self::DestroyDisk(_) => {
+                ("destroy the disk of {member}", &format!("# on {member}: {DELETE_DATA}"))
             }
-            Self::Restore(index) => {
-                let name = format!("m{}", index + 1);
-                let id = if index == 0 { "" } else { " --restore-id ID" };
-                let command = format!("etcdtop snapshot restore FILE --name {name}{id} ...");
-                return ActionChoice { title: format!("restore {name} from the newest snapshot"), command };
-            }
-            Self::StartAll => ("start every member", &format!("{START} etcd   (on each)")),
+            Self::StartAll => ("start every member", &format!("# on each host: {START} etcd")),
             Self::UpgradeCheck => ("run upgrade-check", "etcdtop upgrade-check"),
             Self::Upgrade(_) => {
-                ("upgrade {member}", &format!("install the new etcd; {RESTART} etcd   (on {member})"))
+                ("upgrade {member}", &format!("# on {member}: install the new etcd; {RESTART} etcd"))
             }
             Self::StopOperator(slot) => {
                 let name = slots.operator(slot);
-                let command = format!("kubectl scale deployment {name} --replicas=0");
+                let command = format!("# in Kubernetes: kubectl scale deployment {name} --replicas=0");
                 return ActionChoice { title: format!("stop {name}"), command };
             }
             Self::StopReader(slot) => {
                 let name = slots.reader(slot);
-                (&format!("stop {name}"), &format!("{STOP} {name}   (on its host)"))
+                (&format!("stop {name}"), &format!("# on its host: {STOP} {name}"))
             }
             Self::PutKey(key, value) => {
                 (&format!("set {key} to {value}"), &format!("etcdctl put {key} {value}"))
@@ -264,24 +306,43 @@ impl LabAction {
                 let command = format!("for i in $(seq {count}); do etcdctl put lab/counter $i; done");
                 return ActionChoice { title: format!("write {} times", thousands(count as u64)), command };
             }
+            Self::Shop(shop, request) => return request.choice(SHOPS[shop]),
             Self::TracePut => ("put a key", "etcdctl put lab/message hello-N"),
             Self::CutOff(_) => {
-                ("cut {member} off from the other members", "# block the peer port 2380   (on {member})")
+                ("cut {member} off from the other members", "# on {member}: block the peer port 2380")
             }
-            Self::StopLockHolder => ("pause the worker", "kill -STOP $(pidof worker)   (on its host)"),
-            Self::StartLockHolder => ("resume the worker", "kill -CONT $(pidof worker)   (on its host)"),
+            Self::CutOffAndPut(_) => (
+                "cut {member} off, and write to it at once",
+                &format!("# on {member}: block the peer port; etcdctl put {SHORT_KEY} blue"),
+            ),
+            Self::PutThrough(_, key, value) => (
+                &format!("set {key} to {value} through {member}"),
+                &format!("# on {member}: etcdctl put {key} {value}"),
+            ),
+            Self::StopLockHolder => ("pause the worker", "# on its host: kill -STOP $(pidof worker)"),
+            Self::StartLockHolder => ("resume the worker", "# on its host: kill -CONT $(pidof worker)"),
             Self::Diagnose(_) => {
-                ("run diagnose on the host of {member}", "sudo etcdtop diagnose   (on {member})")
+                ("run diagnose on the host of {member}", "# on {member}: sudo etcdtop diagnose")
             }
             Self::StartEmpty(_) => (
                 "delete the data of {member}, and start it",
-                &format!("{DELETE_DATA}; {START} etcd   (on {member})"),
+                &format!("# on {member}: {DELETE_DATA}; {START} etcd"),
             ),
             Self::RecoverQuorum(_) => {
-                ("make {member} a new cluster of one member", "sudo etcdtop recover quorum   (on {member})")
+                ("make {member} a new cluster of one member", "# on {member}: sudo etcdtop recover quorum")
             }
+            Self::Kill(_) => ("kill {member}", "# on {member}: kill -KILL $(pidof etcd)"),
+            Self::Hang(_) => ("make {member} hang", "# on {member}: kill -STOP $(pidof etcd)"),
+            Self::Resume(_) => ("resume {member}", "# on {member}: kill -CONT $(pidof etcd)"),
+            Self::SlowNetwork(_) => ("slow down the network of {member}", "# delay its peer traffic"),
+            Self::SetLoad(kind) => describe_load(kind),
+            Self::FillQuota => ("fill the quota", "# lower a large quota, then put until NOSPACE"),
+            Self::FreeSpace => ("free the space", "etcdctl del ...; compaction ...; defrag; alarm disarm"),
+            Self::RepairAll => ("repair all", "# repair each network, start each member, free the space"),
+            Self::Show(kind) => describe_diagram(kind),
+            Self::HideDiagram => ("hide the diagram", "# growth, revisions and leases get its place"),
             Self::Renew(_) => {
-                ("renew the certificate of {member}", "kubeadm certs renew etcd-server   (on {member})")
+                ("renew the certificate of {member}", "# on {member}: kubeadm certs renew etcd-server")
             }
         };
 
@@ -294,9 +355,17 @@ impl LabAction {
     const fn member(self) -> MemberSlot {
         match self {
             Self::Start(slot)
+            | Self::Kill(slot)
+            | Self::Join(slot)
+            | Self::Hang(slot)
+            | Self::Resume(slot)
+            | Self::SlowNetwork(slot)
             | Self::Elect(slot)
             | Self::CutOff(slot)
+            | Self::CutOffAndPut(slot)
+            | Self::PutThrough(slot, ..)
             | Self::Diagnose(slot)
+            | Self::DestroyDisk(slot)
             | Self::StartEmpty(slot)
             | Self::RecoverQuorum(slot)
             | Self::ShutDown(slot)
@@ -307,6 +376,33 @@ impl LabAction {
             | Self::Renew(slot) => slot,
             _ => MemberSlot::New,
         }
+    }
+}
+
+/// Returns the title and the command.
+const fn describe_load(kind: LoadKind) -> (&'static str, &'static str) {
+    match kind {
+        LoadKind::None => ("stop the load", "# the client stops its puts"),
+        LoadKind::Light => ("run a light load", "# one small put per second"),
+        LoadKind::Kubernetes | LoadKind::Operator { .. } => {
+            ("run a load like Kubernetes", "# pods, leases and events, with compactions")
+        }
+        LoadKind::Steady { .. } => ("run a heavy load", "# many puts of a few keys, without compactions"),
+    }
+}
+
+/// Returns the title and the command.
+const fn describe_diagram(kind: DiagramKind) -> (&'static str, &'static str) {
+    match kind {
+        DiagramKind::Logs => ("show the Raft log", "# on each host: etcd-dump-logs DATA_DIR"),
+        DiagramKind::Write => ("show the way of one write", "# proposed, saved, committed, applied"),
+        DiagramKind::Reads => ("show three kinds of reads", "etcdctl get lab/price --consistency=s"),
+        DiagramKind::History => ("show the history of a key", "etcdtop get lab/color --history"),
+        DiagramKind::Leases => ("show a lock and its lease", "etcdctl lease timetolive ID --keys"),
+        DiagramKind::Pages => {
+            ("show the pages of a db file", "# on its host: bbolt pages DATA_DIR/member/snap/db")
+        }
+        DiagramKind::Txn => ("show the transactions on a key", "etcdctl txn"),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Computes the texts of the coach from what it observes. No I/O. It knows only what a user could see too.
 
+mod sandbox_menu;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,17 +9,18 @@ use jiff::Timestamp;
 
 use super::actions::{LabAction, SlotAssignment};
 use super::clients::write_probe::WriteProbeStates;
+use super::controller::setup::LabSetup;
 use super::error::ActionError;
-use super::observations::{FinishedAction, GoalContext, LabSnapshot, ScenarioHistory};
+use super::observations::{FinishedAction, GoalContext, LabHost, ScenarioHistory};
 use super::scenario::{MYSTERY, Scenario};
 use super::texts::CodeSource;
 use super::view::diagram::Diagram;
-use super::view::{CoachEvent, CoachView, ScenarioState, WatcherView};
+use super::view::{ActionChoice, CoachEvent, CoachView, ScenarioState, WatcherView};
 use crate::model::cluster::event::diff_views;
-use crate::model::cluster::hashes::HashCheck;
 use crate::model::cluster::verdict::assess_cluster;
 use crate::model::text::printable;
-use crate::model::{ClusterEvidence, ClusterView, Outage};
+use crate::model::{ClusterEvidence, Outage};
+use sandbox_menu::{OfferedGroup, SandboxMenu};
 
 /// After this time without a symptom the scenario has failed. A busy host needs minutes.
 const SYMPTOM_TIMEOUT: Duration = Duration::from_secs(180);
@@ -30,8 +33,7 @@ pub struct LabObservation {
     pub write_probes: WriteProbeStates,
     /// `None` if the scenario has no watching client.
     pub consumer: Option<WatcherView>,
-    /// Snapshots in the directory of the lab, newest first.
-    pub snapshots: Vec<LabSnapshot>,
+    pub host: LabHost,
 }
 
 #[derive(Debug)]
@@ -51,12 +53,12 @@ pub struct Coach {
     observation: LabObservation,
     diagram: Option<Diagram>,
     observed: Vec<String>,
+    conclusion: Option<String>,
+    setup: LabSetup,
     history: ScenarioHistory,
     /// Views at the start of the user's work and at the start of the current step.
     start: Option<Arc<ClusterEvidence>>,
     step_start: Option<Arc<ClusterEvidence>>,
-    step_defrags: usize,
-    reported_defrags: usize,
     now: Option<Arc<ClusterEvidence>>,
 }
 
@@ -78,17 +80,24 @@ impl Coach {
             observation: LabObservation::default(),
             diagram: None,
             observed: Vec::new(),
+            conclusion: None,
+            setup: LabSetup::default(),
             history: ScenarioHistory::default(),
             start: None,
             step_start: None,
-            step_defrags: 0,
-            reported_defrags: 0,
             now: None,
         }
     }
 
+    pub fn without_lesson(slots: SlotAssignment) -> Self {
+        Self { state: ScenarioState::Sandbox, ..Self::new(&Scenario::without_lesson(), slots, false) }
+    }
+
     /// All faults were injected. The symptom must follow.
     pub fn faults_injected(&mut self, at: Timestamp) {
+        if self.state == ScenarioState::Sandbox {
+            return;
+        }
         self.injected_at = Some(at);
         self.state = ScenarioState::Preparing("waiting until the cluster is ready".into());
     }
@@ -98,8 +107,45 @@ impl Coach {
         self.state = ScenarioState::Lost(printable(&format!("the lab has failed: {reason}")).into_owned());
     }
 
+    /// Returns the actions that are in no group.
     pub fn actions(&self) -> Vec<LabAction> {
-        self.scenario.actions(&self.slots)
+        match self.sandbox_menu() {
+            None => self.scenario.actions(&self.slots),
+            Some(menu) if menu.needs_repair() => vec![LabAction::RepairAll],
+            Some(_) => Vec::new(),
+        }
+    }
+
+    /// Returns `None` during a lesson, where the menu would give the fault away.
+    fn sandbox_menu(&self) -> Option<SandboxMenu<'_>> {
+        if matches!(self.state, ScenarioState::Preparing(_) | ScenarioState::Running) {
+            return None;
+        }
+        let view = &self.now.as_ref()?.view;
+        Some(SandboxMenu { setup: &self.setup, view, diagram: self.diagram.as_ref(), slots: &self.slots })
+    }
+
+    fn groups(&self) -> Vec<OfferedGroup> {
+        self.sandbox_menu().map(|menu| menu.groups()).unwrap_or_default()
+    }
+
+    /// Returns `None` if the menu does not have this choice any more.
+    pub fn find_action(&self, choice: &ActionChoice) -> Option<LabAction> {
+        let mut all = self.groups().into_iter().flat_map(|group| group.actions).chain(self.actions());
+        all.find(|action| action.choice(&self.slots) == *choice)
+    }
+
+    pub fn set_setup(&mut self, setup: LabSetup) {
+        self.setup = setup;
+        self.mark_delayed_members();
+    }
+
+    fn mark_delayed_members(&mut self) {
+        let Some(Diagram::Write(write)) = &mut self.diagram else { return };
+        for row in &mut write.members {
+            row.is_delayed =
+                self.setup.members.iter().any(|m| m.is_slow && self.slots.name(m.slot) == row.name);
+        }
     }
 
     pub const fn finished_steps(&self) -> usize {
@@ -112,8 +158,8 @@ impl Coach {
     }
 
     /// Only one action runs at a time, and only while the user can work.
-    pub fn can_start_action(&self) -> bool {
-        self.is_running() && self.running_action.is_none()
+    pub const fn can_start_action(&self) -> bool {
+        !matches!(self.state, ScenarioState::Preparing(_)) && self.running_action.is_none()
     }
 
     pub fn show_hint(&mut self) {
@@ -129,29 +175,27 @@ impl Coach {
         self.running_action = Some(title);
     }
 
+    /// Returns the reason.
+    pub fn refuse(&mut self, choice: &ActionChoice, at: Timestamp) -> String {
+        let reason = format!("not possible now: {}", choice.title);
+        self.add_event(CoachEvent::from_action(at, reason.clone()));
+        reason
+    }
+
     pub fn finish_action(&mut self, action: LabAction, result: Result<String, ActionError>, at: Timestamp) {
         self.running_action = None;
-        if matches!(action, LabAction::Diagnose(_)) {
-            self.history.diagnosis = result.as_ref().ok().cloned();
-        }
-        if action == LabAction::DestroyAllDisks && result.is_ok() {
-            self.history.are_disks_lost = true;
-            self.history.snapshot_at_loss = self.observation.snapshots.first().copied();
-        }
         self.add_event(match &result {
+            Ok(line) if !self.is_running() => CoachEvent::from_action(at, printable(line).into_owned()),
             Ok(line) => CoachEvent::from_change(at, printable(line).into_owned()),
             Err(error) => CoachEvent::from_action(at, format!("refused: {}", printable(&error.to_string()))),
         });
-        self.history.actions.push(FinishedAction { action, error: result.err(), finished_at: at });
+        self.history.actions.push(FinishedAction { action, error: result.err() });
     }
 
     /// The next view checks the goal with it.
     pub fn set_diagram(&mut self, diagram: Option<Diagram>) {
         self.diagram = diagram;
-    }
-
-    pub fn add_hash_check(&mut self, check: &HashCheck) {
-        self.history.add_hash_check(check);
+        self.mark_delayed_members();
     }
 
     fn add_change(&mut self, at: Timestamp, line: String) {
@@ -167,14 +211,16 @@ impl Coach {
 
     /// Reads the next observation. One view finishes at most one step.
     pub fn observe(&mut self, view: &Arc<ClusterEvidence>, observation: LabObservation) {
-        self.report_changes(view, &observation);
+        if self.state != ScenarioState::Sandbox {
+            self.report_changes(view, &observation);
+        }
         self.observation = observation;
         self.now = Some(Arc::clone(view));
         match self.state {
             ScenarioState::Preparing(_) => self.check_symptom(view),
             ScenarioState::Running => self.check_goal(view),
-            // The last step can end before the waiting time of its defragmentation is known.
-            ScenarioState::Solved | ScenarioState::Lost(_) => self.report_defrags(view),
+            ScenarioState::Sandbox => {}
+            ScenarioState::Solved | ScenarioState::Lost(_) => {}
         }
     }
 
@@ -205,7 +251,6 @@ impl Coach {
 
     fn check_goal(&mut self, view: &Arc<ClusterEvidence>) {
         self.history.add_view(view);
-        self.report_defrags(view);
         let context = self.goal_context(view);
         let made = self.scenario.mistakes.iter().filter(|(was_made, _)| was_made(&context));
         let mut mistakes: Vec<_> = made.map(|(_, mistake)| *mistake).collect();
@@ -229,46 +274,14 @@ impl Coach {
             self.missing = Some(printable(&self.slots.fill_in_names(&missing)).into_owned());
             return;
         }
-        if let Some(line) = observed {
-            let line = printable(&self.slots.fill_in_names(&line)).into_owned();
-            self.add_change(view.at, line.clone());
-            self.observed.push(line);
-        }
+        self.conclusion = observed.map(|line| printable(&self.slots.fill_in_names(&line)).into_owned());
+        self.observed.extend(self.conclusion.clone());
         self.missing = None;
         self.step += 1;
         self.shown_hints = 0;
         self.step_start = Some(Arc::clone(view));
-        self.step_defrags = self.history.defrags.len();
         if self.step == self.scenario.goals.len() {
             self.state = ScenarioState::Solved;
-        }
-    }
-
-    /// Reports defragmentations as soon as the waiting time of clients is known. A put may still be running.
-    fn report_defrags(&mut self, view: &ClusterView) {
-        while let Some(defrag) = self.history.defrags.get(self.reported_defrags).copied() {
-            let name = view.name_of(defrag.member);
-            // Under an alarm, puts are refused at once.
-            let can_write = self.start.as_ref().is_some_and(|start| start.alarms.is_empty());
-            let probe = if can_write { self.observation.write_probes.get(&name) } else { None };
-            let waited = probe.and_then(|probe| probe.longest(defrag.period.0, defrag.period.1));
-            let can_wait = view.at.duration_since(defrag.period.1).as_secs() < 3;
-            if probe.is_some() && waited.is_none() && can_wait {
-                return;
-            }
-            let role = if defrag.was_leader { " as the leader" } else { "" };
-            let waited = match waited.map(|waited| waited.as_millis()) {
-                None => String::new(),
-                Some(0) => "; no put had to wait".into(),
-                Some(ms) => format!("; its puts waited up to {ms} ms"),
-            };
-            let (before, after) = (defrag.before, defrag.after);
-            let line = format!("{name} defragmented{role}{waited}; {before} -> {after}");
-            if !waited.is_empty() {
-                self.observed.push(line.clone());
-            }
-            self.add_change(view.at, line);
-            self.reported_defrags += 1;
         }
     }
 
@@ -277,12 +290,13 @@ impl Coach {
             start: &self.start.as_deref().unwrap_or(now).view,
             step: &self.step_start.as_deref().unwrap_or(now).view,
             step_number: self.step + 1,
-            step_defrags: self.step_defrags,
             now,
             history: &self.history,
             write_probes: &self.observation.write_probes,
             consumer: self.observation.consumer.as_ref(),
-            snapshots: &self.observation.snapshots,
+            snapshots: &self.observation.host.snapshots,
+            empty_members: &self.observation.host.empty_members,
+            readers: &self.observation.host.readers,
             diagram: self.diagram.as_ref(),
             slots: &self.slots,
         }
@@ -313,19 +327,33 @@ impl Coach {
     }
 
     pub fn current_view(&self) -> CoachView {
+        let of_lab = CoachView {
+            scenario: self.scenario.name.to_owned(),
+            changed: self.changes.clone(),
+            choices: self.actions().into_iter().map(|action| action.choice(&self.slots)).collect(),
+            groups: self.groups().into_iter().map(|group| group.shown).collect(),
+            running_action: self.running_action.clone(),
+            state: self.state.clone(),
+            diagram: self.diagram.clone(),
+            ..CoachView::default()
+        };
+        if self.state == ScenarioState::Sandbox { of_lab } else { self.add_lesson(of_lab) }
+    }
+
+    fn add_lesson(&self, of_lab: CoachView) -> CoachView {
         let scenario = &self.scenario;
         let is_over = matches!(self.state, ScenarioState::Solved | ScenarioState::Lost(_));
         let last = scenario.goals.len() - 1;
         let step = &scenario.texts.steps[self.step.min(last)];
         let (debrief, sources) = if is_over { self.debrief() } else { Default::default() };
         let mut view = CoachView {
-            scenario: scenario.name.to_owned(),
             title: self.slots.fill_in_names(&scenario.texts.title),
             symptom: self.slots.fill_in_names(&scenario.texts.symptom),
             step: self.step.min(last) + 1,
             step_count: scenario.goals.len(),
             task: self.slots.fill_in_names(&step.task),
             where_to_look: self.slots.fill_in_names(&step.where_to_look),
+            is_about_revisions: step.is_about_revisions && !is_over,
             missing: self.missing.clone(),
             hints: step
                 .hints
@@ -334,28 +362,23 @@ impl Coach {
                 .map(|hint| self.slots.fill_in_names(hint))
                 .collect(),
             hints_left: if self.is_running() { step.hints.len() - self.shown_hints } else { 0 },
-            changed: self.changes.clone(),
-            choices: self.actions().into_iter().map(|action| action.choice(&self.slots)).collect(),
-            running_action: self.running_action.clone(),
             mistakes: self.mistakes.clone(),
-            state: self.state.clone(),
             debrief,
             sources,
             watcher: self.observation.consumer.clone(),
-            diagram: self.diagram.clone(),
             observed: self.observed.clone(),
+            conclusion: self.conclusion.clone(),
+            ..of_lab
         };
         if self.is_mystery && !is_over {
+            view.conclusion = None;
             MYSTERY.clone_into(&mut view.scenario);
             view.title = "Mystery".into();
             view.symptom = "Something is wrong with this cluster.".into();
             (view.step, view.step_count) = (1, 1);
             view.task = "Fix the problem: all members healthy, writes work, and no data is lost.".into();
             view.where_to_look = "1 Overview, 2 Members and 4 Log; e explains".into();
-            // Without the alarm, no screen shows that a hash check is still needed.
-            if !self.history.disarmed_unchecked {
-                view.missing = view.missing.map(|_| "the problem still exists".into());
-            }
+            view.missing = view.missing.map(|_| "the problem still exists".into());
         }
         view
     }

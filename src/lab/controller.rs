@@ -2,27 +2,31 @@
 //! Where etcdctl has a command, that command is used.
 
 mod network;
+pub(super) mod setup;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools;
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::actions::{
-    InjectedFault, LabAction, MISTYPED_ADDRESS, MemberSlot, SlotAssignment, UPGRADE_FROM, UPGRADE_TO,
+    DiagramKind, InjectedFault, LabAction, MISTYPED_ADDRESS, MemberSlot, NETWORK_DELAY, SHORT_KEY,
+    SlotAssignment, UPGRADE_FROM, UPGRADE_TO,
 };
 use super::clients::consumer::Consumer;
-use super::clients::fill_data::{self, WAIT_TIMEOUT, put_many, retry};
+use super::clients::fill_data::{self, MAINTENANCE_QUOTA, WAIT_TIMEOUT, put_many, retry};
 use super::clients::load::{Load, LoadKind, permit};
 use super::clients::reader::{self, ALL_PODS, ONE_POD};
 use super::clients::write_probe::WriteProbes;
 use super::diagrams::LabDiagrams;
-use super::directories::{snapshot_directory, state_directory};
+use super::directories::snapshot_directory;
 use super::error::ActionError::Impossible;
 use super::error::{ActionError, ActionResult};
 use super::scenario::{ProxyMode, ScenarioCluster};
@@ -31,36 +35,46 @@ use crate::host::binaries::Binaries;
 use crate::host::child::{self, ChildError, KillOnDrop, ProcessOutput};
 use crate::host::data::directory::DataDir;
 use crate::model::units::thousands;
-use crate::model::{AlarmKind, Endpoint, MemberId, MemberStatus};
+use crate::model::{AlarmKind, Bytes, ClusterEvidence, Endpoint, MemberId, MemberStatus};
 use crate::os::files;
 use crate::sandbox::{CertValidity, Sandbox, SandboxError, SandboxOptions, free_ports, parse_endpoint};
-use crate::snapshot;
 use network::LabNetwork;
+use setup::{LabSetup, MemberSetup, ProcessCondition};
 
+/// etcd has this quota without `--quota-backend-bytes`.
+const ETCD_QUOTA: Bytes = Bytes(2 << 30);
+/// With a fuller quota, NOSPACE would return soon.
+const MAX_SHARE_TO_DISARM: f64 = 0.9;
+/// A lowered quota has this much room above the db size.
+const LOWERED_ROOM: Bytes = Bytes(16 << 20);
 const FIRST_WAL_FILE: &str = "0000000000000000-0000000000000000.wal";
 
 /// Dropping it stops the whole lab.
 #[derive(Debug)]
-pub(super) struct LabController {
+pub struct LabController {
     // Dropped in this order: clients first, the members last.
     pub(super) write_probes: Option<WriteProbes>,
     pub(super) consumer: Option<Consumer>,
     pub(super) diagrams: LabDiagrams,
-    load: Load,
+    pub load: Load,
     operators: BTreeMap<&'static str, Load>,
     readers: BTreeMap<&'static str, KillOnDrop>,
     network: Option<LabNetwork>,
-    pub(super) cluster: Sandbox,
-    slots: SlotAssignment,
+    pub cluster: Sandbox,
+    pub(super) slots: SlotAssignment,
     /// Endpoints of the members, or of the proxies in front of them.
     pub(super) endpoints: Vec<Endpoint>,
     suspended: BTreeSet<usize>,
-    /// The restore of the first member gives this id, and the other members use it.
-    restore_id: Option<String>,
+    quota: Bytes,
+    /// The quota before [`LabAction::FillQuota`] lowered it.
+    original_quota: Option<Bytes>,
+    /// The newest view has the member list, also while no member responds.
+    pub(super) view: watch::Sender<Option<Arc<ClusterEvidence>>>,
 }
 
 impl LabController {
-    pub(super) async fn start(
+    /// Starts the members, and waits until they have a leader.
+    pub async fn start(
         scenario: &ScenarioCluster,
         version: Option<String>,
         launcher: Option<PathBuf>,
@@ -80,7 +94,11 @@ impl LabController {
             Binaries::find(Some(UPGRADE_TO))?;
             options.version = Some(UPGRADE_FROM.into());
         }
-        let mut binaries = Binaries::find_with_etcdctl(options.version.as_deref())?;
+        let mut binaries = if scenario.needs_etcdctl {
+            Binaries::find_with_etcdctl(options.version.as_deref())?
+        } else {
+            Binaries::find(options.version.as_deref())?
+        };
         if scenario.is_restored && binaries.etcdutl.is_none() {
             // 3.4 has no etcdutl.
             binaries.etcdutl = Binaries::find(Some("3.5"))?.etcdutl;
@@ -89,7 +107,6 @@ impl LabController {
         let mut network = None;
         if scenario.proxies != ProxyMode::Direct {
             let proxies = LabNetwork::start(scenario.members, scenario.proxies)
-                .await
                 .map_err(SandboxError::host("cannot start the proxies"))?;
             let ports = free_ports(scenario.members).map_err(SandboxError::host("cannot find free ports"))?;
             // The proxies must have a target before the members look for each other.
@@ -128,7 +145,9 @@ impl LabController {
             slots,
             endpoints,
             suspended: BTreeSet::new(),
-            restore_id: None,
+            quota: scenario.quota.unwrap_or(ETCD_QUOTA),
+            original_quota: None,
+            view: watch::Sender::default(),
         })
     }
 
@@ -141,13 +160,66 @@ impl LabController {
     }
 
     async fn member_id(&self, slot: MemberSlot) -> ActionResult<MemberId> {
-        Ok(self.member_status(slot).await?.member_id)
+        match self.observed_id(slot) {
+            Some(id) => Ok(id),
+            None => Ok(self.member_status(slot).await?.member_id),
+        }
+    }
+
+    fn observed_id(&self, slot: MemberSlot) -> Option<MemberId> {
+        self.slots.id(slot, self.view.borrow().as_ref()?)
+    }
+
+    /// Returns the indexes of the members that are in the member list, or that run.
+    fn current_members(&self) -> Vec<usize> {
+        let all = 0..self.cluster.members().len();
+        all.filter(|i| self.cluster.is_running(*i) || self.observed_id(MemberSlot::At(*i)).is_some())
+            .collect()
+    }
+
+    /// Returns the index for a member that was added and never started. It has only a peer URL, and no name.
+    fn unstarted_index(&self) -> Option<usize> {
+        let view = self.view.borrow().clone()?;
+        let added = view.members.iter().find(|m| m.listed && m.name.raw().is_empty())?;
+        let url = added.peer_urls.first()?.raw();
+        let members = self.cluster.members();
+        Some(members.iter().position(|member| member.peer_url == url).unwrap_or(members.len()))
+    }
+
+    pub(super) fn setup(&self) -> LabSetup {
+        let indexes: BTreeSet<_> = self.current_members().into_iter().chain(self.unstarted_index()).collect();
+        LabSetup {
+            members: indexes.into_iter().map(|index| self.member_setup(index)).collect(),
+            has_proxies: self.network.is_some(),
+            load: self.load.kind,
+            is_quota_lowered: self.original_quota.is_some(),
+        }
+    }
+
+    fn member_setup(&self, index: usize) -> MemberSetup {
+        let process = if !self.cluster.is_running(index) {
+            if self.unstarted_index() == Some(index) {
+                ProcessCondition::Unstarted
+            } else {
+                ProcessCondition::Stopped
+            }
+        } else if self.suspended.contains(&index) {
+            ProcessCondition::Suspended
+        } else {
+            ProcessCondition::Running
+        };
+        MemberSetup {
+            slot: MemberSlot::At(index),
+            process,
+            is_cut_off: self.network.as_ref().is_some_and(|network| network.is_isolated(index)),
+            is_slow: self.network.as_ref().is_some_and(|network| network.is_slow(index)),
+        }
     }
 
     /// Connects to the first member that responds.
     async fn connect(&self) -> ActionResult<Connection> {
         let mut reason = Impossible("no member runs");
-        for member in self.cluster.members().iter().filter(|m| m.pid().is_some()) {
+        for member in self.cluster.members().iter().filter(|m| m.is_running()) {
             match self.cluster.dialer().connect(&member.client).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => reason = error.into(),
@@ -158,7 +230,7 @@ impl LabController {
 
     /// Runs etcdctl on the running members, except for the one with the name `excluded`.
     async fn run_etcdctl_without(&self, excluded: &str, args: &[&str]) -> ActionResult<String> {
-        let members = self.cluster.members().iter().filter(|m| m.pid().is_some() && m.name != excluded);
+        let members = self.cluster.members().iter().filter(|m| m.is_running() && m.name != excluded);
         self.run_etcdctl_at(&members.map(|m| &m.client).join(","), args).await
     }
 
@@ -194,12 +266,6 @@ impl LabController {
     pub(super) async fn inject_fault(&mut self, fault: InjectedFault) -> ActionResult {
         match fault {
             InjectedFault::MakeLeader(slot) => self.make_leader(slot).await?,
-            InjectedFault::Crash(slot) => self.cluster.kill(self.slots.index(slot)),
-            InjectedFault::Freeze(slot) => {
-                self.suspended.insert(self.slots.index(slot));
-                self.cluster.suspend(self.slots.index(slot))?;
-            }
-            InjectedFault::Wipe(slot) => self.cluster.delete_data(self.slots.index(slot))?,
             InjectedFault::Isolate(slot) => {
                 self.network()?.isolate(self.slots.index(slot), self.member_id(slot).await?);
             }
@@ -210,13 +276,10 @@ impl LabController {
                 self.cluster.issue_cert(self.slots.index(slot), CertValidity::Expired)?;
                 self.cluster.restart(self.slots.index(slot))?;
             }
-            InjectedFault::FillWithHistory => fill_data::fill_with_history(&self.connect().await?).await?,
+            InjectedFault::FillWithHistory => drop(self.fill_quota().await?),
             InjectedFault::FillWithKeys => fill_data::fill_with_keys(&self.connect().await?).await?,
             InjectedFault::Write { size, per_second } => {
                 self.load = Load::start(&self.cluster, LoadKind::Steady { size, per_second });
-            }
-            InjectedFault::Fragment { live, free } => {
-                fill_data::fragment(&self.connect().await?, live.0, free.0).await?;
             }
             InjectedFault::HotLoop(hot) => {
                 fill_data::fill_as_operator(&self.connect().await?, self.slots.operator(hot)).await?;
@@ -239,17 +302,6 @@ impl LabController {
                 .await?;
                 consumer.awake.send_replace(false);
                 fill_data::seed(&self.connect().await?, 300).await?;
-            }
-            InjectedFault::RaiseCorrupt(slot) => {
-                let id = self.member_id(slot).await?;
-                let connection = self.connect().await?;
-                retry(|| async { connection.raise_alarm(&permit(), id, AlarmKind::Corrupt).await }).await?;
-            }
-            InjectedFault::Disarm => {
-                // The members have just filled their files, so the disk can stall for longer than etcdctl
-                // waits.
-                let connection = self.connect().await?;
-                retry(|| fill_data::disarm(&connection)).await?;
             }
             InjectedFault::FillWithReports => fill_data::fill_with_reports(&self.connect().await?).await?,
             InjectedFault::DamageWal(slot) => {
@@ -326,7 +378,7 @@ impl LabController {
                 Ok(format!("{} reports were deleted", deleted.trim()))
             }
             LabAction::DisarmByHand => self.disarm_alarms().await,
-            LabAction::RaiseQuota => self.raise_quota().await,
+            LabAction::RaiseQuota => self.set_quota(Bytes(64 << 20)).await,
             LabAction::Start(slot) => self.start_or_join(slot).await,
             LabAction::ShutDown(slot) => self.stop_member(slot).await,
             LabAction::Restart(slot) => {
@@ -336,15 +388,18 @@ impl LabController {
                 self.start_member(slot, "was restarted").await
             }
             LabAction::Elect(slot) => self.elect(slot).await,
-            LabAction::RepairNetwork(slot) => {
-                let (index, name) = (self.slots.index(slot), self.slots.name(slot));
-                let had_fault = self.network.as_ref().is_some_and(|network| network.clear_faults(index));
-                Ok(if had_fault {
-                    format!("the network of {name} works again")
-                } else {
-                    format!("there was no fault in the network of {name}")
-                })
-            }
+            LabAction::RepairNetwork(slot) => Ok(self.repair_network(slot)),
+            LabAction::Join(slot) => self.join_without_data(slot).await,
+            LabAction::Kill(slot) => self.kill_member(slot),
+            LabAction::Hang(slot) => self.suspend_member(slot),
+            LabAction::Resume(slot) => self.resume_member(slot),
+            LabAction::SlowNetwork(slot) => self.slow_down(slot).await,
+            LabAction::SetLoad(kind) => Ok(self.set_load(kind)),
+            LabAction::FillQuota => self.fill_quota().await,
+            LabAction::FreeSpace => self.free_space().await,
+            LabAction::RepairAll => self.repair_all().await,
+            LabAction::Show(kind) => Ok(self.replace_diagram(Some(kind)).await),
+            LabAction::HideDiagram => Ok(self.replace_diagram(None).await),
             LabAction::Remove(slot) => {
                 let id = self.listed_id(slot).await?;
                 self.run_etcdctl(&["member", "remove", &id]).await?;
@@ -352,30 +407,17 @@ impl LabController {
             }
             LabAction::AddVoter => self.add_member("voter", None).await,
             LabAction::AddLearner => self.add_member("learner", Some("--learner")).await,
-            LabAction::StartNew => {
-                self.check_not_running(MemberSlot::New)?;
-                let new = self.find_unstarted().await.ok_or(Impossible("no new member was added yet"))?;
-                self.reserve_new_member()?;
-                self.join(MemberSlot::New, &new).await
-            }
-            LabAction::Promote => {
-                let learner = self.slots.name(MemberSlot::New);
-                let id = self.listed_id(MemberSlot::New).await?;
-                // A learner does not support this call, and etcdctl 3.4 does not try another endpoint.
-                let promoted = self.run_etcdctl_without(&learner, &["member", "promote", &id]).await;
-                promoted.map_err(ActionError::from_promotion)?;
-                Ok(format!("{learner} is a voter now"))
-            }
+            LabAction::StartNew => self.start_new_member().await,
+            LabAction::Promote => self.promote().await,
             LabAction::WakeConsumer => self.wake_consumer().await,
             LabAction::DestroyAllDisks => {
                 for index in 0..self.cluster.members().len() {
                     self.cluster.kill(index);
                     self.cluster.delete_data(index)?;
                 }
-                self.restore_id = None;
                 Ok("all members were stopped, and all data was deleted".into())
             }
-            LabAction::Restore(index) => self.restore_member(index).await,
+            LabAction::DestroyDisk(slot) => self.destroy_disk(slot),
             LabAction::StartAll => self.start_all(),
             LabAction::UpgradeCheck => self.check_upgrade().await,
             LabAction::Upgrade(slot) => {
@@ -389,7 +431,10 @@ impl LabController {
             LabAction::StopOperator(slot) => self.stop_operator(slot),
             LabAction::StopReader(slot) => self.stop_reader(slot),
             LabAction::PutKey(key, value) => self.change_key(key, Some(value)).await,
+            LabAction::PutThrough(slot, key, value) => self.put_through(slot, key, value).await,
+            LabAction::CutOffAndPut(slot) => self.cut_off_and_put(slot).await,
             LabAction::DeleteKey(key) => self.change_key(key, None).await,
+            LabAction::Shop(shop, request) => self.diagrams.send_as_shop(shop, request).await,
             LabAction::TracePut => self.diagrams.trace_put().await,
             LabAction::PutMany(count) => {
                 put_many(&self.connect_to(MemberSlot::A).await?, count).await?;
@@ -415,6 +460,158 @@ impl LabController {
         }
     }
 
+    fn running_index(&self, slot: MemberSlot) -> ActionResult<usize> {
+        let index = self.slots.index(slot);
+        if !self.cluster.is_running(index) {
+            return Err(ActionError::NotRunning(self.slots.name(slot)));
+        }
+        Ok(index)
+    }
+
+    fn kill_member(&mut self, slot: MemberSlot) -> ActionResult<String> {
+        let index = self.running_index(slot)?;
+        self.suspended.remove(&index);
+        self.cluster.kill(index);
+        Ok(format!("{} was killed", self.slots.name(slot)))
+    }
+
+    fn suspend_member(&mut self, slot: MemberSlot) -> ActionResult<String> {
+        let index = self.running_index(slot)?;
+        self.cluster.suspend(index)?;
+        self.suspended.insert(index);
+        Ok(format!("the process of {} is suspended", self.slots.name(slot)))
+    }
+
+    fn resume_member(&mut self, slot: MemberSlot) -> ActionResult<String> {
+        let index = self.running_index(slot)?;
+        self.cluster.resume(index)?;
+        self.suspended.remove(&index);
+        Ok(format!("the process of {} runs", self.slots.name(slot)))
+    }
+
+    async fn slow_down(&mut self, slot: MemberSlot) -> ActionResult<String> {
+        self.inject_fault(InjectedFault::Slow(slot, NETWORK_DELAY)).await?;
+        Ok(format!(
+            "the network of {} has a delay of {} ms",
+            self.slots.name(slot),
+            NETWORK_DELAY.as_millis()
+        ))
+    }
+
+    fn repair_network(&self, slot: MemberSlot) -> String {
+        let name = self.slots.name(slot);
+        if self.network.as_ref().is_some_and(|network| network.clear_faults(self.slots.index(slot))) {
+            format!("the network of {name} works again")
+        } else {
+            format!("there was no fault in the network of {name}")
+        }
+    }
+
+    fn set_load(&mut self, kind: LoadKind) -> String {
+        self.load = Load::start(&self.cluster, kind);
+        if kind == LoadKind::None { "the load has stopped" } else { "the new load runs" }.into()
+    }
+
+    pub(super) async fn replace_diagram(&mut self, kind: Option<DiagramKind>) -> String {
+        self.diagrams.reset(&self.cluster, &self.current_members()).await;
+        let Some(kind) = kind else { return "the diagram is hidden".into() };
+        self.diagrams.show(kind);
+        "the Internals screen has the diagram".into()
+    }
+
+    async fn fill_quota(&mut self) -> ActionResult<String> {
+        let status = self.connect().await?.status(WAIT_TIMEOUT).await?;
+        // A larger quota would take minutes, and could fill the disk of the user.
+        if self.quota > MAINTENANCE_QUOTA {
+            self.original_quota.get_or_insert(self.quota);
+            self.set_quota(Bytes(status.db_size.unwrap_or_default().0 + LOWERED_ROOM.0)).await?;
+        }
+        let room = self.quota.saturating_sub(status.db_size_in_use.unwrap_or_default());
+        match fill_data::fill_with_history(&self.connect().await?, room).await {
+            // A small quota is full before the last large values.
+            Err(ActionError::Etcd(error)) if error.is_no_space() => {}
+            filled => filled?,
+        }
+        Ok(format!("the quota of {} is full", self.quota))
+    }
+
+    async fn free_space(&mut self) -> ActionResult<String> {
+        let connection = self.connect().await?;
+        let quota = self.original_quota.unwrap_or(self.quota);
+        for index in self.current_members() {
+            let member = self.connect_to(MemberSlot::At(index)).await?;
+            // A compaction waits only for the member that gets the call.
+            fill_data::remove_history(&member).await?;
+            member.defragment(&permit(), WAIT_TIMEOUT).await?;
+            let size = member.status(WAIT_TIMEOUT).await?.db_size.unwrap_or_default();
+            if size.share_of(quota) > MAX_SHARE_TO_DISARM {
+                return Err(Impossible("other keys still fill the quota: delete some, and try again"));
+            }
+        }
+        retry(|| fill_data::disarm(&connection)).await?;
+        self.restore_quota().await?;
+        Ok(format!("the space is free, and the quota is {}", self.quota))
+    }
+
+    async fn restore_quota(&mut self) -> ActionResult {
+        if let Some(quota) = self.original_quota {
+            self.set_quota(quota).await?;
+            self.original_quota = None;
+        }
+        Ok(())
+    }
+
+    async fn join_without_data(&mut self, slot: MemberSlot) -> ActionResult<String> {
+        self.check_not_running(slot)?;
+        let new = self.find_unstarted().await.ok_or(Impossible("no new member was added yet"))?;
+        let index = self.slots.index(slot);
+        if index == self.cluster.members().len() {
+            self.cluster.add_member_slot()?;
+        }
+        self.cluster.delete_data(index)?;
+        self.join(slot, &new).await
+    }
+
+    async fn repair_member(&mut self, member: &MemberSetup) -> ActionResult<String> {
+        let slot = member.slot;
+        self.repair_network(slot);
+        let has_data = self.cluster.directory().join(self.slots.name(slot)).exists();
+        match member.process {
+            // The user may have sent SIGSTOP without the menu.
+            ProcessCondition::Running | ProcessCondition::Suspended => self.resume_member(slot),
+            ProcessCondition::Unstarted => self.join_without_data(slot).await,
+            ProcessCondition::Stopped if has_data => self.start_member(slot, "was started").await,
+            ProcessCondition::Stopped => {
+                Err(Impossible("a member has lost its data: replace it, or restore a snapshot"))
+            }
+        }
+    }
+
+    async fn repair_all(&mut self) -> ActionResult<String> {
+        let mut members = self.setup().members;
+        // A member that joins needs the others.
+        members.sort_by_key(|member| member.process == ProcessCondition::Unstarted);
+        let mut errors = Vec::new();
+        for member in &members {
+            errors.extend(self.repair_member(member).await.err());
+        }
+        if let Some(error) = errors.into_iter().next() {
+            return Err(error);
+        }
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let mut is_full = false;
+        for index in self.current_members() {
+            self.cluster.wait_member_ready(&self.cluster.members()[index], deadline).await?;
+            let status = self.member_status(MemberSlot::At(index)).await?;
+            is_full |= status.alarms().any(|alarm| alarm.kind == AlarmKind::NoSpace);
+        }
+        if is_full {
+            self.free_space().await?;
+        }
+        self.restore_quota().await?;
+        Ok("all faults are repaired".into())
+    }
+
     async fn elect(&self, slot: MemberSlot) -> ActionResult<String> {
         self.run_etcdctl(&["move-leader", &self.listed_id(slot).await?]).await?;
         Ok(format!("{} was elected", self.slots.name(slot)))
@@ -434,6 +631,28 @@ impl LabController {
         Ok("the consumer was resumed".into())
     }
 
+    async fn put_through(&self, slot: MemberSlot, key: &str, value: &str) -> ActionResult<String> {
+        let member = &self.cluster.members()[self.slots.index(slot)];
+        self.run_etcdctl_at(&member.client.to_string(), &["put", key, value]).await?;
+        Ok(format!("{key} is now {value}"))
+    }
+
+    async fn cut_off_and_put(&mut self, slot: MemberSlot) -> ActionResult<String> {
+        // On a busy machine, the leader could step down while etcdctl starts.
+        let connection = self.connect_to(slot).await?;
+        Box::pin(self.run_action(LabAction::CutOff(slot))).await?;
+        self.diagrams.set_setup(&self.cluster, &self.setup());
+        let permit = permit();
+        let put = connection.put_with_long_timeout(&permit, SHORT_KEY, "blue");
+        // No other action can start meanwhile, so the client gives up before the election of the lesson.
+        let outcome = match timeout(Duration::from_secs(2), put).await {
+            Ok(Ok(())) => "got OK".into(),
+            Ok(Err(error)) => format!("failed: {error}"),
+            Err(_) => "got no answer in 2 s".into(),
+        };
+        Ok(format!("{} is cut off; the put of {SHORT_KEY}=blue {outcome}", self.slots.name(slot)))
+    }
+
     /// Without a value, the key is deleted.
     async fn change_key(&self, key: &str, value: Option<&str>) -> ActionResult<String> {
         let connection = self.connect_to(MemberSlot::A).await?;
@@ -443,6 +662,12 @@ impl LabController {
         }
         retry(|| async { connection.delete(&permit(), key).await }).await?;
         Ok(format!("{key} was deleted"))
+    }
+
+    fn destroy_disk(&mut self, slot: MemberSlot) -> ActionResult<String> {
+        self.cluster.kill(self.slots.index(slot));
+        self.cluster.delete_data(self.slots.index(slot))?;
+        Ok(format!("{} was killed, and its data was deleted", self.slots.name(slot)))
     }
 
     async fn start_empty(&mut self, slot: MemberSlot) -> ActionResult<String> {
@@ -477,10 +702,7 @@ impl LabController {
     }
 
     async fn stop_member(&mut self, slot: MemberSlot) -> ActionResult<String> {
-        let index = self.slots.index(slot);
-        if !self.cluster.is_running(index) {
-            return Err(ActionError::NotRunning(self.slots.name(slot)));
-        }
+        let index = self.running_index(slot)?;
         // A suspended process does not handle SIGTERM. A service manager sends SIGKILL after its timeout.
         if self.suspended.remove(&index) {
             self.cluster.kill(index);
@@ -498,6 +720,7 @@ impl LabController {
     }
 
     async fn start_member(&mut self, slot: MemberSlot, result: &str) -> ActionResult<String> {
+        self.suspended.remove(&self.slots.index(slot));
         self.cluster.restart(self.slots.index(slot))?;
         self.check_started(slot, result).await
     }
@@ -516,10 +739,11 @@ impl LabController {
         Ok(format!("{name} {result}"))
     }
 
-    async fn raise_quota(&mut self) -> ActionResult<String> {
+    async fn set_quota(&mut self, quota: Bytes) -> ActionResult<String> {
+        self.quota = quota;
         let mut skipped = Vec::new();
         for index in 0..self.cluster.members().len() {
-            self.cluster.set_flag(index, "--quota-backend-bytes", &(64 << 20).to_string());
+            self.cluster.set_flag(index, "--quota-backend-bytes", &quota.0.to_string());
             if !self.cluster.is_running(index) || self.suspended.contains(&index) {
                 skipped.push(self.cluster.members()[index].name.clone());
                 continue;
@@ -536,10 +760,10 @@ impl LabController {
             }
         }
         Ok(if skipped.is_empty() {
-            "every member has a quota of 64 MiB".into()
+            format!("every member has a quota of {quota}")
         } else {
             let names = skipped.join(", ");
-            format!("a quota of 64 MiB; {names} was not restarted: it did not respond before")
+            format!("a quota of {quota}; {names} was not restarted: it did not respond before")
         })
     }
 
@@ -553,7 +777,7 @@ impl LabController {
     }
 
     async fn find_unstarted(&self) -> Option<UnstartedMember> {
-        for member in self.cluster.members().iter().filter(|m| m.pid().is_some()) {
+        for member in self.cluster.members().iter().filter(|m| m.is_running()) {
             let list =
                 async { self.cluster.dialer().connect(&member.client).await?.members(WAIT_TIMEOUT).await };
             let list = list.await.unwrap_or_default();
@@ -578,6 +802,10 @@ impl LabController {
         }
         let (index, name) = (self.slots.index(slot), self.slots.name(slot));
         self.cluster.set_peer_url(index, url);
+        if let Some(network) = &mut self.network {
+            let address = network.add_peer(index, url.trim_start_matches("http://"))?;
+            self.cluster.set_flag(index, "--listen-peer-urls", &format!("http://{address}"));
+        }
         self.cluster.join(index, &format!("{others},{name}={url}"))?;
         self.check_started(slot, "was started").await
     }
@@ -593,6 +821,22 @@ impl LabController {
             return self.join(slot, &new).await;
         }
         self.start_member(slot, "was started").await
+    }
+
+    async fn promote(&self) -> ActionResult<String> {
+        let learner = self.slots.name(MemberSlot::New);
+        let id = self.listed_id(MemberSlot::New).await?;
+        // A learner does not support this call, and etcdctl 3.4 does not try another endpoint.
+        let promoted = self.run_etcdctl_without(&learner, &["member", "promote", &id]).await;
+        promoted.map_err(ActionError::from_promotion)?;
+        Ok(format!("{learner} is a voter now"))
+    }
+
+    async fn start_new_member(&mut self) -> ActionResult<String> {
+        self.check_not_running(MemberSlot::New)?;
+        let new = self.find_unstarted().await.ok_or(Impossible("no new member was added yet"))?;
+        self.reserve_new_member()?;
+        self.join(MemberSlot::New, &new).await
     }
 
     async fn add_member(&mut self, role: &str, flag: Option<&str>) -> ActionResult<String> {
@@ -620,7 +864,7 @@ impl LabController {
         let program = self.cluster.launcher().ok_or(Impossible("the path of etcdtop is unknown"))?;
         let mut command = self.cluster.command(program)?;
         let directory = self.cluster.directory();
-        command.arg("--config=/dev/null").env("XDG_STATE_HOME", state_directory(directory));
+        command.env("ETCDTOP_LAB", directory);
         command.env("ETCDTOP_SNAPSHOT_DIR", snapshot_directory(directory));
         command.env("ETCDTOP_ENDPOINTS", self.endpoints.iter().join(","));
         Ok(command)
@@ -631,9 +875,6 @@ impl LabController {
         let directory = self.cluster.directory();
         command.args(["-o", "json", "--name", name, "--confirm", name]);
         command.arg("--data-dir").arg(directory.join(name));
-        // The host of the lab can be a control-plane host, so the default directory of manifests must not be
-        // read.
-        command.arg("--manifest-dir").arg(directory.join("manifests"));
         let etcdutl = self.cluster.binaries().etcdutl.as_ref();
         command.args(etcdutl.map(|path| format!("--etcdutl={}", path.display())));
         child::run(command).await.map_err(ActionError::Etcdtop)
@@ -657,20 +898,6 @@ impl LabController {
         let report = read_report(&child::output(command).await?)?;
         let line = report["findings"][0]["line"].as_str().unwrap_or("no findings");
         Ok(format!("diagnose on {name}: {line}"))
-    }
-
-    async fn restore_member(&mut self, index: usize) -> ActionResult<String> {
-        let name = self.cluster.members()[index].name.clone();
-        let listing = snapshot::list(&snapshot_directory(self.cluster.directory()))?;
-        let newest = listing.snapshots.first().ok_or(Impossible("there is no snapshot to restore"))?;
-        let mut command = self.etcdtop()?;
-        command.args(["snapshot", "restore"]).arg(&newest.path);
-        command.args(self.restore_id.iter().map(|id| format!("--restore-id={id}")));
-        let report = self.replace_data(command, &name).await?;
-        let report: serde_json::Value = serde_json::from_str(&report)?;
-        let id = report["restore_id"].as_str().ok_or(Impossible("the restore printed no id"))?;
-        self.restore_id = Some(id.to_owned());
-        Ok(format!("{name} is restored (id {id})"))
     }
 
     /// Returns the result and the worst finding.

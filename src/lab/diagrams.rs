@@ -2,6 +2,8 @@
 //! Each diagram has a task that asks the members and reads their files.
 
 mod member;
+mod raft_log;
+mod txn;
 mod write;
 
 use std::fs;
@@ -14,13 +16,15 @@ use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
-use super::actions::{COLOR_KEY, DiagramKind, LOCK_KEY, LOCK_TTL, MemberSlot, PRICE_KEY, SlotAssignment};
+use super::actions::{
+    COLOR_KEY, DiagramKind, LOCK_KEY, LOCK_TTL, MemberSlot, PRICE_KEY, ShopRequest, SlotAssignment,
+};
 use super::clients::load::permit;
+use super::controller::setup::LabSetup;
 use super::error::ActionError::Impossible;
 use super::error::ActionResult;
 use super::view::diagram::{
-    Diagram, FileMap, FileStage, HistoryDiagram, LeaseDiagram, MemberLog, MemberReads, PagesDiagram,
-    ReadAnswer,
+    Diagram, FileMap, FileStage, HistoryDiagram, LeaseDiagram, MemberReads, PagesDiagram, ReadAnswer,
 };
 use crate::etcd::lab_client::{Consistency, LIMIT, LabWatch, LabWatchEvent};
 use crate::etcd::{Connection, EtcdError, LeaseId};
@@ -29,26 +33,59 @@ use crate::model::keys::leases::LeaseView;
 use crate::sandbox::Sandbox;
 use crate::snapshot::{PageMapSlot, Snapshot, compact_revision, inspect};
 use member::{DiagramSender, INTERVAL, ObservedMember, find_leader};
+use write::WriteTracer;
 
 /// The task stops when this value is dropped.
 #[derive(Debug)]
 pub(super) struct LabDiagrams {
     /// The members are sorted by name.
     members: Vec<ObservedMember>,
+    /// The Raft log also follows members that are added or removed later.
+    current_members: watch::Sender<Vec<ObservedMember>>,
     slots: SlotAssignment,
     diagram: DiagramSender,
     task: JoinSet<()>,
+    tracer: WriteTracer,
     traced_puts: u32,
 }
 
 impl LabDiagrams {
     pub(super) fn new(cluster: &Sandbox, slots: SlotAssignment) -> Self {
         let members = cluster.members().iter().map(|member| ObservedMember::new(cluster, member)).collect();
-        Self { members, slots, diagram: DiagramSender::default(), task: JoinSet::new(), traced_puts: 0 }
+        let diagram = DiagramSender::default();
+        Self {
+            members,
+            current_members: watch::Sender::default(),
+            slots,
+            tracer: WriteTracer::new(diagram.clone()),
+            diagram,
+            task: JoinSet::new(),
+            traced_puts: 0,
+        }
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<Option<Diagram>> {
         self.diagram.subscribe()
+    }
+
+    pub(super) fn set_setup(&self, cluster: &Sandbox, setup: &LabSetup) {
+        let members = setup.members.iter().filter_map(|member| {
+            // A member that was never started may have no ports and no directory yet.
+            let known = cluster.members().get(self.slots.index(member.slot))?;
+            Some(ObservedMember { is_cut_off: member.is_cut_off, ..ObservedMember::new(cluster, known) })
+        });
+        self.current_members.send_replace(members.collect());
+    }
+
+    /// Removes the diagram. The next one shows the members with these indexes.
+    pub(super) async fn reset(&mut self, cluster: &Sandbox, indexes: &[usize]) {
+        self.task.shutdown().await;
+        self.diagram.clear();
+        if !indexes.is_empty() {
+            self.members =
+                indexes.iter().map(|i| ObservedMember::new(cluster, &cluster.members()[*i])).collect();
+            self.slots = SlotAssignment::assign(indexes.len(), 0);
+        }
     }
 
     pub(super) fn show(&mut self, kind: DiagramKind) {
@@ -57,11 +94,14 @@ impl LabDiagrams {
         let [a, b, c] =
             [MemberSlot::A, MemberSlot::B, MemberSlot::C].map(|s| all[self.slots.index(s)].clone());
         match kind {
-            DiagramKind::Write => diagram.set(Diagram::Write(write::before_put(&all, &c.name))),
+            DiagramKind::Write => _ = self.task.spawn(self.tracer.clone().observe(all)),
+            DiagramKind::Txn => _ = self.task.spawn(txn::observe_stock(all, diagram)),
             DiagramKind::Reads => _ = self.task.spawn(observe_reads([a, c], diagram)),
             DiagramKind::History => _ = self.task.spawn(observe_history(a, diagram)),
             DiagramKind::Leases => _ = self.task.spawn(observe_leases(all, diagram)),
-            DiagramKind::Logs => _ = self.task.spawn(observe_logs(all, diagram)),
+            DiagramKind::Logs => {
+                _ = self.task.spawn(raft_log::observe_logs(self.current_members.subscribe(), diagram))
+            }
             DiagramKind::Pages => _ = self.task.spawn(observe_pages(b, diagram)),
         }
     }
@@ -70,18 +110,13 @@ impl LabDiagrams {
     pub(super) async fn trace_put(&mut self) -> ActionResult<String> {
         let (leader, connection) =
             find_leader(&self.members).await.ok_or(Impossible("there is no leader"))?;
-        self.task.shutdown().await;
         self.traced_puts += 1;
-        let mut start = write::before_put(&self.members, &self.slots.name(MemberSlot::C));
-        start.leader = Some(leader.name.clone());
-        for (row, member) in start.members.iter_mut().zip(&self.members) {
-            row.was_running = member.status().await.is_some();
-        }
-        self.diagram.set(Diagram::Write(start));
-        let put = write::TracedPut::new(self.traced_puts, self.diagram.clone());
-        self.task.spawn(put.clone().follow(self.members.clone()));
-        put.send(&connection).await?;
+        self.tracer.send(&leader.name, &connection, &format!("hello-{}", self.traced_puts)).await?;
         Ok("the client got OK".into())
+    }
+
+    pub(super) async fn send_as_shop(&self, shop: usize, request: ShopRequest) -> ActionResult<String> {
+        txn::send_request(&self.members, &self.diagram, shop, request).await
     }
 
     pub(super) fn set_keep_alives(&self, is_renewed: bool) {
@@ -172,21 +207,6 @@ async fn observe_leases(members: Vec<ObservedMember>, diagram: DiagramSender) {
             }
         });
     }
-}
-
-/// Reads which entries each member has in its WAL.
-async fn observe_logs(members: Vec<ObservedMember>, diagram: DiagramSender) {
-    loop {
-        if let Some(logs) = join_all(members.iter().map(read_log)).await.into_iter().collect() {
-            diagram.set(Diagram::Logs(logs));
-        }
-        sleep(INTERVAL).await;
-    }
-}
-
-async fn read_log(member: &ObservedMember) -> Option<MemberLog> {
-    let wal = member.read_wal(None).await?;
-    Some(MemberLog { name: member.name.clone(), last_index: wal.last_index, skipped: wal.skipped })
 }
 
 /// A map has this many parts, which fill three rows of 80 columns.
@@ -306,14 +326,23 @@ async fn read_price(member: &ObservedMember, consistency: Consistency, show: imp
 
 /// A watch that has ended is not started again: the diagram must show that.
 async fn watch_price(member: &ObservedMember, show: impl Fn(ReadAnswer)) {
-    let mut watch = loop {
-        match LabWatch::from(&member.dialer, &member.endpoint, PRICE_KEY, 1).await {
-            Ok(watch) => break watch,
-            Err(_) => sleep(INTERVAL).await,
+    let mut start = 1;
+    'watches: loop {
+        let Ok(mut watch) = LabWatch::from(&member.dialer, &member.endpoint, PRICE_KEY, start).await else {
+            sleep(INTERVAL).await;
+            continue;
+        };
+        loop {
+            match watch.next().await {
+                LabWatchEvent::UpTo(value, revision) => show(ReadAnswer::Value(value, revision)),
+                // In a sandbox, a compaction can be older than the diagram.
+                LabWatchEvent::Compacted(revision) if start == 1 => {
+                    start = revision;
+                    continue 'watches;
+                }
+                LabWatchEvent::Compacted(_) | LabWatchEvent::Ended => break 'watches,
+            }
         }
-    };
-    while let LabWatchEvent::UpTo(value, revision) = watch.next().await {
-        show(ReadAnswer::Value(value, revision));
     }
     show(ReadAnswer::Failed("the watch has ended".into()));
 }

@@ -9,5 +9,6 @@ pub fn snapshot_directory(lab: &Path) -> PathBuf {
 
 /// Returns what the lab uses instead of the user's state directory, which has the journals of real clusters.
 pub fn state_directory(lab: &Path) -> PathBuf {
-    lab.join("state")
+    // The commands in the shell of the lab use the same journal.
+    lab.join("state/etcdtop")
 }

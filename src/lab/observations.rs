@@ -12,27 +12,14 @@ use super::clients::write_probe::WriteProbeStates;
 use super::error::ActionError;
 use super::view::WatcherView;
 use super::view::diagram::Diagram;
-use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::time_between;
-use crate::model::{AlarmKind, Bytes, ClusterView, MemberId, MemberState, MemberView, Outage, Revision};
+use crate::model::{ClusterView, MemberId, MemberState, MemberView, Outage, Revision};
 
 /// The error says what is still missing.
 pub type GoalResult = Result<(), String>;
 
 pub fn require(is_met: bool, missing: &str) -> GoalResult {
     if is_met { Ok(()) } else { Err(missing.to_owned()) }
-}
-
-/// A defragmentation shows as a smaller file in two consecutive views.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ObservedDefrag {
-    pub member: MemberId,
-    /// `true` if the member was the leader before and after.
-    pub was_leader: bool,
-    pub before: Bytes,
-    pub after: Bytes,
-    /// Times of the last view with the old size and of the first one with the new size.
-    pub period: (Timestamp, Timestamp),
 }
 
 /// A member did not respond in this period.
@@ -52,11 +39,21 @@ pub struct LabSnapshot {
     pub verified: bool,
 }
 
+/// The files and processes of a lab.
+#[derive(Clone, Debug, Default)]
+pub struct LabHost {
+    /// The newest snapshot comes first.
+    pub snapshots: Vec<LabSnapshot>,
+    /// Names of the members without data.
+    pub empty_members: Vec<String>,
+    /// Names of the reading processes that run.
+    pub readers: Vec<String>,
+}
+
 #[derive(Debug)]
 pub struct FinishedAction {
     pub action: LabAction,
     pub error: Option<ActionError>,
-    pub finished_at: Timestamp,
 }
 
 #[derive(Debug, Default)]
@@ -67,20 +64,8 @@ pub struct ScenarioHistory {
     pub lost_quorum: bool,
     /// Members that were learners in some view.
     pub learners: BTreeSet<MemberId>,
-    /// At most this many voters did not respond in two consecutive views.
-    /// One view is not enough, because of elections.
-    pub max_members_down: usize,
     pub downtimes: Vec<ObservedDowntime>,
-    pub defrags: Vec<ObservedDefrag>,
-    /// Each entry says whether all members had the same data in one hash check.
-    pub hash_checks: Vec<bool>,
-    pub disarmed_unchecked: bool,
     pub actions: Vec<FinishedAction>,
-    /// Result of the last [`LabAction::Diagnose`].
-    pub diagnosis: Option<String>,
-    pub are_disks_lost: bool,
-    pub snapshot_at_loss: Option<LabSnapshot>,
-    last_view: Option<ClusterView>,
     members_down: BTreeSet<MemberId>,
 }
 
@@ -90,7 +75,6 @@ impl ScenarioHistory {
         let before = std::mem::take(self);
         self.healthy_since = before.healthy_since;
         self.no_alarm_since = before.no_alarm_since;
-        self.last_view = before.last_view;
     }
 
     pub(super) fn add_view(&mut self, view: &ClusterView) {
@@ -104,7 +88,6 @@ impl ScenarioHistory {
         // During an election members have no leader, but they respond.
         let down: BTreeSet<_> =
             listed.iter().filter(|m| !m.learner && !m.state.is_responding()).filter_map(|m| m.id).collect();
-        self.max_members_down = self.max_members_down.max(down.intersection(&self.members_down).count());
         for member in down.difference(&self.members_down) {
             let revision = view.member(*member).and_then(|m| m.status.as_ref()).map(|status| status.revision);
             self.downtimes.push(ObservedDowntime {
@@ -120,46 +103,7 @@ impl ScenarioHistory {
             downtime.has_missed_writes = downtime.revision < view.revision;
             downtime.is_over = view.member(downtime.member).is_some_and(|m| m.state.is_healthy());
         }
-        let mut latest = view.clone();
-        if let Some(before) = &self.last_view {
-            if is_corrupt(before) && !is_corrupt(view) && view.outage().is_none() {
-                self.disarmed_unchecked |= self.hash_checks.is_empty();
-            }
-            self.defrags.extend(view.members.iter().filter_map(|m| find_defrag(before, view, m)));
-            // A leader that does not respond while it is defragmented is compared with the leader after it.
-            latest.leader = latest.leader.or(before.leader);
-        }
-        self.last_view = Some(latest);
     }
-
-    pub fn add_hash_check(&mut self, check: &HashCheck) {
-        match check.agreement() {
-            HashCheckResult::Same { .. } => self.hash_checks.push(true),
-            HashCheckResult::Differ { .. } => self.hash_checks.push(false),
-            HashCheckResult::TooFew => {}
-        }
-    }
-}
-
-fn is_corrupt(v: &ClusterView) -> bool {
-    v.alarm_member_ids(AlarmKind::Corrupt).next().is_some()
-}
-
-/// Finds a file that is smaller by a fifth and by a megabyte. Only a defragmentation does that.
-fn find_defrag(before: &ClusterView, view: &ClusterView, m: &MemberView) -> Option<ObservedDefrag> {
-    if !m.state.is_responding() {
-        return None;
-    }
-    let member = m.id?;
-    let after = m.db_size()?;
-    let old = before.member(member)?;
-    let old_size = old.db_size()?;
-    if old_size.saturating_sub(after).0 < (1 << 20).max(old_size.0 / 5) {
-        return None;
-    }
-    let was_leader = before.leader == Some(member) && view.leader == Some(member);
-    let period = (old.status_at.unwrap_or(before.at), m.status_at.unwrap_or(view.at));
-    Some(ObservedDefrag { member, was_leader, before: old_size, after, period })
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -170,7 +114,6 @@ pub struct GoalContext<'a> {
     pub step: &'a ClusterView,
     /// The first step has the number 1.
     pub step_number: usize,
-    pub step_defrags: usize,
     pub now: &'a ClusterView,
     pub history: &'a ScenarioHistory,
     pub write_probes: &'a WriteProbeStates,
@@ -178,6 +121,8 @@ pub struct GoalContext<'a> {
     pub consumer: Option<&'a WatcherView>,
     /// Snapshots of this cluster that were saved since the user could start, newest first.
     pub snapshots: &'a [LabSnapshot],
+    pub empty_members: &'a [String],
+    pub readers: &'a [String],
     pub diagram: Option<&'a Diagram>,
     pub slots: &'a SlotAssignment,
 }
@@ -260,27 +205,9 @@ impl<'a> GoalContext<'a> {
         require(newest.verified, "the snapshot was not verified")
     }
 
-    pub(super) fn defrags(&self) -> &'a [ObservedDefrag] {
-        self.history.defrags.get(self.step_defrags..).unwrap_or_default()
-    }
-
     /// Returns whether the user did this successfully.
     pub(crate) fn has_done(&self, is: impl Fn(&LabAction) -> bool) -> bool {
         self.history.actions.iter().any(|done| done.error.is_none() && is(&done.action))
-    }
-
-    /// Works like [`Self::has_done`], but the current view must be at least a second newer than the action.
-    pub(super) fn has_done_before(&self, is: impl Fn(&LabAction) -> bool) -> bool {
-        let mut matching =
-            self.history.actions.iter().filter(|done| done.error.is_none() && is(&done.action));
-        matching.any(|done| self.now.at.duration_since(done.finished_at).as_secs() >= 1)
-    }
-
-    /// Returns whether the user has stopped or restarted a member that had no problem.
-    pub(super) fn has_stopped_other_than(&self, slot: MemberSlot) -> bool {
-        self.has_done(
-            |a| matches!(a, LabAction::Restart(other) | LabAction::ShutDown(other) if *other != slot),
-        )
     }
 
     /// Returns the actions of the user that failed.

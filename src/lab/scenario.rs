@@ -26,6 +26,8 @@ pub struct ScenarioCluster {
     /// Clients write through every member several times per second, and the result is visible.
     pub write_probes: bool,
     pub consumer: bool,
+    /// Without etcdctl, the lab does not start.
+    pub needs_etcdctl: bool,
     /// The scenario needs both versions of [`LabAction::Upgrade`], and ignores the version that the user
     /// chose.
     pub is_upgraded: bool,
@@ -41,13 +43,17 @@ impl ScenarioCluster {
         members: 3,
         quota: None,
         tls: false,
-        proxies: ProxyMode::Direct,
+        proxies: ProxyMode::Peers,
         write_probes: true,
         consumer: false,
+        needs_etcdctl: true,
         is_upgraded: false,
         is_restored: false,
         flags: &[],
     };
+
+    /// The cluster of a lab without a lesson. Only its load writes.
+    pub const SANDBOX: Self = Self { write_probes: false, needs_etcdctl: false, ..Self::DEFAULT };
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -128,6 +134,12 @@ impl Scenario {
         }
     }
 
+    /// Returns a scenario without texts, faults and goals.
+    pub(super) fn without_lesson() -> Self {
+        static TEXTS: LazyLock<ScenarioTexts> = LazyLock::new(ScenarioTexts::default);
+        Self::new("sandbox", &TEXTS)
+    }
+
     /// Returns the actions that the user can choose, sorted by member name, so that the order gives nothing
     /// away.
     pub fn actions(&self, slots: &SlotAssignment) -> Vec<LabAction> {
@@ -152,6 +164,8 @@ impl Scenario {
             OfferedAction::Each(LabAction::ShutDown),
             OfferedAction::Each(LabAction::RepairNetwork),
             OfferedAction::Each(LabAction::Renew),
+            OfferedAction::Each(LabAction::Diagnose),
+            OfferedAction::One(LabAction::Put),
             OfferedAction::One(LabAction::DeleteReports),
             OfferedAction::One(LabAction::DisarmByHand),
             OfferedAction::One(LabAction::RaiseQuota),

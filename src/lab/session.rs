@@ -1,29 +1,30 @@
-//! A running scenario: the cluster, the controller and the coach.
+//! A running lab: the cluster, the controller and the coach.
 //! Controller and coach are separate tasks, so that the coach observes while an action runs.
 
-use std::path::{Path, PathBuf};
+mod host_observer;
+pub mod shell;
+
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use jiff::Timestamp;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::actions::{InjectedFault, LabAction, SlotAssignment};
+use super::actions::{DiagramKind, InjectedFault, LabAction, SlotAssignment};
 use super::clients::write_probe::WriteProbeStates;
 use super::coach::{Coach, LabObservation};
 use super::controller::LabController;
-use super::directories::snapshot_directory;
+use super::controller::setup::LabSetup;
 use super::error::ActionError;
-use super::observations::LabSnapshot;
 use super::scenario::Scenario;
 use super::view::diagram::Diagram;
-use super::view::{CoachView, WatcherView};
+use super::view::{ActionChoice, CoachView, WatcherView};
 use crate::etcd::ConnectionOptions;
-use crate::model::cluster::hashes::HashCheck;
 use crate::model::{ClusterEvidence, Endpoint};
 use crate::sandbox::SandboxError;
-use crate::snapshot;
+use host_observer::HostObserver;
 
 /// Which scenario runs, and on which etcd.
 #[derive(Clone, Debug)]
@@ -43,10 +44,10 @@ pub struct SessionOptions {
 #[derive(Debug)]
 enum SessionMessage {
     Follow(watch::Receiver<Arc<ClusterEvidence>>),
-    AddHashCheck(HashCheck),
     ShowHint,
-    RunAction(usize),
+    RunAction(ActionChoice),
     // From the controller.
+    SetupChanged(LabSetup),
     FaultsInjected(Result<(), ActionError>),
     ActionFinished(LabAction, Result<String, ActionError>),
 }
@@ -68,14 +69,13 @@ pub struct LabSession {
     /// Snapshots, journal and recording of the dashboard go here and are removed with the lab.
     pub directory: PathBuf,
     pub slots: SlotAssignment,
-    /// The user can choose these actions. They are in the order of [`CoachView::choices`].
-    pub actions: Vec<LabAction>,
     /// Newest texts of the coach.
     pub coach: watch::Receiver<CoachView>,
     pub progress: watch::Receiver<SessionProgress>,
     commands: mpsc::UnboundedSender<SessionMessage>,
     tasks: JoinSet<()>,
     needs_restart: AtomicBool,
+    internals_opened: Arc<Notify>,
 }
 
 impl LabSession {
@@ -85,8 +85,25 @@ impl LabSession {
         let slots = SlotAssignment::assign(scenario.cluster.members, options.seed);
         let (version, launcher) = (options.version.clone(), options.launcher.clone());
         let controller = LabController::start(&scenario.cluster, version, launcher, slots.clone()).await?;
-        let coach = Coach::new(scenario, slots.clone(), options.mystery);
+        let coach = Coach::new(scenario, slots, options.mystery);
+        Self::spawn(controller, coach, scenario.faults)
+    }
+
+    /// Makes a sandbox of a running cluster.
+    pub fn without_lesson(controller: LabController) -> Result<Self, SandboxError> {
+        let coach = Coach::without_lesson(controller.slots.clone());
+        Self::spawn(controller, coach, &[])
+    }
+
+    fn spawn(
+        controller: LabController,
+        coach: Coach,
+        faults: &'static [InjectedFault],
+    ) -> Result<Self, SandboxError> {
+        let internals_opened = Arc::new(Notify::new());
         let cluster = &controller.cluster;
+        shell::write_shell_files(&controller)
+            .map_err(SandboxError::host("cannot write the files for the shell"))?;
         let (commands, incoming_commands) = mpsc::unbounded_channel();
         let (requests, incoming_requests) = mpsc::unbounded_channel();
         let (coach_view, coach_views) = watch::channel(coach.current_view());
@@ -94,24 +111,34 @@ impl LabSession {
         let sources = ObservationSources {
             write_probes: controller.write_probes.as_ref().map(|probes| probes.states.clone()),
             consumer: controller.consumer.as_ref().map(|consumer| consumer.view.clone()),
+            newest_view: controller.view.clone(),
             diagram: controller.diagrams.subscribe(),
-            directory: cluster.directory().to_owned(),
+            host: HostObserver::new(cluster),
         };
         let mut session = Self {
             endpoints: controller.endpoints.clone(),
             access: cluster.access().clone(),
             version: cluster.binaries().version.clone(),
             directory: cluster.directory().to_owned(),
-            slots,
-            actions: coach.actions(),
+            slots: controller.slots.clone(),
+            internals_opened: Arc::clone(&internals_opened),
             coach: coach_views,
             progress: progress_updates,
             commands: commands.clone(),
             tasks: JoinSet::new(),
             needs_restart: AtomicBool::new(false),
         };
+        let tasks =
+            shell::write_tasks(session.coach.clone(), session.slots.clone(), session.directory.clone());
+        session.tasks.spawn(tasks);
         session.tasks.spawn(run_coach(coach, incoming_commands, requests, sources, coach_view, progress));
-        session.tasks.spawn(run_controller(controller, scenario.faults, incoming_requests, commands));
+        session.tasks.spawn(run_controller(
+            controller,
+            faults,
+            incoming_requests,
+            commands,
+            internals_opened,
+        ));
         Ok(session)
     }
 
@@ -130,18 +157,18 @@ impl LabSession {
         self.send(SessionMessage::Follow(views));
     }
 
-    /// Tells the coach of a hash check, which no cluster view shows.
-    pub fn add_hash_check(&self, check: HashCheck) {
-        self.send(SessionMessage::AddHashCheck(check));
-    }
-
     /// Shows the next hint of the current step.
     pub(crate) fn show_hint(&self) {
         self.send(SessionMessage::ShowHint);
     }
 
-    /// `choice` is an index into [`CoachView::choices`].
-    pub fn run_action(&self, choice: usize) {
+    /// A lab without another diagram starts to read the Raft log only now, because a large WAL costs time.
+    pub(crate) fn open_internals(&self) {
+        self.internals_opened.notify_one();
+    }
+
+    /// The lab refuses `choice` while another action runs, or if it is not in [`CoachView::all_choices`].
+    pub fn run_action(&self, choice: ActionChoice) {
         self.send(SessionMessage::RunAction(choice));
     }
 
@@ -157,31 +184,24 @@ impl LabSession {
 }
 
 struct ObservationSources {
+    /// The controller reads what the coach has observed.
+    newest_view: watch::Sender<Option<Arc<ClusterEvidence>>>,
     write_probes: Option<watch::Receiver<WriteProbeStates>>,
     consumer: Option<watch::Receiver<WatcherView>>,
     diagram: watch::Receiver<Option<Diagram>>,
-    directory: PathBuf,
+    host: HostObserver,
 }
 
 impl ObservationSources {
     async fn observe(&self) -> LabObservation {
-        let directory = snapshot_directory(&self.directory);
+        let host = self.host.clone();
         LabObservation {
             write_probes: self.write_probes.as_ref().map(|f| f.borrow().clone()).unwrap_or_default(),
             consumer: self.consumer.as_ref().map(|c| c.borrow().clone()),
             // A slow disk must not block the coach.
-            snapshots: spawn_blocking(move || list_snapshots(&directory)).await.unwrap_or_default(),
+            host: spawn_blocking(move || host.observe()).await.unwrap_or_default(),
         }
     }
-}
-
-/// Returns the snapshots with a metadata file, newest first.
-fn list_snapshots(directory: &Path) -> Vec<LabSnapshot> {
-    let Ok(listing) = snapshot::list(directory) else { return Vec::new() };
-    let with_metadata = listing.snapshots.iter().filter_map(|s| {
-        Some(LabSnapshot { revision: s.metadata.as_ref()?.revision, verified: s.is_verified() })
-    });
-    with_metadata.collect()
 }
 
 async fn run_controller(
@@ -189,6 +209,7 @@ async fn run_controller(
     faults: &[InjectedFault],
     mut requests: mpsc::UnboundedReceiver<LabAction>,
     events: mpsc::UnboundedSender<SessionMessage>,
+    internals_opened: Arc<Notify>,
 ) {
     let mut injected = Ok(());
     for fault in faults {
@@ -197,9 +218,28 @@ async fn run_controller(
         }
     }
     let _ = events.send(SessionMessage::FaultsInjected(injected));
-    while let Some(action) = requests.recv().await {
-        let result = controller.run_action(action).await;
-        let _ = events.send(SessionMessage::ActionFinished(action, result));
+    let mut views = controller.view.subscribe();
+    let mut is_diagram_chosen = faults.iter().any(|fault| matches!(fault, InjectedFault::ShowDiagram(_)));
+    loop {
+        // After an error, the next round tries again.
+        let _ = shell::write_members(&controller);
+        controller.diagrams.set_setup(&controller.cluster, &controller.setup());
+        let _ = events.send(SessionMessage::SetupChanged(controller.setup()));
+        tokio::select! {
+            Some(action) = requests.recv() => {
+                is_diagram_chosen |= matches!(action, LabAction::Show(_));
+                let result = controller.run_action(action).await;
+                // The menu must be current when the user reads the result.
+                let _ = events.send(SessionMessage::SetupChanged(controller.setup()));
+                let _ = events.send(SessionMessage::ActionFinished(action, result));
+            }
+            () = internals_opened.notified(), if !is_diagram_chosen => {
+                is_diagram_chosen = true;
+                controller.replace_diagram(Some(DiagramKind::Logs)).await;
+            }
+            // A member can also stop without an action.
+            _ = views.changed() => {}
+        }
     }
 }
 
@@ -216,16 +256,26 @@ async fn run_coach(
     loop {
         tokio::select! {
             Ok(()) = diagram.changed() => coach.set_diagram(diagram.borrow_and_update().clone()),
-            view = next_view(&mut views) => coach.observe(&view, sources.observe().await),
+            view = next_view(&mut views) => {
+                coach.observe(&view, sources.observe().await);
+                sources.newest_view.send_replace(Some(view));
+            }
             Some(command) = commands.recv() => match command {
                 SessionMessage::Follow(new_views) => views = Some(new_views),
-                SessionMessage::AddHashCheck(check) => coach.add_hash_check(&check),
+                SessionMessage::SetupChanged(setup) => coach.set_setup(setup),
                 SessionMessage::ShowHint => coach.show_hint(),
                 SessionMessage::RunAction(choice) => {
-                    if coach.can_start_action() && let Some(&action) = coach.actions().get(choice) {
+                    if coach.can_start_action() && let Some(action) = coach.find_action(&choice) {
                         coach.start_action(action, Timestamp::now());
                         // The controller lives as long as the coach.
                         let _ = requests.send(action);
+                    } else {
+                        // The cluster has changed since the user read the menu.
+                        let reason = coach.refuse(&choice, Timestamp::now());
+                        progress.send_modify(|progress| {
+                            progress.finished_actions += 1;
+                            progress.refused = Some(reason);
+                        });
                     }
                 }
                 SessionMessage::FaultsInjected(Ok(())) => coach.faults_injected(Timestamp::now()),

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ScenarioTexts {
     pub title: String,
@@ -21,7 +21,12 @@ pub struct ScenarioTexts {
 pub struct ScenarioStep {
     pub task: String,
     pub where_to_look: String,
+    #[serde(default)]
+    pub is_about_revisions: bool,
     pub hints: Vec<String>,
+    /// The shell of the lab prints these lines.
+    #[serde(default)]
+    pub commands: String,
 }
 
 #[derive(Debug, Deserialize)]

@@ -1,6 +1,7 @@
 //! What the coach of a lab shows at one time. The dashboard draws it, and a recording stores it.
 
 pub mod diagram;
+pub mod raft_log;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,8 @@ pub enum ScenarioState {
     Solved,
     /// The goal cannot be reached any more. The text says why.
     Lost(String),
+    /// The lab has no lesson. The coach has only actions and a diagram.
+    Sandbox,
 }
 
 /// An action on the lab that has no key on the dashboard, such as the start of a member on its host.
@@ -24,8 +27,22 @@ pub enum ScenarioState {
 pub struct ActionChoice {
     /// Text such as `start m2 again`.
     pub title: String,
-    /// Command that does the same on a real host, such as `sudo etcdtop diagnose   (on m2)`.
+    /// Command that does the same. One for a host is a comment, such as `# on m2: sudo etcdtop diagnose`,
+    /// because in the shell of the lab it would reach a real etcd.
     pub command: String,
+}
+
+/// Actions with one subject. The menu has one entry for all of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ActionGroup {
+    /// Text such as `m2` or `clients`.
+    pub title: String,
+    /// What is true now, such as `leader, cut off`.
+    pub status: String,
+    pub has_fault: bool,
+    /// The Internals screen shows the result of these actions.
+    pub opens_internals: bool,
+    pub choices: Vec<ActionChoice>,
 }
 
 /// One line in the coach's list of what has happened.
@@ -49,7 +66,7 @@ impl CoachEvent {
 }
 
 /// State of a scenario, as the user sees it. All texts are safe to print.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CoachView {
     /// Name on the command line, or `mystery` while the name is a secret.
     pub scenario: String,
@@ -61,6 +78,9 @@ pub struct CoachView {
     pub task: String,
     /// A screen and a place on it, such as `4 Log: the election`.
     pub where_to_look: String,
+    /// A small Internals screen then shows the revisions in place of the Raft log.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_about_revisions: bool,
     /// What is still missing for the goal. `None` when the goal is reached.
     pub missing: Option<String>,
     /// Hints of the current step that the user has asked for.
@@ -69,6 +89,12 @@ pub struct CoachView {
     /// Changes since the start of the scenario, oldest first.
     pub changed: Vec<CoachEvent>,
     pub choices: Vec<ActionChoice>,
+    /// Actions of the sandbox that apply now. A replay has no menu, so they are not recorded.
+    #[serde(skip)]
+    pub groups: Vec<ActionGroup>,
+    /// What the lab observed in the last finished step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conclusion: Option<String>,
     pub running_action: Option<String>,
     pub mistakes: Vec<String>,
     pub state: ScenarioState,
@@ -85,6 +111,13 @@ pub struct CoachView {
     /// Sentences that say what the lab observed in the finished steps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub observed: Vec<String>,
+}
+
+impl CoachView {
+    /// Returns the actions of all groups, and those without a group.
+    pub fn all_choices(&self) -> impl Iterator<Item = &ActionChoice> {
+        self.groups.iter().flat_map(|group| &group.choices).chain(&self.choices)
+    }
 }
 
 /// State of the lab's watching client.

@@ -430,7 +430,7 @@ impl SandboxMember {
     }
 
     /// Returns false also if the process exited by itself.
-    fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.child.as_ref().is_some_and(|child| !child::has_exited(child))
     }
 

@@ -1,56 +1,33 @@
-//! Reads and checks the write-ahead log of a member, as `server/storage/wal/decoder.go` of etcd does.
-//!
-//! A file is a sequence of frames: 8 bytes with the length, a `walpb.Record`, and padding up to a multiple of
-//! 8 bytes.
-//! The checksum of a record is the CRC-32C of the data of all records so far, also of those in earlier files.
+//! Reads and checks the write-ahead log of a member.
 
-use std::fs;
-use std::io::{self, BufReader, Read};
-use std::path::{Path, PathBuf};
+pub(super) mod put;
+pub(super) mod raft_log;
+pub(super) mod records;
+mod request;
+pub(super) mod tail;
 
-use itertools::Itertools;
-use prost::{DecodeError, Message};
-use serde::{Deserialize, Serialize};
+use std::io;
+use std::path::Path;
 
 use crate::model::host::local_etcd::WalPosition;
-use crate::model::{ClusterId, MemberId, RaftIndex, Term, UntrustedText};
+use crate::model::{ClusterId, MemberId, RaftIndex, Term};
 use crate::os::activity::Activity;
-use crate::os::files;
-use crate::protobuf::{WireValue, fields, find_bytes};
-
-const METADATA: u64 = 1;
-const ENTRY: u64 = 2;
-const HARD_STATE: u64 = 3;
-const CHECKSUM: u64 = 4;
-const SNAPSHOT: u64 = 5;
-
-/// `raftpb.EntryNormal`.
-const NORMAL_ENTRY: u64 = 0;
-const SECTOR_SIZE: u64 = 512;
-/// etcd limits a request to 1.5 MiB by default, and warns of a limit above 10 MiB.
-const MAX_RECORD_SIZE: u64 = 128 << 20;
-
-/// Why the write-ahead log cannot be read to its end.
-#[derive(Debug, thiserror::Error)]
-pub enum WalError {
-    #[error("{problem} at byte {offset} of {file}")]
-    Damaged { file: String, offset: u64, problem: &'static str },
-    /// No proof of damage.
-    #[error(transparent)]
-    Io(#[from] io::Error),
-}
+use crate::protobuf::{fields, find_bytes};
+use records::{
+    EntryHeader, NORMAL_ENTRY, WalCursor, WalError, WalFileReader, WalRecord, WalSnapshot, wal_paths,
+};
 
 /// Reads all `*.wal` files of a directory, and returns `None` if it has none.
 /// An incomplete last write is no error, because etcd removes it when it starts.
 pub fn read_wal(directory: &Path) -> Result<Option<WalPosition>, WalError> {
-    Ok(read_files(directory, None)?.map(|reader| reader.position))
+    Ok(read_files(directory)?.map(|reader| reader.position))
 }
 
 /// Returns the ids of the cluster and of the member.
 /// It reads only the first records of a file, so later damage does not matter.
 pub fn read_wal_ids(directory: &Path) -> Option<(ClusterId, MemberId)> {
     wal_paths(directory).ok()?.iter().find_map(|path| {
-        let mut reader = WalReader { stops_at_ids: true, ..WalReader::new(None) };
+        let mut reader = WalReader { stops_at_ids: true, ..WalReader::new() };
         reader.read_file(path, false).ok()?;
         let WalPosition { cluster_id, member_id, .. } = reader.position;
         (member_id.0 != 0).then_some((cluster_id, member_id))
@@ -60,138 +37,30 @@ pub fn read_wal_ids(directory: &Path) -> Option<(ClusterId, MemberId)> {
 /// Returns whether a v2 request follows the last raft snapshot.
 /// etcd replays the entries from there on when it starts.
 pub fn has_v2_entries_to_replay(directory: &Path) -> Result<bool, WalError> {
-    let reader = read_files(directory, None)?.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
+    let reader = read_files(directory)?.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
     Ok(reader.last_v2_entry > reader.last_snapshot)
 }
 
-/// What the diagrams of the lab show of a write-ahead log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WalContents {
-    pub last_index: RaftIndex,
-    pub last_term: Term,
-    /// The member got a snapshot from the leader instead of the entries of each range.
-    /// Both ends are included.
-    pub skipped: Vec<(RaftIndex, RaftIndex)>,
-    /// Last put of the wanted key, outside transactions. `None` if a new leader has overwritten its entry.
-    pub last_put: Option<WalPut>,
-}
-
-/// A put as a WAL file stores it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WalPut {
-    /// The record starts at this byte of its file.
-    pub offset: u64,
-    pub term: Term,
-    pub index: RaftIndex,
-    pub key: UntrustedText,
-    pub value: UntrustedText,
-    /// Encoded `raftpb.Entry`.
-    pub bytes: Vec<u8>,
-}
-
-/// Works like [`read_wal`], for a WAL that still has its first file.
-pub fn read_wal_contents(directory: &Path, key: Option<&str>) -> Result<Option<WalContents>, WalError> {
-    Ok(read_files(directory, key)?.map(|reader| WalContents {
-        last_index: reader.position.last_index,
-        last_term: reader.position.term,
-        skipped: reader.skipped,
-        last_put: reader.last_put,
-    }))
-}
-
-fn wal_paths(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut paths: Vec<PathBuf> = fs::read_dir(directory)?.map_ok(|entry| entry.path()).try_collect()?;
-    paths.retain(|path| path.extension().is_some_and(|e| e == "wal") && path.is_file());
-    paths.sort();
-    Ok(paths)
-}
-
-fn damaged(path: &Path, offset: u64, problem: &'static str) -> WalError {
-    let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    WalError::Damaged { file, offset, problem }
-}
-
-fn read_files<'a>(directory: &Path, key: Option<&'a str>) -> Result<Option<WalReader<'a>>, WalError> {
+fn read_files(directory: &Path) -> Result<Option<WalReader>, WalError> {
     let files = wal_paths(directory)?;
-    let mut reader = WalReader::new(key);
+    let mut reader = WalReader::new();
     for (i, path) in files.iter().enumerate() {
         reader.read_file(path, i + 1 == files.len())?;
     }
     Ok((!files.is_empty()).then_some(reader))
 }
 
-/// `walpb.Record`. It borrows its data, which prost would copy.
-struct WalRecord<'a> {
-    kind: u64,
-    checksum: u32,
-    data: &'a [u8],
-}
-
-impl<'a> WalRecord<'a> {
-    fn read(message: &'a [u8]) -> Option<Self> {
-        let (mut kind, mut checksum) = (0, 0);
-        for field in fields(message) {
-            match field? {
-                (1, WireValue::Varint(value)) => kind = value,
-                (2, WireValue::Varint(value)) => checksum = value,
-                _ => {}
-            }
-        }
-        let data = find_bytes(message, 3).unwrap_or_default();
-        Some(Self { kind, checksum: checksum.try_into().ok()?, data })
-    }
-}
-
-/// `etcdserverpb.Metadata`.
-#[derive(Message)]
-struct WalMetadata {
-    #[prost(uint64, tag = "1")]
-    member_id: u64,
-    #[prost(uint64, tag = "2")]
-    cluster_id: u64,
-}
-
-/// `raftpb.Entry` without its request (field 4), which can be large.
-#[derive(Message)]
-struct EntryHeader {
-    #[prost(uint64, tag = "1")]
-    kind: u64,
-    #[prost(uint64, tag = "2")]
-    term: u64,
-    #[prost(uint64, tag = "3")]
-    index: u64,
-}
-
-/// `raftpb.HardState`.
-#[derive(Message)]
-struct HardState {
-    #[prost(uint64, tag = "3")]
-    commit: u64,
-}
-
-/// `walpb.Snapshot`.
-#[derive(Message)]
-struct WalSnapshot {
-    #[prost(uint64, tag = "1")]
-    index: u64,
-    #[prost(uint64, tag = "2")]
-    term: u64,
-}
-
-struct WalReader<'a> {
+struct WalReader {
     checksum: u32,
     position: WalPosition,
     /// Raft index, or 0 without such a record. The same holds for `last_v2_entry`.
     last_snapshot: u64,
     last_v2_entry: u64,
-    skipped: Vec<(RaftIndex, RaftIndex)>,
-    wanted_key: Option<&'a str>,
-    last_put: Option<WalPut>,
     stops_at_ids: bool,
 }
 
-impl<'a> WalReader<'a> {
-    const fn new(wanted_key: Option<&'a str>) -> Self {
+impl WalReader {
+    const fn new() -> Self {
         let position = WalPosition {
             cluster_id: ClusterId(0),
             member_id: MemberId(0),
@@ -201,85 +70,34 @@ impl<'a> WalReader<'a> {
             last_write: RaftIndex(0),
             is_complete: true,
         };
-        Self {
-            checksum: 0,
-            position,
-            last_snapshot: 0,
-            last_v2_entry: 0,
-            skipped: Vec::new(),
-            wanted_key,
-            last_put: None,
-            stops_at_ids: false,
-        }
+        Self { checksum: 0, position, last_snapshot: 0, last_v2_entry: 0, stops_at_ids: false }
     }
 
     fn read_file(&mut self, path: &Path, is_last: bool) -> Result<(), WalError> {
-        let file = files::open(path)?;
-        let size = file.metadata()?.len();
+        let mut file = WalFileReader::open(path, WalCursor { offset: 0, checksum: self.checksum }, is_last)?;
         let activity = Activity::new("reading the WAL");
-        let mut file = BufReader::with_capacity(256 << 10, file);
-        let mut frame = Vec::new();
-        let mut offset = 0;
-        while offset + 8 <= size && !(self.stops_at_ids && self.position.member_id.0 != 0) {
-            let mut header = [0; 8];
-            file.read_exact(&mut header)?;
-            // etcd allocates each file in advance, so zeros follow the last record.
-            if header == [0; 8] {
-                break;
-            }
-            let length = u64::from_le_bytes(header) & (u64::MAX >> 8);
-            let padding = if header[7] & 0x80 == 0 { 0 } else { u64::from(header[7] & 7) };
-            if length + padding > (size - offset - 8).min(MAX_RECORD_SIZE) {
-                if is_last && offset > 0 {
-                    break;
+        while !(self.stops_at_ids && self.position.member_id.0 != 0) {
+            let offset = file.cursor.offset;
+            match file.read_record()? {
+                None => break,
+                Some(WalRecord::Metadata(metadata)) => {
+                    self.position.member_id = MemberId(metadata.member_id);
+                    self.position.cluster_id = ClusterId(metadata.cluster_id);
                 }
-                return Err(damaged(path, offset, "wrong length"));
+                Some(WalRecord::Entry(header, data)) => self.add_entry(header, data),
+                Some(WalRecord::HardState(state)) => self.position.committed = RaftIndex(state.commit),
+                Some(WalRecord::Snapshot(snapshot)) => self.add_snapshot(snapshot),
+                Some(WalRecord::Checksum) => {}
             }
-            activity.advance(length);
-            frame.clear();
-            file.by_ref().take(length + padding).read_to_end(&mut frame)?;
-            let record = usize::try_from(length).ok().and_then(|length| frame.get(..length));
-            if let Err(problem) = record.ok_or("wrong length").and_then(|record| self.apply(record, offset)) {
-                if is_last && offset > 0 && has_empty_sector(&frame, offset + 8) {
-                    break;
-                }
-                return Err(damaged(path, offset, problem));
-            }
-            offset += 8 + length + padding;
+            activity.advance(file.cursor.offset - offset);
         }
-        // Each file starts with a checksum and the metadata.
-        if offset == 0 { Err(damaged(path, 0, "no record")) } else { Ok(()) }
-    }
-
-    fn apply(&mut self, record: &[u8], offset: u64) -> Result<(), &'static str> {
-        const INVALID: &str = "invalid record";
-        let WalRecord { kind, checksum, data } = WalRecord::read(record).ok_or(INVALID)?;
-        // The files before the first one were removed, so its first checksum cannot be checked.
-        let is_first = kind == CHECKSUM && self.checksum == 0;
-        if !is_first && crc32c::crc32c_append(self.checksum, data) != checksum {
-            return Err("wrong checksum");
-        }
-        self.checksum = checksum;
-        match kind {
-            METADATA => {
-                let metadata = WalMetadata::decode(data).map_err(|_| INVALID)?;
-                self.position.member_id = MemberId(metadata.member_id);
-                self.position.cluster_id = ClusterId(metadata.cluster_id);
-            }
-            ENTRY => self.add_entry(data, offset).map_err(|_| INVALID)?,
-            HARD_STATE => {
-                self.position.committed = RaftIndex(HardState::decode(data).map_err(|_| INVALID)?.commit);
-            }
-            SNAPSHOT => self.add_snapshot(data).map_err(|_| INVALID)?,
-            CHECKSUM => {}
-            _ => return Err(INVALID),
-        }
+        self.checksum = file.cursor.checksum;
         Ok(())
     }
 
     /// An entry replaces earlier ones with the same or a higher index.
-    fn add_entry(&mut self, data: &[u8], offset: u64) -> Result<(), DecodeError> {
-        let EntryHeader { kind, term, index } = EntryHeader::decode(data)?;
+    fn add_entry(&mut self, header: EntryHeader, data: &[u8]) {
+        let EntryHeader { kind, term, index } = header;
         let request = find_bytes(data, 4).unwrap_or_default();
         // Field 2 is the method of a v2 request, or a v2 request inside an `InternalRaftRequest`.
         if kind == NORMAL_ENTRY && find_bytes(request, 2).is_some() {
@@ -297,31 +115,19 @@ impl<'a> WalReader<'a> {
         }
         position.term = term;
         position.last_index = index;
-        self.last_put.take_if(|put| put.index >= index);
-        if kind == NORMAL_ENTRY
-            && let Some(key) = self.wanted_key
-            && let Some(value) = put_value(request, key)
-        {
-            let value = String::from_utf8_lossy(value).into_owned().into();
-            self.last_put =
-                Some(WalPut { offset, term, index, key: key.into(), value, bytes: data.to_vec() });
-        }
-        Ok(())
     }
 
     /// A snapshot from the leader takes the place of the entries that the member has missed.
-    fn add_snapshot(&mut self, data: &[u8]) -> Result<(), DecodeError> {
-        let WalSnapshot { index, term } = WalSnapshot::decode(data)?;
+    fn add_snapshot(&mut self, snapshot: WalSnapshot) {
+        let WalSnapshot { index, term } = snapshot;
         self.last_snapshot = self.last_snapshot.max(index);
         let position = &mut self.position;
         position.is_complete &= index == 0;
         if index > position.last_index.0 {
-            self.skipped.push((RaftIndex(position.last_index.0 + 1), RaftIndex(index)));
             position.term = Term(term);
             position.last_index = RaftIndex(index);
             position.last_write = RaftIndex(index);
         }
-        Ok(())
     }
 }
 
@@ -347,22 +153,13 @@ fn can_change_data(entry_kind: u64, request: &[u8]) -> bool {
     }
 }
 
-/// Field 4 of an `InternalRaftRequest` is a `PutRequest` with key and value.
-fn put_value<'a>(request: &'a [u8], key: &str) -> Option<&'a [u8]> {
-    let put = find_bytes(request, 4)?;
-    if find_bytes(put, 1)? == key.as_bytes() { find_bytes(put, 2) } else { None }
-}
-
-/// A disk writes whole sectors. If one is still empty, a crash has interrupted the write (`isTornEntry`).
-fn has_empty_sector(frame: &[u8], offset: u64) -> bool {
-    let sectors = (offset..).zip(frame).chunk_by(|(at, _)| at / SECTOR_SIZE);
-    sectors.into_iter().any(|(_, mut sector)| sector.all(|(_, byte)| *byte == 0))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use proptest::prelude::*;
 
+    use super::records::{CHECKSUM, ENTRY, HARD_STATE, METADATA};
     use super::*;
     use crate::protobuf::{bytes_field, varint_field};
 
@@ -440,11 +237,14 @@ mod tests {
         for (next_index, is_kept) in [(6, true), (5, false), (4, false)] {
             let (mut frame, directory) = (encoder(), tempfile::tempdir().unwrap());
             let request = bytes_field(4, [bytes_field(1, "key"), bytes_field(2, "value")].concat());
+            let request = [request, bytes_field(100, "")].concat();
             let put = frame(ENTRY, &[varint_field(2, 2), varint_field(3, 5), bytes_field(4, request)]);
             let next = frame(ENTRY, &[varint_field(2, 3), varint_field(3, next_index)]);
             fs::write(directory.path().join("0.wal"), [put, next].concat()).unwrap();
-            let wal = read_wal_contents(directory.path(), Some("key")).unwrap().unwrap();
-            assert_eq!(wal.last_put.map(|put| put.value), is_kept.then(|| "value".into()));
+            let mut tail = tail::WalTail::default();
+            let put = tail.read_puts(directory.path(), |_| true).remove(0);
+            assert_eq!(put.value.raw(), "value");
+            assert_eq!(tail.log.entry(put.index).is_some_and(|entry| entry.term == put.term), is_kept);
         }
     }
 

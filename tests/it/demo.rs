@@ -1,5 +1,6 @@
 //! `make demo`: each key that README.md names has a visible effect.
 
+use crate::lab::sandbox::choose;
 use crate::support::capacity::reserve_blocking;
 use crate::support::pty::Pty;
 use crate::support::wrapped_etcd::WrappedEtcd;
@@ -57,6 +58,11 @@ fn compaction_defragmentation_and_snapshot_each_have_an_effect() {
     p.open_plan("s", " passed");
     p.keys("\r");
     p.wait("saved and verified: lab-2");
+    let screen = p.wait("Press A and kill the leader");
+    assert_eq!(sizes(&screen).len(), 3, "{screen}");
+    choose(&mut p, &["leader", "kill"]);
+    p.wait("Press 7 for the Raft log. Press A and repair all.");
+    choose(&mut p, &["repair all"]);
     p.wait("DEMO  Done.");
     p.keys("q");
     assert!(p.exit().success());

@@ -3,6 +3,9 @@
 pub mod answer_table;
 mod answers;
 mod course;
+mod raft_log;
+pub mod sandbox;
+mod shell;
 
 use std::net::TcpStream;
 use std::path::PathBuf;
@@ -129,7 +132,8 @@ fn readers_have_their_own_names_and_stop_by_an_action_or_with_the_lab() {
     p.wait("a harmless reader was stopped");
     p.wait("a client still lists all pods");
     assert!(!is_alive(harmless) && is_alive(heavy));
-    course::choose_action(&mut p, '5');
+    // The goal does not depend on the menu.
+    send(heavy, Signal::TERM);
     p.wait("step 3 of 3");
     assert!(!is_alive(heavy) && is_alive(other));
     send(p.pid(), Signal::KILL);
@@ -137,12 +141,12 @@ fn readers_have_their_own_names_and_stop_by_an_action_or_with_the_lab() {
     wait_for("the last reader to stop", || (!is_alive(other)).then_some(()));
 }
 
-/// The lab is killed while it writes 48 MiB to prepare the scenario.
+/// The lab is killed while it fills the quota to prepare the scenario.
 #[test]
 fn scenario_killed_during_preparation_leaves_nothing() {
     let _reservation = reserve_blocking(3);
     let etcd = WrappedEtcd::without_fsync();
-    let mut p = etcd.pty(120, 40, &["lab", "fragmentation"], &[]);
+    let mut p = etcd.pty(120, 40, &["lab", "nospace"], &[]);
     // The coach appears no later than the members.
     let screen = p.wait_until("the lab", |s| s.contains("preparing") || s.contains(" members healthy"));
     assert!(screen.contains("Coach: "), "{screen}");
@@ -169,20 +173,29 @@ fn scenario_can_be_solved_in_the_dashboard() {
     let _reservation = reserve_blocking(3);
     let etcd = WrappedEtcd::without_fsync();
     let mut p = etcd.pty(120, 40, &["lab", "leader-crash", "--seed", "0"], &[]);
-    p.wait("Coach: The leader has crashed");
-    // The scenario is ready for the user. With seed 0, m1 is the leader that crashes.
-    p.wait("3 hints left");
-    p.wait_words("not solved yet: m1 refuses connections");
+    p.wait("Coach: The leader crashes");
+    // The scenario is ready for the user. With seed 0, m1 is the leader.
+    p.wait("2 hints left");
     let pid = p.pid();
-    assert_eq!(members(pid).len(), 2);
     p.keys("i");
-    p.wait_words("nothing listens");
-    p.keys("A");
-    p.wait("Actions on the lab");
-    p.wait("start m1");
-    p.keys("\r");
-    // The next change can replace this line before it is drawn.
-    p.wait_until("the start of m1", |s| s.contains("m1 was started") || s.contains("SOLVED"));
+    p.wait("1 hint left");
+    course::choose_action(&mut p, '1');
+    p.wait("step 2 of 4");
+    assert_eq!(members(pid).len(), 2);
+    course::choose_action(&mut p, '4');
+    p.wait("step 3 of 4");
+    p.keys("1");
+    let screen = p.wait("★ leader");
+    let row = screen.lines().find(|row| row.contains("★ leader")).unwrap();
+    let name = row.trim_start_matches(['▸', ' ']).split(' ').next().unwrap();
+    let leader = members(pid).into_iter().find(|member| {
+        let args = std::fs::read_to_string(format!("/proc/{member}/cmdline")).unwrap();
+        args.contains(&format!("--name={name}"))
+    });
+    // A step counts also without the menu.
+    send(leader.unwrap(), Signal::STOP);
+    p.wait("step 4 of 4");
+    send(leader.unwrap(), Signal::CONT);
     p.wait("SOLVED");
     p.keys("C");
     p.wait_words("The leader sends a heartbeat every 100 ms");
@@ -196,6 +209,23 @@ fn scenario_can_be_solved_in_the_dashboard() {
     assert!(screen.contains("leader-crash: solved"), "{screen}");
     assert!(members.iter().all(|m| !is_alive(*m)) && directories.iter().all(|f| !f.exists()));
     assert!(lab_processes(&directories).is_empty(), "{:?}", lab_processes(&directories));
+}
+
+/// With seed 0, m2 has the slow network. m1 and m3 measure the long round trips.
+#[test]
+#[ignore = "make test-rest: etcd measures a round trip only every 30 s"]
+fn round_trips_mark_only_the_slow_member() {
+    let _reservation = reserve_blocking(3);
+    let etcd = WrappedEtcd::without_fsync();
+    let mut p = etcd.pty(120, 40, &["lab", "slow-member", "--seed", "0"], &[]);
+    p.wait("hints left");
+    p.keys("2");
+    p.wait_until("a warning only at the second value", |screen| {
+        let row = screen.lines().find(|row| row.contains("round trip p99")).unwrap_or_default();
+        let before_mark = row.split('▲').next().unwrap_or_default();
+        let values = before_mark.split(' ').filter(|word| ["ms", "s"].contains(word)).count();
+        row.matches('▲').count() == 1 && values == 2
+    });
 }
 
 /// A restart creates a new cluster with new roles and removes the old one.

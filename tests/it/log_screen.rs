@@ -110,7 +110,7 @@ async fn log_is_followed_after_hostile_lines_a_truncation_and_a_rotation() {
 fn lab_has_the_log_of_a_member_that_does_not_start() {
     let _reservation = reserve_blocking(3);
     let etcd = WrappedEtcd::without_fsync();
-    let mut p = etcd.pty(160, 40, &["lab", "no-start", "--seed", "0"], &[]);
+    let mut p = etcd.pty(160, 40, &["lab", "replace", "--seed", "0"], &[]);
     p.wait("2 hints left");
     p.keys("4/wal\r");
     // The error can continue in a second row.

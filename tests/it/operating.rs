@@ -212,7 +212,8 @@ fn plan_is_not_confirmed_by_accident() {
     }
     let lab = std::fs::read_dir(state.path()).unwrap().flatten().map(|e| e.path());
     let lab = lab.filter(|p| p.join("owner").exists()).collect::<Vec<_>>();
-    let journal = std::fs::read_dir(lab[0].join("state")).unwrap().flatten().map(|e| e.path());
+    let journal =
+        std::fs::read_dir(etcdtop::lab::state_directory(&lab[0])).unwrap().flatten().map(|e| e.path());
     let journal = journal.filter(|p| p.extension().is_some_and(|e| e == "jsonl")).collect::<Vec<_>>();
     assert_eq!(
         std::fs::read_to_string(&journal[0]).unwrap().lines().count(),

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use color_eyre::Result;
 use color_eyre::eyre::{Context, eyre};
+use itertools::Itertools;
 
 use crate::cli::connect::settings_without_cluster;
 use crate::cli::exit::Exit;
@@ -20,13 +21,19 @@ use crate::cli::runtime::{run_async, wait_for_end};
 use crate::cli::screen;
 use crate::config::Settings;
 use crate::dashboard::state::panes::demo::DemoGuide;
+use crate::dashboard::tasks::session_recorder::SessionRecorder;
 use crate::dashboard::{ClusterOptions, DisplayOptions, show_cluster};
-use crate::lab::scenario::MYSTERY;
+use crate::lab::actions::SlotAssignment;
+use crate::lab::scenario::{MYSTERY, ProxyMode, ScenarioCluster};
 use crate::lab::scenarios::TABLE;
-use crate::lab::{Load, MAINTENANCE_QUOTA, db_directories, fill_for_maintenance, slow_down_defrag};
+use crate::lab::session::LabSession;
+use crate::lab::session::shell::source_line;
+use crate::lab::{
+    LabController, Load, MAINTENANCE_QUOTA, db_directories, fill_for_maintenance, slow_down_defrag,
+};
 use crate::os::signals::Signals;
 use crate::os::{programs, require_linux, watch_new_files};
-use crate::sandbox::{Sandbox, SandboxOptions};
+use crate::sandbox::Sandbox;
 use options::{LabArgs, poll_options};
 use prometheus::PrometheusOfLab;
 use scenario::ScenarioRunner;
@@ -76,59 +83,79 @@ async fn run_cluster(
         screen::require_terminal()?;
     }
     let recorder = screen::recorder(global.record.clone())?;
-    let options = SandboxOptions {
+    let options = ScenarioCluster {
         members: args.members.into(),
-        version: args.etcd_version.clone(),
         quota: if args.fragmented { Some(MAINTENANCE_QUOTA) } else { args.quota },
-        launcher: Some(launcher.clone()),
-        ..SandboxOptions::default()
+        // Only the dashboard can cause a fault in the network.
+        proxies: if args.no_dashboard { ProxyMode::Direct } else { ProxyMode::Peers },
+        ..ScenarioCluster::SANDBOX
     };
+    let slots = SlotAssignment::assign(options.members, 0);
     stderr_line!("etcdtop: starting {} members of etcd ...", options.members);
     let mut signals = Signals::listen()?;
-    let cluster = tokio::select! {
-        cluster = Sandbox::start(&options) => cluster?,
+    let mut lab = tokio::select! {
+        lab = LabController::start(&options, args.etcd_version.clone(), Some(launcher.clone()), slots) => lab?,
         number = wait_for_end(&mut signals) => return Ok(Exit::Signal(number)),
     };
+    let cluster = &lab.cluster;
     let endpoints = cluster.endpoints();
     let prometheus = tokio::select! {
         started = PrometheusOfLab::start(args, &endpoints, cluster.access(), cluster.directory(), &launcher) => started?,
         number = wait_for_end(&mut signals) => return Ok(Exit::Signal(number)),
     };
-    let load = if args.fragmented {
+    lab.load = if args.fragmented {
         tokio::select! {
-            filled = fill(&cluster) => filled?,
+            filled = fill(cluster) => filled?,
             number = wait_for_end(&mut signals) => return Ok(Exit::Signal(number)),
         }
-        Load::with_rare_compactions(&cluster, args.load)
+        Load::with_rare_compactions(cluster, args.load)
     } else {
-        Load::start(&cluster, args.load)
+        Load::start(cluster, args.load)
     };
+    let demo = if args.fragmented && !args.no_dashboard { Some(start_demo(cluster)) } else { None };
+    if args.no_dashboard {
+        print_members(cluster);
+    }
+    let session = LabSession::without_lesson(lab)?;
     let exit = if args.no_dashboard {
-        print_endpoints(&cluster, prometheus.as_ref());
+        print_endpoints(&session, prometheus.as_ref());
         // Ctrl-C is the normal way to stop a lab without a dashboard.
         wait_for_end(&mut signals).await;
         Ok(Exit::Done)
     } else {
-        let interval = settings.interval.value;
-        let metrics_interval = settings.metrics_interval.value;
-        let options = poll_options(cluster.access(), cluster.endpoints(), interval, metrics_interval)?;
-        let version = &cluster.binaries().version;
-        let origin = format!("{} members of etcd {version} on this machine", args.members);
-        let mut options = ClusterOptions::of_lab(settings, options, origin, cluster.directory());
-        if args.fragmented {
-            // The demo also works at the real speed.
-            let is_slowed = db_directories(&cluster)
-                .all(|db| watch_new_files(&db, |file| slow_down_defrag(file, DEFRAG_DELAY)).is_ok());
-            options.session.demo = Some(DemoGuide::new(is_slowed.then_some(DEFRAG_DELAY)));
-        }
-        options.recorder = recorder;
-        options.session.notices.extend(prometheus.as_ref().map(PrometheusOfLab::notice));
-        let display = DisplayOptions::from_settings(settings)?;
-        screen::show(show_cluster(display, options, &mut signals, screen::print_last_line)).await
+        Box::pin(show_sandbox(settings, &session, demo, recorder, prometheus.as_ref(), &mut signals)).await
     };
-    drop((load, prometheus));
-    drop(cluster);
+    drop(prometheus);
+    session.stop().await;
     exit
+}
+
+fn start_demo(cluster: &Sandbox) -> DemoGuide {
+    // The demo also works at the real speed.
+    let is_slowed = db_directories(cluster)
+        .all(|db| watch_new_files(&db, |file| slow_down_defrag(file, DEFRAG_DELAY)).is_ok());
+    DemoGuide::new(is_slowed.then_some(DEFRAG_DELAY))
+}
+
+async fn show_sandbox(
+    settings: &Settings,
+    session: &LabSession,
+    demo: Option<DemoGuide>,
+    recorder: SessionRecorder,
+    prometheus: Option<&PrometheusOfLab>,
+    signals: &mut Signals,
+) -> Result<Exit> {
+    let interval = settings.interval.value;
+    let metrics_interval = settings.metrics_interval.value;
+    let options = poll_options(&session.access, session.endpoints.clone(), interval, metrics_interval)?;
+    let origin = format!("{} members of etcd {} on this machine", session.endpoints.len(), session.version);
+    let mut options = ClusterOptions::of_lab(settings, options, origin, &session.directory);
+    options.scenario = Some(session);
+    options.session.demo = demo;
+    options.recorder = recorder;
+    options.session.notices.extend(prometheus.map(PrometheusOfLab::notice));
+    let display = DisplayOptions::from_settings(settings)?;
+    screen::show(show_cluster(display, options, signals, screen::print_last_line)).await
 }
 
 /// Writes old revisions and free pages. A terminal shows the progress.
@@ -163,7 +190,7 @@ fn format_list() -> String {
     table(&["SCENARIO", "TITLE", "TEACHES"], rows.map(|row| row.map(String::from)), &[])
 }
 
-fn print_endpoints(cluster: &Sandbox, prometheus: Option<&PrometheusOfLab>) {
+fn print_members(cluster: &Sandbox) {
     let endpoints: Vec<_> = cluster.endpoints().iter().map(ToString::to_string).collect();
     stderr_line!("etcdtop: lab of etcd {} in {}", cluster.binaries().version, cluster.directory().display());
     for (member, endpoint) in cluster.members().iter().zip(&endpoints) {
@@ -172,7 +199,11 @@ fn print_endpoints(cluster: &Sandbox, prometheus: Option<&PrometheusOfLab>) {
     let etcdctl = cluster.binaries().etcdctl.display();
     let endpoints = endpoints.join(",");
     stderr_line!("  {etcdctl} --endpoints={endpoints} endpoint status -w table");
+}
+
+fn print_endpoints(session: &LabSession, prometheus: Option<&PrometheusOfLab>) {
     prometheus.into_iter().for_each(PrometheusOfLab::print);
+    stderr_line!("To set up etcdctl in a second terminal: {}", source_line(&session.directory));
     stderr_line!("Ctrl-C stops the lab and removes its files.");
-    println!("{endpoints}");
+    println!("{}", session.endpoints.iter().join(","));
 }

@@ -37,6 +37,7 @@ use crate::diagnose::Finding;
 use crate::etcd::ConnectionOptions;
 use crate::keys::{KeyReader, TempDirectories};
 use crate::lab::session::LabSession;
+use crate::lab::session::shell::shell_command;
 use crate::lab::snapshot_directory;
 use crate::lab::view::CoachView;
 use crate::model::{ClusterEvidence, ClusterId};
@@ -293,6 +294,11 @@ impl<'a> ClusterSource<'a> {
         self.look_back.close_unused(state);
         self.keys.follow(state);
         self.follow_host(state);
+        if let Some(lab) = self.scenario
+            && state.screen == Screen::Internals
+        {
+            lab.open_internals();
+        }
         if state.screen != Screen::Internals || state.is_paused() {
             (self.leases, self.lease_task) = (None, None);
         } else if self.lease_task.is_none() && state.newest().view.has_ever_responded() {
@@ -305,11 +311,6 @@ impl<'a> ClusterSource<'a> {
                     self.start_polling(found.unwrap_or_else(|_| Err(eyre!("looking up the endpoints failed")))?);
                 }
                 entry = self.operations.next() => {
-                    if let (Some(scenario), RecordingEntry::Operation(event)) = (self.scenario, &entry)
-                        && let Some(check) = event.hashes()
-                    {
-                        scenario.add_hash_check(check.clone());
-                    }
                     // The durations of steps need the exact time.
                     return Ok(vec![Message::Tick(Timestamp::now()), Message::Recorded(entry)]);
                 }
@@ -432,6 +433,12 @@ impl Source for ClusterSource<'_> {
                 match request {
                     LabRequest::Hint => scenario.show_hint(),
                     LabRequest::RunAction(choice) => scenario.run_action(choice),
+                    LabRequest::Shell => {
+                        return match shell_command(&scenario.directory) {
+                            Ok(command) => Reply::Shell(Box::new(command)),
+                            Err(error) => error_toast(&error.into()).into(),
+                        };
+                    }
                     LabRequest::Restart => {
                         scenario.request_restart();
                         return Reply::Exit(ExitReason::Quit);

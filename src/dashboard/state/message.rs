@@ -14,6 +14,7 @@ use super::panes::replay::ReplayMarker;
 use super::toast::ToastKind;
 use crate::diagnose::FindingKey;
 use crate::diagnose::history::past::PastHistory;
+use crate::lab::view::ActionChoice;
 use crate::model::cluster::fleet::ContextRow;
 use crate::model::{Bytes, Event};
 use crate::ops::Plan;
@@ -157,10 +158,10 @@ pub enum SnapshotTask {
     Remove(Vec<(SavedSnapshot, Option<String>)>),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LabRequest {
     Hint,
-    /// Run the action with this index in the list that the coach sent last.
-    RunAction(usize),
+    Shell,
+    RunAction(ActionChoice),
     Restart,
 }

@@ -10,11 +10,10 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::diagnose::MemberKey;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::readings::Reading;
 use crate::diagnose::{Diagnoser, Finding, FindingKey};
-use crate::lab::view::CoachView;
+use crate::lab::view::{CoachView, ScenarioState};
 use crate::model::cluster::defragmentation::Defragmentation;
 use crate::model::cluster::event::EventKind;
 use crate::model::cluster::hashes::HashCheck;
@@ -114,8 +113,7 @@ impl Observation {
 
     /// Returns the reading of a signal on a member. Of several peers or methods, it is the highest now.
     pub(crate) fn reading(&self, m: &MemberView, signal: &str) -> Option<&Reading> {
-        let key = MemberKey::of(m);
-        let own = self.readings.iter().filter(|r| r.signal.name == signal && r.member == key);
+        let own = self.readings.iter().filter(|r| r.signal.name == signal && r.is_shown_at(m));
         own.max_by(|a, b| a.number().total_cmp(&b.number()))
     }
 
@@ -146,6 +144,11 @@ impl Observation {
 
     pub(super) fn shorter_interval(&self) -> Option<Duration> {
         INTERVALS.into_iter().map(Duration::from_millis).rfind(|i| *i < self.interval)
+    }
+
+    /// Returns the coach if it has a pane. A lab without a lesson leaves all rows to the screens.
+    pub(crate) fn lesson(&self) -> Option<&CoachView> {
+        self.coach.as_deref().filter(|coach| coach.state != ScenarioState::Sandbox)
     }
 
     pub(super) fn longer_interval(&self) -> Option<Duration> {

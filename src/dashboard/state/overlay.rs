@@ -1,13 +1,14 @@
 //! The windows over a screen.
 
 pub(crate) mod confirmation;
+pub(crate) mod lab_menu;
 pub(crate) mod member_menu;
 pub(crate) mod plan;
 pub(crate) mod prune;
 
 use tui_input::Input;
 
-use crate::lab::view::ActionChoice;
+use lab_menu::LabMenu;
 use member_menu::MemberMenu;
 use plan::PlanDialog;
 use prune::PruneDialog;
@@ -35,24 +36,6 @@ pub enum Overlay {
         /// Window that opens again when the explanation closes.
         under: Option<Box<Overlay>>,
     },
-}
-
-/// The menu of lab actions is fixed when it opens. "Restart" is the last entry.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LabMenu {
-    pub scenario: String,
-    pub choices: Vec<ActionChoice>,
-    /// Enter runs the entry with this index.
-    pub chosen: usize,
-}
-
-impl LabMenu {
-    /// Returns the title and the equivalent command of each entry.
-    pub fn entries(&self) -> Vec<(&str, String)> {
-        let restart = format!("etcdtop lab {}   (a new cluster)", self.scenario);
-        let choices = self.choices.iter().map(|c| (c.title.as_str(), c.command.clone()));
-        choices.chain([("restart the scenario", restart)]).collect()
-    }
 }
 
 impl Overlay {

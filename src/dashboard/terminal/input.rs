@@ -51,6 +51,15 @@ impl TerminalInput {
         })
     }
 
+    /// Leaves all input to another program, until [`Self::resume`].
+    pub(crate) fn pause(&mut self) {
+        self.events.clear();
+    }
+
+    pub(crate) fn resume(&mut self) {
+        self.events.push(EventStream::new());
+    }
+
     /// Returns the background that the terminal has reported so far.
     pub(crate) const fn background(&self) -> Background {
         self.reply.background

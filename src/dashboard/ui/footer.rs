@@ -82,7 +82,11 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
     let of_finding = next.into_iter().chain(is_incident.then_some(ActionId::Explain)).filter_map(action);
     let of_replay = ACTIONS.iter().filter(|a| a.group == Group::Replay && state.replay.is_some());
     let about_finding = finding.into_iter().flat_map(|_| &[ActionId::Explain, ActionId::ShowEvidence]);
-    let of_screen = main_keys.iter().chain(about_finding).chain(other_keys).chain(COMMON_KEYS);
+    // In a lesson, the coach shows the keys of the lab.
+    let has_lesson = state.shown.lesson().is_some();
+    let of_lab = if has_lesson { None } else { action(ActionId::LabMenu) };
+    let shell = if has_lesson { None } else { Some(&ActionId::LabShell) };
+    let of_screen = main_keys.iter().chain(about_finding).chain(shell).chain(other_keys).chain(COMMON_KEYS);
     let of_screen = of_screen.filter_map(|id| action(*id)).filter(|action| can_help(state, action));
     let all = [ActionId::Help, ActionId::Stop].into_iter().filter_map(action);
     // The Overview shows a part of the log.
@@ -90,7 +94,7 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
         && state.shown.operations.running().is_some()
         && operation::fills_overview(state);
     let of_operation = if has_steps { action(ActionId::Show(Screen::Log)) } else { None };
-    let all = all.chain(of_operation).chain(of_finding).chain(of_replay).chain(of_screen);
+    let all = all.chain(of_operation).chain(of_finding).chain(of_lab).chain(of_replay).chain(of_screen);
     let possible = all.filter(|a| a.id != ActionId::Show(state.screen) && a.disabled_reason(state).is_none());
     possible.unique_by(|a| a.id).collect()
 }
@@ -167,6 +171,8 @@ impl KeyLabel {
                 format!("{} {}", action.footer?, operation::stop_point(running))
             }
             (ActionId::Switch, _) => if state.screen == Screen::Log { "level" } else { "period" }.to_owned(),
+            (ActionId::LabShell, _) => "shell".to_owned(),
+            (ActionId::LabMenu, _) => "lab".to_owned(),
             _ => action.footer?.to_owned(),
         };
         Some(Self { id: action.id, key: state.keymap.keys(action.id).first()?.to_string(), word })

@@ -12,9 +12,9 @@ use crate::diagnose::finding::life::{Episode, Life};
 use crate::diagnose::history::Period;
 use crate::diagnose::history::series::{after, within};
 use crate::diagnose::signals::Subject;
-use crate::model::Severity;
 use crate::model::metrics::RECENT;
 use crate::model::units::time_between;
+use crate::model::{ClusterView, MemberId, Severity};
 
 /// See [`Signal::compare_from`](crate::diagnose::signals::Signal::compare_from).
 const FAR_ABOVE: f64 = 3.0;
@@ -95,4 +95,32 @@ pub(super) fn compare_link_ends(readings: &mut [Reading]) {
             (_, problem) => *problem = None,
         }
     }
+}
+
+/// All peers of a member with a bad network measure high values. That must not mark the peers.
+pub(super) fn blame_common_end(readings: &mut [Reading], view: &ClusterView) {
+    let mut worst = worst_links(readings, Reading::number);
+    // After a repair, the peaks stay with the same member.
+    if worst.is_empty() {
+        worst = worst_links(readings, |r| r.worst.map_or(0.0, |(peak, _)| peak.number));
+    }
+    let ids = view.members.iter().filter_map(|m| m.id);
+    // One link alone has two such ends.
+    let Ok(common) = ids.filter(|id| worst.iter().all(|r| has_end(r, *id))).exactly_one() else { return };
+    // A member that is down has no values of now.
+    if !view.responding().any(|m| m.id == Some(common)) {
+        return;
+    }
+    for reading in readings.iter_mut().filter(|r| r.subject == Subject::Peer(common)) {
+        reading.blamed_peer = Some(common);
+    }
+}
+
+fn worst_links(readings: &[Reading], value: fn(&Reading) -> f64) -> Vec<&Reading> {
+    let high = readings.iter().filter(|r| r.signal.limits.severity(value(r)).is_some());
+    high.max_set_by_key(|r| r.signal.limits.severity(value(r)).min(Some(Severity::Warning)))
+}
+
+fn has_end(reading: &Reading, id: MemberId) -> bool {
+    reading.member == MemberKey::Id(id) || reading.subject == Subject::Peer(id)
 }

@@ -1,12 +1,12 @@
 //! Goes through all signals and members: first it measures, then it judges.
 
-use super::compare::{compare_link_ends, compare_members};
+use super::compare::{blame_common_end, compare_link_ends, compare_members};
 use super::excuses::Excuses;
 use super::judge::judge;
 use super::measure::{SignalSamples, measure};
 use super::reading::Reading;
 use crate::diagnose::history::ClusterHistory;
-use crate::diagnose::signals::{Signal, all_signals};
+use crate::diagnose::signals::{Scope, Signal, all_signals};
 use crate::model::ClusterEvidence;
 
 /// Returns the readings of all members, in the order of the signals.
@@ -63,6 +63,9 @@ fn read_signal(
     }
     if signal.is_of_link() {
         compare_link_ends(&mut readings);
+    }
+    if signal.scope == Scope::Peer {
+        blame_common_end(&mut readings, view);
     }
     compare_members(&mut readings, view.at);
     readings

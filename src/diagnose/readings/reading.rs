@@ -13,7 +13,7 @@ use crate::diagnose::finding::{Layer, MemberKey};
 use crate::diagnose::signals::{Signal, Subject};
 use crate::model::metrics::quantity::{Accuracy, Quantity};
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterEvidence, ClusterView, MemberView, Severity};
+use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView, Severity};
 
 /// One of the values of a reading.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -71,6 +71,8 @@ pub struct Reading {
     pub signal: &'static Signal,
     pub member: MemberKey,
     pub subject: Subject,
+    /// The peer, if it is the one end that all bad links have in common.
+    pub(crate) blamed_peer: Option<MemberId>,
     /// The newest level, a rate or latency of the last 30 s, or the number of events in the last hour.
     pub now: Option<Quantity>,
     /// Whether `now` covers the whole life of the process, because nothing newer is known.
@@ -92,6 +94,7 @@ impl Reading {
             signal,
             member: MemberKey::of(m),
             subject,
+            blamed_peer: None,
             now: None,
             is_since_start: false,
             worst: None,
@@ -100,6 +103,14 @@ impl Reading {
             judgement: Judgement::Unknown,
             problem: None,
             remark: None,
+        }
+    }
+
+    /// Returns whether a table with one value for each member counts this reading for `m`.
+    pub(crate) fn is_shown_at(&self, m: &MemberView) -> bool {
+        match self.blamed_peer {
+            Some(peer) => m.id == Some(peer),
+            None => self.member == MemberKey::of(m),
         }
     }
 

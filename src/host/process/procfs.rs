@@ -11,6 +11,7 @@ use procfs_core::FromRead;
 use procfs_core::process::Stat;
 
 use crate::host::files::{entries, file_name, has_extension, read_end, read_text};
+use crate::host::lab::current_lab;
 use crate::host::settings::reader::{EtcdSettings, SettingsError, Variables};
 use crate::model::host::ProcessState;
 use crate::model::installation::InstallationKind;
@@ -169,6 +170,7 @@ impl HostProcess {
                 .get(1)
                 .is_some_and(|mode| matches!(mode.as_str(), "grpc-proxy" | "gateway" | "--version"))
             && !arguments.iter().any(|argument| argument.contains(LAB_DIRECTORY_PREFIX))
+            && current_lab().is_none()
     }
 
     /// A user can start sudo under the name `etcd`, with any flags, and stop it while its real user is root.

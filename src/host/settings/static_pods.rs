@@ -37,7 +37,7 @@ impl StaticPods {
 
     /// Creates no directory. Fails if the path cannot be made absolute.
     pub fn new(manifests: &Path) -> io::Result<Self> {
-        let running = std::path::absolute(manifests)?;
+        let running = HostFiles::this().path(std::path::absolute(manifests)?);
         Ok(Self { stopped: running.with_file_name(STOPPED_DIRECTORY), running })
     }
 

@@ -21,7 +21,7 @@ const SMALL_VALUE: usize = 512;
 
 /// After this many bytes, the quota of a lab must be full. The number of puts has no useful limit, because
 /// the free pages that large values leave can take thousands of small ones.
-const MAX_FILL_BYTES: usize = 64 << 20;
+const MAX_FILL_BYTES: usize = 192 << 20;
 
 /// The lab waits this long for a member. Several members share one disk, which can stall for many seconds.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -30,13 +30,29 @@ pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 const SMALL_PUTS: usize = 1_100;
 
 /// Fills the quota with old revisions. It writes large values, then enough small ones that a default
-/// compaction removes the large ones, then large ones again.
-pub(crate) async fn fill_with_history(connection: &Connection) -> ActionResult {
-    for i in 0..44 {
-        put(connection, &format!("lab/state/{}", i % 4), LARGE_VALUE).await?;
+/// compaction removes the large ones, then large ones again. `room` is the unused part of the quota.
+pub(crate) async fn fill_with_history(connection: &Connection, room: Bytes) -> ActionResult {
+    let large_puts = usize::try_from(room.0 * 7 / 10).unwrap_or_default() / LARGE_VALUE;
+    for i in 0..large_puts {
+        put(connection, &state_key(i), LARGE_VALUE).await?;
     }
     put_all(connection, (0..SMALL_PUTS).map(|i| filler(format!("lab/counter/{}", i % 10), 40)), 32).await?;
-    fill(connection, |i| format!("lab/state/{}", i % 4)).await
+    fill(connection, state_key).await
+}
+
+const STATE_KEYS: usize = 4;
+
+fn state_key(i: usize) -> String {
+    format!("lab/state/{}", i % STATE_KEYS)
+}
+
+/// Deletes the large keys of [`fill_with_history`], and compacts all old revisions.
+pub(crate) async fn remove_history(connection: &Connection) -> ActionResult {
+    let mut revision = Revision(0);
+    for key in (0..STATE_KEYS).map(state_key) {
+        revision = retry(|| async { connection.delete(&permit(), &key).await }).await?;
+    }
+    Ok(compact(connection, revision).await?)
 }
 
 pub(crate) async fn fill_with_keys(connection: &Connection) -> ActionResult {
@@ -75,27 +91,6 @@ pub(crate) async fn disarm(connection: &Connection) -> Result<(), EtcdError> {
         connection.disarm(&permit(), alarm.member, alarm.kind, WAIT_TIMEOUT).await?;
     }
     Ok(())
-}
-
-/// Writes `live` bytes that stay and `free` bytes that are deleted, so that the db file has free pages.
-pub(crate) async fn fragment(connection: &Connection, live: u64, free: u64) -> ActionResult {
-    let live_keys = usize::try_from(live).unwrap_or_default() / LARGE_VALUE;
-    let free_keys = usize::try_from(free).unwrap_or_default() / LARGE_VALUE;
-    // Both kinds alternate, as in a db file that has been in use for long.
-    for i in 0..live_keys.max(free_keys) {
-        if i < live_keys {
-            put(connection, &format!("lab/kept/{i:04}"), LARGE_VALUE).await?;
-        }
-        if i < free_keys {
-            put(connection, &format!("lab/gone/{i:04}"), LARGE_VALUE).await?;
-        }
-    }
-    let mut revision = Revision(0);
-    for i in 0..free_keys {
-        let key = format!("lab/gone/{i:04}");
-        revision = retry(|| async { connection.delete(&permit(), &key).await }).await?;
-    }
-    Ok(compact(connection, revision).await?)
 }
 
 async fn compact(connection: &Connection, revision: Revision) -> Result<(), EtcdError> {

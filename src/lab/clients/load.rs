@@ -38,6 +38,7 @@ pub enum LoadKind {
 /// The clients stop when this value is dropped.
 #[derive(Debug, Default)]
 pub struct Load {
+    pub(crate) kind: LoadKind,
     _task: JoinSet<()>,
 }
 
@@ -67,7 +68,7 @@ impl Load {
         };
         let task =
             write_keys(cluster.dialer().clone(), cluster.endpoints(), kind, per_second, compact_interval);
-        Self { _task: JoinSet::from_iter([task]) }
+        Self { kind, _task: JoinSet::from_iter([task]) }
     }
 }
 
@@ -101,6 +102,14 @@ async fn write_keys(
         }
         // Without space or quorum, hundreds of refused puts per second would not be realistic.
         sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Returns whether the clients of the lab write such keys all the time: `lab/7`, `lab/pulse/m1`.
+pub(crate) fn is_load_key(key: &str) -> bool {
+    match key.strip_prefix("lab/") {
+        Some(name) => name.contains('/') || name.parse::<u32>().is_ok(),
+        None => key.starts_with("/registry/"),
     }
 }
 

@@ -3,6 +3,8 @@
 use jiff::SignedDuration;
 
 use super::*;
+use crate::lab::actions::MemberSlot;
+use crate::lab::observations::STABLE_TIME;
 use crate::lab::scenario::MYSTERY;
 use crate::lab::scenarios::find;
 use crate::model::{MemberState, Revision};
@@ -27,10 +29,19 @@ fn healthy_view(seconds: i64) -> Arc<ClusterEvidence> {
     Arc::new(view)
 }
 
-/// Starts `leader-crash` with `m1` as leader, at the moment when the user can start.
+/// An incident with one step, in which `m1` is down.
+fn incident_coach(mystery: bool) -> Coach {
+    let scenario = Scenario {
+        check_symptom: |lab| lab.check_state(MemberSlot::B, MemberState::Refused, "{B} is not down yet"),
+        goals: &[|lab| lab.check_healthy_for(STABLE_TIME)],
+        ..*find("certificate").unwrap()
+    };
+    Coach::new(&scenario, SlotAssignment::assign(3, 2), mystery)
+}
+
+/// Returns the coach at the moment when the user can start.
 fn running_coach(mystery: bool) -> Coach {
-    let scenario = find("leader-crash").unwrap();
-    let mut coach = Coach::new(scenario, SlotAssignment::assign(3, 0), mystery);
+    let mut coach = incident_coach(mystery);
     coach.observe(&crashed(0), LabObservation::default());
     assert!(
         matches!(coach.current_view().state, ScenarioState::Preparing(_)),
@@ -81,7 +92,7 @@ fn hints_come_one_at_a_time_and_a_mistake_is_named_once() {
     }
     // There are no more hints.
     assert_eq!((coach.current_view().hints.len(), coach.current_view().hints_left), (3, 0));
-    let action = LabAction::Restart(crate::lab::actions::MemberSlot::B);
+    let action = LabAction::Restart(MemberSlot::B);
     coach.start_action(action, at(2));
     assert!(coach.current_view().running_action.is_some());
     coach.finish_action(action, Ok("m2 was restarted".into()), at(3));
@@ -112,12 +123,12 @@ fn mystery_does_not_reveal_the_fault() {
     let view = coach.current_view();
     assert_eq!((view.scenario.as_str(), view.step, view.step_count), (MYSTERY, 1, 1));
     let texts = format!("{} {} {} {:?}", view.title, view.symptom, view.task, view.missing);
-    assert!(!texts.contains("leader") && !texts.contains("crash"), "{texts}");
+    assert!(!texts.contains("certificate") && !texts.contains("m1"), "{texts}");
     for second in 2..9 {
         coach.observe(&healthy_view(second), LabObservation::default());
     }
     let view = coach.current_view();
-    assert_eq!((view.state, view.scenario.as_str()), (ScenarioState::Solved, "leader-crash"));
+    assert_eq!((view.state, view.scenario.as_str()), (ScenarioState::Solved, "certificate"));
 }
 
 #[test]
@@ -127,23 +138,6 @@ fn changes_are_listed_after_the_fault_is_injected() {
     coach.observe(&healthy_view(2), LabObservation::default());
     let lines: Vec<_> = coach.current_view().changed.into_iter().map(|c| c.line).collect();
     assert!(lines.iter().any(|l| l.starts_with("m1 is ok (before: refused)")), "{lines:?}");
-}
-
-#[test]
-fn smaller_file_is_a_defragmentation_and_growth_is_not() {
-    let size = |view: &mut ClusterEvidence, bytes: u64| {
-        view.members[1].status.as_mut().unwrap().db_size = Some(crate::model::Bytes(bytes));
-    };
-    let mut history = ScenarioHistory::default();
-    for (second, mib) in [(0, 80), (1, 96), (2, 95), (3, 24), (4, 24)] {
-        let mut view = ClusterEvidence::clone(&healthy_view(second));
-        size(&mut view, mib << 20);
-        history.add_view(&view);
-    }
-    assert_eq!(history.defrags.len(), 1);
-    let defrag = history.defrags[0];
-    assert_eq!((defrag.before.0, defrag.after.0), (95 << 20, 24 << 20));
-    assert!(defrag.was_leader, "m2 leads in these views");
 }
 
 #[test]
@@ -166,8 +160,7 @@ fn tour_completes_its_steps_in_order() {
 
 #[test]
 fn missing_symptom_fails_the_scenario_after_a_timeout() {
-    let scenario = find("leader-crash").unwrap();
-    let mut coach = Coach::new(scenario, SlotAssignment::assign(3, 0), false);
+    let mut coach = incident_coach(false);
     coach.faults_injected(at(0));
     coach.observe(&healthy_view(180), LabObservation::default());
     assert!(matches!(coach.current_view().state, ScenarioState::Preparing(_)));
@@ -196,7 +189,6 @@ fn election_does_not_count_as_downtime() {
         }
         history.add_view(&view);
     }
-    assert_eq!(history.max_members_down, 1);
     assert_eq!(history.downtimes.len(), 1);
 }
 

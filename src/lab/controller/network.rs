@@ -5,6 +5,7 @@
 //! (`X-Server-From`), and a connection belongs to one process. The first request of a connection may be a
 //! probe without the header, so the proxy reads on until it finds one.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -14,18 +15,25 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use crate::lab::scenario::ProxyMode;
 use crate::model::MemberId;
+use crate::sandbox::free_ports;
+
+/// A proxy checks this often whether its member has started.
+const START_INTERVAL: Duration = Duration::from_millis(50);
+/// A proxy checks this often whether its member has stopped, and also after the end of each connection.
+const STOP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A peer has an index in the lab and an id that it sends.
 type PeerId = (usize, MemberId);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct NetworkFaults {
-    /// Member that has no connection to its peers.
-    isolated: Option<PeerId>,
-    slow: Option<(PeerId, Duration)>,
+    /// Members that have no connection to their peers. Each key is an index.
+    isolated: BTreeMap<usize, MemberId>,
+    slow: BTreeMap<usize, (MemberId, Duration)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,11 +68,13 @@ impl ProxiedConnection {
 
 impl NetworkFaults {
     fn blocks(&self, connection: &ProxiedConnection) -> bool {
-        connection.port == PortKind::Peer && self.isolated.is_some_and(|peer| connection.has_peer(peer))
+        connection.port == PortKind::Peer
+            && self.isolated.iter().any(|(index, id)| connection.has_peer((*index, *id)))
     }
 
     fn delay(&self, connection: &ProxiedConnection) -> Option<Duration> {
-        self.slow.filter(|(peer, _)| connection.has_peer(*peer)).map(|(_, delay)| delay)
+        let slow = self.slow.iter().filter(|(index, (id, _))| connection.has_peer((**index, *id)));
+        slow.map(|(_, (_, delay))| *delay).max()
     }
 }
 
@@ -85,58 +95,99 @@ pub(super) struct LabNetwork {
 }
 
 impl LabNetwork {
-    /// The proxies listen, but have no target yet.
-    pub(super) async fn start(members: usize, mode: ProxyMode) -> io::Result<Self> {
-        let faults = watch::Sender::new(NetworkFaults::default());
-        let (mut peers, mut clients) = (Vec::new(), Vec::new());
+    /// The proxies have their addresses, but no target yet.
+    pub(super) fn start(members: usize, mode: ProxyMode) -> io::Result<Self> {
+        let mut network = Self { peers: Vec::new(), clients: Vec::new(), faults: watch::Sender::default() };
         for to in 0..members {
-            peers.push(PortProxy::listen(to, PortKind::Peer, faults.subscribe()).await?);
+            network.peers.push(network.start_proxy(free_address()?, to, PortKind::Peer));
             if mode == ProxyMode::PeersAndClients {
-                clients.push(PortProxy::listen(to, PortKind::Client, faults.subscribe()).await?);
+                network.clients.push(network.start_proxy(free_address()?, to, PortKind::Client));
             }
         }
-        Ok(Self { peers, clients, faults })
+        Ok(network)
+    }
+
+    fn start_proxy(&self, address: String, to: usize, port: PortKind) -> PortProxy {
+        let target = Arc::new(OnceLock::new());
+        let task = serve(address.clone(), Arc::clone(&target), to, port, self.faults.subscribe());
+        PortProxy { address, target, _task: JoinSet::from_iter([task]) }
+    }
+
+    /// Puts a proxy on the peer address of a member that joins. Returns where the member must listen.
+    pub(super) fn add_peer(&mut self, member: usize, address: &str) -> io::Result<String> {
+        let target = free_address()?;
+        let proxy = self.start_proxy(address.to_owned(), member, PortKind::Peer);
+        proxy.set_target(&target);
+        self.peers.retain(|other| other.address != address);
+        self.peers.push(proxy);
+        Ok(target)
     }
 
     /// Cuts a member off from its peers. Clients still reach it.
     pub(super) fn isolate(&self, member: usize, id: MemberId) {
-        self.faults.send_modify(|t| t.isolated = Some((member, id)));
+        self.faults.send_modify(|faults| _ = faults.isolated.insert(member, id));
     }
 
     pub(super) fn slow(&self, member: usize, id: MemberId, delay: Duration) {
-        self.faults.send_modify(|t| t.slow = Some(((member, id), delay)));
+        self.faults.send_modify(|faults| _ = faults.slow.insert(member, (id, delay)));
+    }
+
+    pub(super) fn is_isolated(&self, member: usize) -> bool {
+        self.faults.borrow().isolated.contains_key(&member)
+    }
+
+    pub(super) fn is_slow(&self, member: usize) -> bool {
+        self.faults.borrow().slow.contains_key(&member)
     }
 
     /// Removes the faults of this member. Returns whether there were any.
     pub(super) fn clear_faults(&self, member: usize) -> bool {
-        self.faults.send_if_modified(|t| {
-            let before = t.clone();
-            t.isolated = t.isolated.filter(|(i, _)| *i != member);
-            t.slow = t.slow.filter(|((i, _), _)| *i != member);
-            *t != before
+        self.faults.send_if_modified(|faults| {
+            let was_isolated = faults.isolated.remove(&member).is_some();
+            faults.slow.remove(&member).is_some() || was_isolated
         })
     }
 }
 
-impl PortProxy {
-    async fn listen(to: usize, port: PortKind, faults: watch::Receiver<NetworkFaults>) -> io::Result<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let address = listener.local_addr()?.to_string();
-        let target = Arc::new(OnceLock::new());
-        let own_target = Arc::clone(&target);
-        let task = async move {
-            let mut connections = JoinSet::new();
-            while let Ok((stream, _)) = listener.accept().await {
-                // Removes finished connections.
-                while connections.try_join_next().is_some() {}
-                let Some(target) = own_target.get().cloned() else { continue };
-                let connection = ProxiedConnection { to, from: OnceLock::new(), port };
-                connections.spawn(forward(stream, target, connection, faults.clone()));
-            }
-        };
-        Ok(Self { address, target, _task: JoinSet::from_iter([task]) })
-    }
+fn free_address() -> io::Result<String> {
+    Ok(format!("127.0.0.1:{}", free_ports(1)?[0]))
+}
 
+/// Listens only while the member listens. An open port would make a stopped member look like a running one.
+async fn serve(
+    address: String,
+    target: Arc<OnceLock<String>>,
+    to: usize,
+    port: PortKind,
+    faults: watch::Receiver<NetworkFaults>,
+) {
+    // A member that shuts down closes its port before its connections.
+    let mut connections = JoinSet::new();
+    loop {
+        sleep(START_INTERVAL).await;
+        let Some(target) = target.get() else { continue };
+        if TcpStream::connect(target).await.is_err() {
+            continue;
+        }
+        let Ok(listener) = TcpListener::bind(&address).await else { continue };
+        loop {
+            tokio::select! {
+                Ok((stream, _)) = listener.accept() => {
+                    let connection = ProxiedConnection { to, from: OnceLock::new(), port };
+                    connections.spawn(forward(stream, target.clone(), connection, faults.clone()));
+                    continue;
+                }
+                Some(_) = connections.join_next() => {}
+                () = sleep(STOP_INTERVAL) => {}
+            }
+            if TcpStream::connect(target).await.is_err() {
+                break;
+            }
+        }
+    }
+}
+
+impl PortProxy {
     /// Sets the real address of the member. It is set only once.
     pub(super) fn set_target(&self, address: &str) {
         let _ = self.target.set(address.to_owned());
@@ -150,6 +201,9 @@ async fn forward(
     mut faults: watch::Receiver<NetworkFaults>,
 ) -> io::Result<()> {
     let server = TcpStream::connect(&target).await?;
+    // As in etcd. Otherwise the kernel would hold small messages back.
+    server.set_nodelay(true)?;
+    from.set_nodelay(true)?;
     let (from_client, to_client) = from.into_split();
     let (from_server, to_server) = server.into_split();
     let requests = copy(from_client, to_server, faults.clone(), &connection, |b| connection.learn_sender(b));
@@ -218,14 +272,15 @@ mod tests {
             from.map(|from| sender.set(id(from)));
             ProxiedConnection { to, from: sender, port }
         };
-        let isolated = NetworkFaults { isolated: Some((1, id(1))), slow: None };
+        let isolated = NetworkFaults { isolated: [(1, id(1))].into(), slow: BTreeMap::new() };
         assert!(
             isolated.blocks(&connection(1, Some(0), PortKind::Peer))
                 && isolated.blocks(&connection(0, Some(1), PortKind::Peer))
         );
         assert!(!isolated.blocks(&connection(0, Some(2), PortKind::Peer)));
         assert!(!isolated.blocks(&connection(1, None, PortKind::Client)), "clients reach it");
-        let slow = NetworkFaults { isolated: None, slow: Some(((2, id(2)), Duration::from_secs(1))) };
+        let slow =
+            NetworkFaults { isolated: BTreeMap::new(), slow: [(2, (id(2), Duration::from_secs(1)))].into() };
         assert!(
             slow.delay(&connection(2, None, PortKind::Client)).is_some()
                 && slow.delay(&connection(0, Some(2), PortKind::Peer)).is_some()

@@ -12,7 +12,7 @@ use crate::host::data::directory::DataDir;
 use crate::lab::view::diagram::Diagram;
 use crate::model::{Endpoint, MemberStatus};
 use crate::sandbox::{Sandbox, SandboxMember};
-use crate::snapshot::{WalContents, read_wal_contents};
+use crate::snapshot::{WalPut, WalTail};
 
 /// Most diagrams are read this often.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
@@ -23,7 +23,8 @@ pub(super) struct ObservedMember {
     pub(super) endpoint: Endpoint,
     pub(super) dialer: Dialer,
     pub(super) db: PathBuf,
-    wal: PathBuf,
+    pub(super) wal: PathBuf,
+    pub(super) is_cut_off: bool,
 }
 
 impl ObservedMember {
@@ -32,7 +33,7 @@ impl ObservedMember {
         let name = member.name.clone();
         let endpoint = member.client.clone();
         let dialer = cluster.dialer().clone();
-        Self { name, endpoint, dialer, db: data.database(), wal: data.wal() }
+        Self { name, endpoint, dialer, db: data.database(), wal: data.wal(), is_cut_off: false }
     }
 
     pub(super) async fn connect(&self) -> Result<Connection, EtcdError> {
@@ -44,10 +45,14 @@ impl ObservedMember {
         Some((connection.status(LIMIT).await.ok()?, connection))
     }
 
-    /// Returns `None` if the WAL cannot be read, which can happen while the member writes it.
-    pub(super) async fn read_wal(&self, key: Option<&'static str>) -> Option<WalContents> {
+    /// Returns the wanted puts that the WAL has got since the last call with this `tail`.
+    pub(super) async fn read_puts(&self, tail: &mut WalTail, is_wanted: fn(&WalPut) -> bool) -> Vec<WalPut> {
         let wal = self.wal.clone();
-        spawn_blocking(move || read_wal_contents(&wal, key)).await.ok()?.ok()?
+        let mut moved = std::mem::take(tail);
+        let read = spawn_blocking(move || (moved.read_puts(&wal, is_wanted), moved));
+        let (puts, moved) = read.await.unwrap_or_default();
+        *tail = moved;
+        puts
     }
 }
 
@@ -77,6 +82,10 @@ impl DiagramSender {
 
     pub(super) fn set(&self, diagram: Diagram) {
         self.0.send_if_modified(|current| current.replace(diagram) != *current);
+    }
+
+    pub(super) fn clear(&self) {
+        self.0.send_replace(None);
     }
 
     /// Does nothing before the first [`Self::set`].

@@ -1,100 +1,192 @@
-//! Follows one put: into the WAL file of each member, and then through its commit index and its applied
-//! index.
+//! Follows the newest put of any client: into the WAL file of each member, and then through its commit index
+//! and its applied index.
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::member::{DiagramSender, ObservedMember};
+use crate::etcd::lab_client::LIMIT;
 use crate::etcd::{Connection, EtcdError};
 use crate::lab::actions::MESSAGE_KEY;
-use crate::lab::clients::load::permit;
+use crate::lab::clients::load::{is_load_key, permit};
 use crate::lab::view::diagram::{Diagram, WriteDiagram, WriteProgress};
+use crate::model::MemberStatus;
+use crate::snapshot::{PutCondition, WalPut, WalTail};
 
 /// The diagram shows tenths of a second.
 const INTERVAL: Duration = Duration::from_millis(25);
+/// A member that has no put to apply is asked this often.
+const IDLE_INTERVAL: Duration = Duration::from_millis(250);
 
-pub(super) fn before_put(members: &[ObservedMember], delayed: &str) -> WriteDiagram {
-    let rows = members.iter().map(|member| WriteProgress {
-        name: member.name.clone(),
-        is_delayed: member.name == delayed,
-        ..WriteProgress::default()
-    });
-    WriteDiagram { members: rows.collect(), ..WriteDiagram::default() }
-}
-
-#[derive(Clone)]
-pub(super) struct TracedPut {
-    /// Each put has another value, so that its entry can be found.
-    value: String,
-    started_at: Instant,
+#[derive(Clone, Debug)]
+pub(super) struct WriteTracer {
+    /// The client of the lab has sent its put at this time. The put of another client has reached a WAL.
+    started_at: watch::Sender<Instant>,
     diagram: DiagramSender,
 }
 
-impl TracedPut {
-    pub(super) fn new(number: u32, diagram: DiagramSender) -> Self {
-        Self { value: format!("hello-{number}"), started_at: Instant::now(), diagram }
+struct TracedMember {
+    member: ObservedMember,
+    wal: WalTail,
+    statuses: watch::Receiver<Option<MemberStatus>>,
+    /// Older than the last read of the WAL, because the commit index can belong to an entry of a new leader.
+    status: Option<MemberStatus>,
+}
+
+impl WriteTracer {
+    pub(super) fn new(diagram: DiagramSender) -> Self {
+        Self { started_at: watch::Sender::new(Instant::now()), diagram }
     }
 
-    pub(super) async fn send(&self, leader: &Connection) -> Result<(), EtcdError> {
-        let result = leader.put_with_long_timeout(&permit(), MESSAGE_KEY, &self.value).await.map(drop);
-        self.change(|write, now| match result {
-            Ok(()) => write.answered_after = Some(now),
+    /// Sends a put with the client of the lab, and returns when it has its answer.
+    pub(super) async fn send(&self, name: &str, leader: &Connection, value: &str) -> Result<(), EtcdError> {
+        self.change(|write| {
+            self.restart(write);
+            write.leader = Some(name.to_owned());
+        });
+        let result = leader.put_with_long_timeout(&permit(), MESSAGE_KEY, value).await.map(drop);
+        self.change(|write| match result {
+            // Another client has sent a newer put.
+            _ if write.receiver.is_some() => {}
+            Ok(()) => write.answered_after = Some(self.elapsed()),
             Err(_) => write.has_failed = true,
         });
         result
     }
 
-    pub(super) async fn follow(self, members: Vec<ObservedMember>) {
-        join_all(members.iter().enumerate().map(|(row, member)| self.follow_member(row, member))).await;
-    }
-
-    async fn follow_member(&self, row: usize, member: &ObservedMember) {
-        let entry = loop {
-            let put = member.read_wal(Some(MESSAGE_KEY)).await.and_then(|wal| wal.last_put);
-            match put.filter(|put| put.value.raw() == self.value) {
-                Some(put) => break put,
-                None => sleep(INTERVAL).await,
-            }
-        };
-        let index = entry.index;
-        self.change(|write, now| {
-            write.members[row].logged_after = Some(now);
-            write.entry.get_or_insert(entry);
-        });
+    pub(super) async fn observe(self, members: Vec<ObservedMember>) {
+        let rows = members.iter().map(|member| empty_row(&member.name)).collect();
+        let mut tasks = JoinSet::new();
+        let mut traced = Vec::new();
+        for (row, member) in members.into_iter().enumerate() {
+            let (status, statuses) = watch::channel(None);
+            tasks.spawn(poll_status(member.clone(), row, status, self.diagram.subscribe()));
+            traced.push(TracedMember { member, wal: WalTail::default(), statuses, status: None });
+        }
+        let mut newest = read_newest_put(&mut traced).await.map(|put| (put.term, put.index));
+        self.diagram.set(Diagram::Write(WriteDiagram { members: rows, ..WriteDiagram::default() }));
         loop {
-            // The WAL is read again after the status, because the commit index can also belong to an entry of
-            // a new leader.
-            if let Some((status, _)) = member.status().await.filter(|(status, _)| status.raft_index >= index)
-                && let Some(wal) = member.read_wal(Some(MESSAGE_KEY)).await
-                && wal.last_term >= status.raft_term
-            {
-                if wal.last_put.is_none() {
-                    return self.change(|write, _| write.members[row].is_overwritten = true);
-                }
-                let is_applied = status.raft_applied_index >= index;
-                self.change(|write, now| {
-                    write.members[row].committed_after.get_or_insert(now);
-                    write.members[row].applied_after = is_applied.then_some(now);
-                });
-                if is_applied {
-                    return;
-                }
-            }
             sleep(INTERVAL).await;
+            if let Some(put) = read_newest_put(&mut traced).await
+                && Some((put.term, put.index)) > newest
+            {
+                newest = Some((put.term, put.index));
+                self.change(|write| self.start_trace(write, put, &traced));
+            }
+            self.change(|write| update_rows(write, &traced, self.elapsed()));
         }
     }
 
-    /// `change` also gets the milliseconds since the start.
-    fn change(&self, change: impl FnOnce(&mut WriteDiagram, u64)) {
-        let now = u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+    fn start_trace(&self, write: &mut WriteDiagram, put: WalPut, members: &[TracedMember]) {
+        let is_expected = write.leader.is_some() && write.entry.is_none() && !write.has_failed;
+        if !is_expected {
+            self.restart(write);
+            write.leader = find_name(members, |s| s.leader == Some(s.member_id) && s.raft_term == put.term);
+            write.receiver = find_name(members, |status| put.is_received_by(status.member_id));
+        }
+        for (row, member) in write.members.iter_mut().zip(members) {
+            row.was_running = member.status.is_some();
+        }
+        write.entry = Some(put);
+    }
+
+    fn restart(&self, write: &mut WriteDiagram) {
+        self.started_at.send_replace(Instant::now());
+        let members = write.members.iter().map(|row| empty_row(&row.name)).collect();
+        *write = WriteDiagram { members, ..WriteDiagram::default() };
+    }
+
+    /// Returns milliseconds.
+    fn elapsed(&self) -> u64 {
+        u64::try_from(self.started_at.borrow().elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn change(&self, change: impl FnOnce(&mut WriteDiagram)) {
         self.diagram.change(|diagram| {
             if let Diagram::Write(write) = diagram {
-                change(write, now);
+                change(write);
                 limit_times(write);
             }
         });
+    }
+}
+
+fn empty_row(name: &str) -> WriteProgress {
+    WriteProgress { name: name.to_owned(), ..WriteProgress::default() }
+}
+
+fn find_name(members: &[TracedMember], is_wanted: impl Fn(&MemberStatus) -> bool) -> Option<String> {
+    let found = members.iter().find(|traced| traced.status.as_ref().is_some_and(&is_wanted))?;
+    Some(found.member.name.clone())
+}
+
+async fn read_newest_put(members: &mut [TracedMember]) -> Option<WalPut> {
+    let mut puts = Vec::new();
+    for traced in members {
+        traced.status.clone_from(&traced.statuses.borrow());
+        puts.extend(traced.member.read_puts(&mut traced.wal, is_traced).await);
+    }
+    puts.into_iter().max_by_key(|put| (put.term, put.index))
+}
+
+fn is_traced(put: &WalPut) -> bool {
+    put.condition == PutCondition::Always && !is_load_key(put.key.raw())
+}
+
+/// Each member has its own task, so that a hung one delays no other.
+async fn poll_status(
+    member: ObservedMember,
+    row: usize,
+    status: watch::Sender<Option<MemberStatus>>,
+    mut diagram: watch::Receiver<Option<Diagram>>,
+) {
+    loop {
+        if let Ok(connection) = member.connect().await {
+            while let Ok(new) = connection.status(LIMIT).await {
+                status.send_replace(Some(new));
+                sleep(INTERVAL).await;
+                let _ = timeout(IDLE_INTERVAL, diagram.wait_for(|now| is_applying(now.as_ref(), row))).await;
+            }
+        }
+        status.send_replace(None);
+        sleep(IDLE_INTERVAL).await;
+    }
+}
+
+fn is_applying(diagram: Option<&Diagram>, row: usize) -> bool {
+    let Some(Diagram::Write(write)) = diagram else { return false };
+    let Some(row) = write.members.get(row) else { return false };
+    row.logged_after.is_some() && row.applied_after.is_none() && !row.is_overwritten
+}
+
+fn update_rows(write: &mut WriteDiagram, members: &[TracedMember], now: u64) {
+    let Some(put) = &write.entry else { return };
+    for (row, traced) in write.members.iter_mut().zip(members) {
+        if row.applied_after.is_some() {
+            continue;
+        }
+        let log = &traced.wal.log;
+        if log.entry(put.index).is_none_or(|entry| entry.term != put.term) {
+            row.is_overwritten = row.logged_after.is_some() && log.replaced.contains_key(&put.index);
+            continue;
+        }
+        row.logged_after.get_or_insert(now);
+        let Some(status) = &traced.status else { continue };
+        // The entries of a new leader may not be in the WAL yet.
+        let is_current = log.entry(log.last_index()).is_some_and(|last| last.term >= status.raft_term);
+        if !is_current || status.raft_index < put.index {
+            continue;
+        }
+        row.committed_after.get_or_insert(now);
+        if status.raft_applied_index >= put.index {
+            row.applied_after = Some(now);
+            if write.receiver.as_ref() == Some(&row.name) {
+                write.answered_after = Some(now);
+            }
+        }
     }
 }
 

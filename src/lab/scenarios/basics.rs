@@ -1,40 +1,29 @@
 //! The scenarios about Raft, reads and leases.
 
+mod partition;
+
 use std::time::Duration;
 
-use crate::lab::actions::InjectedFault::{
-    Crash, Freeze, Isolate, MakeLeader, Run, Seed, ShowDiagram, Slow, Write,
-};
+use crate::lab::actions::InjectedFault::{MakeLeader, Run, Seed, ShowDiagram, Slow, Write};
 use crate::lab::actions::LabAction::{
-    CutOff, Elect, Put, PutKey, PutMany, Remove, RepairNetwork, Restart, ShutDown, Start, StartLockHolder,
-    StopLockHolder, TracePut,
+    CutOff, Elect, Hang, Kill, Put, PutKey, PutMany, RepairNetwork, Restart, Resume, ShutDown, Start,
+    StartLockHolder, StopLockHolder, TracePut,
 };
 use crate::lab::actions::MemberSlot::{A, B, C};
 use crate::lab::actions::{DiagramKind, LOCK_TTL, PRICE_KEY};
-use crate::lab::observations::{
-    GoalContext, GoalResult, STABLE_TIME, check_healthy, check_healthy_and_writable, require,
-};
+use crate::lab::observations::{GoalContext, GoalResult, check_healthy, check_healthy_and_writable, require};
 use crate::lab::scenario::OfferedAction::{Each, One};
 use crate::lab::scenario::{CoursePart, ProxyMode, Scenario, ScenarioCluster, scenario};
 use crate::lab::view::diagram::{
-    Diagram, LeaseDiagram, MemberLog, MemberReads, ReadAnswer, WriteDiagram, WriteProgress,
+    Diagram, LeaseDiagram, MemberReads, ReadAnswer, WriteDiagram, WriteProgress,
 };
+use crate::lab::view::raft_log::MemberLog;
 use crate::model::units::{tenths_of_seconds, thousands};
-use crate::model::{Bytes, MemberState, MemberView};
+use crate::model::{Bytes, ClusterView, MemberState, MemberView};
 
 pub(super) static PART: CoursePart = CoursePart {
     title: "How etcd works",
-    lessons: &[
-        &TOUR,
-        &WRITE,
-        &LEADER_CRASH,
-        &READS,
-        &PARTITION,
-        &LEADER_HUNG,
-        &SLOW_MEMBER,
-        &CATCH_UP,
-        &LEASES,
-    ],
+    lessons: &[&TOUR, &WRITE, &LEADER_CRASH, &READS, &partition::PARTITION, &SLOW_MEMBER, &CATCH_UP, &LEASES],
 };
 
 /// A tour of the four numbers of each etcd: term, index, revision and size.
@@ -90,6 +79,17 @@ fn observed_in_tour(lab: &GoalContext<'_>) -> Option<String> {
                 )
             })
         }
+        4 => {
+            let compacted = format!("The compact revision is {}.", now.compact_revision?.0);
+            Some(if now.revision == before.revision {
+                format!("{compacted} The revision stayed at {}.", now.revision?.0)
+            } else {
+                format!(
+                    "{compacted} A compaction adds no revision. The new ones are writes of keys, such as \
+                     the lock of etcdtop's plan."
+                )
+            })
+        }
         _ => None,
     }
 }
@@ -116,7 +116,7 @@ fn write_diagram<'a>(lab: &GoalContext<'a>) -> Result<&'a WriteDiagram, &'static
         Some(Diagram::Write(write)) if write.has_failed => {
             Err("the put failed: start a quorum, and put again")
         }
-        Some(Diagram::Write(write)) if write.leader.is_some() => Ok(write),
+        Some(Diagram::Write(write)) if write.entry.is_some() => Ok(write),
         _ => Err("no key was put yet"),
     }
 }
@@ -142,6 +142,7 @@ fn check_all_members_used(lab: &GoalContext<'_>) -> GoalResult {
 fn check_delayed_member_needed(lab: &GoalContext<'_>) -> GoalResult {
     let write = write_diagram(lab)?;
     require(write.answered_after.is_some(), "the client has no answer yet")?;
+    require(write.members.iter().any(|m| m.committed_after.is_some()), "the put is not committed yet")?;
     let others = write.members.iter().filter(|m| !m.is_delayed && m.was_running).count();
     require(others == 1, "{A} and {B} were a quorum for the last put")?;
     require(delayed_member(write).is_some_and(|m| m.logged_after.is_some()), "{C} has not saved the put yet")
@@ -149,47 +150,77 @@ fn check_delayed_member_needed(lab: &GoalContext<'_>) -> GoalResult {
 
 fn observed_in_write(lab: &GoalContext<'_>) -> Option<String> {
     let write = write_diagram(lab).ok()?;
-    let answered = tenths_of_seconds(write.answered_after?);
-    let (logged, index) =
-        (tenths_of_seconds(delayed_member(write)?.logged_after?), write.entry.as_ref()?.index.0);
+    let answer = write.describe_answer()?;
+    let logged = tenths_of_seconds(delayed_member(write)?.logged_after?);
+    let index = write.entry.as_ref()?.index.0;
+    let committed = tenths_of_seconds(write.members.iter().filter_map(|m| m.committed_after).min()?);
     Some(match lab.step_number {
         1 => format!(
-            "With three members, the client got OK after {answered}. {{C}} saved the entry after {logged}."
+            "With three members, the entry was committed after {committed}, and {{C}} saved it after \
+             {logged}. {answer}"
         ),
         2 => format!(
-            "With two members, {{C}} saved the entry after {logged}. The client got OK after {answered}."
+            "With two members, {{C}} saved the entry after {logged}, and it was committed after \
+             {committed}. {answer}"
         ),
         _ => format!("After the start, all three members had entry {index} in their WAL and had applied it."),
     })
 }
 
-/// The process of the leader is killed.
+/// The user kills one leader, and suspends the next one.
 static LEADER_CRASH: Scenario = Scenario {
-    is_incident: true,
-    faults: &[MakeLeader(A), Crash(A)],
-    check_symptom: |lab| {
-        check_new_leader(lab)?;
-        lab.check_state(A, MemberState::Refused, "{A} is not down yet")
-    },
-    goals: &[|lab| {
-        require(!lab.is_removed(A), "{A} is not in the member list")?;
-        lab.check_healthy_for(STABLE_TIME)
-    }],
-    offers: &[Each(Start), Each(Restart), Each(Remove)],
-    mistakes: &[(
-        |lab| lab.has_stopped_other_than(A),
-        "a healthy member was stopped while another one was down",
-    )],
+    // Without writes, the entry of each new leader stays on the screen.
+    cluster: ScenarioCluster { write_probes: false, ..ScenarioCluster::DEFAULT },
+    faults: &[MakeLeader(A), ShowDiagram(DiagramKind::Logs)],
+    check_symptom: check_healthy,
+    goals: &[
+        |lab| check_leader_replaced(lab, MemberState::Refused, "no leader was killed yet"),
+        check_healthy,
+        |lab| check_leader_replaced(lab, MemberState::Hung, "no leader is hung yet"),
+        check_healthy,
+    ],
+    offers: &[Each(Kill), Each(Start), Each(Hang), Each(Resume)],
     lost: |lab| {
-        lab.is_removed(A)
-            .then(|| "{A} was removed, although its data was valid: starting it was enough".into())
+        let removed = [A, B, C].into_iter().find(|slot| lab.is_removed(*slot))?;
+        Some(format!("{} was removed, although its data was valid", lab.slots.name(removed)))
     },
+    observed: observed_in_leader_crash,
     ..scenario!("leader-crash")
 };
 
-/// Member A was the leader, and another member is the leader now.
-fn check_new_leader(lab: &GoalContext<'_>) -> GoalResult {
-    require(lab.now.leader.is_some() && !lab.is_leader(A), "there is no new leader yet")
+/// Returns a member that does not respond, and that was the leader in its last response.
+fn failed_leader(view: &ClusterView) -> Option<&MemberView> {
+    let mut failed = view.members.iter().filter(|m| !m.state.is_responding());
+    failed.find(|m| m.status.as_ref().is_some_and(|status| status.leader == m.id))
+}
+
+fn check_leader_replaced(lab: &GoalContext<'_>, state: MemberState, missing: &str) -> GoalResult {
+    let Some(old) = failed_leader(lab.now) else {
+        return Err(match lab.now.members.iter().find(|m| !m.state.is_responding()) {
+            Some(follower) => format!("{} was only a follower: bring it back first", follower.label()),
+            None => missing.into(),
+        });
+    };
+    require(old.state == state, &format!("{missing}: bring {} back first", old.label()))?;
+    require(lab.now.leader.is_some() && lab.now.leader != old.id, "there is no new leader yet")
+}
+
+fn observed_in_leader_crash(lab: &GoalContext<'_>) -> Option<String> {
+    let leader = lab.now.name_of(lab.now.leader?);
+    let term = lab.now.term?.0;
+    let old = failed_leader(lab.now).or_else(|| failed_leader(lab.step))?;
+    let name = old.label();
+    let old_term = old.status.as_ref()?.raft_term.0;
+    Some(match lab.step_number {
+        1 => format!(
+            "The heartbeats of {name} stopped in term {old_term}. {leader} was elected in term {term}."
+        ),
+        3 => {
+            format!("{name} kept its port open, but sent no heartbeat. {leader} was elected in term {term}.")
+        }
+        _ if lab.now.leader == old.id => format!("{name} came back, and won a new election in term {term}."),
+        _ => format!("{name} led in term {old_term}. It came back, saw term {term}, and follows {leader}."),
+    })
 }
 
 /// Three answers from a member that is cut off from the others.
@@ -251,55 +282,6 @@ fn observed_in_reads(lab: &GoalContext<'_>) -> Option<String> {
     })
 }
 
-/// The leader is cut off from the others.
-static PARTITION: Scenario = Scenario {
-    is_incident: true,
-    cluster: ScenarioCluster { proxies: ProxyMode::Peers, ..ScenarioCluster::DEFAULT },
-    faults: &[MakeLeader(A), Isolate(A)],
-    check_symptom: check_leader_cut_off,
-    goals: &[check_partition_repaired],
-    offers: &[Each(RepairNetwork), Each(Restart), Each(Remove)],
-    mistakes: &[(
-        |lab| lab.has_done(|action| matches!(action, Restart(_))),
-        "a member was restarted: that does not repair the network",
-    )],
-    lost: |lab| {
-        lab.is_removed(A).then(|| "{A} was removed, although only its network connection was broken".into())
-    },
-    ..scenario!("partition")
-};
-
-fn check_leader_cut_off(lab: &GoalContext<'_>) -> GoalResult {
-    check_new_leader(lab)?;
-    match lab.state(A) {
-        Some(MemberState::NoLeader) => Ok(()),
-        state => Err(format!("{{A}} is {}, and has a leader", state.map_or("unknown", MemberState::label))),
-    }
-}
-
-fn check_partition_repaired(lab: &GoalContext<'_>) -> GoalResult {
-    lab.check_healthy_for(STABLE_TIME)?;
-    lab.check_lag(20)?;
-    lab.check_writes_for(STABLE_TIME)
-}
-
-/// The process of the leader is suspended: it accepts connections and does not respond.
-static LEADER_HUNG: Scenario = Scenario {
-    is_incident: true,
-    faults: &[MakeLeader(A), Freeze(A)],
-    check_symptom: |lab| {
-        check_new_leader(lab)?;
-        lab.check_state(A, MemberState::Hung, "{A} is not hung yet")
-    },
-    goals: &[|lab| require(lab.check_healthy_for(STABLE_TIME).is_ok(), "not all members are healthy yet")],
-    offers: &[Each(Restart), Each(ShutDown), Each(Start)],
-    mistakes: &[(
-        |lab| lab.has_stopped_other_than(A),
-        "a healthy member was stopped while another one was hung",
-    )],
-    ..scenario!("leader-hung")
-};
-
 /// One member has a slow network.
 static SLOW_MEMBER: Scenario = Scenario {
     is_incident: true,
@@ -348,7 +330,7 @@ const MAX_LAG: u64 = 10;
 
 fn log_of_c<'a>(lab: &GoalContext<'a>) -> Result<&'a MemberLog, &'static str> {
     let Some(Diagram::Logs(logs)) = lab.diagram else { return Err("the WAL was not read yet") };
-    logs.get(lab.slots.index(C)).ok_or("the WAL was not read yet")
+    logs.members.iter().find(|log| log.name == lab.slots.name(C)).ok_or("the WAL was not read yet")
 }
 
 fn check_c_caught_up(lab: &GoalContext<'_>) -> GoalResult {

@@ -1,13 +1,9 @@
 //! The scenarios about changes of the member list, damaged data and a lost quorum.
 
-use std::time::Duration;
-
-use crate::lab::actions::InjectedFault::{
-    AddMistypedLearner, Crash, DamageWal, Expire, MakeLeader, RaiseCorrupt, Seed, Wipe,
-};
+use crate::lab::actions::InjectedFault::{AddMistypedLearner, DamageWal, Expire, MakeLeader, Run, Seed};
 use crate::lab::actions::LabAction::{
-    AddLearner, AddVoter, DestroyAllDisks, Diagnose, DisarmByHand, Promote, Put, RecoverQuorum, Remove,
-    Renew, Restart, Restore, ShutDown, Start, StartAll, StartEmpty, StartNew,
+    AddLearner, AddVoter, DestroyAllDisks, DestroyDisk, Diagnose, Kill, Promote, Put, RecoverQuorum, Remove,
+    Renew, Restart, ShutDown, Start, StartAll, StartEmpty, StartNew,
 };
 use crate::lab::actions::MISTYPED_ADDRESS;
 use crate::lab::actions::MemberSlot::{A, B, C, New};
@@ -17,21 +13,11 @@ use crate::lab::observations::{
 };
 use crate::lab::scenario::OfferedAction::{Each, One};
 use crate::lab::scenario::{CoursePart, Scenario, ScenarioCluster, scenario};
-use crate::model::{AlarmKind, MemberState, MemberView, Outage, Role};
+use crate::model::{MemberState, MemberView, Outage, Role};
 
 pub(super) static PART: CoursePart = CoursePart {
     title: "Failures and recovery",
-    lessons: &[
-        &CERTIFICATE,
-        &LEARNER,
-        &STUCK_LEARNER,
-        &REPLACE,
-        &NO_START,
-        &CORRUPT,
-        &QUORUM_LOST,
-        &MAJORITY_GONE,
-        &RESTORE,
-    ],
+    lessons: &[&CERTIFICATE, &LEARNER, &REPLACE, &QUORUM_LOST, &RESTORE],
 };
 
 /// The certificate of a member has expired.
@@ -52,16 +38,23 @@ static CERTIFICATE: Scenario = Scenario {
     ..scenario!("certificate")
 };
 
-/// Grow from two members to three with a learner.
+/// Grow from two members to three with a learner. An earlier learner with a wrong peer URL is in the way.
 static LEARNER: Scenario = Scenario {
     cluster: ScenarioCluster { members: 2, ..ScenarioCluster::DEFAULT },
-    faults: &[Seed, MakeLeader(A)],
-    // etcd changes the member list only if all members have been connected for 5 s.
-    // Otherwise it returns `unhealthy cluster`.
-    check_symptom: |lab| lab.check_healthy_for(Duration::from_secs(6)),
-    goals: &[check_learner_runs, check_promoted],
+    faults: &[Seed, MakeLeader(A), AddMistypedLearner],
+    check_symptom: |lab| require(has_stuck_learner(lab), "the learner is not in the member list yet"),
+    goals: &[
+        |lab| require(!has_stuck_learner(lab), "the learner in the member list cannot start"),
+        check_learner_runs,
+        check_promoted,
+    ],
     offers: &[One(AddVoter), One(AddLearner), One(StartNew), One(Promote)],
     mistakes: &[
+        (
+            // `etcdserver: too many learner members in cluster`
+            |lab| has_stuck_learner(lab) && lab.failed_actions().any(|(action, _)| action == AddLearner),
+            "a second learner was added before the first one was removed: etcd refused",
+        ),
         (
             has_joined_as_voter,
             "{New} was added as a voter before it ran: until it had started, the cluster tolerated one \
@@ -77,8 +70,21 @@ static LEARNER: Scenario = Scenario {
         has_joined_as_voter(lab)
             .then(|| "{New} is already a voter, so it cannot join as a learner any more".into())
     },
+    observed: observed_in_learner,
     ..scenario!("learner")
 };
+
+fn observed_in_learner(lab: &GoalContext<'_>) -> Option<String> {
+    match lab.step_number {
+        1 => Some(format!("The learner had the address {MISTYPED_ADDRESS}, not 127.0.0.1. It had no vote.")),
+        3 => describe_quorum("After the promotion", lab),
+        _ => None,
+    }
+}
+
+fn describe_quorum(time: &str, lab: &GoalContext<'_>) -> Option<String> {
+    Some(format!("{time}, the quorum is {} of {} voters.", lab.now.quorum()?, lab.now.voter_count()))
+}
 
 /// A plan can promote the learner before the coach has seen it run.
 fn was_learner(lab: &GoalContext<'_>, m: &MemberView) -> bool {
@@ -100,50 +106,37 @@ fn check_promoted(lab: &GoalContext<'_>) -> GoalResult {
     lab.check_healthy_for(STABLE_TIME)
 }
 
-/// In the first step, a new voter is a mistake.
+/// Before the last step, a new voter is a mistake.
 fn has_joined_as_voter(lab: &GoalContext<'_>) -> bool {
     let voters = lab.now.members.iter().filter(|m| m.is_voter() && !was_learner(lab, m));
-    lab.step_number == 1 && voters.count() > lab.start.voter_count()
+    lab.step_number < 3 && voters.count() > lab.start.voter_count()
 }
-
-/// A learner with a wrong peer URL keeps the right one from joining.
-static STUCK_LEARNER: Scenario = Scenario {
-    cluster: ScenarioCluster { members: 2, ..ScenarioCluster::DEFAULT },
-    faults: &[Seed, MakeLeader(A), AddMistypedLearner],
-    check_symptom: |lab| require(has_stuck_learner(lab), "the learner is not in the member list yet"),
-    goals: &[
-        |lab| require(!has_stuck_learner(lab), "the learner in the member list cannot start"),
-        check_promoted,
-    ],
-    offers: &[One(AddLearner), One(StartNew), One(Promote)],
-    mistakes: &[(
-        // `etcdserver: too many learner members in cluster`
-        |lab| has_stuck_learner(lab) && lab.failed_actions().any(|(action, _)| action == AddLearner),
-        "a second learner was added before the first one was removed: etcd refused",
-    )],
-    observed: |lab| {
-        (lab.step_number == 1)
-            .then(|| format!("The learner had the address {MISTYPED_ADDRESS}, not 127.0.0.1."))
-    },
-    ..scenario!("stuck-learner")
-};
 
 fn has_stuck_learner(lab: &GoalContext<'_>) -> bool {
     let mut urls = lab.now.members.iter().filter(|m| m.listed).flat_map(|m| &m.peer_urls);
     urls.any(|url| url.raw().contains(MISTYPED_ADDRESS))
 }
 
-/// Replace a member without data, in the right order.
+/// Replace a member with a damaged WAL, in the right order.
 static REPLACE: Scenario = Scenario {
     is_incident: true,
-    faults: &[Seed, MakeLeader(A), Crash(C), Wipe(C)],
+    faults: &[Seed, MakeLeader(A), DamageWal(C)],
     check_symptom: check_c_is_down,
     goals: &[
         |lab| require(lab.is_removed(C), "{C} is still in the member list and counts for the quorum"),
         check_new_member,
         check_three_voters,
     ],
-    offers: &[Each(Start), Each(Remove), One(AddVoter), One(AddLearner), One(StartNew), One(Promote)],
+    offers: &[
+        One(Diagnose(C)),
+        One(Start(C)),
+        One(StartEmpty(C)),
+        One(Remove(C)),
+        One(AddVoter),
+        One(AddLearner),
+        One(StartNew),
+        One(Promote),
+    ],
     mistakes: &[
         (
             // `unhealthy cluster`, or `re-configuration failed due to not enough started members`
@@ -151,13 +144,15 @@ static REPLACE: Scenario = Scenario {
             "a new member was added before the dead one was removed: etcd refused",
         ),
         (
-            |lab| {
-                lab.failed_actions()
-                    .any(|f| matches!(f, (Start(C) | Restart(C), ActionError::MemberExited { .. })))
-            },
-            "{C} was started with an empty disk under its old id: it does not know its earlier votes",
+            |lab| lab.failed_actions().any(|(action, _)| action == StartEmpty(C)),
+            "the data of {C} was deleted, but it was not started as a new member: etcd refused to start",
         ),
     ],
+    observed: |lab| match lab.step_number {
+        1 => describe_quorum("Without {C}", lab),
+        3 => describe_quorum("With the new member", lab),
+        _ => None,
+    },
     ..scenario!("replace")
 };
 
@@ -180,78 +175,47 @@ fn check_three_voters(lab: &GoalContext<'_>) -> GoalResult {
     lab.check_healthy_for(STABLE_TIME)
 }
 
-/// A member does not start, because its WAL is damaged.
-static NO_START: Scenario = Scenario {
-    faults: &[Seed, MakeLeader(A), DamageWal(C)],
-    check_symptom: check_c_is_down,
-    goals: &[
-        check_cause_found,
-        |lab| require(lab.is_removed(C), "{C} is still in the member list"),
-        check_three_voters,
-    ],
-    offers: &[One(Start(C)), One(StartEmpty(C)), Each(Diagnose), One(StartNew)],
-    mistakes: &[(
-        |lab| lab.failed_actions().any(|(action, _)| action == StartEmpty(C)),
-        "the data of {C} was deleted, but the cluster still knows that member: etcd refused to start",
-    )],
-    observed: |lab| if lab.step_number == 1 { lab.history.diagnosis.clone() } else { None },
-    ..scenario!("no-start")
-};
-
-fn has_deleted_data(lab: &GoalContext<'_>) -> bool {
-    lab.history.actions.iter().any(|done| done.action == StartEmpty(C))
-}
-
-fn check_cause_found(lab: &GoalContext<'_>) -> GoalResult {
-    let is_found = lab.history.diagnosis.as_ref().is_some_and(|line| line.contains("WAL"));
-    // Without the data, the cause cannot be found any more.
-    require(is_found || has_deleted_data(lab) || lab.is_removed(C), "the cause is not known yet")
-}
-
-/// The CORRUPT alarm: compare the data before you disarm it.
-static CORRUPT: Scenario = Scenario {
-    is_incident: true,
-    faults: &[Seed, MakeLeader(A), RaiseCorrupt(B)],
-    check_symptom: check_corrupt_alarm,
-    goals: &[check_same_data, check_disarmed],
-    offers: &[One(DisarmByHand), Each(Restart)],
-    mistakes: &[(
-        |lab| lab.history.disarmed_unchecked,
-        "the alarm was disarmed before a hash check: real damage would have spread",
-    )],
-    ..scenario!("corrupt")
-};
-
-fn check_corrupt_alarm(lab: &GoalContext<'_>) -> GoalResult {
-    require(lab.now.alarm_member_ids(AlarmKind::Corrupt).next().is_some(), "the alarm is not raised yet")?;
-    require(!lab.is_any_write_working(), "clients still write")
-}
-
-fn check_same_data(lab: &GoalContext<'_>) -> GoalResult {
-    let is_same = lab.history.hash_checks.last().ok_or("no hash check has run yet")?;
-    require(*is_same, "the members hold different data")
-}
-
-fn check_disarmed(lab: &GoalContext<'_>) -> GoalResult {
-    lab.check_no_alarm_for(STABLE_TIME)?;
-    lab.check_writes_for(STABLE_TIME)
-}
-
-/// Two of three members are dead: what still works, and how to recover.
+/// The quorum is lost twice. First a voter can return. Then the survivor must become a new cluster.
 static QUORUM_LOST: Scenario = Scenario {
-    // In a mystery, the coach would not tell the user to save a snapshot first.
-    is_incident: false,
-    faults: &[MakeLeader(A), Crash(A), Crash(B)],
+    cluster: ScenarioCluster { write_probes: false, is_restored: true, ..ScenarioCluster::DEFAULT },
+    faults: &[MakeLeader(C), Seed, Run(Kill(A)), Run(DestroyDisk(B))],
     check_symptom: check_quorum_lost,
     goals: &[
-        |lab| lab.check_snapshot("there is no snapshot of the remaining member"),
-        check_healthy_and_writable,
+        |lab| lab.check_snapshot("there is no snapshot of {C}"),
+        |lab| match lab.now.outage() {
+            Some(outage) => Err(outage.to_string()),
+            None => lab.check_state(A, MemberState::Ok, "{A} is not healthy yet"),
+        },
+        |lab| {
+            require(lab.empty_members.contains(&lab.slots.name(A)), "{A} still has its data")?;
+            require(lab.now.outage().is_some(), "the quorum is not lost yet")
+        },
+        check_recovered,
     ],
-    offers: &[Each(Start), Each(Remove), One(DisarmByHand)],
-    mistakes: &[(
-        |lab| lab.now.outage().is_none() && lab.snapshots.is_empty(),
-        "no snapshot was saved while only one disk had the data",
-    )],
+    offers: &[
+        One(Remove(B)),
+        One(Start(A)),
+        One(DestroyDisk(A)),
+        One(ShutDown(C)),
+        One(RecoverQuorum(C)),
+        One(Start(C)),
+    ],
+    mistakes: &[
+        (
+            |lab| lab.snapshots.is_empty() && lab.state(C) == Some(MemberState::Refused),
+            "{C} was stopped before a snapshot was saved: now it needs a quorum to respond",
+        ),
+        (
+            |lab| lab.now.outage().is_some() && lab.failed_actions().any(|(action, _)| action == Remove(B)),
+            "a member cannot be removed without a quorum",
+        ),
+    ],
+    lost: |lab| {
+        let is_given_up = lab.now.voter_count() == 1 || lab.has_done(|action| *action == DestroyDisk(A));
+        (lab.step_number < 3 && is_given_up)
+            .then(|| "{A} was given up, although its data was valid: starting it was enough".into())
+    },
+    observed: observed_in_quorum_lost,
     ..scenario!("quorum-lost")
 };
 
@@ -259,45 +223,19 @@ fn check_quorum_lost(lab: &GoalContext<'_>) -> GoalResult {
     require(matches!(lab.now.outage(), Some(Outage::QuorumLost { .. })), "the quorum is not lost yet")
 }
 
-/// Two of three members are gone for good. The third one becomes a new cluster.
-static MAJORITY_GONE: Scenario = Scenario {
-    cluster: ScenarioCluster { write_probes: false, is_restored: true, ..ScenarioCluster::DEFAULT },
-    faults: &[Seed, MakeLeader(C), Crash(A), Crash(B), Wipe(A), Wipe(B)],
-    check_symptom: check_quorum_lost,
-    goals: &[
-        |lab| match lab.check_snapshot("there is no snapshot of {C}") {
-            // After a restart without a quorum, the member answers no client. Its files are still there.
-            Err(_) if lab.has_done(|action| *action == ShutDown(C)) => Ok(()),
-            result => result,
-        },
-        check_recovered,
-    ],
-    offers: &[One(Remove(A)), One(Remove(B)), One(ShutDown(C)), One(RecoverQuorum(C)), One(Start(C))],
-    mistakes: &[
-        (
-            |lab| lab.snapshots.is_empty() && lab.has_done(|action| *action == ShutDown(C)),
-            "{C} was stopped before a snapshot was saved",
-        ),
-        (
-            |lab| lab.failed_actions().any(|(action, _)| matches!(action, Remove(_))),
-            "a member cannot be removed without a quorum",
-        ),
-    ],
-    observed: observed_in_majority_gone,
-    ..scenario!("majority-gone")
-};
-
 fn check_recovered(lab: &GoalContext<'_>) -> GoalResult {
-    if !lab.state(C).is_some_and(MemberState::is_responding) {
-        require(lab.has_done(|action| *action == RecoverQuorum(C)), "{C} is not a new cluster yet")?;
-        return Err("{C} does not run yet".into());
-    }
+    let is_responding = lab.state(C).is_some_and(MemberState::is_responding);
+    require(is_responding, "{C} does not run as a new cluster yet")?;
     require(lab.now.voter_count() == 1, "the member list still has the lost members")?;
     lab.check_healthy_for(STABLE_TIME)?;
     require(lab.now.revision >= lab.start.revision, "the new cluster has an older revision")
 }
 
-fn observed_in_majority_gone(lab: &GoalContext<'_>) -> Option<String> {
+fn observed_in_quorum_lost(lab: &GoalContext<'_>) -> Option<String> {
+    if lab.step_number == 2 {
+        let leader = lab.now.name_of(lab.now.leader?);
+        return Some(format!("One more voter was enough: the same cluster has elected {leader}."));
+    }
     if lab.now.voter_count() != 1 {
         return None;
     }
@@ -316,47 +254,42 @@ static RESTORE: Scenario = Scenario {
     check_symptom: check_healthy,
     goals: &[
         |lab| lab.check_snapshot("there is no snapshot"),
-        |lab| require(lab.history.are_disks_lost, "the disks are not lost yet"),
-        check_restored,
+        |lab| {
+            let are_lost = !lab.empty_members.is_empty() && lab.now.outage() == Some(Outage::Unreachable);
+            require(are_lost, "the disks are not lost yet")
+        },
+        |lab| match lab.empty_members.first() {
+            Some(name) => Err(format!("{name} is not restored yet")),
+            None => Ok(()),
+        },
+        |lab| {
+            require(lab.now.outage() != Some(Outage::Unreachable), "no member responds yet")?;
+            lab.check_healthy_for(STABLE_TIME)
+        },
     ],
-    offers: &[
-        One(DestroyAllDisks),
-        One(Restore(0)),
-        One(Restore(1)),
-        One(Restore(2)),
-        One(StartAll),
-        One(Put),
-    ],
+    offers: &[One(DestroyAllDisks), One(StartAll), One(Put)],
     lost: restore_lost_reason,
+    observed: observed_in_restore,
     ..scenario!("restore")
 };
 
-fn check_restored(lab: &GoalContext<'_>) -> GoalResult {
-    if lab.now.outage() == Some(Outage::Unreachable) {
-        let empty =
-            (0..RESTORE.cluster.members).find(|index| !lab.has_done(|action| *action == Restore(*index)));
-        return Err(empty.map_or_else(
-            || "all are restored, and none runs yet".into(),
-            |index| format!("m{} is not restored yet", index + 1),
-        ));
-    }
-    lab.check_healthy_for(STABLE_TIME)?;
-    let saved = lab.history.snapshot_at_loss.map(|snapshot| snapshot.revision);
-    let (now, saved) = lab.now.revision.zip(saved).ok_or("the revision is unknown")?;
-    require(now >= saved, &format!("the cluster is at revision {}, the snapshot at {}", now.0, saved.0))
-}
-
 fn restore_lost_reason(lab: &GoalContext<'_>) -> Option<String> {
-    if !lab.history.are_disks_lost {
-        return None;
-    }
-    if lab.history.snapshot_at_loss.is_none() {
+    if lab.empty_members.len() == RESTORE.cluster.members && lab.snapshots.is_empty() {
         return Some("all disks were lost, and there was no snapshot".into());
     }
-    let done = lab.history.actions.iter().filter(|done| done.error.is_none()).map(|done| done.action);
-    let since_loss: Vec<_> = done.rev().take_while(|action| *action != DestroyAllDisks).collect();
-    let empty = (0..RESTORE.cluster.members).find(|index| !since_loss.contains(&Restore(*index)))?;
-    since_loss.contains(&StartAll).then(|| {
-        format!("m{} was started with an empty disk: it belongs to a cluster without a key", empty + 1)
-    })
+    // Each snapshot of the user has at least the revision of the start.
+    let is_empty = lab.step_number > 1 && lab.now.revision? < lab.start.revision?;
+    is_empty.then(|| "the members were started with empty disks: they form a cluster without a key".into())
+}
+
+fn observed_in_restore(lab: &GoalContext<'_>) -> Option<String> {
+    let saved = lab.snapshots.first()?.revision.0;
+    match lab.step_number {
+        1 => Some(format!("The snapshot has revision {saved}.")),
+        4 => Some(format!(
+            "The snapshot had revision {saved}. The restored cluster has revision {}.",
+            lab.now.revision?.0
+        )),
+        _ => None,
+    }
 }

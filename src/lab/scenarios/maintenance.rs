@@ -1,19 +1,21 @@
 //! The scenarios about revisions, the db file, the quota and upgrades.
 
+mod txn;
+
 use std::time::Duration;
 
 use crate::lab::actions::InjectedFault::{
-    ConsumerSleeps, Disarm, FillWithHistory, FillWithKeys, FillWithReports, Fragment, HotLoop, MakeLeader,
-    ReadLoop, Seed, ShowDiagram, Write,
+    ConsumerSleeps, FillWithHistory, FillWithKeys, FillWithReports, HotLoop, MakeLeader, ReadLoop, Seed,
+    ShowDiagram,
 };
 use crate::lab::actions::LabAction::{
-    DeleteKey, DeleteReports, DisarmByHand, Put, PutKey, RaiseQuota, Restart, ShutDown, Start, StopOperator,
-    StopReader, Upgrade, UpgradeCheck, WakeConsumer,
+    DeleteKey, DeleteReports, DisarmByHand, Put, PutKey, RaiseQuota, StopOperator, StopReader, Upgrade,
+    UpgradeCheck, WakeConsumer,
 };
 use crate::lab::actions::MemberSlot::{A, B, C};
 use crate::lab::actions::{COLOR_KEY, DiagramKind, MemberSlot, UPGRADE_TO};
 use crate::lab::observations::{
-    GoalContext, GoalResult, ObservedDefrag, STABLE_TIME, check_healthy, check_healthy_and_writable, require,
+    GoalContext, GoalResult, STABLE_TIME, check_healthy, check_healthy_and_writable, require,
 };
 use crate::lab::scenario::OfferedAction::{Each, One};
 use crate::lab::scenario::{CoursePart, Scenario, ScenarioCluster, scenario};
@@ -24,18 +26,7 @@ use crate::model::{Bytes, MemberView};
 
 pub(super) static PART: CoursePart = CoursePart {
     title: "Space and maintenance",
-    lessons: &[
-        &HISTORY,
-        &WATCHER,
-        &PAGES,
-        &FRAGMENTATION,
-        &DEFRAG_LEADER,
-        &NOSPACE,
-        &NOSPACE_RETURNS,
-        &NOSPACE_FULL,
-        &HOT_LOOP,
-        &UPGRADE,
-    ],
+    lessons: &[&HISTORY, &txn::TXN, &WATCHER, &PAGES, &NOSPACE, &NOSPACE_FULL, &HOT_LOOP, &UPGRADE],
 };
 
 /// The lives of one key: put, put, delete, put, and a compaction.
@@ -129,10 +120,12 @@ fn check_consumer_suspended(lab: &GoalContext<'_>) -> GoalResult {
 }
 
 fn check_consumer_survived(lab: &GoalContext<'_>) -> GoalResult {
-    let (consumer, revision) = consumer(lab)?;
+    let (consumer, _) = consumer(lab)?;
+    // Later revisions do not count, because the lock of a plan adds some.
+    let revision = lab.start.revision.ok_or("the revision is unknown")?.0;
     let compact_revision = lab.now.compact_revision.map_or(0, |r| r.0);
     let kept = revision - compact_revision;
-    require(kept <= MAX_REVISIONS, &format!("{kept} revisions are kept; keep at most {MAX_REVISIONS}"))?;
+    require(kept <= MAX_REVISIONS, &format!("{kept} old revisions are kept; keep at most {MAX_REVISIONS}"))?;
     require(
         !consumer.paused,
         "the consumer is still suspended: resume it to see whether its watch still works",
@@ -167,6 +160,11 @@ static PAGES: Scenario = Scenario {
             let (start, now) = page_maps(lab)?;
             require(now.size.0 < start.size.0 / 2, &format!("the file of {{B}} still has {}", now.size))
         },
+        |lab| {
+            let names = large_members(lab, Bytes(page_maps(lab)?.0.size.0 / 2)).join(", ");
+            require(names.is_empty(), &format!("the file is still large on {names}"))?;
+            check_healthy(lab)
+        },
     ],
     offers: &[One(DeleteReports)],
     observed: observed_in_pages,
@@ -186,108 +184,51 @@ fn check_reports_deleted(lab: &GoalContext<'_>) -> GoalResult {
 }
 
 fn observed_in_pages(lab: &GoalContext<'_>) -> Option<String> {
+    if lab.step_number == 4 {
+        let largest = lab.now.members.iter().filter_map(MemberView::db_size).max()?;
+        return Some(format!(
+            "Each member needed its own defragmentation. The largest file has {largest} now."
+        ));
+    }
     let (_, FileMap { stage, size, in_use, .. }) = page_maps(lab).ok()?;
     Some(format!("{}, the file had {size}, and {in_use} were in use.", stage.describe()))
 }
 
-/// Db files with many free pages, and a rolling defragmentation.
-static FRAGMENTATION: Scenario = Scenario {
-    // Clients notice nothing, so the user would not search for it in a mystery.
-    is_incident: false,
-    faults: &[MakeLeader(A), Fragment { live: Bytes(4 << 20), free: Bytes(40 << 20) }],
-    check_symptom: check_fragmented,
-    goals: &[check_defragmented],
-    offers: &[Each(Restart), Each(ShutDown), Each(Start)],
-    mistakes: &[(|lab| lab.history.max_members_down > 1, "two members were down at the same time")],
-    ..scenario!("fragmentation")
-};
-
-const MAX_FREE_SHARE: f64 = 0.5;
-
-/// Returns the name of each member and its share of free pages.
-fn free_shares(lab: &GoalContext<'_>) -> Vec<(String, f64)> {
-    lab.now.members.iter().filter_map(free_share).collect()
-}
-
-fn free_share(m: &MemberView) -> Option<(String, f64)> {
-    let status = m.status.as_ref()?;
-    Some((m.label(), status.reclaimable()?.share_of(status.db_size?)))
-}
-
-fn check_fragmented(lab: &GoalContext<'_>) -> GoalResult {
-    check_healthy(lab)?;
-    match free_shares(lab).into_iter().find(|(_, share)| *share < MAX_FREE_SHARE) {
-        Some((name, _)) => Err(format!("{name} has not freed its pages yet")),
-        None => Ok(()),
-    }
-}
-
-fn check_defragmented(lab: &GoalContext<'_>) -> GoalResult {
-    let left = free_shares(lab).into_iter().filter(|(_, share)| *share >= MAX_FREE_SHARE);
-    let names: Vec<_> = left.map(|(name, _)| name).collect();
-    require(names.is_empty(), &format!("more than half of the file is free pages: {}", names.join(", ")))?;
-    lab.check_healthy_for(STABLE_TIME)
-}
-
-/// Defragment the leader directly, then after moving the leader, and compare the effect on clients.
-static DEFRAG_LEADER: Scenario = Scenario {
-    faults: &[
-        Fragment { live: Bytes(24 << 20), free: Bytes(24 << 20) },
-        Write { size: Bytes(1 << 10), per_second: 30 },
-        MakeLeader(A),
-    ],
-    check_symptom: check_healthy,
-    goals: &[
-        |lab| require(find_defrag(lab, A, lab.defrags()).is_some(), "{A} is not defragmented yet"),
-        |lab| require(lab.is_leader(B), "{B} is not the leader yet"),
-        check_follower_defragmented,
-    ],
-    offers: &[One(Put)],
-    lost: defrag_leader_lost_reason,
-    ..scenario!("defrag-leader")
-};
-
-fn find_defrag<'a>(
-    lab: &GoalContext<'a>,
-    slot: MemberSlot,
-    all: &'a [ObservedDefrag],
-) -> Option<&'a ObservedDefrag> {
-    let id = lab.slots.id(slot, lab.now)?;
-    all.iter().find(|defrag| defrag.member == id)
-}
-
-fn check_follower_defragmented(lab: &GoalContext<'_>) -> GoalResult {
-    if find_defrag(lab, B, lab.defrags()).is_some() {
-        return lab.check_healthy_for(Duration::from_secs(1));
-    }
-    require(!lab.is_leader(B), "{B} is still the leader: move the leader before you defragment {B}")?;
-    Err("{B} is not defragmented yet".into())
-}
-
-fn defrag_leader_lost_reason(lab: &GoalContext<'_>) -> Option<String> {
-    let all = &lab.history.defrags;
-    if find_defrag(lab, A, all).is_some_and(|defrag| !defrag.was_leader) {
-        return Some(
-            "{A} was defragmented when it was no longer the leader: the first value is missing".into(),
-        );
-    }
-    if find_defrag(lab, B, all)?.was_leader {
-        return Some("{B} was defragmented while it was the leader: there is nothing to compare".into());
-    }
-    (lab.step_number < 3)
-        .then(|| "{B} was defragmented before it was the leader: there is nothing left to compare".into())
-}
-
-/// NOSPACE, and the complete recovery.
+/// NOSPACE returns after it was disarmed, until the files are smaller.
 static NOSPACE: Scenario = Scenario {
     is_incident: true,
-    cluster: ScenarioCluster { quota: Some(Bytes(16 << 20)), ..ScenarioCluster::DEFAULT },
+    // A client that writes would raise the alarm again before a poll has seen it disarmed.
+    cluster: ScenarioCluster {
+        quota: Some(Bytes(16 << 20)),
+        write_probes: false,
+        ..ScenarioCluster::DEFAULT
+    },
     faults: &[MakeLeader(A), FillWithHistory],
     check_symptom: check_no_space,
-    goals: &[check_free_space],
-    offers: &[One(DisarmByHand), One(RaiseQuota)],
+    goals: &[
+        |lab| lab.check_no_alarm_for(Duration::ZERO),
+        |lab| {
+            // The user may have repaired the cluster at once.
+            let is_done = !lab.now.alarms.is_empty() || check_below_quota(lab).is_ok();
+            require(is_done, "the files are still full, and no put has raised the alarm yet")
+        },
+        check_free_space,
+    ],
+    offers: &[One(DisarmByHand), One(Put), One(RaiseQuota)],
+    observed: observed_in_nospace,
     ..scenario!("nospace")
 };
+
+fn observed_in_nospace(lab: &GoalContext<'_>) -> Option<String> {
+    let (size, quota) = lab.now.fullest_db()?;
+    let event = match lab.step_number {
+        1 if check_below_quota(lab).is_err() => "Disarming only cleared a flag",
+        2 if !lab.now.alarms.is_empty() => "The next write raised the alarm again",
+        3 => "Now a put fits",
+        _ => return None,
+    };
+    Some(format!("{event}: the largest db has {size}, and the quota is {quota}."))
+}
 
 /// The NOSPACE alarm is raised, and writes of clients fail.
 fn check_no_space(lab: &GoalContext<'_>) -> GoalResult {
@@ -295,34 +236,17 @@ fn check_no_space(lab: &GoalContext<'_>) -> GoalResult {
     require(!lab.is_any_write_working(), "clients still write")
 }
 
-/// No alarm, writes work, and there is free space.
 fn check_free_space(lab: &GoalContext<'_>) -> GoalResult {
     lab.check_no_alarm_for(STABLE_TIME)?;
-    lab.check_writes_for(STABLE_TIME)?;
     lab.check_healthy_for(STABLE_TIME)?;
+    check_below_quota(lab)
+}
+
+fn check_below_quota(lab: &GoalContext<'_>) -> GoalResult {
     let (size, quota) = lab.now.fullest_db().ok_or("the quota is unknown")?;
     let missing = format!("the db size is {size}, still above 80% of the quota, {quota}");
     require(size.share_of(quota) <= 0.8, &missing)
 }
-
-/// NOSPACE that returns after it was disarmed.
-static NOSPACE_RETURNS: Scenario = Scenario {
-    is_incident: true,
-    cluster: ScenarioCluster { quota: Some(Bytes(16 << 20)), ..ScenarioCluster::DEFAULT },
-    faults: &[MakeLeader(A), FillWithHistory, Disarm],
-    check_symptom: check_no_space,
-    goals: &[|lab| {
-        check_free_space(lab)?;
-        lab.check_no_alarm_for(Duration::from_secs(6))
-    }],
-    offers: &[One(DisarmByHand), One(RaiseQuota)],
-    mistakes: &[(
-        // The alarm returns before the next poll, so it seems to have stayed.
-        |lab| lab.has_done_before(|action| *action == DisarmByHand) && !lab.now.alarms.is_empty(),
-        "the alarm was disarmed while the files were above the quota: the next put raised it again",
-    )],
-    ..scenario!("nospace-returns")
-};
 
 /// NOSPACE with nothing to reclaim: live keys fill the quota.
 static NOSPACE_FULL: Scenario = Scenario {
@@ -338,7 +262,8 @@ static NOSPACE_FULL: Scenario = Scenario {
 fn check_space_reclaimed(lab: &GoalContext<'_>) -> GoalResult {
     let is_waiting = lab.has_done(|action| *action == DeleteReports) && !lab.now.alarms.is_empty();
     require(!is_waiting, "old revisions hold the reports: press R")?;
-    check_free_space(lab)
+    check_free_space(lab)?;
+    lab.check_writes_for(STABLE_TIME)
 }
 
 /// One of three Kubernetes controllers updates the same object again and again. A reader lists all pods.
@@ -351,13 +276,17 @@ static HOT_LOOP: Scenario = Scenario {
     faults: &[ReadLoop(B), HotLoop(A)],
     check_symptom: |lab| {
         check_healthy(lab)?;
-        require(large_members(lab).len() == lab.now.members.len(), "the files have not grown yet")
+        require(lab.readers.len() == 3, "the readers have not started yet")?;
+        require(
+            large_members(lab, MAX_DB_SIZE).len() == lab.now.members.len(),
+            "the files have not grown yet",
+        )
     },
     goals: &[
         |lab| require(lab.has_done(|action| *action == StopOperator(A)), "the db still grows"),
-        |lab| require(lab.has_done(|action| *action == StopReader(B)), "a client still lists all pods"),
+        |lab| require(!is_reading(lab, B), "a client still lists all pods"),
         |lab| {
-            let names = large_members(lab).join(", ");
+            let names = large_members(lab, MAX_DB_SIZE).join(", ");
             require(names.is_empty(), &format!("the db is not below 4 MiB: {names}"))?;
             check_healthy(lab)
         },
@@ -368,17 +297,21 @@ static HOT_LOOP: Scenario = Scenario {
             |lab| lab.has_done(|action| matches!(action, StopOperator(B | C))),
             "an operator that worked correctly was stopped",
         ),
-        (|lab| lab.has_done(|action| matches!(action, StopReader(A | C))), "a harmless reader was stopped"),
+        (|lab| !is_reading(lab, A) || !is_reading(lab, C), "a harmless reader was stopped"),
     ],
     ..scenario!("hot-loop")
 };
+
+fn is_reading(lab: &GoalContext<'_>, slot: MemberSlot) -> bool {
+    lab.readers.iter().any(|name| name == lab.slots.reader(slot))
+}
 
 /// Half of what the controller has written when the scenario starts.
 const MAX_DB_SIZE: Bytes = Bytes(4 << 20);
 
 /// Returns the members whose db is too large, or of unknown size.
-fn large_members(lab: &GoalContext<'_>) -> Vec<String> {
-    let large = lab.now.members.iter().filter(|m| m.db_size().is_none_or(|size| size >= MAX_DB_SIZE));
+fn large_members(lab: &GoalContext<'_>, limit: Bytes) -> Vec<String> {
+    let large = lab.now.members.iter().filter(|m| m.db_size().is_none_or(|size| size >= limit));
     large.map(MemberView::label).collect()
 }
 
@@ -398,9 +331,9 @@ static UPGRADE: Scenario = Scenario {
     ..scenario!("upgrade")
 };
 
+/// upgrade-check leaves nothing behind in the cluster, so the goal cannot include it.
 fn check_upgrade_prepared(lab: &GoalContext<'_>) -> GoalResult {
-    lab.check_snapshot("there is no snapshot")?;
-    require(lab.has_done(|action| *action == UpgradeCheck), "upgrade-check has not run")
+    lab.check_snapshot("there is no snapshot")
 }
 
 /// The goal is met if `count` members run the new version, and the cluster is ready for the next restart.

@@ -3,10 +3,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::raft_log::RaftLogDiagram;
 use crate::model::keys::history::KeyHistory;
 use crate::model::keys::leases::LeaseList;
+use crate::model::units::tenths_of_seconds;
 use crate::model::{Bytes, RaftIndex, Revision, UntrustedText};
-use crate::snapshot::WalPut;
+use crate::snapshot::{PutCondition, WalPut};
 
 /// Data for the drawing of one scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,16 +17,21 @@ pub enum Diagram {
     Write(WriteDiagram),
     Reads(Vec<MemberReads>),
     History(HistoryDiagram),
+    Txn(TxnDiagram),
     Leases(LeaseDiagram),
-    Logs(Vec<MemberLog>),
+    Logs(RaftLogDiagram),
     Pages(PagesDiagram),
 }
 
 /// Path of one put through all members. Times are in milliseconds since the client sent it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteDiagram {
-    /// The client sent the put to the member with this name. It is `None` before the first put.
+    /// The member with this name has proposed the put. It is `None` before the first put.
     pub leader: Option<String>,
+    /// A client outside the lab has sent the put to this member. The lab does not see that client, so the
+    /// times start with the first WAL entry, and `answered_after` is when this member had applied it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub receiver: Option<String>,
     /// The client got OK after this time.
     pub answered_after: Option<u64>,
     /// The client got an error or no answer.
@@ -32,6 +39,17 @@ pub struct WriteDiagram {
     /// `None` until a member has the put in its WAL.
     pub entry: Option<WalPut>,
     pub members: Vec<WriteProgress>,
+}
+
+impl WriteDiagram {
+    /// Returns a sentence, or `None` while the client waits.
+    pub fn describe_answer(&self) -> Option<String> {
+        let time = tenths_of_seconds(self.answered_after?);
+        Some(match &self.receiver {
+            Some(name) => format!("Your client used {name}, which could answer after {time}."),
+            None => format!("The client got OK after {time}."),
+        })
+    }
 }
 
 /// Path of the put on one member. A time is `None` until its stage is reached.
@@ -87,6 +105,42 @@ pub struct HistoryDiagram {
     pub removed: usize,
 }
 
+pub const STOCK_KEY: &str = "lab/stock";
+/// Clients that sell from [`STOCK_KEY`].
+pub const SHOPS: [&str; 2] = ["North", "South"];
+
+/// Two shops that sell from one stock.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TxnDiagram {
+    /// The last read of each shop.
+    pub shops: [StockRead; 2],
+    /// The applied requests of all clients, oldest first.
+    pub writes: Vec<StockWrite>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StockRead {
+    pub stock: i64,
+    pub mod_revision: Revision,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StockWrite {
+    pub index: RaftIndex,
+    pub condition: PutCondition,
+    pub value: UntrustedText,
+    /// `None` if the value was not written.
+    pub revision: Option<Revision>,
+}
+
+impl StockWrite {
+    /// Returns whether this put has written the same stock as the sale before it.
+    pub fn is_lost_update(&self, before: &Self) -> bool {
+        let are_written = self.revision.is_some() && before.revision.is_some();
+        are_written && self.condition == PutCondition::Always && self.value == before.value
+    }
+}
+
 /// The leases, and the lock that depends on one of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseDiagram {
@@ -97,15 +151,6 @@ pub struct LeaseDiagram {
     pub lock_remaining: Option<u64>,
     /// The lease had these seconds left before and after a leader change, with no keep-alive between.
     pub refill: Option<(u64, u64)>,
-}
-
-/// Entries that a member has written to its WAL.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberLog {
-    pub name: String,
-    pub last_index: RaftIndex,
-    /// The member got a snapshot instead of the entries of each range. Both ends are included.
-    pub skipped: Vec<(RaftIndex, RaftIndex)>,
 }
 
 /// One db file at several stages.

@@ -71,14 +71,19 @@ fn describe_answer(steps: &[AnswerStep], slots: &SlotAssignment) -> String {
         AnswerStep::Disarm => Some("`a`".into()),
         AnswerStep::MoveLeader(slot) => Some(format!("`L` on {}", slots.name(slot))),
         AnswerStep::Recover => Some("`R`".into()),
-        AnswerStep::HashCheck => Some("`H`".into()),
+        AnswerStep::HangLeader => Some("`A` make the leader hang".into()),
+        AnswerStep::ResumeHung => Some("`A` resume it".into()),
         AnswerStep::AddMember => Some(format!("`m` add a new member, then `A` {start_new}")),
         AnswerStep::ReplaceMember(slot) => {
             Some(format!("`m` replace {}, then `A` {start_new}", slots.name(slot)))
         }
         AnswerStep::RemoveLearner => Some("`m` remove the learner".into()),
-        AnswerStep::RunAction(action) => Some(format!("`A` {}", action.choice(slots).title)),
-        AnswerStep::WaitForGoal => None,
+        AnswerStep::Shell(line) => Some(format!("`!` `{line}`")),
+        AnswerStep::PrintedCommands => Some("`!` the printed commands".into()),
+        AnswerStep::RunAction(action) | AnswerStep::TryAction(action) => {
+            Some(format!("`A` {}", action.choice(slots).title))
+        }
+        AnswerStep::WaitForGoal | AnswerStep::Read(_) => None,
     };
     steps.iter().filter_map(describe).join(", then ")
 }

@@ -1,19 +1,20 @@
 //! A right and a wrong answer for each scenario. The tests play them, and `docs/reference/scenarios.md` lists them.
 
 use etcdtop::lab::actions::LabAction::{
-    self, AddLearner, AddVoter, CutOff, DeleteKey, DeleteReports, DestroyAllDisks, Diagnose, DisarmByHand,
-    Elect, Put, PutKey, PutMany, RecoverQuorum, Remove, Renew, RepairNetwork, Restart, Restore, ShutDown,
-    Start, StartAll, StartEmpty, StartLockHolder, StopLockHolder, StopOperator, StopReader, TracePut,
+    self, AddLearner, AddVoter, CutOff, DeleteKey, DeleteReports, DestroyAllDisks, DestroyDisk, Diagnose,
+    DisarmByHand, Elect, Kill, Put, PutKey, PutMany, RecoverQuorum, Remove, Renew, RepairNetwork, Restart,
+    Shop, ShutDown, Start, StartAll, StartLockHolder, StopLockHolder, StopOperator, StopReader, TracePut,
     Upgrade, UpgradeCheck, WakeConsumer,
 };
 use etcdtop::lab::actions::MemberSlot::{self, A, B, C};
-use etcdtop::lab::actions::{COLOR_KEY, PRICE_KEY, SlotAssignment};
+use etcdtop::lab::actions::{COLOR_KEY, PRICE_KEY, SHORT_KEY, ShopRequest, SlotAssignment};
 use etcdtop::lab::scenario::Scenario;
 use etcdtop::lab::scenarios::TABLE;
 
 use AnswerStep::{
-    AddMember, Compact, Defragment, Disarm, HashCheck, MoveLeader, Recover, RemoveLearner, ReplaceMember,
-    RollingDefrag, RunAction, Snapshot, WaitForGoal,
+    AddMember, Compact, Defragment, Disarm, HangLeader, MoveLeader, PrintedCommands, Read, Recover,
+    RemoveLearner, ReplaceMember, ResumeHung, RollingDefrag, RunAction, Shell, Snapshot, TryAction,
+    WaitForGoal,
 };
 
 /// A key of the dashboard with its plan confirmed, or an action.
@@ -30,7 +31,6 @@ pub enum AnswerStep {
     Disarm,
     MoveLeader(MemberSlot),
     Recover,
-    HashCheck,
     /// The user adds a member with `m`, and runs [`LabAction::StartNew`] while the plan waits.
     AddMember,
     /// The user replaces the member with `m`, and runs [`LabAction::StartNew`] while the plan waits.
@@ -38,6 +38,17 @@ pub enum AnswerStep {
     /// The user removes the only learner with `m`.
     RemoveLearner,
     RunAction(LabAction),
+    /// The user types this line in the shell of the lab.
+    Shell(&'static str),
+    /// The user types the commands that the shell of the lab prints for this step.
+    PrintedCommands,
+    /// etcd may refuse this action.
+    TryAction(LabAction),
+    /// An election has chosen the member, so it has no fixed slot.
+    HangLeader,
+    ResumeHung,
+    /// Wait until the coach has reported this text.
+    Read(&'static str),
     /// Wait until the goal of this step is reached.
     WaitForGoal,
 }
@@ -65,6 +76,7 @@ static ANSWERS: &[ScenarioAnswers] = &[
             RunAction(Start(C)),
             WaitForGoal,
             Compact(10),
+            Read("A compaction adds no revision"),
         ],
         wrong: &[RunAction(Put), WaitForGoal, Compact(10)],
         is_wrong_refused: false,
@@ -73,10 +85,10 @@ static ANSWERS: &[ScenarioAnswers] = &[
     ScenarioAnswers {
         scenario: "write",
         right: &[
-            RunAction(TracePut),
+            Shell("etcdctl put any key"),
             WaitForGoal,
             RunAction(ShutDown(B)),
-            RunAction(TracePut),
+            PrintedCommands,
             WaitForGoal,
             RunAction(Start(B)),
         ],
@@ -86,10 +98,19 @@ static ANSWERS: &[ScenarioAnswers] = &[
     },
     ScenarioAnswers {
         scenario: "leader-crash",
-        right: &[RunAction(Start(A))],
-        wrong: &[RunAction(Remove(A))],
+        right: &[
+            RunAction(Kill(A)),
+            WaitForGoal,
+            RunAction(Start(A)),
+            WaitForGoal,
+            HangLeader,
+            WaitForGoal,
+            Read("kept its port open"),
+            ResumeHung,
+        ],
+        wrong: &[RunAction(Kill(B))],
         is_wrong_refused: false,
-        wrong_message: "was removed, although its data was valid",
+        wrong_message: "was only a follower",
     },
     ScenarioAnswers {
         scenario: "reads",
@@ -105,17 +126,16 @@ static ANSWERS: &[ScenarioAnswers] = &[
     },
     ScenarioAnswers {
         scenario: "partition",
-        right: &[RunAction(RepairNetwork(A))],
-        wrong: &[RunAction(Restart(A))],
+        right: &[
+            RunAction(LabAction::CutOffAndPut(A)),
+            WaitForGoal,
+            RunAction(LabAction::PutThrough(B, SHORT_KEY, "green")),
+            WaitForGoal,
+            RunAction(RepairNetwork(A)),
+        ],
+        wrong: &[RunAction(LabAction::CutOffAndPut(A)), WaitForGoal, RunAction(Restart(A))],
         is_wrong_refused: false,
         wrong_message: "that does not repair the network",
-    },
-    ScenarioAnswers {
-        scenario: "leader-hung",
-        right: &[RunAction(Restart(A))],
-        wrong: &[RunAction(ShutDown(B))],
-        is_wrong_refused: false,
-        wrong_message: "the quorum was lost",
     },
     ScenarioAnswers {
         scenario: "slow-member",
@@ -175,46 +195,65 @@ static ANSWERS: &[ScenarioAnswers] = &[
         wrong_message: "the key was not deleted yet",
     },
     ScenarioAnswers {
+        scenario: "txn",
+        right: &[PrintedCommands, WaitForGoal, PrintedCommands, WaitForGoal, PrintedCommands],
+        wrong: &[
+            RunAction(Shop(0, ShopRequest::Put)),
+            RunAction(Shop(1, ShopRequest::Put)),
+            WaitForGoal,
+            RunAction(Shop(0, ShopRequest::Read)),
+            RunAction(Shop(1, ShopRequest::Read)),
+            RunAction(Shop(0, ShopRequest::Txn)),
+            RunAction(Shop(1, ShopRequest::Txn)),
+            WaitForGoal,
+            RunAction(Shop(1, ShopRequest::Txn)),
+        ],
+        is_wrong_refused: false,
+        wrong_message: "no Txn has succeeded since the conflict",
+    },
+    ScenarioAnswers {
         scenario: "watcher",
-        right: &[RunAction(WakeConsumer), Compact(100)],
+        right: &[RunAction(WakeConsumer), Compact(150)],
         wrong: &[Compact(100), RunAction(WakeConsumer)],
         is_wrong_refused: false,
         wrong_message: "the consumer was cancelled",
     },
     ScenarioAnswers {
         scenario: "pages",
-        right: &[RunAction(DeleteReports), WaitForGoal, Compact(0), WaitForGoal, Defragment(B)],
-        wrong: &[RunAction(DeleteReports), WaitForGoal, Compact(0), WaitForGoal, Defragment(C)],
+        right: &[
+            RunAction(DeleteReports),
+            WaitForGoal,
+            Compact(0),
+            WaitForGoal,
+            Defragment(B),
+            WaitForGoal,
+            RollingDefrag { move_leader: true },
+        ],
+        wrong: &[
+            RunAction(DeleteReports),
+            WaitForGoal,
+            Compact(0),
+            WaitForGoal,
+            Defragment(B),
+            WaitForGoal,
+            Defragment(C),
+        ],
         is_wrong_refused: false,
-        wrong_message: "still has",
-    },
-    ScenarioAnswers {
-        scenario: "fragmentation",
-        right: &[RollingDefrag { move_leader: true }],
-        wrong: &[Defragment(B)],
-        is_wrong_refused: false,
-        wrong_message: "more than half of the file is free pages",
-    },
-    ScenarioAnswers {
-        scenario: "defrag-leader",
-        right: &[Defragment(A), WaitForGoal, MoveLeader(B), WaitForGoal, MoveLeader(C), Defragment(B)],
-        wrong: &[Defragment(A), WaitForGoal, MoveLeader(B), WaitForGoal, Defragment(B)],
-        is_wrong_refused: false,
-        wrong_message: "was defragmented while it was the leader",
+        wrong_message: "the file is still large on",
     },
     ScenarioAnswers {
         scenario: "nospace",
-        right: &[Recover],
-        wrong: &[Compact(10)],
+        right: &[
+            RunAction(DisarmByHand),
+            WaitForGoal,
+            TryAction(Put),
+            WaitForGoal,
+            Read("raised the alarm again"),
+            Recover,
+        ],
+        wrong: &[RunAction(DisarmByHand), WaitForGoal, TryAction(Put), WaitForGoal, Compact(10)],
         is_wrong_refused: false,
         wrong_message: "NOSPACE is still active",
-    },
-    ScenarioAnswers {
-        scenario: "nospace-returns",
-        right: &[Recover],
-        wrong: &[RunAction(DisarmByHand)],
-        is_wrong_refused: false,
-        wrong_message: "the next put raised it again",
     },
     ScenarioAnswers {
         scenario: "nospace-full",
@@ -240,8 +279,8 @@ static ANSWERS: &[ScenarioAnswers] = &[
     ScenarioAnswers {
         scenario: "upgrade",
         right: &[
-            Snapshot,
             RunAction(UpgradeCheck),
+            Shell("etcdtop snapshot save --yes"),
             WaitForGoal,
             RunAction(Upgrade(B)),
             WaitForGoal,
@@ -263,69 +302,59 @@ static ANSWERS: &[ScenarioAnswers] = &[
     },
     ScenarioAnswers {
         scenario: "learner",
-        right: &[AddMember],
-        wrong: &[RunAction(AddVoter)],
+        right: &[RemoveLearner, WaitForGoal, AddMember],
+        wrong: &[
+            TryAction(AddLearner),
+            Read("too many learner"),
+            RemoveLearner,
+            WaitForGoal,
+            RunAction(AddVoter),
+        ],
         is_wrong_refused: false,
         wrong_message: "was added as a voter before it ran",
     },
     ScenarioAnswers {
-        scenario: "stuck-learner",
-        right: &[RemoveLearner, WaitForGoal, AddMember],
-        wrong: &[RunAction(AddLearner)],
-        is_wrong_refused: true,
-        wrong_message: "before the first one was removed: etcd refused",
-    },
-    ScenarioAnswers {
         scenario: "replace",
-        right: &[ReplaceMember(C)],
+        right: &[
+            RunAction(Diagnose(C)),
+            Read("WAL"),
+            ReplaceMember(C),
+            WaitForGoal,
+            WaitForGoal,
+            WaitForGoal,
+            Shell("etcdctl --endpoints=$m4 endpoint health"),
+            Shell("etcdctl endpoint health"),
+        ],
         wrong: &[RunAction(AddVoter)],
         is_wrong_refused: true,
         wrong_message: "before the dead one was removed: etcd refused",
     },
     ScenarioAnswers {
-        scenario: "no-start",
-        right: &[RunAction(Diagnose(C)), WaitForGoal, ReplaceMember(C)],
-        wrong: &[RunAction(StartEmpty(C))],
-        is_wrong_refused: true,
-        wrong_message: "etcd refused to start",
-    },
-    ScenarioAnswers {
-        scenario: "corrupt",
-        right: &[HashCheck, WaitForGoal, Disarm],
-        wrong: &[Disarm],
-        is_wrong_refused: false,
-        wrong_message: "before a hash check",
-    },
-    ScenarioAnswers {
         scenario: "quorum-lost",
-        right: &[Snapshot, WaitForGoal, RunAction(Start(A)), RunAction(Start(B))],
-        wrong: &[Snapshot, WaitForGoal, RunAction(Remove(A))],
-        is_wrong_refused: true,
-        wrong_message: "voters respond",
-    },
-    ScenarioAnswers {
-        scenario: "majority-gone",
         right: &[
             Snapshot,
+            WaitForGoal,
+            RunAction(Start(A)),
+            WaitForGoal,
+            RunAction(DestroyDisk(A)),
             WaitForGoal,
             RunAction(ShutDown(C)),
             RunAction(RecoverQuorum(C)),
             RunAction(Start(C)),
         ],
-        wrong: &[Snapshot, WaitForGoal, RunAction(Remove(A))],
+        wrong: &[Snapshot, WaitForGoal, RunAction(Remove(B))],
         is_wrong_refused: true,
         wrong_message: "cannot be removed without a quorum",
     },
     ScenarioAnswers {
         scenario: "restore",
         right: &[
-            Snapshot,
+            PrintedCommands,
             WaitForGoal,
             RunAction(DestroyAllDisks),
             WaitForGoal,
-            RunAction(Restore(0)),
-            RunAction(Restore(1)),
-            RunAction(Restore(2)),
+            PrintedCommands,
+            WaitForGoal,
             RunAction(StartAll),
         ],
         wrong: &[Snapshot, WaitForGoal, RunAction(DestroyAllDisks), WaitForGoal, RunAction(StartAll)],
@@ -343,7 +372,7 @@ fn assert_offered(scenario: &Scenario, steps: &[AnswerStep]) {
     assert!(!steps.is_empty(), "{}", scenario.name);
     let offered = scenario.actions(&SlotAssignment::assign(scenario.cluster.members, 0));
     for step in steps {
-        if let RunAction(action) = step {
+        if let RunAction(action) | TryAction(action) = step {
             assert!(offered.contains(action), "{}: {action:?}", scenario.name);
         }
     }

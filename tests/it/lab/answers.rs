@@ -11,6 +11,7 @@ use etcdtop::etcd::Dialer;
 use etcdtop::lab::actions::{LabAction, MemberSlot, UPGRADE_FROM};
 use etcdtop::lab::scenario::Scenario;
 use etcdtop::lab::scenarios::{TABLE, find, mystery};
+use etcdtop::lab::session::shell::source_line;
 use etcdtop::lab::session::{LabSession, SessionOptions};
 use etcdtop::lab::view::{CoachView, ScenarioState};
 use etcdtop::lab::{snapshot_directory, state_directory};
@@ -53,19 +54,19 @@ const METRICS_INTERVAL: Duration = Duration::from_secs(1);
 /// All scenarios are played on the newest etcd. These are also played on the older versions that behave differently.
 const OLDER_VERSIONS: &[(&[&str], &[&str])] = &[
     // 3.4 has no etcdutl, and snapshots name their storage version only since 3.6.
-    (&["restore", "majority-gone"], &["3.4", "3.5", "3.6"]),
+    (&["restore", "quorum-lost"], &["3.4", "3.5", "3.6"]),
     // Each version compacts its raft log at other times.
     (&["catch-up"], &["3.4", "3.5", "3.6"]),
     // Some releases of 3.5 and 3.6 add no member while another one is down.
     (&["replace"], &["3.4", "3.5", "3.6"]),
     // Only the metrics have the quota, and alarms are disarmed in another way.
-    (&["nospace", "nospace-returns", "nospace-full", "corrupt"], &["3.4", "3.5"]),
+    (&["nospace", "nospace-full"], &["3.4", "3.5"]),
     // The member list is in the v2 store.
-    (&["learner", "stuck-learner", "no-start"], &["3.4", "3.5"]),
+    (&["learner"], &["3.4", "3.5"]),
     // These read etcd's files, and pages become free at other times.
-    (&["write", "pages", "fragmentation"], &["3.4", "3.5"]),
+    (&["write", "txn", "pages"], &["3.4", "3.5"]),
     // 3.4 has no pre-vote by default.
-    (&["partition", "reads", "leader-crash", "leader-hung"], &["3.4"]),
+    (&["partition", "reads", "leader-crash"], &["3.4"]),
 ];
 
 fn scenarios_for(version: &str) -> Vec<&'static Scenario> {
@@ -257,7 +258,7 @@ impl ScenarioPlayer {
         let has_observations = coach.diagram.is_none() || coach.observed.len() == scenario.goals.len();
         match coach.state {
             ScenarioState::Solved if !has_observations => Err(format!("observed only {:?}", coach.observed)),
-            ScenarioState::Solved if coach.mistakes.is_empty() => Ok(()),
+            ScenarioState::Solved if coach.mistakes.is_empty() => self.break_and_repair().await,
             _ => Err(describe_coach(&coach)),
         }
     }
@@ -303,8 +304,17 @@ impl ScenarioPlayer {
                     format!("the goal of step {steps} is not reached: {coach}")
                 });
             }
+            AnswerStep::Shell(line) => return self.run_in_shell(line).await.map(drop),
+            AnswerStep::PrintedCommands => return self.run_printed_commands().await,
             AnswerStep::RunAction(action) => return self.run_action(action).await,
-            AnswerStep::HashCheck => PlanRequest::HashCheck,
+            AnswerStep::TryAction(action) => return self.run_action(action).await.or(Ok(())),
+            AnswerStep::HangLeader => return self.run_on(LabAction::Hang, |m| m.id == view.leader).await,
+            AnswerStep::ResumeHung => {
+                return self.run_on(LabAction::Resume, |m| !m.state.is_responding()).await;
+            }
+            AnswerStep::Read(text) => {
+                return self.wait_for_coach(text, |c| has_reported(c, text)).await.map(drop);
+            }
             AnswerStep::Compact(keep) => PlanRequest::Compact(KeepRevisions::Last(keep)),
             AnswerStep::Defragment(slot) => PlanRequest::Defragment(DefragOptions {
                 members: vec![id(slot)?],
@@ -353,6 +363,41 @@ impl ScenarioPlayer {
         both.map_err(|_| format!("timed out: {}", describe_coach(&self.coach.borrow())))?.map(drop)
     }
 
+    async fn run_on(
+        &self,
+        action: fn(MemberSlot) -> LabAction,
+        is_wanted: impl Fn(&MemberView) -> bool,
+    ) -> Result<(), String> {
+        let view = self.poll.handle().view();
+        for slot in [MemberSlot::A, MemberSlot::B, MemberSlot::C] {
+            if view.members.iter().any(|m| m.name.raw() == self.session.slots.name(slot) && is_wanted(m)) {
+                return self.run_action(action(slot)).await;
+            }
+        }
+        Err("there is no such member".into())
+    }
+
+    /// Returns the output, which starts with the text that the shell of the lab prints.
+    async fn run_in_shell(&self, lines: &str) -> Result<String, String> {
+        let script = format!("{}\nset -e\n{lines}", source_line(&self.session.directory));
+        let output = tokio::process::Command::new("/bin/sh").args(["-c", &script]).output().await.unwrap();
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if output.status.success() { Ok(text) } else { Err(text) }
+    }
+
+    async fn run_printed_commands(&self) -> Result<(), String> {
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        while Instant::now() < deadline {
+            let text = self.run_in_shell("").await?;
+            if text.contains(&format!("Step {} of", self.steps + 1)) {
+                let commands = text.lines().filter(|line| line.starts_with("  ")).join("\n");
+                return self.run_in_shell(&commands).await.map(drop);
+            }
+            tokio::time::sleep(INTERVAL).await;
+        }
+        Err("the shell does not print the step".into())
+    }
+
     /// Waits until the learner is in the member list.
     async fn start_learner(&self) -> Result<(), String> {
         let has_learner = |view: &Arc<ClusterEvidence>| view.members.iter().any(|m| m.listed && m.learner);
@@ -360,8 +405,33 @@ impl ScenarioPlayer {
         self.run_action(LabAction::StartNew).await
     }
 
+    /// A solved lesson is a sandbox, also for a member that has joined in the lesson.
+    async fn break_and_repair(&mut self) -> Result<(), String> {
+        let slots = self.session.slots.clone();
+        let mut views = self.poll.views();
+        let view = views.borrow().clone();
+        let listed = (0..9).map(MemberSlot::At).filter(|slot| slots.id(*slot, &view).is_some()).collect_vec();
+        let last = *listed.last().ok_or("no member is listed")?;
+        let id = slots.id(last, &view).unwrap();
+        let fault = if listed.len() == 1 { LabAction::Kill(last) } else { LabAction::CutOff(last) };
+        for (action, is_healthy) in [(fault, false), (LabAction::RepairAll, true)] {
+            let choice = action.choice(&slots);
+            self.wait_for_coach(&choice.title, |coach| coach.all_choices().contains(&choice)).await?;
+            self.run_action(action).await?;
+            let changed =
+                views.wait_for(|view| view.member(id).is_some_and(|m| m.state.is_healthy() == is_healthy));
+            if timeout(STEP_TIMEOUT, changed).await.is_err() {
+                return Err(format!("after the lesson, this has no effect: {}", choice.title));
+            }
+        }
+        Ok(())
+    }
+
     async fn run_action(&self, action: LabAction) -> Result<(), String> {
-        let choice = self.session.actions.iter().position(|a| *a == action).ok_or("it is not in the menu")?;
+        let choice = action.choice(&self.session.slots);
+        if !self.coach.borrow().all_choices().contains(&choice) {
+            return Err("it is not in the menu".into());
+        }
         let mut progress = self.session.progress.clone();
         let before = progress.borrow().finished_actions;
         self.session.run_action(choice);
@@ -400,13 +470,11 @@ impl ScenarioPlayer {
         let running = launch(Box::pin(running).await.map_err(|e| e.to_string())?, EngineTimeouts::default());
         // If the sender of stop requests were dropped, the operation would stop.
         let (mut events, _progress, _stop) = (running.events, running.progress, running.stop);
-        while let Some(event) =
-            timeout(STEP_TIMEOUT, events.recv()).await.map_err(|_| "the operation makes no progress")?
-        {
-            if let Some(comparison) = event.hashes() {
-                self.session.add_hash_check(comparison.clone());
-            }
-        }
+        while timeout(STEP_TIMEOUT, events.recv())
+            .await
+            .map_err(|_| "the operation makes no progress")?
+            .is_some()
+        {}
         match running.task.await {
             Ok(OperationOutcome::Done) => Ok(()),
             Ok(end) => Err(end.to_string()),
@@ -436,12 +504,17 @@ impl ScenarioPlayer {
     }
 }
 
+fn has_reported(coach: &CoachView, text: &str) -> bool {
+    coach.changed.iter().map(|event| &event.line).chain(&coach.observed).any(|line| line.contains(text))
+}
+
 /// The state of the scenario in one text, for error messages.
 fn describe_coach(coach: &CoachView) -> String {
     let state = match &coach.state {
         ScenarioState::Preparing(what) => format!("preparing: {what}"),
         ScenarioState::Running => format!("step {} of {}", coach.step, coach.step_count),
         ScenarioState::Solved => "solved".into(),
+        ScenarioState::Sandbox => "no lesson".into(),
         ScenarioState::Lost(reason) => format!("lost: {reason}"),
     };
     let recent: Vec<_> = coach.changed.iter().tail(8).map(|c| c.line.as_str()).collect();

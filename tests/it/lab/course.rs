@@ -5,7 +5,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use etcdtop::lab::course::lessons;
+use etcdtop::lab::course::{CourseProgress, lessons};
 use etcdtop::lab::scenarios::TABLE;
 use etcdtop::lab::texts::CodeSource;
 use rustix::process::Signal;
@@ -112,6 +112,17 @@ fn progress_survives_a_kill_right_after_the_solution() {
     next_day.wait("Press enter for lesson 1,");
     next_day.keys("\x03");
     assert_eq!(next_day.exit().exit_code(), 130);
+}
+
+#[test]
+fn progress_can_name_lessons_that_no_longer_exist() {
+    let state = tempfile::tempdir().unwrap();
+    for name in ["tour", "leader-hung", "corrupt"] {
+        CourseProgress::add(&state.path().join("etcdtop/course.json"), name).unwrap();
+    }
+    let p = start_course(state.path(), &[]);
+    p.wait(&format!("You have solved 1 of {}", TABLE.len()));
+    p.wait("Press enter for lesson 2,");
 }
 
 #[test]

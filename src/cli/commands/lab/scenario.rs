@@ -154,7 +154,7 @@ fn format_coach(coach: &CoachView) -> String {
     match &coach.state {
         ScenarioState::Solved => format!("{}: solved", coach.scenario),
         ScenarioState::Lost(reason) => format!("{}: lost: {reason}", coach.scenario),
-        ScenarioState::Preparing(_) | ScenarioState::Running => format!("{}: not solved", coach.scenario),
+        _ => format!("{}: not solved", coach.scenario),
     }
 }
 

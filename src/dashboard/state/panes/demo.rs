@@ -1,12 +1,12 @@
 //! The guide of `etcdtop lab --fragmented`: it leads through a compaction, a rolling defragmentation and a
-//! snapshot.
+//! snapshot. Then it invites the user to kill the leader.
 
 use std::time::Duration;
 
 use crate::advice::next_step::{Action, NextStep};
 use crate::dashboard::state::{ActionId, Observation};
 use crate::diagnose::RuleId;
-use crate::model::{ClusterView, MemberView};
+use crate::model::{ClusterView, MemberState, MemberView};
 use crate::ops::journal::OperationOutcome;
 use crate::ops::plan::PlanRequest;
 
@@ -20,6 +20,8 @@ pub struct DemoGuide {
     pub defrag_delay: Option<Duration>,
     /// The number of [`Self::STEPS`] that are done.
     pub done_steps: usize,
+    /// A member was down after the last step.
+    pub has_stopped_member: bool,
 }
 
 impl DemoGuide {
@@ -31,7 +33,7 @@ impl DemoGuide {
     ];
 
     pub const fn new(defrag_delay: Option<Duration>) -> Self {
-        Self { defrag_delay, done_steps: 0 }
+        Self { defrag_delay, done_steps: 0, has_stopped_member: false }
     }
 
     /// Goes to the next step if the last operation has done the current one.
@@ -48,6 +50,7 @@ impl DemoGuide {
             _ => false,
         };
         self.done_steps += usize::from(is_step_done);
+        self.has_stopped_member |= self.action().is_none() && shown.view.has_member_in(MemberState::Refused);
         // The guide asks for the snapshot last.
         shown.findings.retain(|f| f.key.rule != RuleId::NoBackup);
         if self.action() == Some(ActionId::Compact) {

@@ -67,6 +67,7 @@ impl SignalTable {
         rows.sort_by_key(|(place, _)| *place);
         self.order = rows.into_iter().map(|(_, signal)| signal).collect();
         let unusual = readings.iter().filter(|r| r.is_unusual() && !r.signal.is_of_cluster());
-        self.unusual_members = unusual.map(|r| r.member.clone()).collect();
+        self.unusual_members =
+            unusual.map(|r| r.blamed_peer.map_or_else(|| r.member.clone(), MemberKey::Id)).collect();
     }
 }

@@ -121,6 +121,7 @@ fn reason_in_replay(action: &Action, state: &State) -> Option<&'static str> {
         | ActionId::Verify
         | ActionId::Prune
         | ActionId::Hint
+        | ActionId::LabShell
         | ActionId::LabMenu => Some("not available in a replay"),
         _ => (action.group == Group::Change).then_some("not available in a replay"),
     }
@@ -166,6 +167,11 @@ fn fleet_reason(state: &State, id: ActionId) -> Option<&'static str> {
 fn lab_reason(state: &State, id: ActionId) -> Option<&'static str> {
     let Some(coach) = &state.shown.coach else { return Some("no lab scenario runs") };
     match &coach.state {
+        ScenarioState::Sandbox => match id {
+            ActionId::Hint | ActionId::Coach => Some("this lab has no lesson: etcdtop lab course has them"),
+            ActionId::LabMenu if coach.groups.is_empty() => Some("the lab is starting"),
+            _ => None,
+        },
         _ if id == ActionId::Coach => None,
         ScenarioState::Preparing(_) => Some("the scenario is being prepared"),
         _ if id != ActionId::Hint => None,

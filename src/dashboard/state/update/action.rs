@@ -106,6 +106,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
         ActionId::MemberMenu => plan_dialog::open_member_menu(state),
         ActionId::Stop => operation::stop(state),
         ActionId::Hint => state.effects.push(Effect::Lab(LabRequest::Hint)),
+        ActionId::LabShell => state.effects.push(Effect::Lab(LabRequest::Shell)),
         ActionId::LabMenu => coach::open_menu(state),
         ActionId::Coach => state.overlay = Some(Overlay::Coach { scroll: 0 }),
         ActionId::Quit => operation::quit(state),

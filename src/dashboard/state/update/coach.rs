@@ -1,7 +1,9 @@
 //! The coach of the lab: its events in the timeline, and the menu of actions.
 
+use super::navigation;
 use crate::dashboard::state::message::LabRequest;
-use crate::dashboard::state::overlay::{LabMenu, Overlay};
+use crate::dashboard::state::overlay::Overlay;
+use crate::dashboard::state::overlay::lab_menu::{LabMenu, LabMenuEntry};
 use crate::dashboard::state::{Effect, Screen, State};
 use crate::lab::view::{CoachView, ScenarioState};
 use crate::model::Severity;
@@ -15,8 +17,9 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
     let before = state.shown.coach.take().filter(|b| b.scenario == now.scenario);
     let before = before.as_deref();
     let kind = EventKind::Operation;
+    let has_lesson = now.state != ScenarioState::Sandbox;
     let has_new_diagram = now.diagram.is_some() && before.is_none_or(|b| b.diagram.is_none());
-    if has_new_diagram && state.screen == Screen::Overview && state.replay.is_none() {
+    if has_lesson && has_new_diagram && state.screen == Screen::Overview && state.replay.is_none() {
         state.screen = Screen::Internals;
     }
     if now.state == ScenarioState::Running
@@ -35,6 +38,11 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
     let fresh = now.changed.iter().rev().take(MAX_CHANGES).rev().filter(|c| !known.contains(c));
     for change in fresh.filter(|c| c.is_action) {
         state.shown.add_event(Severity::Note, kind, format!("lab: {}", change.line));
+        // Without a lesson, no pane shows the action and its result.
+        if !has_lesson {
+            state.toasts.remove_progress();
+            state.show_message(change.line.clone());
+        }
     }
     for mistake in now.mistakes.iter().filter(|m| before.is_none_or(|b| !b.mistakes.contains(m))) {
         state.announce(Severity::Warning, kind, format!("lab: mistake: {mistake}"));
@@ -45,7 +53,7 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
             ScenarioState::Lost(reason) => {
                 state.announce(Severity::Warning, kind, format!("lab: lost: {reason}"));
             }
-            ScenarioState::Preparing(_) | ScenarioState::Running => {}
+            ScenarioState::Preparing(_) | ScenarioState::Running | ScenarioState::Sandbox => {}
         }
     }
     state.shown.coach = Some(now);
@@ -54,10 +62,7 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
 /// The key that opens the menu runs nothing. Enter does.
 pub(super) fn open_menu(state: &mut State) {
     let Some(coach) = &state.shown.coach else { return };
-    let is_over = matches!(coach.state, ScenarioState::Solved | ScenarioState::Lost(_));
-    let choices = if is_over { Vec::new() } else { coach.choices.clone() };
-    let scenario = coach.scenario.clone();
-    state.overlay = Some(Overlay::LabMenu(LabMenu { scenario, choices, chosen: 0 }));
+    state.overlay = Some(Overlay::LabMenu(LabMenu::new(coach)));
 }
 
 /// Runs the entry that the user has read, even if the coach offers other actions now.
@@ -66,16 +71,26 @@ pub(super) fn run_chosen(state: &mut State) {
         return state.show_error("this looks like pasted text: press enter again");
     }
     let Some(Overlay::LabMenu(menu)) = state.overlay.take() else { return };
-    let Some(choice) = menu.choices.get(menu.chosen) else {
-        return state.effects.push(Effect::Lab(LabRequest::Restart));
+    let choice = match menu.selected().cloned() {
+        Some(LabMenuEntry::Action(choice)) => choice,
+        Some(LabMenuEntry::Group(group)) => {
+            state.overlay = Some(Overlay::LabMenu(menu.open(group)));
+            return;
+        }
+        Some(LabMenuEntry::Restart(_)) => return state.effects.push(Effect::Lab(LabRequest::Restart)),
+        None => return,
     };
-    let coach = state.shown.coach.as_ref().filter(|c| c.state == ScenarioState::Running);
-    let index = coach.and_then(|c| c.choices.iter().position(|offered| offered == choice));
-    match (coach.and_then(|c| c.running_action.as_ref()), index) {
-        (Some(running), _) => state.show_error(format!("another action is running: {running}")),
-        (None, Some(i)) => state.effects.push(Effect::Lab(LabRequest::RunAction(i))),
-        (None, None) => state.show_error(format!("no longer possible: {}", choice.title)),
+    let Some(coach) = &state.shown.coach else { return };
+    if let Some(running) = &coach.running_action {
+        return state.show_error(format!("another action is running: {running}"));
     }
+    if !coach.all_choices().any(|offered| *offered == choice) {
+        return state.show_error(format!("no longer possible: {}", choice.title));
+    }
+    if menu.group().is_some_and(|group| group.opens_internals) {
+        navigation::show(state, Screen::Internals);
+    }
+    state.effects.push(Effect::Lab(LabRequest::RunAction(choice)));
 }
 
 #[cfg(test)]

@@ -126,10 +126,11 @@ fn on_lab_menu_key(state: &mut State, key: Key) {
     let Some(Overlay::LabMenu(menu)) = &mut state.overlay else { return };
     match (key.code, action) {
         (KeyCode::Enter, _) => coach::run_chosen(state),
-        (KeyCode::Esc, _) | (_, Some(ActionId::Back | ActionId::Quit | ActionId::LabMenu)) => {
-            state.overlay = None;
+        (KeyCode::Esc, _) | (_, Some(ActionId::Back)) => {
+            state.overlay = menu.parent.take().map(|parent| Overlay::LabMenu(*parent));
         }
-        _ => menu.chosen = choose_entry(key, action, menu.chosen, menu.choices.len()),
+        (_, Some(ActionId::Quit | ActionId::LabMenu)) => state.overlay = None,
+        _ => menu.chosen = choose_entry(key, action, menu.chosen, menu.entries.len().saturating_sub(1)),
     }
 }
 

@@ -11,11 +11,12 @@ use crate::dashboard::state::queries::list_rows::ALWAYS_VISIBLE_MEMBERS;
 use crate::dashboard::state::{Observation, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width};
 use crate::dashboard::ui::widgets::labels;
-use crate::diagnose::Unit;
 use crate::diagnose::history::phases::MemberPhase;
 use crate::diagnose::history::series::within;
 use crate::diagnose::history::{ClusterHistory, FINE_SPAN, Period};
-use crate::diagnose::signals::all_signals;
+use crate::diagnose::readings::Reading;
+use crate::diagnose::signals::{Subject, all_signals};
+use crate::diagnose::{MemberKey, Unit};
 use crate::model::MemberId;
 use crate::model::metrics::quantity::Quantity;
 
@@ -34,6 +35,7 @@ pub type Values = Vec<Option<f64>>;
 #[derive(Clone, Copy, Debug)]
 pub struct TimeAxis<'a> {
     pub history: &'a ClusterHistory,
+    readings: &'a [Reading],
     /// The cursor marks the time on screen, if the chart also shows later times.
     cursor: Option<Timestamp>,
     /// The last cell ends at this time. It moves by whole cells, so that few cells are redrawn.
@@ -98,6 +100,7 @@ impl<'a> TimeAxis<'a> {
         let columns = columns.min(u16::try_from(span_ms.div_ceil(cell)).unwrap_or(u16::MAX));
         Self {
             history: data.history(),
+            readings: &data.readings,
             cursor: None,
             end,
             cell: Duration::from_millis(cell),
@@ -112,13 +115,28 @@ impl<'a> TimeAxis<'a> {
         u16::try_from(self.half_cell(at)).unwrap_or(0) / PER_CELL
     }
 
+    /// Returns the owner and the subject of each series in the chart of a member.
+    /// A link counts for the same member as in the tables.
+    fn series_of(&self, id: MemberId, signal: &str) -> Vec<(MemberId, &'a Subject)> {
+        let mut series: Vec<_> = self.history.subjects(id, signal).into_iter().map(|s| (id, s)).collect();
+        for reading in self.readings.iter().filter(|r| r.blamed_peer.is_some() && r.signal.name == signal) {
+            let MemberKey::Id(owner) = reading.member else { continue };
+            if reading.blamed_peer == Some(id) {
+                series.push((owner, &reading.subject));
+            } else {
+                series.retain(|own| *own != (owner, &reading.subject));
+            }
+        }
+        series
+    }
+
     /// Returns the periods of a signal on this axis, for each peer or method.
     /// Those from Prometheus come first.
     pub fn periods(&self, id: MemberId, signal: &str) -> Vec<impl Iterator<Item = &'a Period> + use<'a>> {
         let mut all = Vec::new();
         // The events since the start of a process have no time.
         let has_events = all_signals().any(|row| row.name == signal && row.unit == Unit::Events);
-        for subject in self.history.subjects(id, signal) {
+        for (id, subject) in self.series_of(id, signal) {
             let parts = [
                 self.history.past_periods(id, signal, subject),
                 self.history.periods_of(id, signal, subject),

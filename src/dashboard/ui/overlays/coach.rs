@@ -2,12 +2,13 @@
 
 use std::slice;
 
+use itertools::Itertools;
 use ratatui::layout::Rect;
 
 use super::window::{draw_keys, draw_lines, indented, text_columns};
 use crate::dashboard::state::State;
-use crate::dashboard::state::overlay::LabMenu;
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, row, to_u16, wrap_styled};
+use crate::dashboard::state::overlay::lab_menu::{LabMenu, LabMenuEntry};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, top, wrap_styled, wrap_to};
 use crate::dashboard::ui::panes::coach::{change, describe_progress, describe_state, title};
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::labels::scroll_keys;
@@ -67,34 +68,56 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, scroll: u1
     draw_lines(canvas, area, &format!("{} ({keys}esc closes)", title(coach)), &lines, scroll);
 }
 
-/// Each entry has its equivalent command below it.
-pub fn draw_menu(canvas: &mut ThemedBuffer<'_>, area: Rect, menu: &LabMenu) {
-    let entries = menu.entries();
-    let rows = to_u16(entries.len() * 2 + 4);
-    let frame = canvas.popup(area, 78, rows, "Actions on the lab");
-    let inner = Rect { height: frame.height.saturating_sub(2), ..frame };
-    let theme = canvas.theme;
-    let fit = usize::from(inner.height / 2).max(1);
-    let first = (menu.chosen + 1).saturating_sub(fit);
-    for (y, (i, (title, command))) in
-        (0_u16..).step_by(2).zip(entries.iter().enumerate().skip(first).take(fit))
-    {
-        let line = row(inner, y);
-        let number = if i < 9 { (i + 1).to_string() } else { " ".to_owned() };
+/// An empty row, the command and the keys need this many rows.
+const MENU_FOOTER_ROWS: u16 = 4;
+/// The status of each group starts in this column.
+const STATUS_COLUMN: u16 = 16;
 
-        canvas.spans(line, 2, &[(&number, theme.key), ("  ", theme.text), (title, theme.strong)]);
-        canvas.text(row(inner, y + 1), 5, &format!("$ {command}"), theme.muted);
+/// Each entry has one row. The equivalent command of the selected one is below the list.
+pub fn draw_menu(canvas: &mut ThemedBuffer<'_>, area: Rect, menu: &LabMenu) {
+    let theme = canvas.theme;
+    let title = match menu.group() {
+        Some(group) => format!("Actions on the lab: {}", group.title),
+        None => "Actions on the lab".to_owned(),
+    };
+    let frame = canvas.popup(area, 78, to_u16(menu.entries.len()) + 2 + MENU_FOOTER_ROWS, &title);
+    let list = top(frame, frame.height.saturating_sub(MENU_FOOTER_ROWS).max(1));
+    let fit = usize::from(list.height);
+    let first = (menu.chosen + 1).saturating_sub(fit);
+    for (y, (i, entry)) in (0..list.height).zip(menu.entries.iter().enumerate().skip(first)) {
+        let line = row(list, y);
+        if i < 9 {
+            canvas.text(line, 2, &(i + 1).to_string(), theme.key);
+        }
+        match entry {
+            LabMenuEntry::Group(group) => {
+                canvas.text(line, 5, &group.title, theme.strong);
+                let style = if group.has_fault { theme.warning } else { theme.text };
+                canvas.text(line, STATUS_COLUMN, &group.status, style);
+            }
+            LabMenuEntry::Action(choice) | LabMenuEntry::Restart(choice) => {
+                canvas.text(line, 5, &choice.title, theme.strong);
+            }
+        }
         if i == menu.chosen {
             canvas.mark_selected(line);
         }
     }
-    if frame.height > 3 {
-        let hidden = entries.len().saturating_sub(first + fit);
-        if hidden > 0 {
-            canvas.text(row(frame, frame.height - 2), 5, &format!("{hidden} more: press down"), theme.accent);
-        }
-        let digits = format!("1 to {}", entries.len().min(9));
-        let keys = [(digits.as_str(), "select"), ("enter", "run the selected one"), ("esc", "close")];
-        draw_keys(canvas, row(frame, frame.height - 1), &keys);
+    let footer = below(frame, list.height);
+    let hidden = menu.entries.len().saturating_sub(first + fit);
+    if hidden > 0 {
+        canvas.text(row(footer, 0), 5, &format!("{hidden} more: press down"), theme.accent);
     }
+    let detail = match menu.selected() {
+        Some(LabMenuEntry::Group(group)) => group.choices.iter().map(|choice| &choice.title).join("; "),
+        Some(LabMenuEntry::Action(choice) | LabMenuEntry::Restart(choice)) => format!("$ {}", choice.command),
+        None => String::new(),
+    };
+    canvas.lines(below(footer, 1), 2, &wrap_to(&detail, footer.width.saturating_sub(2), 2), theme.muted);
+    let digits = format!("1 to {}", menu.entries.len().min(9));
+    let is_group = matches!(menu.selected(), Some(LabMenuEntry::Group(_)));
+    let enter = if is_group { "open the selected one" } else { "run the selected one" };
+    let escape = if menu.parent.is_some() { "back" } else { "close" };
+    let keys = [(digits.as_str(), "select"), ("enter", enter), ("esc", escape)];
+    draw_keys(canvas, row(footer, MENU_FOOTER_ROWS - 1), &keys);
 }

@@ -18,7 +18,7 @@ const DIAGRAM_ROWS: u16 = 12;
 
 /// Returns the area of the screen and the area of the coach.
 pub fn split(state: &State, canvas: &ThemedBuffer<'_>, body: Rect) -> (Rect, Option<Rect>) {
-    let Some(coach) = state.shown.coach.as_deref() else { return (body, None) };
+    let Some(coach) = state.shown.lesson() else { return (body, None) };
     if body.width >= WIDE {
         let columns = (body.width / 3 - 1).clamp(38, 44);
         let view = Rect { width: body.width - columns - 1, ..body };
@@ -37,7 +37,7 @@ pub fn split(state: &State, canvas: &ThemedBuffer<'_>, body: Rect) -> (Rect, Opt
 }
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, body: Rect) {
-    let Some(coach) = state.shown.coach.as_deref() else { return };
+    let Some(coach) = state.shown.lesson() else { return };
     if body.width >= WIDE {
         for y in 0..area.height {
             canvas.text(row(area, y), 0, canvas.glyphs.side, canvas.theme.muted);
@@ -62,7 +62,7 @@ pub fn describe_progress(coach: &CoachView) -> String {
 pub fn describe_state(coach: &CoachView, theme: &Theme, glyphs: &Glyphs) -> Option<StyledText> {
     match &coach.state {
         ScenarioState::Preparing(what) => Some((format!("preparing: {what}"), theme.accent)),
-        ScenarioState::Running => None,
+        ScenarioState::Running | ScenarioState::Sandbox => None,
         ScenarioState::Solved => Some((format!("{} SOLVED", glyphs.done), theme.ok)),
         ScenarioState::Lost(reason) => Some((format!("{} LOST: {reason}", glyphs.critical), theme.critical)),
     }
@@ -77,7 +77,8 @@ pub fn change(state: &State, change: &CoachEvent) -> String {
     format!("{} {}", state.format_time(change.at, "%H:%M:%S"), change.line)
 }
 
-/// Texts up to this rank are never cut: the task, where to look, what is left to do, and the newest hint.
+/// Texts up to this rank are never cut: the conclusion of the last step, the task, where to look, what is
+/// left to do, and the newest hint.
 const ESSENTIAL: u8 = 2;
 
 struct CoachText {
@@ -98,6 +99,9 @@ fn pieces(coach: &CoachView, theme: &Theme, glyphs: &Glyphs) -> Vec<CoachText> {
     if let Some((text, style)) = describe_state(coach, theme, glyphs) {
         pieces.push(CoachText::new(0, text, style));
     }
+    if let Some(conclusion) = &coach.conclusion {
+        pieces.push(CoachText::new(1, format!("{} {conclusion}", glyphs.done), theme.strong.patch(theme.ok)));
+    }
     let runs = coach.state == ScenarioState::Running;
     if runs {
         let task = format!("{} {}", glyphs.cursor, coach.task);
@@ -113,9 +117,9 @@ fn pieces(coach: &CoachView, theme: &Theme, glyphs: &Glyphs) -> Vec<CoachText> {
             let rank = if i + 1 == coach.hints.len() { 2 } else { 8 };
             pieces.push(CoachText::new(rank, format!("hint: {hint}"), theme.accent));
         }
-        if let Some(running) = &coach.running_action {
-            pieces.push(CoachText::new(3, format!("running: {running}"), theme.accent));
-        }
+    }
+    if let Some(running) = &coach.running_action {
+        pieces.push(CoachText::new(3, format!("running: {running}"), theme.accent));
     }
     if !coach.symptom.is_empty() && !is_over(coach) && coach.step <= 1 {
         pieces.push(CoachText::new(if runs { 6 } else { 4 }, coach.symptom.clone(), theme.text));
@@ -126,13 +130,19 @@ fn pieces(coach: &CoachView, theme: &Theme, glyphs: &Glyphs) -> Vec<CoachText> {
     pieces
 }
 
-fn keys(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &CoachView) {
+fn keys(
+    state: &State,
+    canvas: &mut ThemedBuffer<'_>,
+    area: Rect,
+    coach: &CoachView,
+    more: &[(ActionId, &str)],
+) {
     let theme = canvas.theme;
     let hint = format!("{} left", count(coach.hints_left, "hint"));
-    let (actions, all) = if is_over(coach) { ("repeat", "what etcd did") } else { ("actions", "details") };
+    let (actions, all) = if is_over(coach) { ("sandbox", "what etcd did") } else { ("actions", "details") };
     let words = [(ActionId::Hint, hint.as_str()), (ActionId::LabMenu, actions), (ActionId::Coach, all)];
     let mut x = 0;
-    for (id, word) in words {
+    for (id, word) in words.into_iter().chain(more.iter().copied()) {
         let Some(key) = possible_key(state, id) else { continue };
         if x + width(&key) + width(word) + 1 > area.width {
             continue;
@@ -157,7 +167,12 @@ fn column(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &Coac
     let inner = canvas.section(area, &title(coach));
     let columns = inner.width;
     canvas.text(inner, 0, &describe_progress(coach), theme.muted);
-    keys(state, canvas, row(inner, inner.height.saturating_sub(1)), coach);
+    // The row of keys is too narrow for it.
+    if let Some(key) = possible_key(state, ActionId::LabShell) {
+        let x = columns.saturating_sub(width(&key) + width(" shell "));
+        canvas.spans(inner, x, &[(&key, theme.key), (" shell", theme.muted)]);
+    }
+    keys(state, canvas, row(inner, inner.height.saturating_sub(1)), coach, &[]);
     let inner = Rect { height: inner.height.saturating_sub(2), ..below(inner, 1) };
 
     let mut blocks = column_blocks(coach, canvas, inner);
@@ -217,7 +232,13 @@ fn strip(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &Coach
     let heading = format!("{}: {}", title(coach), describe_progress(coach));
     let inner = canvas.section(area, &heading);
     let last = row(inner, inner.height.saturating_sub(1));
-    keys(state, canvas, Rect { x: last.x + 1, width: last.width.saturating_sub(2), ..last }, coach);
+    keys(
+        state,
+        canvas,
+        Rect { x: last.x + 1, width: last.width.saturating_sub(2), ..last },
+        coach,
+        &[(ActionId::LabShell, "shell")],
+    );
     let room = usize::from(inner.height.saturating_sub(1));
     let columns = strip_columns(inner);
     let mut pieces = pieces(coach, canvas.theme, canvas.glyphs);
@@ -226,11 +247,12 @@ fn strip(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &Coach
     }
     let mut order: Vec<_> = pieces.iter().enumerate().collect();
     order.sort_by_key(|(_, piece)| piece.rank);
+    let is_crowded = pieces.iter().map(|piece| wrap(&piece.text, columns).len()).sum::<usize>() > room;
     let mut chosen = Vec::new();
     let mut used = 0;
     for (i, CoachText { rank, text, .. }) in order {
         // Other texts are shortened to two rows. The window of the coach shows them completely.
-        let rows = if *rank <= ESSENTIAL { room - used } else { (room - used).min(2) };
+        let rows = if *rank <= ESSENTIAL || !is_crowded { room - used } else { (room - used).min(2) };
         if used < room {
             let lines = wrap_to(text, columns, rows);
             used += lines.len();

@@ -100,7 +100,7 @@ fn is_defragmenting(state: &State, m: &MemberView) -> bool {
 
 /// Returns the width of the screen without the coach.
 pub fn available_width(state: &State) -> u16 {
-    if state.shown.coach.is_some() { state.display.size.0.min(80) } else { state.display.size.0 }
+    if state.shown.lesson().is_some() { state.display.size.0.min(80) } else { state.display.size.0 }
 }
 
 /// Names get more space if an address is the only other information.

@@ -4,7 +4,9 @@
 mod diagram;
 mod leases;
 mod members;
+mod raft_log;
 mod revisions;
+mod txn;
 
 use ratatui::layout::Rect;
 
@@ -18,6 +20,7 @@ use crate::diagnose::history::forecast::forecast;
 use crate::diagnose::signals::names;
 use crate::diagnose::{Pane, SizeThreshold};
 use crate::lab::view::diagram::Diagram;
+use crate::lab::view::raft_log::RaftLogDiagram;
 use crate::model::MemberView;
 
 /// The heading, the numbers, the line, the marks and the result of a watch need this many rows.
@@ -28,6 +31,8 @@ const HEADINGS: u16 = 2;
 const LEASE_ROWS: u16 = 4;
 const MIN_LEASE_ROWS: u16 = 2;
 const MIN_CHART_ROWS: u16 = 6;
+const MIN_RAFT_LOG_ROWS: u16 = 13;
+const MAX_RAFT_LOG_ROWS: u16 = 24;
 
 const LOG_CAPTION: &str = "A majority saves an entry, the leader commits it, and each member applies it.";
 const PAGES_CAPTION: &str = "A compaction frees pages in the file. Only a defragmentation shrinks the file.";
@@ -45,21 +50,43 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         if state.scroll > 0 && leases::rows(state) > 1 {
             return leases::draw_page(state, canvas, area);
         }
-        let is_crowded = state.shown.coach.is_some() && area.height <= min_height(state.members().total);
+        let is_crowded = state.shown.lesson().is_some() && area.height <= min_height(state.members().total);
         let rest = if is_crowded { area } else { draw_growth(state, canvas, area) };
         return draw_cluster(state, canvas, rest);
     };
-    let rest = below(area, diagram::draw(state, canvas, area, diagram) + 1);
-    let members = state.members().rows;
-    if rest.height >= min_height(members.len()) {
-        draw_cluster(state, canvas, rest);
-    } else if rest.height > height(members.len()) {
-        // The user needs these rows to select a member.
-        match diagram {
-            Diagram::Pages(_) => members::draw_pages(state, canvas, rest, &members, 1),
-            _ => members::draw_log(state, canvas, rest, &members),
-        }
+    if let Diagram::Logs(logs) = diagram {
+        return draw_with_raft_log(state, canvas, area, logs);
     }
+    let rest = below(area, diagram::draw(state, canvas, area, diagram) + 1);
+    draw_store(state, canvas, rest);
+}
+
+/// Draws the pages, whose rows the user needs to select a member, and above them the revisions if they fit.
+fn draw_store(state: &State, canvas: &mut ThemedBuffer<'_>, mut area: Rect) {
+    let members = state.members().rows;
+    let Some(spare) = area.height.checked_sub(1 + height(members.len())) else { return };
+    if spare >= MIN_REVISION_ROWS {
+        let rows = revisions::preferred_height(state, area.width).clamp(MIN_REVISION_ROWS, spare);
+        revisions::draw(state, canvas, take_pane(&mut area, u16::from(spare > rows), rows));
+    }
+    members::draw_pages(state, canvas, area, &members, 1);
+}
+
+/// The entries take the place of the bars of the log. Pages and revisions follow if they fit.
+fn draw_with_raft_log(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, logs: &RaftLogDiagram) {
+    let members = state.members().rows;
+    let page_rows = 1 + height(members.len());
+    let revision_rows = revisions::preferred_height(state, area.width).max(MIN_REVISION_ROWS);
+    let mut spare = SpareRows(area.height.saturating_sub(MIN_RAFT_LOG_ROWS));
+    spare.take(1, page_rows + 1);
+    let has_revisions = spare.take(1, revision_rows + 1) > 0;
+    if !has_revisions && state.shown.lesson().is_some_and(|lesson| lesson.is_about_revisions) {
+        return revisions::draw(state, canvas, area);
+    }
+    let mut rest = area;
+    let log_rows = (MIN_RAFT_LOG_ROWS + spare.0).min(MAX_RAFT_LOG_ROWS);
+    raft_log::draw(state, canvas, take_pane(&mut rest, 1, log_rows), logs);
+    draw_store(state, canvas, rest);
 }
 
 fn min_height(members: usize) -> u16 {
@@ -79,7 +106,7 @@ impl SpareRows {
 
 fn draw_cluster(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     // A scenario with leases shows them in its diagram, and the coach needs the rows.
-    let has_leases = state.shown.coach.is_none();
+    let has_leases = state.shown.lesson().is_none();
     let shown = state.members();
     let log_rows = 1 + height(shown.rows.len());
     if !has_leases && (MIN_REVISION_ROWS + log_rows..min_height(shown.rows.len())).contains(&area.height) {

@@ -127,7 +127,7 @@ fn coach_window_and_lab_menu_match_stored_screens() {
         let mut s = with(sample_coach_view());
         press(&mut s, "A j");
         insta::assert_snapshot!(format!("coach_acts_{width}x{height}"), text(&mut s, width, height));
-        let mut s = with(solved_coach_view());
+        let mut s = with(CoachView { choices: Vec::new(), ..solved_coach_view() });
         press(&mut s, "A");
         insta::assert_snapshot!(format!("coach_acts_over_{width}x{height}"), text(&mut s, width, height));
     }
@@ -164,4 +164,14 @@ fn longest_task_is_the_first_row_of_the_coach() {
     let shown = text(&mut with(CoachView { task: task.clone(), ..sample_coach_view() }), 80, 24);
     let first = shown.lines().skip_while(|line| !line.contains("Coach: ")).nth(1).unwrap();
     assert!(first.contains(&format!("▸ {task}")), "{shown}");
+}
+
+#[test]
+fn conclusion_of_a_step_is_never_cut() {
+    let conclusion = format!("{}and nothing else.", "The watch stayed open without an event, ".repeat(4));
+    for coach in [hinted(), solved_coach_view()] {
+        let mut s = with(CoachView { conclusion: Some(conclusion.clone()), ..coach });
+        let shown = text(&mut s, 80, 24);
+        assert!(shown.split_whitespace().collect::<Vec<_>>().join(" ").contains(&conclusion), "{shown}");
+    }
 }

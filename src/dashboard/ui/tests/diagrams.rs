@@ -16,8 +16,41 @@ fn lease_list(count: u64) -> Value {
     json!({"at": test_time(), "count": count, "first": [lock, web]})
 }
 
+/// A new leader has overwritten entry 32 of m1. Many entries have followed.
+fn raft_log(count: usize) -> Value {
+    let members = (1..=count).map(|i| {
+        json!({"name": format!("m{i}"), "wal": "readable", "is_cut_off": false, "term": 3, "vote": "m2",
+            "last_index": 9_000, "skipped": []})
+    });
+    let rows = (31..=33).chain(8_980..=9_000).map(|index| {
+        let entry = match index {
+            31 => json!({"term": 2, "request": "put color=red"}),
+            32 => json!({"term": 3, "request": "new leader"}),
+            _ => json!({"term": 3, "request": "put n=1"}),
+        };
+        let mut cells = vec![json!({"entry": entry, "is_committed": index < 9_000}); count];
+        if index == 32 {
+            cells[0]["overwritten"] = json!({"term": 2, "request": "put color=blue"});
+        }
+        json!({"index": index, "cells": cells})
+    });
+    json!({"members": members.collect::<Value>(), "rows": rows.collect::<Value>(), "settled_index": 8_999})
+}
+
+fn stock_writes() -> Value {
+    let read = json!({"stock": 9, "mod_revision": 4});
+    json!({"shops": [read, read], "writes": [
+        {"index": 9, "condition": "always", "value": "10", "revision": 2},
+        {"index": 10, "condition": "always", "value": "9", "revision": 3},
+        {"index": 11, "condition": "always", "value": "9", "revision": 4},
+        {"index": 12, "condition": {"mod_revision": 4}, "value": "8", "revision": 5},
+        {"index": 13, "condition": {"mod_revision": 4}, "value": "8"},
+        {"index": 14, "condition": "other", "value": "hi", "revision": 6},
+    ]})
+}
+
 /// Returns each diagram by its name, as a recording stores it.
-fn diagrams() -> [(&'static str, Value); 6] {
+fn diagrams() -> [(&'static str, Value); 7] {
     let progress = |name, logged, applied: Option<u64>| {
         json!({"name": name, "is_delayed": name == "m3", "was_running": true, "is_overwritten": false,
             "logged_after": logged, "committed_after": applied, "applied_after": applied})
@@ -33,7 +66,6 @@ fn diagrams() -> [(&'static str, Value); 6] {
     let put = |at, version, created, value| json!({"revision": at, "put": {"version": version, "create_revision": created, "value_size": 4, "value": value}});
     let changes = [put(2, 1, 2, "red"), put(3, 2, 2, "green"), json!({"revision": 4}), put(5, 1, 5, "blue")];
     let history = json!({"key": "color", "current_revision": 5, "compact_revision": 3, "changes": changes});
-    let log = |name, skipped: &[[u64; 2]]| json!({"name": name, "last_index": 9_000, "skipped": skipped});
     let map = |stage, size: u64, in_use: u64, parts: [u8; 4]| json!({"stage": stage, "size": size << 20, "in_use": in_use << 20, "parts": parts});
     let maps = [
         map("start", 8, 8, [100; 4]),
@@ -46,13 +78,14 @@ fn diagrams() -> [(&'static str, Value); 6] {
             "write",
             json!({"leader": "m1", "answered_after": 20, "has_failed": false, "entry": entry, "members": members}),
         ),
+        ("txn", stock_writes()),
         ("reads", json!(reads)),
         ("history", json!({"history": history, "removed": 1})),
         (
             "leases",
             json!({"list": lease_list(2), "is_renewed": false, "lock_remaining": 12, "refill": [30, 45]}),
         ),
-        ("logs", json!([log("m1", &[]), log("m2", &[]), log("m3", &[[900, 8_000]])])),
+        ("logs", raft_log(3)),
         ("pages", json!({"name": "m2", "maps": maps})),
     ]
 }
@@ -75,10 +108,20 @@ fn diagrams_open_by_themselves_and_match_stored_screens() {
     }
 }
 
+#[test]
+fn raft_log_shows_each_member_the_overwritten_entry_and_the_newest_one() {
+    for (count, (width, height)) in itertools::iproduct!(1..=7, [(80, 24), (120, 40), (200, 50)]) {
+        let shown = text(&mut with_diagram("logs", &raft_log(count)), width, height);
+        let heading = shown.lines().find(|line| line.contains("RAFT LOG")).unwrap();
+        assert!(heading.contains(&format!("m{count}")), "{shown}");
+        assert!(["was: ", "put color=blue", "9,000", " more"].iter().all(|t| shown.contains(t)), "{shown}");
+    }
+}
+
 fn replace_values(value: &mut Value, number: i64) {
     match value {
         Value::Number(_) => *value = number.into(),
-        Value::String(text) if ["m1", "m2", "red", "hi", "lab/lock"].contains(&text.as_str()) => {
+        Value::String(text) if ["m1", "m2", "red", "hi", "put n=1", "lab/lock"].contains(&text.as_str()) => {
             *text = "\x1b[2J".repeat(100);
         }
         Value::Array(values) => values.iter_mut().for_each(|value| replace_values(value, number)),

@@ -5,7 +5,6 @@ use ratatui::layout::Rect;
 use super::labels;
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, fit_columns, row, to_u16, top, width};
-use crate::diagnose::MemberKey;
 use crate::diagnose::Unit;
 use crate::diagnose::readings::{Aggregate, Reading};
 use crate::model::{MemberView, Role, Severity};
@@ -91,7 +90,7 @@ impl<'a> SignalGrid<'a> {
     ) {
         let (theme, glyphs) = (canvas.theme, canvas.glyphs);
         for (index, m) in self.members.iter().enumerate() {
-            let own = readings.iter().filter(|r| r.member == MemberKey::of(m));
+            let own = readings.iter().filter(|r| r.is_shown_at(m));
             let values = own.clone().filter_map(|r| Some((r, r.value(aggregate)?.0.number)));
             let Some((highest, value)) = values.max_by(|a, b| a.1.total_cmp(&b.1)) else {
                 canvas.right(self.cell(line, index), &format!("{}  ", glyphs.dash), theme.muted);

@@ -171,7 +171,7 @@ fn quorum_lost(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     }
     // After a restart, a member answers no client until there is a quorum. Then no snapshot is possible.
-    let repair = format!("repair the other voters, and do not restart {responding}");
+    let repair = format!("repair the other voters, and meanwhile do not restart {responding}");
     let next = if input.sources.backup_revision.is_some()
         && input.sources.backup_revision == input.view.revision
     {

@@ -27,6 +27,10 @@ fn press(s: &mut State, keys: &str) -> Vec<Effect> {
     keys.split(' ').flat_map(|k| update(s, Message::Key(Key::parse(k).unwrap()))).collect()
 }
 
+fn run(choice: usize) -> Effect {
+    Effect::Lab(LabRequest::RunAction(sample_coach_view().choices.remove(choice)))
+}
+
 fn refused(s: &mut State, key: &str) -> String {
     assert_eq!(press(s, key), [], "{key}");
     assert!(s.overlay.is_none(), "{key}");
@@ -65,12 +69,12 @@ fn only_enter_runs_the_selected_action() {
     assert_eq!(press(&mut s, "A"), []);
     assert_eq!(press(&mut s, "A"), [], "the key that opened it closes it");
     assert!(s.overlay.is_none());
-    assert_eq!(press(&mut s, "A enter"), [Effect::Lab(LabRequest::RunAction(0))]);
+    assert_eq!(press(&mut s, "A enter"), [run(0)]);
     assert!(s.overlay.is_none());
-    assert_eq!(press(&mut s, "A j enter"), [Effect::Lab(LabRequest::RunAction(1))]);
+    assert_eq!(press(&mut s, "A j enter"), [run(1)]);
     assert_eq!(press(&mut s, "A 2"), [], "a digit chooses");
-    assert_eq!(press(&mut s, "enter"), [Effect::Lab(LabRequest::RunAction(1))]);
-    assert_eq!(press(&mut s, "A 9 enter"), [Effect::Lab(LabRequest::RunAction(0))], "there is no ninth");
+    assert_eq!(press(&mut s, "enter"), [run(1)]);
+    assert_eq!(press(&mut s, "A 9 enter"), [run(0)], "there is no ninth");
     assert_eq!(press(&mut s, "A G enter"), [Effect::Lab(LabRequest::Restart)]);
     assert_eq!(press(&mut s, "A j esc"), []);
     assert!(s.overlay.is_none());
@@ -86,7 +90,7 @@ fn lab_menu_runs_the_entry_that_was_selected() {
     let mut now = sample_coach_view();
     now.choices.remove(0);
     update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(now.clone()))));
-    assert_eq!(press(&mut s, "enter"), [Effect::Lab(LabRequest::RunAction(0))], "it has another number now");
+    assert_eq!(press(&mut s, "enter"), [run(1)], "it has another number now");
     press(&mut s, "A");
     now.choices.clear();
     update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(now))));
@@ -103,8 +107,7 @@ fn lab_menu_runs_the_entry_that_was_selected() {
         "{:?}",
         s.toasts.current
     );
-    // After the end only a restart is possible. Without a scenario nothing is.
-    let mut s = state(Some(solved_coach_view()));
+    let mut s = state(Some(CoachView { choices: Vec::new(), ..solved_coach_view() }));
     assert_eq!(press(&mut s, "A enter"), [Effect::Lab(LabRequest::Restart)]);
 }
 

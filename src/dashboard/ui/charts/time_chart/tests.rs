@@ -3,6 +3,7 @@ use crate::testing::test_time;
 
 fn axis() -> TimeAxis<'static> {
     TimeAxis {
+        readings: &[],
         history: Box::leak(Box::default()),
         cursor: None,
         end: test_time(),

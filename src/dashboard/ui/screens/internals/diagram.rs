@@ -5,15 +5,17 @@ use itertools::Itertools;
 use ratatui::layout::Rect;
 
 use super::leases::draw_list;
+use super::raft_log;
+use super::txn::draw_txn;
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, columns_of, row, to_u16, top};
 use crate::dashboard::ui::widgets::bar;
 use crate::lab::view::diagram::{
-    Diagram, HistoryDiagram, LeaseDiagram, MemberLog, MemberReads, PagesDiagram, ReadAnswer, WriteDiagram,
+    Diagram, HistoryDiagram, LeaseDiagram, MemberReads, PagesDiagram, ReadAnswer, WriteDiagram,
 };
 use crate::model::text::shell_quoted;
 use crate::model::units::{tenths_of_seconds, thousands};
-use crate::model::{MemberState, RaftIndex, Role};
+use crate::model::{MemberState, Role};
 use crate::snapshot::WalPut;
 
 /// Returns the number of rows that it used.
@@ -22,8 +24,12 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, diagram: &
         Diagram::Write(write) => draw_write(state, canvas, area, write),
         Diagram::Reads(reads) => draw_reads(state, canvas, area, reads),
         Diagram::History(history) => draw_history(state, canvas, area, history),
+        Diagram::Txn(txn) => draw_txn(canvas, area, txn),
         Diagram::Leases(leases) => draw_leases(state, canvas, area, leases),
-        Diagram::Logs(logs) => draw_logs(state, canvas, area, logs),
+        Diagram::Logs(logs) => {
+            raft_log::draw(state, canvas, area, logs);
+            area.height
+        }
         Diagram::Pages(pages) => draw_pages(canvas, area, pages),
     }
 }
@@ -96,8 +102,8 @@ fn draw_write(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, write: &
     let all = write.members.len();
     let majority = write.members.len() / 2 + 1;
     let wals = format!("{saved} of {all} members have the entry in their WAL. The quorum is {majority}.");
-    let (client, style) = match (&write.leader, write.answered_after) {
-        (None, _) => ("The client has not sent a put yet.".to_owned(), theme.muted),
+    let (client, style) = match (&write.leader, write.describe_answer()) {
+        (None, _) if write.entry.is_none() => ("The client has not sent a put yet.".to_owned(), theme.muted),
         _ if write.members.iter().any(|m| m.is_overwritten) => {
             ("No quorum had the entry, and a new leader has overwritten it.".to_owned(), theme.critical)
         }
@@ -107,8 +113,8 @@ fn draw_write(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, write: &
         (_, None) if write.has_failed => {
             ("The client got no OK. The entry may still be committed later.".to_owned(), theme.critical)
         }
-        (_, None) => ("The client waits.".to_owned(), theme.warning),
-        (_, Some(time)) => (format!("The client got OK after {}.", tenths_of_seconds(time)), theme.ok),
+        (_, None) => ("The client has no OK yet.".to_owned(), theme.warning),
+        (_, Some(answer)) => (answer, theme.ok),
     };
     canvas.text(row(rest, 0), 1, &client, style);
     if let Some(entry) = &write.entry {
@@ -230,54 +236,6 @@ fn draw_history(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, diagra
         canvas.text(row(inner, 8), 1, &command, theme.muted);
     }
     10
-}
-
-/// The entries in the WAL of each member, as lines on one scale.
-fn draw_logs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, logs: &[MemberLog]) -> u16 {
-    const FIRST_COLUMN: u16 = 16;
-    const INDEX_COLUMNS: u16 = 8;
-    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let inner = canvas.section(area, "WAL FILES");
-    let legend = format!("{} entries   {} never received   S snapshot", glyphs.history, glyphs.free);
-    canvas.text(area, FIRST_COLUMN, &legend, theme.muted);
-    canvas.right(area, "INDEX ", theme.muted);
-    let newest = logs.iter().map(|log| log.last_index).max().unwrap_or(RaftIndex(0));
-    let track = area.width.saturating_sub(FIRST_COLUMN + INDEX_COLUMNS + 1);
-    let mut note = ("All members have the same entries.".to_owned(), theme.text);
-    for (y, log) in (0..inner.height).zip(logs) {
-        let line = row(inner, y);
-        let role = format!(" {}", role_or_state(state, &log.name));
-        canvas.spans(line, 1, &[(&log.name, theme.strong), (&role, theme.muted)]);
-        let length = log_cells(log.last_index, newest, track);
-        canvas.text(line, FIRST_COLUMN, &glyphs.history.repeat(length.into()), theme.accent);
-        canvas.right(line, &format!("{} ", thousands(log.last_index.0)), theme.text);
-        for (first, last) in &log.skipped {
-            let start = log_cells(*first, newest, track);
-            let end = log_cells(*last, newest, track);
-            let gap = glyphs.free.repeat(end.saturating_sub(start + 1).into());
-            canvas.spans(line, FIRST_COLUMN + start, &[(&gap, theme.muted), ("S", theme.warning)]);
-            let (first, last) = (thousands(first.0), thousands(last.0));
-            note = (
-                format!("{} got a snapshot instead of the entries {first} to {last}.", log.name),
-                theme.warning,
-            );
-        }
-    }
-    if let Some(log) = logs.iter().filter(|log| log.last_index < newest).min_by_key(|log| log.last_index) {
-        let missing = thousands(log.last_index.behind(newest));
-        note = (
-            format!("Entries that {} does not have: {missing}. The leader keeps at least 5,000.", log.name),
-            theme.warning,
-        );
-    }
-    let members = to_u16(logs.len()).min(inner.height);
-    canvas.text(row(inner, members), 1, &note.0, note.1);
-    members + 2
-}
-
-#[allow(clippy::cast_precision_loss)] // a share of a line
-fn log_cells(index: RaftIndex, newest: RaftIndex, track: u16) -> u16 {
-    bar::cells((index.0 as f64 / newest.0.max(1) as f64).min(1.0), track)
 }
 
 /// The page maps of one db file after each stage, on one scale.
