@@ -161,7 +161,8 @@ pub(crate) fn context(name: &str, view: &ClusterEvidence) -> ContextRow {
 pub(crate) fn cluster_without_findings(n: usize) -> ClusterEvidence {
     let mut view = healthy(n);
     for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
-        (status.db_size, status.db_size_in_use) = (Some(Bytes(438 << 20)), Some(Bytes(400 << 20)));
+        status.db_size = Some(Bytes(438 << 20));
+        status.db_size_in_use = Some(Bytes(400 << 20));
     }
     view
 }
@@ -171,17 +172,20 @@ pub(crate) fn contexts() -> Vec<ContextRow> {
     let refusal = "nothing listens on 10.0.0.2:2379: is etcd running there?";
     let mut lost = with_state(healthy(3), 1, MemberState::Refused, "nothing listens on 10.0.0.2:2379");
     lost = with_state(lost, 2, MemberState::Hung, "accepts TCP, no response for 6 s");
-    (lost.members[0].state, lost.members[0].role, lost.leader) =
-        (MemberState::NoLeader, Role::Follower, None);
+    lost.members[0].state = MemberState::NoLeader;
+    lost.members[0].role = Role::Follower;
+    lost.leader = None;
     let mut full = healthy(3);
     full.alarms = vec![Alarm { member: full.members[1].id.unwrap(), kind: AlarmKind::NoSpace }];
     for status in full.members.iter_mut().filter_map(|m| m.status.as_mut()) {
-        (status.db_size, status.db_quota) = (Some(Bytes(18_210_816)), Some(Bytes(16 << 20)));
+        status.db_size = Some(Bytes(18_210_816));
+        status.db_quota = Some(Bytes(16 << 20));
     }
     // Before 3.6 the quota is unknown without `/metrics`.
     let mut old = cluster_without_findings(3);
     for (i, status) in (0_u32..).zip(old.members.iter_mut().filter_map(|m| m.status.as_mut())) {
-        (status.db_quota, status.storage_version) = (None, None);
+        status.db_quota = None;
+        status.storage_version = None;
         status.version = if i == 0 { "3.5.16".into() } else { "3.5.17".into() };
     }
     let password = "user root has no password: it is from context payments-eu2, line 31 of the config \

@@ -309,8 +309,9 @@ impl NextStep {
     #[must_use]
     pub(crate) fn with_log_screen(mut self) -> Self {
         for step in self.steps.iter_mut().filter(|step| step.is_about_log) {
-            (step.host, step.text, step.means) =
-                (None, "see etcd's log".into(), Means::Action(Action::ShowLog));
+            step.host = None;
+            step.text = "see etcd's log".into();
+            step.means = Means::Action(Action::ShowLog);
         }
         self
     }

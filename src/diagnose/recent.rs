@@ -99,7 +99,8 @@ pub fn list_recent_events(
             folded.iter().position(|old| old.member == event.member && old.text == event.text)
         {
             let old = folded.remove(index);
-            (event.first_at, event.count) = (old.first_at, old.count + event.count);
+            event.first_at = old.first_at;
+            event.count = old.count + event.count;
         }
         folded.push(event);
     }

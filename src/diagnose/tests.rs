@@ -56,7 +56,8 @@ fn changed(change: impl FnOnce(&mut ClusterEvidence)) -> ClusterEvidence {
 
 fn size(view: &mut ClusterEvidence, index: usize, size: u64, in_use: u64) {
     if let Some(s) = &mut view.members[index].status {
-        (s.db_size, s.db_size_in_use) = (Some(Bytes(size)), Some(Bytes(in_use)));
+        s.db_size = Some(Bytes(size));
+        s.db_size_in_use = Some(Bytes(in_use));
     }
 }
 
@@ -194,7 +195,10 @@ fn each_rule_finds_its_problem() {
         (
             "learner",
             Severity::Note,
-            changed(|v| (v.members[2].learner, v.members[2].role) = (true, Role::Learner)),
+            changed(|v| {
+                v.members[2].learner = true;
+                v.members[2].role = Role::Learner;
+            }),
         ),
         ("versions_differ", Severity::Warning, changed(|v| version(v, 1, "3.5.20"))),
         ("version_known_bad", Severity::Warning, all_versions("3.5.4")),
@@ -258,7 +262,8 @@ fn each_rule_finds_its_problem() {
             Severity::Warning,
             changed(|v| {
                 let mut stray = MemberView::unknown(test_time());
-                (stray.state, stray.endpoint) = (MemberState::Refused, Endpoint::parse("10.9.9.9:2379").ok());
+                stray.state = MemberState::Refused;
+                stray.endpoint = Endpoint::parse("10.9.9.9:2379").ok();
                 v.members.push(stray);
             }),
         ),
@@ -314,7 +319,8 @@ fn value_below_its_threshold_gives_no_finding() {
         changed(|v| v.members[1].lag = Some(1_000)),
         changed(|v| {
             let metrics = v.members[0].metrics_mut();
-            (metrics.open_fds, metrics.max_fds) = (Some(600), Some(1_000));
+            metrics.open_fds = Some(600);
+            metrics.max_fds = Some(1_000);
             metrics.proposals_pending = Some(100);
             // Much more than in use, but not enough to matter.
             metrics.resident_memory = Some(Bytes(1 << 30));
@@ -335,7 +341,8 @@ fn value_below_its_threshold_gives_no_finding() {
 fn first_next_step_depends_on_the_member_states() {
     use MemberState::{Hung, NoLeader, Ok, Refused};
     let learner = |mut view: ClusterEvidence| {
-        (view.members[2].learner, view.members[2].role) = (true, Role::Learner);
+        view.members[2].learner = true;
+        view.members[2].role = Role::Learner;
         view
     };
     let of = |states: [MemberState; 3]| (0..3).fold(clean(), |view, i| with_state(view, i, states[i], "why"));

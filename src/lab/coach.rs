@@ -375,7 +375,8 @@ impl Coach {
             MYSTERY.clone_into(&mut view.scenario);
             view.title = "Mystery".into();
             view.symptom = "Something is wrong with this cluster.".into();
-            (view.step, view.step_count) = (1, 1);
+            view.step = 1;
+            view.step_count = 1;
             view.task = "Fix the problem: all members healthy, writes work, and no data is lost.".into();
             view.where_to_look = "1 Overview, 2 Members and 4 Log; e explains".into();
             view.missing = view.missing.map(|_| "the problem still exists".into());

@@ -202,7 +202,8 @@ async fn observe_leases(members: Vec<ObservedMember>, diagram: DiagramSender) {
         previous = if is_renewed { None } else { remaining };
         diagram.change(|diagram| {
             if let Diagram::Leases(leases) = diagram {
-                (leases.list, leases.lock_remaining) = (list, remaining);
+                leases.list = list;
+                leases.lock_remaining = remaining;
                 leases.refill = if is_renewed { None } else { refill.or(leases.refill) };
             }
         });

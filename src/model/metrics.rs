@@ -264,7 +264,8 @@ impl Histogram {
                 let part = if inside > 0.0 { (rank - below) / inside } else { 1.0 };
                 return Duration::try_from_secs_f64(lower + (le - lower) * part).ok();
             }
-            (lower, below) = (le, count);
+            lower = le;
+            below = count;
         }
         None
     }

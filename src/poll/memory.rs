@@ -198,7 +198,8 @@ impl MemoryFile {
             let revision = memory.record.revision.max(now.record.revision);
             let record = ClusterRecord { revision, ..accepted.record };
             if accepted.data.is_some() {
-                (memory.data, memory.data_dir) = (accepted.data, accepted.data_dir);
+                memory.data = accepted.data;
+                memory.data_dir = accepted.data_dir;
             }
             self.store_unless_foreign(&Memory {
                 record,

@@ -372,7 +372,8 @@ impl Merger {
         row.listed = true;
         row.separate = if row.state.is_responding() { None } else { self.separate_cluster(listed, urls) };
         if row.separate.is_some() {
-            (row.state, row.has_peers) = (MemberState::Unreachable, Some(false));
+            row.state = MemberState::Unreachable;
+            row.has_peers = Some(false);
             row.detail = Some("its etcd runs as a separate cluster".into());
         } else {
             self.correct_unreached(&mut row, sources.iter().any(|s| s.typed));
@@ -391,24 +392,28 @@ impl Merger {
         if !best.row.state.is_responding() {
             row.latency = None;
         }
-        (row.state, row.detail) = if self.was_removed(best) {
+        let (state, detail) = if self.was_removed(best) {
             let detail = "removed from the cluster, but its process still runs";
             (MemberState::Removed, Some(UntrustedText::from(detail)))
         } else {
             best.effective_state()
         };
+        row.state = state;
+        row.detail = detail;
         // Old values from another endpoint of the same member are better than none.
         let rows = sources.iter().map(|s| &s.row);
         if let Some(newest) = rows.clone().filter(|r| r.status.is_some()).max_by_key(|r| r.status_at) {
             row.learner = newest.status.as_ref().is_some_and(|s| s.is_learner);
             row.status.clone_from(&newest.status);
-            (row.status_requested_at, row.status_at) = (newest.status_requested_at, newest.status_at);
+            row.status_requested_at = newest.status_requested_at;
+            row.status_at = newest.status_at;
         }
         let scraped = rows.filter(|r| r.metrics.is_some()).max_by_key(|r| r.metrics_at);
         row.clock = scraped.and_then(|r| r.clock);
         if let Some(newest) = scraped {
             row.metrics.clone_from(&newest.metrics);
-            (row.metrics_requested_at, row.metrics_at) = (newest.metrics_requested_at, newest.metrics_at);
+            row.metrics_requested_at = newest.metrics_requested_at;
+            row.metrics_at = newest.metrics_at;
             row.scrape_requested_at = newest.scrape_requested_at;
         }
         Some(row)
@@ -574,7 +579,8 @@ impl Merger {
         let silent = isolated.filter(|id| self.activity(*id) == Some(PeerActivity::Silent)).count();
         if silent > 0 && silent * 2 >= voters.count() {
             for m in members.iter_mut().filter(|m| m.state.is_healthy()) {
-                (m.state, m.detail) = (MemberState::NoLeader, Some("too few voters send it messages".into()));
+                m.state = MemberState::NoLeader;
+                m.detail = Some("too few voters send it messages".into());
             }
         }
     }

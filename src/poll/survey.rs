@@ -108,7 +108,8 @@ impl SurveyOptions {
         if port == PortState::Open
             && let Some((cluster_id, members)) = self.ask_peer_urls(&record.peer_urls, credentials).await
         {
-            (etcd.cluster_id, etcd.members) = (Some(cluster_id), members);
+            etcd.cluster_id = Some(cluster_id);
+            etcd.members = members;
         }
         let entry = etcd.members.iter().find(|m| m.has_peer_url(&record.peer_urls));
         let entry = entry.or_else(|| etcd.members.iter().find(|m| m.name == record.name)).unwrap_or(record);

@@ -40,7 +40,8 @@ impl<'a> MemberCursor<'a> {
 
     fn advance(&mut self, at: Timestamp) {
         let Some(scrape) = self.upcoming().filter(|scrape| scrape.at == at) else { return };
-        (self.next, self.is_pending) = (self.next + 1, true);
+        self.next = self.next + 1;
+        self.is_pending = true;
         self.failed_since = if scrape.sample.is_some() { None } else { self.failed_since.or(Some(at)) };
         if let Some(sample) = &scrape.sample {
             self.good = [Some((at, &**sample)), self.good[0], self.good[1]];

@@ -173,7 +173,8 @@ mod tests {
                 // These values do not compress well.
                 let noise = (second.unsigned_abs() * 7_919 + i as u64 * 104_729).wrapping_mul(0x9E37_79B9);
                 let status = m.status.as_mut().unwrap();
-                (status.raft_index.0, status.raft_applied_index.0) = (noise, noise.rotate_left(17));
+                status.raft_index.0 = noise;
+                status.raft_applied_index.0 = noise.rotate_left(17);
             }
             record(&mut recent, second, &RecordingEntry::View(Arc::new(wide)));
             assert!(recent.size() <= MAX_BYTES * 5 / 4, "{} at {second}", recent.size());

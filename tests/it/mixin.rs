@@ -52,7 +52,10 @@ fn history(name: &str) -> (ClusterEvidence, ClusterHistory) {
     for (i, name) in NAMES.iter().enumerate() {
         let mut m = MemberView::unknown(Timestamp::UNIX_EPOCH);
         m.id = Some(MemberId(i as u64 + 1));
-        (m.name, m.listed, m.role, m.state) = ((*name).into(), true, Role::Follower, MemberState::Ok);
+        m.name = (*name).into();
+        m.listed = true;
+        m.role = Role::Follower;
+        m.state = MemberState::Ok;
         members.push(m);
     }
     let mut view = ClusterEvidence::empty(Timestamp::UNIX_EPOCH);
@@ -78,7 +81,9 @@ fn history(name: &str) -> (ClusterEvidence, ClusterHistory) {
                     errors: Vec::new(),
                     downgrade_target: None,
                 });
-                (m.metrics, m.metrics_at, m.status_at) = (Some(sample.into()), Some(at), Some(at));
+                m.metrics = Some(sample.into());
+                m.metrics_at = Some(at);
+                m.status_at = Some(at);
                 m.state = MemberState::Ok;
             }
             Err(_) => m.state = MemberState::Refused,

@@ -277,7 +277,8 @@ fn draw_screens(state: &mut State) -> Vec<Buffer> {
         ui::draw(state, buffer.area, &mut buffer);
         buffers.push(buffer);
     }
-    (state.replay, state.toasts.current) = (replay, toast);
+    state.replay = replay;
+    state.toasts.current = toast;
     buffers
 }
 

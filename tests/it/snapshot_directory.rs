@@ -343,7 +343,8 @@ fn sigterm_ends_save_during_the_removal_of_old_snapshots() {
     std::fs::OpenOptions::new().write(true).open(&newest).unwrap().set_len(size + 32).unwrap();
     let path = SnapshotMetadata::path_of(&newest);
     let mut metadata: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-    (metadata["size"], metadata["sha256"]) = (json!(size), json!("00".repeat(32)));
+    metadata["size"] = json!(size);
+    metadata["sha256"] = json!("00".repeat(32));
     std::fs::write(path, serde_json::to_vec(&metadata).unwrap()).unwrap();
     let mut save = clean_command(program())
         .args(["snapshot", "save", "--keep-last", "1", "--endpoints", &test.endpoints])

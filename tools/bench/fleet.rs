@@ -41,7 +41,8 @@ async fn cluster(number: u64, since: Instant, running: &mut Vec<FakeEtcd>) -> Re
     let list: Vec<_> = (0..).zip(&addresses).map(member).collect();
     for (m, listener) in (0_u64..).zip(listeners) {
         let mut head = header(id(m), 0xcdf8_1819_4e3a_0000 + number);
-        (head.revision, head.raft_term) = (1_285_023, 7);
+        head.revision = 1_285_023;
+        head.raft_term = 7;
         let status = PbStatusResponse {
             header: Some(head),
             version: "3.6.5".into(),

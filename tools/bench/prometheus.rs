@@ -116,7 +116,8 @@ pub fn main() -> Result<()> {
             peer.push(curl(server.url())?);
             let (seconds, memory, count) = dashboard(server.url(), clusters)?;
             own.push(seconds);
-            (peak, queries) = (memory.max(peak), count);
+            peak = memory.max(peak);
+            queries = count;
         }
         let (peer, own) = (quantile_of(peer, 0.5), quantile_of(own, 0.5));
         println!(

@@ -97,7 +97,9 @@ impl Style {
     fn new(cell: &vt100::Cell) -> Self {
         let (mut color, mut background) = (rgb(cell.fgcolor()), rgb(cell.bgcolor()));
         if cell.inverse() {
-            (color, background) = (background.or(Some(BACKGROUND.into())), color.or(Some(TEXT.into())));
+            std::mem::swap(&mut color, &mut background);
+            color.get_or_insert_with(|| BACKGROUND.into());
+            background.get_or_insert_with(|| TEXT.into());
         }
         Self {
             color: color.unwrap_or_else(|| TEXT.into()),

@@ -59,7 +59,8 @@ fn show_found_installation(settings: &mut Settings) {
     let found = of_pods.or_else(|| Some((remembered_installation(settings)?.kind, Origin::EarlierRun)));
     let row = settings.rows.iter_mut().find(|row| row.setting == "installation" && row.value.is_none());
     if let Some((row, (kind, origin))) = row.zip(found) {
-        (row.value, row.origin) = (Some(kind.to_string()), origin);
+        row.value = Some(kind.to_string());
+        row.origin = origin;
     }
 }
 

@@ -66,7 +66,8 @@ pub(super) async fn confirm_plan(
     run: &mut CommandRun,
 ) -> Result<ConfirmedRun, NotStarted> {
     let PolledCluster { poller, view, dialer } = PolledCluster::connect(settings, access(settings)?).await?;
-    (run.cluster_id, run.cluster) = (view.cluster_id, settings.cluster_name(view.cluster_id));
+    run.cluster_id = view.cluster_id;
+    run.cluster = settings.cluster_name(view.cluster_id);
     require_reachable(&view)?;
     let mut request = request(&view)?;
     let planning = Activity::new("making the plan");

@@ -183,20 +183,24 @@ fn operation_step<'a>(i: usize, step: &'a Step, state: &'a StepState) -> StepJso
                 _ => false,
             };
             if has_size {
-                (json.before, json.after) = (measured.before, measured.after);
+                json.before = measured.before;
+                json.after = measured.after;
             }
-            (json.took_ms, json.note, json.file) =
-                (measured.took_ms, measured.note.as_deref(), measured.file.as_deref());
+            json.took_ms = measured.took_ms;
+            json.note = measured.note.as_deref();
+            json.file = measured.file.as_deref();
             outcome
         }
     };
-    (json.state, json.reason) = match outcome {
+    let (reported, reason) = match outcome {
         StepOutcome::Done => (ReportedState::Done, None),
         StepOutcome::Failed(reason) => (ReportedState::Failed, Some(reason.as_str())),
         StepOutcome::Unknown(reason) => (ReportedState::Unknown, Some(reason.as_str())),
         StepOutcome::Skipped(reason) => (ReportedState::Skipped, Some(reason.as_str())),
         StepOutcome::NotNeeded(reason) => (ReportedState::NotNeeded, Some(reason.as_str())),
     };
+    json.state = reported;
+    json.reason = reason;
     json
 }
 

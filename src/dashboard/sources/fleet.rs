@@ -82,7 +82,8 @@ fn first_state(contexts: &FleetContexts, display: &DisplayOptions) -> State {
     for warning in &contexts.common.warnings {
         state.show_error(printable(warning));
     }
-    (state.fleet, state.screen) = (Some(Box::new(fleet)), Screen::Fleet);
+    state.fleet = Some(Box::new(fleet));
+    state.screen = Screen::Fleet;
     state
 }
 

@@ -100,7 +100,8 @@ impl<'a> ClusterOptions<'a> {
         directory: &'a Path,
     ) -> Self {
         let mut options = Self::with_target(settings, PollTarget::Ready(poll), "lab".into(), origin);
-        (options.session.lab, options.lab_directory) = (true, Some(directory));
+        options.session.lab = true;
+        options.lab_directory = Some(directory);
         options
     }
 
@@ -300,9 +301,12 @@ impl<'a> ClusterSource<'a> {
             lab.open_internals();
         }
         if state.screen != Screen::Internals || state.is_paused() {
-            (self.leases, self.lease_task) = (None, None);
+            self.leases = None;
+            self.lease_task = None;
         } else if self.lease_task.is_none() && state.newest().view.has_ever_responded() {
-            (self.leases, self.lease_task) = self.keys.reader.clone().map(follow_leases).unzip();
+            let (leases, task) = self.keys.reader.clone().map(follow_leases).unzip();
+            self.leases = leases;
+            self.lease_task = task;
         }
         loop {
             tokio::select! {

@@ -290,7 +290,8 @@ impl State {
         swap(&mut self.shown, &mut live);
         change(self);
         swap(&mut self.shown, &mut live);
-        (self.live, self.replay) = (Some(live), replay);
+        self.live = Some(live);
+        self.replay = replay;
     }
 
     /// Shows a message at the bottom for a few seconds.

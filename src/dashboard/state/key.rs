@@ -71,9 +71,11 @@ impl Key {
         let (mut ctrl, mut alt, mut name) = (false, false, text);
         loop {
             if let Some(after) = name.strip_prefix("ctrl-").filter(|a| !a.is_empty()) {
-                (ctrl, name) = (true, after);
+                ctrl = true;
+                name = after;
             } else if let Some(after) = name.strip_prefix("alt-").filter(|a| !a.is_empty()) {
-                (alt, name) = (true, after);
+                alt = true;
+                name = after;
             } else {
                 break;
             }

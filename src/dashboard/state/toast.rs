@@ -88,7 +88,8 @@ impl ToastQueue {
     /// With that clock, the message could expire before it is drawn.
     pub(crate) fn start(&mut self, now: Timestamp) {
         if let Some(toast) = self.current.as_mut().filter(|toast| !toast.has_started) {
-            (toast.shown_at, toast.has_started) = (now, true);
+            toast.shown_at = now;
+            toast.has_started = true;
         }
     }
 

@@ -39,7 +39,10 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
     state.toasts.is_replying = matches!(msg, Message::Key(_) | Message::Paste(_) | Message::Click(..));
     match &msg {
         Message::Key(key) => state.is_after_enter = key.code == KeyCode::Enter,
-        Message::Click(..) => (state.is_after_enter, state.is_paste) = (false, false),
+        Message::Click(..) => {
+            state.is_after_enter = false;
+            state.is_paste = false;
+        }
         _ => {}
     }
     delete::before_message(state, &msg);
@@ -109,7 +112,8 @@ fn on_change(state: &mut State, msg: Message) {
         Message::Tick(now) => {
             // A replay uses the time of the recording.
             if state.replay.is_none() {
-                (state.shown.data_time, state.shown.display_time) = (now, now);
+                state.shown.data_time = now;
+                state.shown.display_time = now;
             }
             state.set_wall_time(now);
         }
@@ -161,7 +165,8 @@ fn on_replay_event(state: &mut State, event: ReplayEvent) {
         }
         (ReplayEvent::Time(at, clock), replay) => {
             if let Some(replay) = replay {
-                (replay.player.at, replay.clock) = (at, clock);
+                replay.player.at = at;
+                replay.clock = clock;
                 if replay.player.playing && at >= replay.length {
                     replay.player.playing = false;
                     state.show_message("the end of the recording");

@@ -197,8 +197,8 @@ mod tests {
             m.metrics_at = Some(test_time());
             let metrics = m.metrics_mut();
             metrics.compact_revision = Some(Revision(5));
-            (metrics.compactions, metrics.started_at) =
-                (Some(0), test_time().checked_sub(100 * METRICS_INTERVAL * 60).ok());
+            metrics.compactions = Some(0);
+            metrics.started_at = test_time().checked_sub(100 * METRICS_INTERVAL * 60).ok();
         }
         for seconds in [0, 19, 21, 59, 70] {
             view.at = test_time() + Duration::from_secs(seconds);
@@ -218,8 +218,8 @@ mod tests {
             for m in &mut view.members {
                 m.status_at = Some(now);
                 let status = m.status.as_mut().unwrap();
-                (status.db_size, status.db_size_in_use) =
-                    (Some(Bytes(size << 20)), Some(Bytes(in_use << 20)));
+                status.db_size = Some(Bytes(size << 20));
+                status.db_size_in_use = Some(Bytes(in_use << 20));
             }
             summarize(&mut diagnoser, &view).verdict.kind
         };

@@ -63,7 +63,8 @@ impl KeyTasks {
         let is_wanted =
             matches!(state.screen, Screen::Keys | Screen::Load) && state.newest().view.has_ever_responded();
         if !is_wanted {
-            (self.location, self.watch) = (None, None);
+            self.location = None;
+            self.watch = None;
             return;
         }
         let Some(reader) = &self.reader else { return };
@@ -84,7 +85,8 @@ impl KeyTasks {
 
     /// The next call of [`Self::follow`] counts again.
     pub(crate) fn refresh(&mut self) {
-        (self.location, self.refreshed_at) = (None, Timestamp::now());
+        self.location = None;
+        self.refreshed_at = Timestamp::now();
     }
 
     pub(crate) fn read_sizes(&mut self) {

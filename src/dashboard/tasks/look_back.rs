@@ -86,7 +86,8 @@ impl LookBack {
     /// Frees its memory when the screen shows the current time again.
     pub(crate) fn close_unused(&mut self, state: &State) {
         if state.replay.is_none() {
-            (self.opened, self.reading) = (None, None);
+            self.opened = None;
+            self.reading = None;
         }
     }
 

@@ -131,8 +131,15 @@ fn no_space() -> ClusterEvidence {
 fn connecting() -> ClusterEvidence {
     let mut view = healthy(2);
     for m in &mut view.members {
-        (m.id, m.status, m.status_at, m.latency, m.lag) = (None, None, None, None, None);
-        (m.name, m.role, m.state, m.listed) = ("".into(), Role::Unknown, MemberState::Connecting, false);
+        m.id = None;
+        m.status = None;
+        m.status_at = None;
+        m.latency = None;
+        m.lag = None;
+        m.name = "".into();
+        m.role = Role::Unknown;
+        m.state = MemberState::Connecting;
+        m.listed = false;
     }
     ClusterView { members: view.members.clone(), ..ClusterView::empty(view.at) }.into()
 }
@@ -156,7 +163,9 @@ fn out_of_reach() -> ClusterEvidence {
         "no response to a TCP connect within 2.0 s: the host is down, or packets are dropped",
     );
     let m = &mut view.members[1];
-    (m.status, m.status_at, m.has_peers) = (None, None, Some(true));
+    m.status = None;
+    m.status_at = None;
+    m.has_peers = Some(true);
     view
 }
 
@@ -167,8 +176,14 @@ fn odd() -> ClusterEvidence {
     view.members[3].role = Role::Learner;
     view.members[3].name = "learner-4".into();
     let m = &mut view.members[4];
-    (m.name, m.role, m.state) = ("".into(), Role::Unstarted, MemberState::Unstarted);
-    (m.endpoint, m.status, m.status_at, m.latency, m.lag) = (None, None, None, None, None);
+    m.name = "".into();
+    m.role = Role::Unstarted;
+    m.state = MemberState::Unstarted;
+    m.endpoint = None;
+    m.status = None;
+    m.status_at = None;
+    m.latency = None;
+    m.lag = None;
     view.conflicts = vec![Conflict::OtherCluster {
         endpoint: Endpoint::parse("https://10.9.9.9:2379").unwrap(),
         cluster_id: ClusterId(0xbad),
@@ -282,7 +297,8 @@ fn paused_display_shows_one_view() {
             view.revision = Some(crate::model::Revision(2_000_000));
             let now = view.at;
             for m in &mut view.members {
-                (m.status_at, m.latency) = (Some(now), Some(Duration::from_millis(second)));
+                m.status_at = Some(now);
+                m.latency = Some(Duration::from_millis(second));
             }
             update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
             update(

@@ -18,7 +18,8 @@ pub struct MaintenancePeriods(Vec<RangeInclusive<Timestamp>>);
 impl MaintenancePeriods {
     pub(crate) fn add(&mut self, mut from: Timestamp, mut to: Timestamp) {
         while let Some(last) = self.0.pop_if(|last| from <= *last.end()) {
-            (from, to) = (from.min(*last.start()), to.max(*last.end()));
+            from = from.min(*last.start());
+            to = to.max(*last.end());
         }
         self.0.retain(|period| time_between(*period.end(), to) <= COARSE_SPAN);
         self.0.push(from..=to);

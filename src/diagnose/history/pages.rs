@@ -85,9 +85,12 @@ impl TrendTracker {
             extend(low, now, Ordering::Less);
             extend(high, now, Ordering::Greater);
             if now.in_use - low.in_use >= noise {
-                (self.reached, self.direction) = (now, Some(Ordering::Greater));
+                self.reached = now;
+                self.direction = Some(Ordering::Greater);
             } else if high.in_use - now.in_use >= noise {
-                (self.start, self.reached, self.direction) = (*high, now, Some(Ordering::Less));
+                self.start = *high;
+                self.reached = now;
+                self.direction = Some(Ordering::Less);
             }
             return None;
         };
@@ -104,7 +107,8 @@ impl TrendTracker {
 /// Moves a turning point if the size in use went further.
 fn extend(extreme: &mut TurningPoint, now: TurningPoint, direction: Ordering) {
     if now.in_use == extreme.in_use {
-        (extreme.last, extreme.size) = (now.last, now.size);
+        extreme.last = now.last;
+        extreme.size = now.size;
     } else if now.in_use.cmp(&extreme.in_use) == direction {
         *extreme = now;
     }

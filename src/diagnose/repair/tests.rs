@@ -138,7 +138,8 @@ fn follow(world: &mut World, others_return: bool) -> Result<bool, String> {
             if others_return {
                 for host in members.iter().map(host_number) {
                     let host = &mut world.hosts[host];
-                    (host.is_running, host.link) = (host.can_start(), Link::Open);
+                    host.is_running = host.can_start();
+                    host.link = Link::Open;
                 }
             }
             if *world == before {
@@ -238,7 +239,8 @@ fn make_cluster(world: &mut World, source: &RepairSource, text: &str) -> Result<
         (0..world.hosts.len()).filter(has_old_data).all(is_named),
         "it does not name a member that may return",
     )?;
-    (world.hosts[host].disk, world.hosts[host].is_running) = (Some(Disk::restored(host, kept)), true);
+    world.hosts[host].disk = Some(Disk::restored(host, kept));
+    world.hosts[host].is_running = true;
     Ok(true)
 }
 
@@ -409,7 +411,9 @@ fn member_that_the_others_wait_for_is_started_or_restored() {
         let mut evidence = world(states).observe(0);
         let etcd = running_etcd(&mut evidence, 0);
         etcd.members[0].client_urls.clear();
-        (etcd.cluster_id, etcd.has_leader, etcd.revision) = (Some(ClusterId(cluster)), None, None);
+        etcd.cluster_id = Some(ClusterId(cluster));
+        etcd.has_leader = None;
+        etcd.revision = None;
         evidence
     };
     let repair = |evidence: &RepairEvidence| choose_repair(evidence).repair;
@@ -419,11 +423,13 @@ fn member_that_the_others_wait_for_is_started_or_restored() {
     }
     // m2 was added, and has started with --initial-cluster-state=new.
     let mut evidence = awaited(&[RUNNING, RUNNING], 7);
-    (evidence.peers[0].record.name, evidence.own.has_quorum) = (UntrustedText::default(), false);
+    evidence.peers[0].record.name = UntrustedText::default();
+    evidence.own.has_quorum = false;
     assert!(matches!(repair(&evidence), Repair::NewCluster(_)));
 
     let mut evidence = world(&[STOPPED, RUNNING, STOPPED]).observe(0);
-    (evidence.own.origin, evidence.own.cluster_id) = (DataOrigin::Restore, Some(ClusterId(7)));
+    evidence.own.origin = DataOrigin::Restore;
+    evidence.own.cluster_id = Some(ClusterId(7));
     evidence.peers[0].record.client_urls.clear();
     assert_eq!(repair(&evidence), Repair::RestoreOthers(vec!["m2".into()]));
 
@@ -456,7 +462,8 @@ fn old_address_that_leads_to_this_host_or_to_another_program_is_no_member() {
     let mut evidence = restored.observe(0);
     let own_reply = restored.observe(1).peers.remove(0).state;
     for (id, state) in [(5, own_reply), (0, PeerState::Running(RunningEtcd::default()))] {
-        (evidence.peers[0].record.id, evidence.peers[0].state) = (MemberId(id), state);
+        evidence.peers[0].record.id = MemberId(id);
+        evidence.peers[0].state = state;
         assert_eq!(objections(&evidence, 0, false, 25), []);
     }
 }

@@ -104,6 +104,7 @@ fn downgrade(input: &Evidence<'_>, found: &mut FindingCollector) {
             .after("finish it, one member at a time");
         let f = found.add(Severity::Warning, None, line, next);
         f.past_statement = format!("a downgrade to {target} was in progress").into();
-        (f.key.subject, f.evidence) = (Some("downgrade".into()), version_of_each(input).collect());
+        f.key.subject = Some("downgrade".into());
+        f.evidence = version_of_each(input).collect();
     }
 }

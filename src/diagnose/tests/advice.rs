@@ -27,7 +27,9 @@ fn changed(change: impl FnOnce(&mut ClusterEvidence)) -> ClusterEvidence {
 fn sizes(view: &mut ClusterEvidence, index: usize, size: u64, in_use: u64, quota: u64) {
     let status = view.members[index].status.as_mut().unwrap();
     let bytes = |mib: u64| Some(Bytes(mib * MIB));
-    (status.db_size, status.db_size_in_use, status.db_quota) = (bytes(size), bytes(in_use), bytes(quota));
+    status.db_size = bytes(size);
+    status.db_size_in_use = bytes(in_use);
+    status.db_quota = bytes(quota);
 }
 
 fn raise_nospace(view: &mut ClusterEvidence, index: usize) {
@@ -82,7 +84,8 @@ fn nospace_names_the_member_with_free_pages() {
 fn learner_changes_the_advice_on_voters() {
     let mut view = cluster_without_findings(3);
     for (index, rule) in [(2, "voter_count"), (1, "voter_count")] {
-        (view.members[index].learner, view.members[index].role) = (true, Role::Learner);
+        view.members[index].learner = true;
+        view.members[index].role = Role::Learner;
         assert!(found(&view, rule).next.to_string().starts_with("finish adding m"));
     }
 }
@@ -91,7 +94,8 @@ fn learner_changes_the_advice_on_voters() {
 fn nospace_of_a_member_that_is_down_is_not_over() {
     let view = changed(|v| {
         raise_nospace(v, 1);
-        (v.members[1].state, v.members[1].status) = (MemberState::Refused, None);
+        v.members[1].state = MemberState::Refused;
+        v.members[1].status = None;
     });
     let f = found(&view, "alarm_nospace");
     assert_eq!(f.next.to_string(), "start and defragment m2 first, then disarm the alarm");
@@ -125,7 +129,8 @@ fn next_step_for_a_full_quota_depends_on_its_contents() {
                 sizes(v, i, size, in_use, 2_048);
                 let head = v.revision.unwrap().0;
                 let metrics = v.members[i].metrics_mut();
-                (metrics.keys, metrics.compact_revision) = (Some(keys), Some(Revision(head - kept)));
+                metrics.keys = Some(keys);
+                metrics.compact_revision = Some(Revision(head - kept));
             }
         });
         let f = found(&view, "quota_nearly_full");
@@ -154,7 +159,8 @@ fn negative_quota_means_no_limit() {
 fn fragmented_learner_is_promoted_first() {
     let learner = |fragmented: &[usize]| {
         changed(|v| {
-            (v.members[2].learner, v.members[2].role) = (true, Role::Learner);
+            v.members[2].learner = true;
+            v.members[2].role = Role::Learner;
             for i in fragmented {
                 sizes(v, *i, 900, 300, 2_048);
             }
@@ -228,7 +234,9 @@ fn moving_a_slow_leader_is_recommended_only_with_a_faster_disk() {
 #[test]
 fn learner_that_catches_up_has_no_lag_finding() {
     let view = changed(|v| {
-        (v.members[2].learner, v.members[2].role, v.members[2].lag) = (true, Role::Learner, Some(50_000));
+        v.members[2].learner = true;
+        v.members[2].role = Role::Learner;
+        v.members[2].lag = Some(50_000);
     });
     let worst = findings_after(&view, &ClusterHistory::default(), Sources::default())
         .iter()
@@ -311,7 +319,10 @@ fn unstarted_member_does_not_turn_stopped_members_into_a_network_problem() {
 
 #[test]
 fn unstarted_voter_is_removed_by_its_id() {
-    let view = changed(|v| (v.members[2].state, v.members[2].name) = (MemberState::Unstarted, "".into()));
+    let view = changed(|v| {
+        v.members[2].state = MemberState::Unstarted;
+        v.members[2].name = "".into();
+    });
     let command = found(&view, "member_not_serving").next.command(&view.connection).unwrap();
     assert!(command.ends_with(&format!("member remove {}", view.members[2].id.unwrap())), "{command}");
 }
@@ -328,8 +339,10 @@ fn advice_for_a_hung_member_names_its_host_and_not_a_tunnel() {
     ] {
         let view = changed(|v| {
             let m = &mut v.members[1];
-            (m.state, m.endpoint) = (MemberState::Hung, Some(Endpoint::parse(endpoint).unwrap()));
-            (m.peer_urls, m.client_urls) = (vec![advertised.into()], Vec::new());
+            m.state = MemberState::Hung;
+            m.endpoint = Some(Endpoint::parse(endpoint).unwrap());
+            m.peer_urls = vec![advertised.into()];
+            m.client_urls = Vec::new();
         });
         let next = found(&view, "member_not_serving").next.to_string();
         assert!(next.starts_with(start), "{advertised}, {endpoint}: {next}");
@@ -339,9 +352,11 @@ fn advice_for_a_hung_member_names_its_host_and_not_a_tunnel() {
 #[test]
 fn endpoint_of_a_replaced_member_may_belong_to_the_new_one() {
     let mut view = cluster_without_findings(4);
-    (view.members[3].listed, view.members[3].state) = (false, MemberState::Refused);
+    view.members[3].listed = false;
+    view.members[3].state = MemberState::Refused;
     assert_eq!(found(&view, "stray_endpoint").next.to_string(), "correct --endpoints");
-    (view.members[2].learner, view.members[2].state) = (true, MemberState::Unstarted);
+    view.members[2].learner = true;
+    view.members[2].state = MemberState::Unstarted;
     assert!(found(&view, "stray_endpoint").next.to_string().starts_with("start the new member"));
 }
 

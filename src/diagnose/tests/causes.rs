@@ -115,7 +115,8 @@ fn outage_is_shown_until_its_cause_has_lasted() {
 fn guessed_peer_url_needs_a_certificate_that_fits() {
     let mut view = probed([Hung; 3], [Open; 3], None);
     for probe in &mut view.peer_probes {
-        (probe.is_guessed, probe.certificate) = (true, Some(CertificateState::LacksAddress));
+        probe.is_guessed = true;
+        probe.certificate = Some(CertificateState::LacksAddress);
     }
     assert_eq!(diagnosed(&view)[0].observations, ["cause unknown"]);
     view.peer_probes[0].certificate = Some(CertificateState::Fits);
@@ -133,8 +134,10 @@ fn filled(percent: u64, keys: u64) -> ClusterEvidence {
             size(view, i, percent << 20, percent << 20);
             quota(view, i, 100 << 20);
             let metrics = view.members[i].metrics_mut();
-            (metrics.keys, metrics.compact_revision) = (Some(keys), Some(Revision(0)));
-            (metrics.compactions, metrics.compacted_at) = (Some(0), None);
+            metrics.keys = Some(keys);
+            metrics.compact_revision = Some(Revision(0));
+            metrics.compactions = Some(0);
+            metrics.compacted_at = None;
             metrics.started_at = Some(test_time() - SignedDuration::from_hours(3));
         }
         let alarm = Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace };
@@ -155,7 +158,8 @@ fn retention_is_compared_with_the_quota() {
         let found = diagnosed(&with_host(filled(percent, 10), 0, |host| {
             host.api_server_interval = Err("none");
             let flags = host.flags.as_mut().unwrap();
-            (flags.compaction_mode, flags.compaction_retention) = (Some(mode.into()), Some(retention.into()));
+            flags.compaction_mode = Some(mode.into());
+            flags.compaction_retention = Some(retention.into());
         }));
         assert_eq!(rules(&found), expected.map(|(rule, _)| rule).as_slice(), "{found:#?}");
         assert!(expected.is_none_or(|(_, next)| found[0].next.to_string().contains(next)), "{found:#?}");

@@ -29,10 +29,12 @@ pub(super) fn history_of(
         view.at = at(s);
         for m in &mut view.members {
             m.status_at = Some(at(s));
-            (m.metrics_at, m.metrics) = (Some(at(s)), None);
+            m.metrics_at = Some(at(s));
+            m.metrics = None;
             m.metrics_mut().compact_revision = Some(Revision(1_280_000));
             let status = m.status.as_mut().unwrap();
-            (status.db_size, status.db_size_in_use) = (Some(Bytes(300 << 20)), Some(Bytes(281 << 20)));
+            status.db_size = Some(Bytes(300 << 20));
+            status.db_size_in_use = Some(Bytes(281 << 20));
         }
         change(s, &mut view);
         history.push(&view);
@@ -128,7 +130,8 @@ pub(super) fn growing(minutes: i64, per_minute: u64) -> (ClusterEvidence, Cluste
         for m in &mut view.members {
             let status = m.status.as_mut().unwrap();
             let size = (300 << 20) + per_minute * s.unsigned_abs() / 60;
-            (status.db_size, status.db_size_in_use) = (Some(Bytes(size)), Some(Bytes(size - (9 << 20))));
+            status.db_size = Some(Bytes(size));
+            status.db_size_in_use = Some(Bytes(size - (9 << 20)));
         }
     })
 }
@@ -156,7 +159,8 @@ fn regrowth_after_a_defragmentation_is_not_forecast() {
                 let after = (s - 30 * 60).unsigned_abs() * 50 * MIB / 60;
                 let size = if s < 30 * 60 { 1_500 * MIB } else { 300 * MIB + after };
                 let status = m.status.as_mut().unwrap();
-                (status.db_size, status.db_quota) = (Some(Bytes(size)), Some(Bytes(8 << 30)));
+                status.db_size = Some(Bytes(size));
+                status.db_quota = Some(Bytes(8 << 30));
                 status.db_size_in_use = Some(Bytes(size - MIB));
             }
         })
@@ -286,7 +290,8 @@ fn idle_applied_index_is_not_a_lag() {
     let history = history_of(60, 1, |_, view| {
         for m in &mut view.members {
             let s = m.status.as_mut().unwrap();
-            (s.raft_index, s.raft_applied_index) = (RaftIndex(9), RaftIndex(9));
+            s.raft_index = RaftIndex(9);
+            s.raft_applied_index = RaftIndex(9);
         }
     });
     assert_eq!(severities(&found(&history), "lag"), []);
@@ -321,7 +326,8 @@ fn slow_round_trips_are_ignored_after_downtime_but_not_after_an_election() {
             let round_trips = always(ms(290), s.unsigned_abs() * 10);
             view.members[1].metrics_mut().peer_rtt = vec![(first, round_trips)];
             if (100..110).contains(&s) {
-                (view.members[0].state, view.members[0].since) = (state, at(100));
+                view.members[0].state = state;
+                view.members[0].since = at(100);
             } else if s >= 110 && state != MemberState::Ok {
                 view.members[0].since = at(110);
             }

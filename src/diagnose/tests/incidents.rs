@@ -298,7 +298,9 @@ fn waiting_member_names_the_missing_voters() {
     let waiting = |peers: &[(&str, PeerState, bool)]| {
         let mut repair = evidence(OwnData::Good(Revision(9)), peers.len() + 1);
         for (peer, (name, state, is_learner)) in repair.peers.iter_mut().zip(peers.iter().cloned()) {
-            (peer.record.name, peer.state, peer.record.is_learner) = (name.into(), state, is_learner);
+            peer.record.name = name.into();
+            peer.state = state;
+            peer.record.is_learner = is_learner;
         }
         let etcd = LocalEtcd { repair: Some(repair), has_process: true, ..LocalEtcd::default() };
         let mut view = with_local(with_state(leaderless(0), 2, MemberState::Starting, ""), etcd);
@@ -332,7 +334,8 @@ fn responding_members_can_have_a_problem() {
     let watchers = |slow| {
         changed(|v| {
             let metrics = v.members[0].metrics_mut();
-            (metrics.watchers, metrics.slow_watchers) = (Some(100_000), Some(slow));
+            metrics.watchers = Some(100_000);
+            metrics.slow_watchers = Some(slow);
         })
     };
     first(&watchers(54_000), RuleId::UnusualSignal);

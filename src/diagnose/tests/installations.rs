@@ -36,7 +36,8 @@ fn each_member_state_has_the_words_of_its_kind_and_host() {
     {
         let mut remote = with_state(cluster, 2, state, "why");
         if is_learner {
-            (remote.members[2].learner, remote.members[2].role) = (true, Role::Learner);
+            remote.members[2].learner = true;
+            remote.members[2].role = Role::Learner;
         }
         let id = remote.members[2].id;
         let local = [

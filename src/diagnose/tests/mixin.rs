@@ -22,7 +22,8 @@ fn set_calls(member: &mut MemberView, handled: u64, failed: u64, handling: Optio
 
 fn set_sizes(member: &mut MemberView, db_size: u64, in_use: u64) {
     let status = member.status.as_mut().unwrap();
-    (status.db_size, status.db_size_in_use) = (Some(Bytes(db_size << 20)), Some(Bytes(in_use << 20)));
+    status.db_size = Some(Bytes(db_size << 20));
+    status.db_size_in_use = Some(Bytes(in_use << 20));
     status.db_quota = Some(Bytes(1_000 << 20));
 }
 

@@ -99,7 +99,10 @@ fn diagnose_case(rule: RuleId) -> Vec<Finding> {
         RuleId::Fragmented => changed(|v| size(v, 0, 500 << 20, 200 << 20)),
         RuleId::HandshakeFails => changed(|v| v.members[0].handshake_error = Some("why".into())),
         RuleId::KeyUsage => return diagnose_writes(b"/registry/events/a/b"),
-        RuleId::Learner => changed(|v| (v.members[2].learner, v.members[2].role) = (true, Role::Learner)),
+        RuleId::Learner => changed(|v| {
+            v.members[2].learner = true;
+            v.members[2].role = Role::Learner;
+        }),
         RuleId::LocalMemberDown => with_local(leaderless(1), damaged_wal(3)),
         RuleId::LogWarning => return log::judge(log::log(&[log::group(Cause::SlowDisk, &[5], 9_000)], &[])),
         RuleId::MemberDefragmented => with_state(clean(), 1, MemberState::Defragmenting, "why"),

@@ -161,7 +161,8 @@ fn local_client_urls_of_several_hosts_share_one_finding() {
         let mut view = crate::testing::with_state(clean(), 1, crate::model::MemberState::OutOfReach, "");
         for (i, m) in view.members.iter_mut().enumerate() {
             m.peer_urls = vec![format!("http://host{i}:2380").into()];
-            (m.client_urls, m.has_peers) = (vec![url.into()], Some(true));
+            m.client_urls = vec![url.into()];
+            m.has_peers = Some(true);
         }
         let lines: Vec<_> = diagnosed(&view).into_iter().map(|f| f.line()).collect();
         assert_eq!(lines, [format!("etcd on all members advertises {url}, which other hosts cannot use")]);

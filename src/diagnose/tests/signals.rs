@@ -177,7 +177,8 @@ fn earlier_run_dates_the_totals() {
         let mut view = first;
         view.stored_totals =
             Some(Arc::new(serde_json::from_str(&serde_json::to_string(&stored).unwrap()).unwrap()));
-        (view.at, view.members[1].metrics_at) = (at(300), Some(at(300)));
+        view.at = at(300);
+        view.members[1].metrics_at = Some(at(300));
         m2(&mut view).leader_changes = Some(50);
         severities(&Diagnoser::once(&view, &Sources::default()).findings, "leader_changes")
     };
@@ -248,8 +249,9 @@ fn rolling_restart_is_named_and_is_no_finding() {
                 .map(|(id, _)| (*id, 1))
                 .collect_vec();
             let sample = m.metrics_mut();
-            (sample.started_at, sample.leader_changes, sample.lost_connections) =
-                (Some(at(start)), Some(1 + later.len() as u64), later);
+            sample.started_at = Some(at(start));
+            sample.leader_changes = Some(1 + later.len() as u64);
+            sample.lost_connections = later;
         }
     });
     assert_eq!(found(&cluster), []);
@@ -266,7 +268,10 @@ fn symptom_counts_only_outside_of_an_operation_or_a_defragmentation() {
         |view, n| m2(view).wal_fsync = Some(fsyncs(1_000, n)),
         |view, n| m2(view).leader_changes = Some(n),
         |view, n| m2(view).proposals_failed = Some(n * 100),
-        |view, n| (m2(view).slow_applies, m2(view).proposals_applied) = (Some(n), Some(n)),
+        |view, n| {
+            m2(view).slow_applies = Some(n);
+            m2(view).proposals_applied = Some(n);
+        },
     ];
     for (index, symptom) in symptoms.into_iter().enumerate() {
         let cluster = |end: u64, defragmentations: u64| {
@@ -310,7 +315,8 @@ fn failed_calls_count_while_they_go_on_and_not_for_streams() {
 #[test]
 fn one_burst_of_slow_requests_is_no_finding() {
     let cluster = observed(DAY, 60, |s, view| {
-        (m2(view).slow_applies, m2(view).proposals_applied) = (Some(s.saturating_sub(50) * 20), Some(s));
+        m2(view).slow_applies = Some(s.saturating_sub(50) * 20);
+        m2(view).proposals_applied = Some(s);
     });
     assert_eq!(severities(&found(&cluster), "slow_applies"), []);
 }
@@ -318,7 +324,8 @@ fn one_burst_of_slow_requests_is_no_finding() {
 #[test]
 fn busy_cpu_shows_the_busiest_calls() {
     let busy = |view: &mut ClusterEvidence, s| {
-        (m2(view).cpu_millis, m2(view).max_cores) = (Some(s * 1_800), Some(2));
+        m2(view).cpu_millis = Some(s * 1_800);
+        m2(view).max_cores = Some(2);
         m2(view).methods = vec![method("Auth/Authenticate", s * 21, 0), method("KV/Put", s * 20, 0)];
     };
     let found = found(&observed(DAY, 5, |s, view| busy(view, s)));
@@ -349,7 +356,8 @@ fn note_is_evidence_for_a_problem_and_not_its_cause() {
         let with_slow_requests = |rate| {
             observed(DAY, 60, |s, view| {
                 set_cause(view, s);
-                (m2(view).slow_applies, m2(view).proposals_applied) = (Some(s * rate), Some(s * 10));
+                m2(view).slow_applies = Some(s * rate);
+                m2(view).proposals_applied = Some(s * 10);
             })
         };
         assert_eq!(problems(&with_slow_requests(0)), [""; 0], "{text}");
@@ -483,7 +491,8 @@ fn lost_connection_in_log_and_counter_is_one_event() {
     });
     let mut texts_with_lines_at = |second| {
         let mut lines = WarningGroup { peer, ..group(Cause::PeerLost, &[0], 0) };
-        (lines.periods[0].first_at, lines.periods[0].last_at) = (Some(at(second)), Some(at(second)));
+        lines.periods[0].first_at = Some(at(second));
+        lines.periods[0].last_at = Some(at(second));
         view.of_mut(1).log = Some(Arc::new(Ok(log(&[lines], &[]))));
         let events = recent_events(&(view.clone(), history.clone()));
         events.into_iter().map(|e| e.text).sorted().collect_vec()
@@ -521,8 +530,8 @@ fn signals_of_polls_are_current_between_two_scrapes() {
     let mut cache = ReadingCache::default();
     for second in 21..25 {
         view.at = at(second);
-        (view.members[1].status_at, view.members[1].lag) =
-            (Some(view.at), Some(second.unsigned_abs() * 1_000));
+        view.members[1].status_at = Some(view.at);
+        view.members[1].lag = Some(second.unsigned_abs() * 1_000);
         history.push(&view);
         let [cached, measured] = [cache.read(&view, &history), read_signals(&view, &history)]
             .map(|readings| readings.iter().map(|r| (r.signal.name, r.now, r.severity())).collect_vec());

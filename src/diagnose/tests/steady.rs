@@ -15,8 +15,8 @@ fn fragmentation_does_not_flap_with_compactions_and_ends_with_the_defragmentatio
             let size = if defragmented && s == seconds { in_use + 10 } else { 1_000 };
             for m in &mut view.members {
                 let status = m.status.as_mut().unwrap();
-                (status.db_size, status.db_size_in_use) =
-                    (Some(Bytes(size << 20)), Some(Bytes(in_use << 20)));
+                status.db_size = Some(Bytes(size << 20));
+                status.db_size_in_use = Some(Bytes(in_use << 20));
             }
         })
     };
@@ -33,8 +33,8 @@ fn file_that_grows_is_not_fragmented() {
         for m in &mut view.members {
             let status = m.status.as_mut().unwrap();
             let size = 200 + s.unsigned_abs();
-            (status.db_size, status.db_size_in_use) =
-                (Some(Bytes(size << 20)), Some(Bytes((size - 5) << 20)));
+            status.db_size = Some(Bytes(size << 20));
+            status.db_size_in_use = Some(Bytes((size - 5) << 20));
         }
     });
     assert_eq!(severities(&found(&grows), "fragmented"), []);
@@ -48,7 +48,8 @@ fn members_that_started_lately_may_wait_for_their_first_compaction() {
             view.revision = Some(Revision(500_000));
             for m in &mut view.members {
                 let metrics = m.metrics_mut();
-                (metrics.compact_revision, metrics.compactions) = (Some(Revision(5_000)), Some(compactions));
+                metrics.compact_revision = Some(Revision(5_000));
+                metrics.compactions = Some(compactions);
                 metrics.started_at = Some(at(-hours * HOUR));
                 metrics.compacted_at = (compactions > 0).then(|| at(-2 * HOUR));
             }
@@ -102,7 +103,8 @@ fn failed_calls_are_part_of_the_finding_that_explains_them() {
             } else {
                 view.leader = None;
                 for m in &mut view.members {
-                    (m.state, m.status.as_mut().unwrap().leader) = (MemberState::NoLeader, None);
+                    m.state = MemberState::NoLeader;
+                    m.status.as_mut().unwrap().leader = None;
                 }
             }
             let failed = s.unsigned_abs();

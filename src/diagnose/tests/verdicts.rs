@@ -78,7 +78,8 @@ fn balancer_is_a_warning_only_if_the_members_advertise_it() {
     let hidden = |url: &str| {
         let mut view = (0..2).fold(clean(), |view, i| with_state(view, i, MemberState::OutOfReach, "why"));
         for m in &mut view.members {
-            (m.has_peers, m.client_urls) = (Some(true), vec![url.into()]);
+            m.has_peers = Some(true);
+            m.client_urls = vec![url.into()];
         }
         view.members[2].endpoint = Endpoint::parse(url).ok();
         view

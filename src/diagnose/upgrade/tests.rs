@@ -131,7 +131,8 @@ fn metrics_stand_in_for_a_wal_that_was_not_read() {
         let mut view = cluster(["3.6.17"; 3]);
         for m in &mut view.members {
             let metrics = m.metrics_mut();
-            (metrics.was_cluster_3_5, metrics.raft_snapshots) = (was_3_5, Some(snapshots));
+            metrics.was_cluster_3_5 = was_3_5;
+            metrics.raft_snapshots = Some(snapshots);
             metrics.wal_fsync = Some(Histogram { buckets: vec![(f64::INFINITY, fsyncs)] });
         }
         let checks = check_members(&view, V3_7, &UpgradeEvidence::default());

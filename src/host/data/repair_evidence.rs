@@ -98,7 +98,8 @@ pub fn read_repair_evidence(
     if is_empty_start(&evidence, files.data, memory) {
         evidence.own.origin = DataOrigin::EmptyStart;
     } else if db.as_ref().is_some_and(|db| has_new_wal(db, files.wal, reader)) {
-        (evidence.own.origin, evidence.own.data) = (DataOrigin::NewWal, evidence.own.data.rejected());
+        evidence.own.origin = DataOrigin::NewWal;
+        evidence.own.data = evidence.own.data.rejected();
     }
 
     // An etcd that has started empty has a history of its own.
@@ -119,8 +120,9 @@ pub fn read_repair_evidence(
     let databases = databases.chain(renamed_databases(files.data)).chain(private_copies(&places)).unique();
     let found =
         identity.find_copies(&memory.snapshot_directories, &old_data, &databases.collect_vec(), reader);
-    (evidence.copies, evidence.damaged_copies, evidence.unread_copies) =
-        (found.usable, found.damaged, found.unread);
+    evidence.copies = found.usable;
+    evidence.damaged_copies = found.damaged;
+    evidence.unread_copies = found.unread;
     evidence.own.setup.copy_directory =
         directory_with_space(&[&files.data.member().join("snap"), files.wal], &places);
     if files.is_copy_needed {

@@ -98,7 +98,8 @@ impl ClientAccess {
             self.candidates.extend(lists.map(|list| format!("containers at {list}")));
             return;
         };
-        (self.label, self.path) = ("etcd's containers".into(), DOCKER_CONTAINERS.into());
+        self.label = "etcd's containers".into();
+        self.path = DOCKER_CONTAINERS.into();
         let endpoints = container_endpoints(setup);
         if endpoints.starts_with("https://") {
             self.add_server_files(host, |name| setup.path(name));
@@ -109,7 +110,8 @@ impl ClientAccess {
 
     fn add_candidate(&mut self, host: &HostFiles, candidate: &Candidate) {
         let Candidate { label, path, settings, .. } = candidate;
-        (self.label, self.path) = (label.clone(), path.clone());
+        self.label = label.clone();
+        self.path = path.clone();
         if candidate.has_tls() {
             self.add_server_files(host, |name| settings.get(name).map(PathBuf::from));
         }

@@ -57,7 +57,8 @@ pub(super) fn forget_error_of_former_files(log: &mut LogReport, files: &DataFile
     // Each start of a crash loop changes the files, but does not create them.
     let is_changed = is_later(files.changed_at, log.last_line_at) || is_later(files.created_at, failed_at);
     if log.has_time_zone && is_changed || cause == Cause::DamagedDb && files.is_db_missing {
-        (log.exit_error, log.is_stopped) = (None, true);
+        log.exit_error = None;
+        log.is_stopped = true;
     }
 }
 
@@ -116,7 +117,8 @@ pub(super) fn forget_old_error(
         has_new_settings && known == Cause::NoPermission
     };
     if is_old && matches!(data, OwnData::Good(_)) {
-        (log.exit_error, log.is_stopped) = (None, true);
+        log.exit_error = None;
+        log.is_stopped = true;
     }
 }
 

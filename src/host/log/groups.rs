@@ -73,7 +73,8 @@ impl Groups {
     ) {
         let Meaning { cause, pattern, .. } = meaning;
         if !is_same_period(self.created_since, at) {
-            (self.created_since, self.created) = (at, 0);
+            self.created_since = at;
+            self.created = 0;
         }
         let (message, peer) = match pattern {
             Some(pattern) => (pattern, values.peer),

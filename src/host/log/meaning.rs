@@ -74,7 +74,8 @@ impl Meanings {
         if message.len() + error.len() <= MAX_CACHED_BYTES {
             message.clone_into(&mut slot.message);
             error.clone_into(&mut slot.error);
-            (slot.logger, slot.meaning) = (line.logger, meaning);
+            slot.logger = line.logger;
+            slot.meaning = meaning;
         }
         meaning
     }

@@ -195,7 +195,8 @@ impl MemberSummary {
         }
         report.first_line_at = report.first_line_at.min(at);
         report.last_line_at = report.last_line_at.max(at);
-        (self.now, self.precision) = (at, precision);
+        self.now = at;
+        self.precision = precision;
     }
 
     fn is_old(&self, at: Option<Timestamp>) -> bool {
@@ -257,15 +258,27 @@ impl MemberSummary {
                 if self.starts_since_exit > 1 {
                     report.exit_error = None;
                 }
-                (report.is_stopped, report.has_leader, report.last_line_at) = (false, None, self.now);
+                report.is_stopped = false;
+                report.has_leader = None;
+                report.last_line_at = self.now;
                 self.join_errors.clear();
             }
-            LogEvent::Ready => (report.exit_error, report.has_leader, self.stage) = (None, Some(true), None),
+            LogEvent::Ready => {
+                report.exit_error = None;
+                report.has_leader = Some(true);
+                self.stage = None;
+            }
             LogEvent::Stopped => {
-                (report.exit_error, report.is_stopped, self.stage) = (None, true, None);
+                report.exit_error = None;
+                report.is_stopped = true;
+                self.stage = None;
                 self.stopped_at = self.now;
             }
-            LogEvent::Failed => (report.is_stopped, self.starts_since_exit, self.stage) = (false, 0, None),
+            LogEvent::Failed => {
+                report.is_stopped = false;
+                self.starts_since_exit = 0;
+                self.stage = None;
+            }
             LogEvent::LeaderFound => report.has_leader = Some(true),
             LogEvent::LeaderLost => report.has_leader = Some(false),
             _ => {}

@@ -7,7 +7,8 @@ use crate::model::member::MemberLog;
 
 pub(crate) fn sample_log(read_at: jiff::Timestamp) -> MemberLog {
     let line = |age: i64, level: &str, mut fields: serde_json::Value| {
-        (fields["level"], fields["ts"]) = (json!(level), json!(read_at.as_second() - age));
+        fields["level"] = json!(level);
+        fields["ts"] = json!(read_at.as_second() - age);
         fields.to_string() + "\n"
     };
     let pods = r#"key:"/registry/pods/" range_end:"/registry/pods0" "#;

@@ -167,7 +167,8 @@ impl ValueReader {
         }
         let is_due = self.searched_at.elapsed() >= API_SERVER_INTERVAL;
         if self.api_server.as_ref().map_or(is_due, |server| !server.is_running()) {
-            (self.api_server, self.searched_at) = (find_api_server(&self.process), Instant::now());
+            self.api_server = find_api_server(&self.process);
+            self.searched_at = Instant::now();
         }
         let flags = parse_flags(&self.api_server.as_ref().ok_or("none on this host")?.command_line());
         Ok(short(flags.get("etcd-compaction-interval").map_or("5m", String::as_str)))

@@ -201,7 +201,8 @@ mod tests {
             (MemberState::Defragmenting, false),
         ] {
             let (before, mut after) = (healthy(1), healthy(1));
-            (after.leader, after.members[0].state) = (None, state);
+            after.leader = None;
+            after.members[0].state = state;
             let events = diff_views(&before, &after, (&assess_cluster(&before), &assess_cluster(&after)));
             assert_eq!(events.iter().any(|e| e.kind == EventKind::Leader), is_lost, "{events:#?}");
         }

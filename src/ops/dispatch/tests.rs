@@ -47,7 +47,9 @@ fn lag_is_unknown_without_status_of_the_same_time() {
     let now = crate::testing::test_time();
     for (i, m) in view.members.iter_mut().enumerate() {
         let polled_at = now + jiff::SignedDuration::from_secs(i64::from(i == 2));
-        (m.status_requested_at, m.status_at, m.lag) = (Some(polled_at), Some(polled_at), None);
+        m.status_requested_at = Some(polled_at);
+        m.status_at = Some(polled_at);
+        m.lag = None;
     }
     assert!(lag(&view, &view.members[0]).is_some());
     assert_eq!(lag(&view, &view.members[2]), None);
@@ -86,7 +88,8 @@ fn slow_leader_does_not_block_steps() {
     let mut view = healthy(3);
     let later = view.at.checked_add(std::time::Duration::from_secs(3)).unwrap();
     let leader = &mut view.members[0];
-    (leader.state, leader.status_at) = (MemberState::Slow, Some(later));
+    leader.state = MemberState::Slow;
+    leader.status_at = Some(later);
     let status = leader.status.as_mut().unwrap();
     status.raft_index.0 += 50_000;
     status.raft_applied_index = status.raft_index;
@@ -114,8 +117,9 @@ fn nospace_is_only_disarmed_below_the_quota() {
         let mut view = healthy(3);
         for m in &mut view.members {
             if let Some(s) = &mut m.status {
-                (s.db_quota, s.db_size, s.db_size_in_use) =
-                    (Some(Bytes(1_000)), Some(Bytes(size)), Some(Bytes(in_use)));
+                s.db_quota = Some(Bytes(1_000));
+                s.db_size = Some(Bytes(size));
+                s.db_size_in_use = Some(Bytes(in_use));
             }
         }
         view.alarms = vec![Alarm { member: id(&view, 0), kind: AlarmKind::NoSpace }];
@@ -210,7 +214,8 @@ fn hidden_leader_is_named_only_if_no_follower_is_missing() {
         let mut view = healthy(3);
         view.leader = Some(id(&view, leader));
         for m in &mut view.members[1..] {
-            (m.state, m.has_peers) = (MemberState::OutOfReach, Some(true));
+            m.state = MemberState::OutOfReach;
+            m.has_peers = Some(true);
         }
         for missing in [follower, leader] {
             let NotYet(refusal) = can_defragment(&view, id(&view, 0)) else { panic!("it does not wait") };
@@ -225,7 +230,8 @@ fn hidden_leader_is_named_only_if_no_follower_is_missing() {
 fn removal_of_a_dead_voter_names_the_voter_with_an_unknown_lag() {
     let mut view = with_state(healthy(3), 1, MemberState::Refused, "nothing listens");
     view.leader = Some(id(&view, 0));
-    (view.members[2].lag, view.members[2].status) = (None, None);
+    view.members[2].lag = None;
+    view.members[2].status = None;
     let change = crate::ops::operations::member::MemberChange::RemoveMember { member: id(&view, 1) };
     let found = crate::ops::operations::member::checks::check_before(cluster(), &view, &change);
     assert!(matches!(&found, NotYet(refusal) if refusal.reason == "the lag of m3 is unknown"), "{found:?}");

@@ -85,7 +85,8 @@ impl LiveCluster {
                 && sample.active_peers.contains(&(leader, true))
                 && let Some(applied) = sample.proposals_applied
             {
-                (m.state, m.lag) = (MemberState::Ok, Some(committed.0.saturating_sub(applied)));
+                m.state = MemberState::Ok;
+                m.lag = Some(committed.0.saturating_sub(applied));
             }
         }
     }
@@ -372,7 +373,8 @@ mod tests {
         assert!(is_poll_complete(&view, since, PollScope::Status));
         assert!(!is_poll_complete(&view, since, PollScope::StatusAndMetrics), "their metrics are older");
         for m in &mut view.members {
-            (m.scrape_requested_at, m.metrics_requested_at) = (Some(since), Some(test_time()));
+            m.scrape_requested_at = Some(since);
+            m.metrics_requested_at = Some(test_time());
         }
         assert!(is_poll_complete(&view, since, PollScope::StatusAndMetrics), "a failed scrape counts");
         let fresh = without_old_data(&view, since);

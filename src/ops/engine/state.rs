@@ -271,7 +271,8 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
                     // After a defragmentation of minutes, a member can need minutes to catch up.
                     let worst = view.voters().filter_map(|m| lag(&view, m)).max().unwrap_or_default();
                     if MAX_LAG < worst && worst < lowest_lag {
-                        (lowest_lag, deadline) = (worst, self.cluster.clock() + timeout);
+                        lowest_lag = worst;
+                        deadline = self.cluster.clock() + timeout;
                     }
                     if self.cluster.clock() >= deadline {
                         return Err(WaitError::NotMet(format!(

@@ -136,7 +136,9 @@ fn unhealthy_cluster(
     for (i, m) in view.members.iter_mut().enumerate() {
         m.learner = i >= voters;
         if down.contains(&i) {
-            (m.state, m.lag, m.latency) = (state, None, None);
+            m.state = state;
+            m.lag = None;
+            m.latency = None;
         }
     }
     let mut responding = view.members.iter().filter(|m| m.is_voter() && m.state.is_responding());

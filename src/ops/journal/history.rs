@@ -352,7 +352,8 @@ pub fn read(directory: &Path, cluster: ClusterId) -> OperationHistory {
     }
     history.operations.extend(operations.into_iter().map(StoredOperation::into_summary));
     if history.last_snapshot_file.as_deref().is_some_and(is_gone) {
-        (history.last_snapshot, history.last_snapshot_file) = (None, None);
+        history.last_snapshot = None;
+        history.last_snapshot_file = None;
     }
     // A snapshot that is being saved now is not interrupted.
     if is_saving

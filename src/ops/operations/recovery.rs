@@ -293,7 +293,8 @@ mod tests {
             view.compact_revision = view.revision.map(|r| Revision(r.0 - revisions));
             view.members.iter_mut().for_each(|m| m.metrics_mut().compactions = Some(0));
             for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
-                (status.db_size, status.db_size_in_use) = (status.db_quota, status.db_quota);
+                status.db_size = status.db_quota;
+                status.db_size_in_use = status.db_quota;
             }
             view
         };
@@ -324,7 +325,8 @@ mod tests {
         let mut view = with_alarms(healthy(1), &[AlarmKind::NoSpace]);
         view.compact_revision = view.revision.map(|r| Revision(r.0 - 1));
         let status = view.members[0].status.as_mut().unwrap();
-        (status.db_size, status.db_size_in_use) = (status.db_quota, status.db_quota);
+        status.db_size = status.db_quota;
+        status.db_size_in_use = status.db_quota;
         for (compactions, blocks) in [(Some(0), 1), (Some(1), 0), (None, 0)] {
             view.members[0].metrics_mut().compactions = compactions;
             let plan = plan_for(&RECOVER, &view);

@@ -87,8 +87,11 @@ impl MetricsScraper {
                 let dialer = self.dialer.for_guessed_port();
                 if let (Ok(sample), other_date) = scrape(&mut other, &dialer, &elsewhere, limit).await {
                     tracing::info!(endpoint = %endpoint, at = %elsewhere, "found /metrics at another URL");
-                    (result, date) = (Ok(sample), other_date);
-                    (endpoint, http, self.dialer) = (elsewhere, other, dialer);
+                    result = Ok(sample);
+                    date = other_date;
+                    endpoint = elsewhere;
+                    http = other;
+                    self.dialer = dialer;
                 }
             }
             may_be_grpc &= result.is_err() && date.is_none();

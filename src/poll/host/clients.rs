@@ -247,7 +247,8 @@ mod tests {
             for second in 0..60 {
                 // Scrapes and readings have different times.
                 if second % 5 == 1 {
-                    (m.metrics_requested_at, m.metrics_at) = (Some(at(second)), Some(at(second)));
+                    m.metrics_requested_at = Some(at(second));
+                    m.metrics_at = Some(at(second));
                     m.metrics_mut().client_sent = Some(sent(second) + closed_rate * second);
                     m.metrics_mut().client_received = Some(0);
                 }

@@ -175,7 +175,8 @@ impl PodFollower {
             self.tail.push_timed(&read_log_since(context, pod, since).await.map_err(|e| reason(&e))?);
         } else {
             let (pod, log) = read_recent_runs(context, name).await.map_err(|e| reason(&e))?;
-            (self.pod, self.tail) = (Some(pod), LogTail::default());
+            self.pod = Some(pod);
+            self.tail = LogTail::default();
             self.tail.push_timed(&log);
         }
         let mut report = self.tail.report(&format!("pod/{name}")).ok_or("its pod has no line of etcd")?;

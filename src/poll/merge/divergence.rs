@@ -96,7 +96,8 @@ mod tests {
                 m.status_at = Some(test_time() + std::time::Duration::from_secs(second));
                 let status = m.status.as_mut().unwrap();
                 status.revision = Revision(*revision);
-                (status.raft_applied_index, status.raft_index) = (RaftIndex(*applied), RaftIndex(*committed));
+                status.raft_applied_index = RaftIndex(*applied);
+                status.raft_index = RaftIndex(*committed);
             }
             detector.add_conflicts(&mut view);
         }

@@ -131,7 +131,8 @@ impl EndpointState {
                     self.traffic = None;
                 }
                 self.row.status = Some(*status);
-                (self.row.status_requested_at, self.row.status_at) = (Some(requested_at), Some(at));
+                self.row.status_requested_at = Some(requested_at);
+                self.row.status_at = Some(at);
             }
             ReportBody::Failed(error) => {
                 self.reported = true;
@@ -153,7 +154,8 @@ impl EndpointState {
             ReportBody::Proxy => self.is_proxy = true,
             ReportBody::Members(Err(error)) => self.list_refused = Some(error),
             ReportBody::Certificate(certificate) => {
-                (self.row.certificate, self.row.handshake_error) = (Some(certificate), None);
+                self.row.certificate = Some(certificate);
+                self.row.handshake_error = None;
             }
             ReportBody::Handshake(error) => self.row.handshake_error = error.map(|e| e.to_string().into()),
             ReportBody::Metrics(result) => self.apply_scrape(result, requested_at, at),
@@ -196,18 +198,28 @@ impl EndpointState {
                 if has_slow_disk(&self.row, &sample) {
                     self.slow_disk_at = Some(at);
                 }
-                (self.row.metrics, self.row.metrics_error) = (Some(Arc::from(sample)), None);
-                (self.row.metrics_requested_at, self.row.metrics_at) = (Some(requested_at), Some(at));
+                self.row.metrics = Some(Arc::from(sample));
+                self.row.metrics_error = None;
+                self.row.metrics_requested_at = Some(requested_at);
+                self.row.metrics_at = Some(at);
             }
-            Err(reason) => (self.row.metrics_error, self.traffic) = (Some(reason.to_string().into()), None),
+            Err(reason) => {
+                self.row.metrics_error = Some(reason.to_string().into());
+                self.traffic = None;
+            }
         }
     }
 
     /// Forgets the member and its list.
     pub(crate) fn forget(&mut self) {
         let row = &mut self.row;
-        (row.status, row.status_requested_at, row.status_at) = (None, None, None);
-        (row.metrics, row.metrics_requested_at, row.metrics_at, row.clock) = (None, None, None, None);
+        row.status = None;
+        row.status_requested_at = None;
+        row.status_at = None;
+        row.metrics = None;
+        row.metrics_requested_at = None;
+        row.metrics_at = None;
+        row.clock = None;
         self.list = None;
         self.list_differs_since = None;
         self.traffic = None;
@@ -293,7 +305,8 @@ impl EndpointState {
             let was = self.row.state.as_str();
             let reason = detail.as_ref().map(ToString::to_string).unwrap_or_default();
             tracing::info!(endpoint = %self.endpoint, state = state.as_str(), was, reason);
-            (self.row.state, self.row.since) = (state, at);
+            self.row.state = state;
+            self.row.since = at;
         }
         self.row.detail = detail;
         self.row.set_remedy(&[]);

@@ -29,7 +29,8 @@ impl FormerLeaderDetector {
         for m in &mut view.members {
             let since = m.id.and_then(|id| self.since.get(&id));
             if let Some(since) = since.filter(|since| outlasts_election(**since, now)) {
-                (m.state, m.since) = (MemberState::NoLeader, *since);
+                m.state = MemberState::NoLeader;
+                m.since = *since;
                 m.detail = Some(UntrustedText::from("follows a former leader"));
             }
         }

@@ -60,7 +60,8 @@ impl PeerTraffic {
             *self = Self::new(self.member, at);
         }
         if self.leader != leader {
-            (self.leader, self.since) = (leader, at);
+            self.leader = leader;
+            self.since = at;
         }
         let mut before = std::mem::take(&mut self.counters);
         for &(peer, bytes) in received {

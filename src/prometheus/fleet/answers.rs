@@ -120,9 +120,13 @@ impl FleetAnswers {
 impl MemberAnswers {
     fn add(&mut self, kind: FleetQuery, series: &Series, value: f64) {
         match kind {
-            FleetQuery::Replicas => (self.is_scraped, self.pod) = (true, shortened(series.label("pod"), 100)),
+            FleetQuery::Replicas => {
+                self.is_scraped = true;
+                self.pod = shortened(series.label("pod"), 100);
+            }
             FleetQuery::Down => {
-                (self.failed_at, self.pod) = (unix_time(value), shortened(series.label("pod"), 100));
+                self.failed_at = unix_time(value);
+                self.pod = shortened(series.label("pod"), 100);
             }
             FleetQuery::MissingMetrics => self.has_earlier_samples = true,
             FleetQuery::MixedProcesses => self.has_mixed_processes = true,

@@ -39,7 +39,8 @@ impl DefragEstimate {
     fn finish_leaf(&mut self) {
         self.leaves += 1;
         self.leaf_pages += self.size.div_ceil(self.page_size) as u64;
-        (self.size, self.elements) = (HEADER_SIZE, 0);
+        self.size = HEADER_SIZE;
+        self.elements = 0;
     }
 
     pub(crate) fn append(&mut self, part: &Self) {

@@ -355,7 +355,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let metadata = crate::testing::listing().snapshots.remove(0).metadata.unwrap();
         let mut json = serde_json::to_value(metadata).unwrap();
-        (json["file"], json["verified"]) = ("a.db".into(), "newer".into());
+        json["file"] = "a.db".into();
+        json["verified"] = "newer".into();
         let (snapshot, path) = (directory.path().join("a.db"), directory.path().join("a.db.json"));
         fs::write(&snapshot, "").unwrap();
         fs::write(&path, json.to_string()).unwrap();

@@ -56,7 +56,8 @@ impl LeafScanner {
     pub fn add_block(&mut self, block: &[u8]) {
         if self.page_size == 0 && !self.has_ended {
             let page_size = MetaPage::read(block).map_or(0, |meta| meta.page_size as usize);
-            (self.page_size, self.has_ended) = (page_size, page_size < 1024);
+            self.page_size = page_size;
+            self.has_ended = page_size < 1024;
         }
         if self.has_ended {
             return;
@@ -122,7 +123,8 @@ fn summarize(leaf: &Leaf<'_>, hasher: &RandomState, summary: &mut Vec<u8>) -> Op
         let revision = RevisionKey::read(e.key)?;
         let kv = KeyValue::read(e.value).filter(|kv| kv.is_of(revision))?;
         summary.extend(encode_change(hasher, revision, &kv).to_le_bytes());
-        (end, previous_key) = (end + e.key.len() + e.value.len(), e.key);
+        end = end + e.key.len() + e.value.len();
+        previous_key = e.key;
     }
     Some(())
 }

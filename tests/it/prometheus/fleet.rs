@@ -28,7 +28,9 @@ fn member(cluster: &str, index: usize, ago: i64) -> Option<MemberMetrics> {
             lose(&mut m, &[0xa3]);
         }
         "quorum-lost" => {
-            (m.is_up, m.has_leader, m.is_leader) = (index == 0, false, false);
+            m.is_up = index == 0;
+            m.has_leader = false;
+            m.is_leader = false;
             lose(&mut m, &[0xa2, 0xa3]);
         }
         "all-down" => m.is_up = ago > 900,

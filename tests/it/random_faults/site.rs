@@ -231,7 +231,8 @@ impl Site {
         }
         for index in self.select(|host| members.iter().all(|m| host.id != Some(m.id()))) {
             self.cluster.kill(index);
-            (self.hosts[index].state, self.hosts[index].is_voter) = (HostState::Unused, false);
+            self.hosts[index].state = HostState::Unused;
+            self.hosts[index].is_voter = false;
         }
         running(self) < before
     }

@@ -39,13 +39,16 @@ impl<'a> HostJson<'a> {
         let Some(host) = json.known("process", view.of(m).host.as_deref()?) else { return Some(json) };
         json.pid = Some(host.pid);
         if let Some(disk) = json.known("disk", &host.disk) {
-            (json.disk_free, json.disk_size) = (Some(disk.free), Some(disk.size));
-            (json.data_dir, json.file_system) = (Some(&disk.directory), disk.file_system.as_ref());
+            json.disk_free = Some(disk.free);
+            json.disk_size = Some(disk.size);
+            json.data_dir = Some(&disk.directory);
+            json.file_system = disk.file_system.as_ref();
             json.disk_kind = json.known("disk_kind", &disk.kind).copied();
             json.disk_busy = json.known("disk_busy", &disk.busy).copied().map(rounded);
         }
         if let Some(memory) = json.known("memory", &host.memory) {
-            (json.memory_total, json.memory_available) = (Some(memory.total), Some(memory.available));
+            json.memory_total = Some(memory.total);
+            json.memory_available = Some(memory.available);
         }
         json.memory_limit = json.known("memory_limit", &host.memory_limit).copied().flatten();
         json.cpu_limit = json.known("cpu_limit", &host.cpu_limit).copied().flatten();

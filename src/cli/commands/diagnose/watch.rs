@@ -63,7 +63,8 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
         let view = Arc::clone(&collector.view);
         let time = view.at.strftime("%Y-%m-%dT%H:%M:%SZ");
         if listed_at.elapsed() > SNAPSHOT_INTERVAL {
-            (snapshot, listed_at) = (latest_snapshot(settings, &view, &lister).await, Instant::now());
+            snapshot = latest_snapshot(settings, &view, &lister).await;
+            listed_at = Instant::now();
         }
         if view.has_member_in(MemberState::Defragmenting) {
             collector.read_operations().await;

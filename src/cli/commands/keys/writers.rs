@@ -187,7 +187,8 @@ fn print_reports(
     let mut sources = Sources::default();
     // The rules need the writes to all keys.
     if args.prefix.is_empty() {
-        (sources.writes, sources.kept_writes) = (Some(report), kept);
+        sources.writes = Some(report);
+        sources.kept_writes = kept;
     }
     let findings = findings(view, &sources);
     text += &format_findings(&findings);

@@ -114,7 +114,8 @@ impl KeyData {
             let total = total_of(parent, &sizes.groups, &sizes.total);
             for (group, sizes) in with_others(&level, &sizes.groups, total) {
                 let row = rows.entry(group).or_default();
-                (row.sizes, row.keys) = (Some(sizes), counts.is_none().then_some(sizes.keys));
+                row.sizes = Some(sizes);
+                row.keys = counts.is_none().then_some(sizes.keys);
             }
         }
         if let Some(writes) = writes {

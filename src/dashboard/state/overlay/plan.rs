@@ -179,7 +179,8 @@ impl PlanDialog {
     }
 
     const fn select(&mut self, field: PlanField) {
-        (self.focus, self.typing) = (field, Typing::Nothing);
+        self.focus = field;
+        self.typing = Typing::Nothing;
     }
 
     /// Text goes to the name, unless the selected field takes it.
@@ -224,7 +225,8 @@ impl PlanDialog {
     }
 
     fn plan_after_edit(&mut self) {
-        (self.user_change, self.typing) = (UserChange::Option, Typing::Nothing);
+        self.user_change = UserChange::Option;
+        self.typing = Typing::Nothing;
         self.make_plan();
     }
 
@@ -363,7 +365,8 @@ impl PlanDialog {
             }
             _ if self.texts.is_empty() => {}
             PlanRequest::Member(MemberRequest::Add { new, .. } | MemberRequest::Replace { new, .. }) => {
-                (new.name, new.peer_urls) = (name, urls);
+                new.name = name;
+                new.peer_urls = urls;
             }
             PlanRequest::Member(MemberRequest::Update { peer_urls, .. }) => *peer_urls = urls,
             _ => {}

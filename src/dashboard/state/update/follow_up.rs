@@ -29,7 +29,8 @@ pub(super) fn on_end(state: &mut State) {
     let Some(operation) = &state.shown.operations.operation else { return };
     let recovered_at = disarms_no_space(operation).then_some(state.shown.data_time);
     let follow_up = &mut state.shown.operations.follow_up;
-    (follow_up.known_findings, follow_up.recovered_at) = (known_findings, recovered_at);
+    follow_up.known_findings = known_findings;
+    follow_up.recovered_at = recovered_at;
 }
 
 fn disarms_no_space(operation: &Operation) -> bool {
@@ -93,14 +94,16 @@ fn watch_alarm(state: &mut State) {
     let follow_up = &mut state.shown.operations.follow_up;
     let Some(since) = follow_up.recovered_at.map(|at| time_between(at, now)) else { return };
     if !is_raised {
-        (follow_up.was_disarmed, follow_up.alarm_returned_after) = (true, None);
+        follow_up.was_disarmed = true;
+        follow_up.alarm_returned_after = None;
         if since > WATCH_TIME {
             follow_up.recovered_at = None;
         }
         return;
     }
     if follow_up.alarm_returned_after.is_none() && (follow_up.was_disarmed || since >= MAX_VIEW_DELAY) {
-        (follow_up.alarm_returned_after, follow_up.is_read) = (Some(since), true);
+        follow_up.alarm_returned_after = Some(since);
+        follow_up.is_read = true;
         let line = format!("NOSPACE returned {} after the recovery", after(since));
         state.shown.add_event(Severity::Critical, EventKind::Operation, line);
     }

@@ -176,7 +176,8 @@ fn on_palette_key(state: &mut State, key: Key) {
         }
         KeyCode::Tab => {
             if let Some(name) = name {
-                (*input, *chosen) = (Input::new(name), 0);
+                *input = Input::new(name);
+                *chosen = 0;
             }
         }
         KeyCode::Down => *chosen = (*chosen + 1).min(found.len().saturating_sub(1)),

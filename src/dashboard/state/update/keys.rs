@@ -94,5 +94,6 @@ fn reset_list(state: &mut State) {
     list::clear_filter(state);
     state.lists.selected.remove(&ListId::Keys);
     state.shown.keys.details = None;
-    (state.scroll, state.display.frame) = (0, FrameLayout::default());
+    state.scroll = 0;
+    state.display.frame = FrameLayout::default();
 }

@@ -31,7 +31,9 @@ pub(super) fn show(state: &mut State, screen: Screen) {
         // These screens compare all members, and `/` filters their rows.
         state.lists.filters.remove(&ListId::Members);
     }
-    (state.screen, state.details, state.charts.evidence) = (screen, None, None);
+    state.screen = screen;
+    state.details = None;
+    state.charts.evidence = None;
     state.lists.sorted_by.remove(&Screen::Load);
     state.log.rows.clear();
     // These lists start with the unusual, busiest or newest row.
@@ -74,7 +76,8 @@ pub(super) fn open_member(state: &mut State) {
     if origin != Screen::Members {
         show(state, Screen::Members);
     }
-    (state.details, state.scroll) = (Some(DetailsPage::Member(origin)), 0);
+    state.details = Some(DetailsPage::Member(origin));
+    state.scroll = 0;
 }
 
 fn open_log_row(state: &mut State) {
@@ -84,7 +87,8 @@ fn open_log_row(state: &mut State) {
             show(state, Screen::Overview);
         }
     } else {
-        (state.details, state.scroll) = (Some(DetailsPage::LogRow(row)), 0);
+        state.details = Some(DetailsPage::LogRow(row));
+        state.scroll = 0;
     }
 }
 

@@ -28,7 +28,8 @@ pub(super) fn on_start(state: &mut State, operation: Operation) {
 
 pub(super) fn on_refusal(state: &mut State, reason: String) {
     if std::mem::take(&mut state.shown.operations.is_starting) {
-        (state.shown.operations.operation, state.pending.quit_when_done) = (None, false);
+        state.shown.operations.operation = None;
+        state.pending.quit_when_done = false;
         if matches!(state.overlay, Some(Overlay::ConfirmQuit)) {
             state.overlay = None;
         }

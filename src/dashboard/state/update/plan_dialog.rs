@@ -176,7 +176,8 @@ pub(super) fn on_key(state: &mut State, key: Key) {
             state.overlay = None;
             let operations = &mut state.shown.operations;
             operations.operation = Some(Operation::new(plan.clone(), state.shown.data_time));
-            (operations.is_starting, state.pending.quit_when_done) = (true, false);
+            operations.is_starting = true;
+            state.pending.quit_when_done = false;
             operations.follow_up = OperationFollowUp::default();
             // A defragmentation would wait for the open snapshot.
             super::keys::cancel_sizes(state);

@@ -66,7 +66,8 @@ fn on_past(state: &mut State, past: PastObservation) {
     for event in events.into_iter().rev().take(MAX_PAST_EVENTS) {
         shown.timeline.push_front(event);
     }
-    (shown.diagnoser.history.past, shown.past_findings) = (Some(history), Some((end, findings_since)));
+    shown.diagnoser.history.past = Some(history);
+    shown.past_findings = Some((end, findings_since));
     let starts =
         shown.findings_since.iter().map(|(key, since)| (key.clone(), shown.start_of_finding(key, *since)));
     shown.findings_since = starts.collect();

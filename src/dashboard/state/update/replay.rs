@@ -94,7 +94,9 @@ pub(crate) fn start_of_last_hour(state: &State, recording: &Recording) -> State 
 pub(crate) fn finish_seek(state: &mut State, found: Observation, at: Duration, clock: Timestamp) {
     // The user may have returned to the current time of a live cluster.
     let Some(replay) = &mut state.replay else { return };
-    (replay.player.at, replay.clock, replay.seeking) = (at, clock, None);
+    replay.player.at = at;
+    replay.clock = clock;
+    replay.seeking = None;
     state.shown = found;
     state.update_key_table();
     set_time(state, clock);
@@ -156,7 +158,8 @@ pub(super) fn back_to_live(state: &mut State) {
     if let Some(live) = state.live.take() {
         state.shown = *live;
         state.update_key_table();
-        (state.replay, state.charts.evidence) = (None, None);
+        state.replay = None;
+        state.charts.evidence = None;
     }
 }
 

@@ -214,7 +214,8 @@ fn new_and_resolved_findings_are_in_the_timeline() {
     let at = |s: &mut State, second: i64, lag: u64| {
         let mut view = healthy(3);
         view.at = view.at.checked_add(jiff::SignedDuration::from_secs(second)).unwrap();
-        (view.members[1].lag, view.members[1].status_at) = (Some(lag), Some(view.at));
+        view.members[1].lag = Some(lag);
+        view.members[1].status_at = Some(view.at);
         update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
         s.shown
             .timeline

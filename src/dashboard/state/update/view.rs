@@ -26,7 +26,8 @@ pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     state.toasts.current = None;
     state.shown.diagnoser.set_clock(by);
     // The age of these values is not known any more.
-    (state.shown.keys.writes, state.shown.keys.sizes) = (None, None);
+    state.shown.keys.writes = None;
+    state.shown.keys.sizes = None;
     for since in state.shown.findings_since.values_mut() {
         *since = since.checked_add(by).unwrap_or(*since);
     }

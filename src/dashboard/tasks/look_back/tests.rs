@@ -36,7 +36,8 @@ impl Dashboard {
         let view = Arc::new(ClusterEvidence::empty(test_time()));
         let (session, style) = (SessionInfo::default(), DisplayStyle::default());
         let mut state = State::new(view, session, style, Keymap::default(), Duration::from_secs(1));
-        (state.display.zone, state.display.size) = (jiff::tz::TimeZone::UTC, (120, 40));
+        state.display.zone = jiff::tz::TimeZone::UTC;
+        state.display.size = (120, 40);
         Self {
             state,
             recorder: SessionRecorder::new(None),
@@ -114,7 +115,9 @@ impl Dashboard {
     /// All screens, without what only an earlier time has.
     fn screens(&self) -> Vec<Buffer> {
         let mut state = self.state.clone();
-        (state.live, state.replay, state.toasts.current) = (None, None, None);
+        state.live = None;
+        state.replay = None;
+        state.toasts.current = None;
         let screens = crate::dashboard::state::screen::SCREENS.iter().map(|&screen| {
             state.screen = screen;
             let mut buffer = Buffer::empty(Rect::new(0, 0, 120, 40));

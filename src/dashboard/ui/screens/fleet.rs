@@ -98,7 +98,8 @@ pub fn header(state: &State, fleet: &Fleet, canvas: &mut ThemedBuffer<'_>, area:
         x = canvas.text(line, x, if i == 0 { ": " } else { "," }, theme.muted);
         // The counts matter more than the name of the config file, so they may use the next row.
         if line == room && x + width(&words) + 2 > room.width {
-            (line, x) = (row(area, 1), 0);
+            line = row(area, 1);
+            x = 0;
         }
         x = canvas.text(line, if i == 0 { x } else { x + 1 }, &words, style(canvas.theme, *status));
     }

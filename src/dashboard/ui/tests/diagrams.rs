@@ -159,7 +159,8 @@ fn leases_are_visible_at_80x24_with_any_number_of_members() {
 #[test]
 fn keys_of_short_and_long_leases_start_in_one_column() {
     let (mut s, mut list) = (state(&[healthy(3)]), lease_list(2));
-    (list["first"][1]["ttl"], list["first"][1]["remaining"]) = (3_660.into(), 785.into());
+    list["first"][1]["ttl"] = 3_660.into();
+    list["first"][1]["remaining"] = 785.into();
     press(&mut s, "7");
     update(&mut s, Message::Leases(Ok(serde_json::from_value(list).unwrap())));
     let shown = text(&mut s, 120, 40);

@@ -22,7 +22,8 @@ pub(super) fn add_load(view: &mut ClusterEvidence) {
         let metrics = m.metrics_mut();
         metrics.client_sent = Some(seconds * if i == 0 { 66 << 20 } else { 300 << 10 });
         metrics.client_received = Some(seconds * 50_000);
-        (metrics.cpu_millis, metrics.resident_memory) = (Some(seconds * 300), Some(Bytes(410 << 20)));
+        metrics.cpu_millis = Some(seconds * 300);
+        metrics.resident_memory = Some(Bytes(410 << 20));
         for (name, rate) in [("KV/Range", if i == 0 { 212 } else { 40 }), ("KV/Txn", 22)] {
             let mut stats = MethodStats { handled: seconds * rate, ..MethodStats::default() };
             if name == "KV/Txn" {

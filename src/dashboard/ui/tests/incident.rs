@@ -80,7 +80,8 @@ fn cursor_stays_while_the_user_works_with_a_member() {
 #[test]
 fn table_says_for_how_long_and_header_says_that_it_was_the_leader() {
     let mut view = with_state(healthy(3), 0, MemberState::Refused, "why");
-    (view.leader, view.members[0].since) = (view.members[1].id, test_time() + Duration::from_secs(1));
+    view.leader = view.members[1].id;
+    view.members[0].since = test_time() + Duration::from_secs(1);
     let mut s = state(&[healthy(3)]);
     feed(&mut s, 130, view);
     let shown = text(&mut s, 80, 24);
@@ -96,7 +97,8 @@ fn only_the_last_of_two_hung_leaders_was_the_leader() {
     for i in 0..2 {
         view = with_state(view, i, MemberState::Hung, "why");
         let last = view.members[i].status.as_mut().unwrap();
-        (last.leader, last.raft_term) = (Some(last.member_id), Term(7 + i as u64));
+        last.leader = Some(last.member_id);
+        last.raft_term = Term(7 + i as u64);
     }
     view.leader = None;
     let s = state(&[view]);

@@ -25,7 +25,8 @@ fn fed(members: usize, seconds: u64, change: impl Fn(u64, &mut ClusterEvidence))
         let now = view.at;
         let revision = view.revision;
         for m in &mut view.members {
-            (m.status_at, m.metrics_at) = (Some(now), Some(now));
+            m.status_at = Some(now);
+            m.metrics_at = Some(now);
             if let Some(status) = &mut m.status {
                 status.raft_index = RaftIndex(17_000 + second * 9);
                 status.raft_applied_index = status.raft_index;
@@ -66,7 +67,9 @@ fn fallen_behind() -> State {
     fed(3, 90, |second, view| {
         if second >= 60 {
             let m = &mut view.members[2];
-            (m.state, m.lag, m.latency) = (MemberState::Hung, None, None);
+            m.state = MemberState::Hung;
+            m.lag = None;
+            m.latency = None;
             m.detail = Some("accepts TCP, no response for 30 s".into());
             m.status_at = test_time().checked_add(Duration::from_secs(59)).ok();
             let status = m.status.as_mut().unwrap();
@@ -79,7 +82,9 @@ fn fallen_behind() -> State {
 fn learner() -> State {
     fed(4, 90, |second, view| {
         let m = &mut view.members[3];
-        (m.name, m.learner, m.role) = ("learner-4".into(), true, Role::Learner);
+        m.name = "learner-4".into();
+        m.learner = true;
+        m.role = Role::Learner;
         m.lag = Some(400 - second);
         let status = m.status.as_mut().unwrap();
         status.is_learner = true;
@@ -93,7 +98,8 @@ fn no_metrics() -> State {
         for m in &mut view.members {
             m.metrics = None;
             if let Some(status) = &mut m.status {
-                (status.db_quota, status.db_size_in_use) = (None, None);
+                status.db_quota = None;
+                status.db_size_in_use = None;
             }
         }
     })

@@ -37,7 +37,8 @@ pub(super) fn measured(members: usize, change: impl Fn(&mut ClusterEvidence)) ->
         fsyncs[usize::from(slow)] += 100;
         let now = view.at;
         for (n, m) in view.members.iter_mut().enumerate() {
-            (m.status_at, m.metrics_at) = (Some(now), Some(now));
+            m.status_at = Some(now);
+            m.metrics_at = Some(now);
             let is_slow_member = n == 1;
             let mut fsync = took(2, fsyncs[0]);
             fsync.add(&took(if is_slow_member { 700 } else { 3 }, fsyncs[1]));

@@ -71,7 +71,8 @@ fn enter_opens_the_marked_member_when_the_filter_hides_the_earlier_one() {
 fn chart_of_a_full_quota_shows_the_fullest_member() {
     let mut view = crate::testing::cluster_without_findings(3);
     let status = view.members[2].status.as_mut().unwrap();
-    (status.db_size, status.db_size_in_use) = (Some(Bytes(2_000 << 20)), Some(Bytes(1_990 << 20)));
+    status.db_size = Some(Bytes(2_000 << 20));
+    status.db_size_in_use = Some(Bytes(1_990 << 20));
     let mut s = state(&[view]);
     press(&mut s, "f");
     assert_eq!(selected(&s), "m3");

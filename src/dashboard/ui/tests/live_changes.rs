@@ -12,7 +12,8 @@ fn feed(s: &mut State, mut view: ClusterEvidence) {
     view.at = s.shown.view.at + Duration::from_secs(1);
     let now = view.at;
     for m in view.members.iter_mut().filter(|m| m.state.is_responding()) {
-        (m.status_requested_at, m.status_at) = (Some(now), Some(now));
+        m.status_requested_at = Some(now);
+        m.status_at = Some(now);
     }
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
 }
@@ -190,7 +191,8 @@ fn cluster_without_a_context_has_a_short_name_and_shows_its_endpoint() {
     for mut view in [healthy(3), with_hung(2), no_space()] {
         view.cluster_id = Some(ClusterId(0xd90b_0000_0000_0001));
         let mut s = state(&[view]);
-        (s.session.name, s.session.endpoints) = (String::new(), "https://127.0.0.1:2379".into());
+        s.session.name = String::new();
+        s.session.endpoints = "https://127.0.0.1:2379".into();
         assert_shows(&mut s, " etcdtop etcd-d90b ");
         press(&mut s, "c");
         assert_shows(&mut s, "Compact etcd-d90b");

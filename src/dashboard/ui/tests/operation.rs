@@ -227,7 +227,8 @@ fn warning_is_explained_beside_an_operation() {
         let mut s = rolling(ms);
         let mut view = view(ms + 100);
         for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
-            (status.db_size, status.db_quota) = (Some(Bytes(281 << 20)), Some(Bytes(320 << 20)));
+            status.db_size = Some(Bytes(281 << 20));
+            status.db_quota = Some(Bytes(320 << 20));
         }
         send(&mut s, RecordingEntry::View(Arc::new(view)));
         let shown = text(&mut s, 80, 24);

@@ -16,7 +16,8 @@ fn sized(sizes: &[(u64, u64)]) -> ClusterEvidence {
     let mut view = healthy(sizes.len());
     for (m, (in_use, size)) in view.members.iter_mut().zip(sizes) {
         let status = m.status.as_mut().unwrap();
-        (status.db_size_in_use, status.db_size) = (Some(Bytes(in_use << 20)), Some(Bytes(size << 20)));
+        status.db_size_in_use = Some(Bytes(in_use << 20));
+        status.db_size = Some(Bytes(size << 20));
     }
     view
 }
@@ -230,7 +231,8 @@ fn demo_advises_a_compaction_only_while_all_members_are_healthy() {
     let refused = with_state(healthy(3), 1, MemberState::Refused, "nothing listens on 10.0.0.2:2379");
     for (mut view, is_advised) in [(healthy(3), true), (hung(), false), (refused, false)] {
         for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
-            (status.db_size, status.db_size_in_use) = (Some(Bytes(400 << 20)), Some(Bytes(40 << 20)));
+            status.db_size = Some(Bytes(400 << 20));
+            status.db_size_in_use = Some(Bytes(40 << 20));
         }
         let mut s = state(&[]);
         s.session.demo = Some(DemoGuide::new(None));

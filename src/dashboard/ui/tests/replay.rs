@@ -62,7 +62,8 @@ fn screens(state: &mut State) -> Vec<ratatui::buffer::Buffer> {
             shown.push(buffer(state, width, height));
         }
     }
-    (state.replay, state.toasts.current) = (replay, toast);
+    state.replay = replay;
+    state.toasts.current = toast;
     shown
 }
 

@@ -28,16 +28,21 @@ fn full() -> State {
         for (m, name) in view.members.iter_mut().zip(names) {
             m.name = name.into();
             let metrics = m.metrics_mut();
-            (metrics.keys, metrics.proposals_failed) = (Some(u64::MAX), Some(u64::MAX));
-            (metrics.leader_changes, metrics.resident_memory) = (Some(7), Some(Bytes(u64::MAX)));
+            metrics.keys = Some(u64::MAX);
+            metrics.proposals_failed = Some(u64::MAX);
+            metrics.leader_changes = Some(7);
+            metrics.resident_memory = Some(Bytes(u64::MAX));
         }
         let hung = &mut view.members[1];
-        (hung.state, hung.latency, hung.lag) = (MemberState::Hung, None, None);
+        hung.state = MemberState::Hung;
+        hung.latency = None;
+        hung.lag = None;
         hung.detail = Some("accepts TCP, no response for 4 s".into());
         let behind = &mut view.members[2];
         behind.lag = Some(5_000_000);
         let learner = &mut view.members[5];
-        (learner.role, learner.learner) = (Role::Learner, true);
+        learner.role = Role::Learner;
+        learner.learner = true;
         view.alarms = vec![Alarm { member: view.members[3].id.unwrap(), kind: AlarmKind::NoSpace }];
         view.members[3].alarms = vec![AlarmKind::NoSpace];
     });

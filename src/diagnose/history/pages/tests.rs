@@ -90,7 +90,8 @@ fn fed(story: &[(u64, u64, u64, u64, u64)]) -> (ClusterHistory, MemberId) {
         m.metrics_at = m.status_at;
         id = m.id;
         let status = m.status.as_mut().unwrap();
-        (status.db_size, status.db_size_in_use) = (Some(Bytes(size * MIB)), Some(Bytes(in_use * MIB)));
+        status.db_size = Some(Bytes(size * MIB));
+        status.db_size_in_use = Some(Bytes(in_use * MIB));
         let mut metrics = m.metrics.as_deref().cloned().unwrap_or_default();
         metrics.compactions = Some(*compactions);
         metrics.defragmentations = Some(*defragmentations);

@@ -61,7 +61,8 @@ fn each_repair_has_the_words_of_its_kind() {
     let kinds = InstallationKind::iter().filter(|kind| kind.row().can_inspect_host);
     let mut texts = Vec::new();
     for (kind, repair, role) in iproduct!(kinds, all_repairs(&evidence), [OwnRole::Voter, OwnRole::Learner]) {
-        (evidence.own.setup.installation, evidence.own.role) = (kind.into(), role);
+        evidence.own.setup.installation = kind.into();
+        evidence.own.role = role;
         let choice = RepairChoice { repair, loses_own_writes: true };
         let others = alternatives(&evidence, &choice).into_iter().map(|other| other.next);
         let steps = others.chain([advise(&evidence, &choice)]).inspect(NextStep::assert_short_steps);

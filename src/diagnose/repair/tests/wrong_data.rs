@@ -15,7 +15,8 @@ use crate::model::{ClusterId, MemberId, Revision};
 pub(super) fn roll_back(mut world: World) -> World {
     let disks = world.hosts[1..].iter_mut().filter_map(|host| host.disk.as_mut());
     for disk in disks.filter(|disk| disk.revision == NEWEST) {
-        (disk.revision, disk.is_rolled_back) = (30, true);
+        disk.revision = 30;
+        disk.is_rolled_back = true;
     }
     world
 }
@@ -73,7 +74,8 @@ fn unused_data_is_put_back_unless_its_member_was_removed_or_a_copy_is_newer() {
 fn empty_member_waits_only_for_the_members_that_its_cluster_last_had() {
     let mut evidence =
         World { snapshot: Some(18), remembered: Some(18), ..world(&[RUNNING, STOPPED, STOPPED]) }.observe(0);
-    (evidence.own.data, evidence.own.origin) = (OwnData::Good(Revision(1)), DataOrigin::EmptyStart);
+    evidence.own.data = OwnData::Good(Revision(1));
+    evidence.own.origin = DataOrigin::EmptyStart;
     assert!(print_advice(&evidence).starts_with("stop etcd: systemctl stop etcd; on m2, m3, check"));
     evidence.remembered_names.truncate(1);
     let text = print_advice(&evidence);
@@ -92,7 +94,8 @@ fn restored_member_that_waits_for_the_others_is_offered_no_recovery() {
 #[test]
 fn empty_member_is_restored_if_the_others_are() {
     let mut evidence = World { remembered: Some(18), ..world(&[STOPPED, RUNNING, STOPPED]) }.observe(0);
-    (evidence.own.data, evidence.own.origin) = (OwnData::Good(Revision(1)), DataOrigin::EmptyStart);
+    evidence.own.data = OwnData::Good(Revision(1));
+    evidence.own.origin = DataOrigin::EmptyStart;
     let restored = running_etcd(&mut evidence, 0);
     restored.members[0].client_urls.clear();
     restored.cluster_id = Some(ClusterId(7));

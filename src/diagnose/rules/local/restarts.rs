@@ -70,7 +70,8 @@ impl EtcdRun {
 
 fn finish_last(runs: &mut [EtcdRun], at: Timestamp, end: RunEnd) {
     if let Some(run) = runs.last_mut().filter(|run| run.end.is_none()) {
-        (run.ended_at, run.end) = (at, Some(end));
+        run.ended_at = at;
+        run.end = Some(end);
     }
 }
 

@@ -159,7 +159,8 @@ mod tests {
     fn other_hosts_are_asked_only_if_they_were_not_polled() {
         let etcd = LocalEtcd { initial_peer_urls: vec!["http://b:2380".into()], ..LocalEtcd::default() };
         let mut view = healthy(2);
-        (view.members[0].listed, view.members[0].endpoint) = (false, Endpoint::parse("a:4001").ok());
+        view.members[0].listed = false;
+        view.members[0].endpoint = Endpoint::parse("a:4001").ok();
         assert_eq!(ask_other_hosts(&view, &etcd), None);
         view.members.pop();
         let command = ask_other_hosts(&view, &etcd).unwrap().command(&ConnectionFlags::default()).unwrap();

@@ -183,6 +183,7 @@ fn stray_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
         let line = statement![m, format!(" belongs to no member, {state}")];
         let f = found.add(Severity::Warning, None, line, next);
         f.past_statement = statement![m, " belonged to no member"];
-        (f.key.subject, f.members) = (Some(m.full_label()), vec![MemberKey::of(m)]);
+        f.key.subject = Some(m.full_label());
+        f.members = vec![MemberKey::of(m)];
     }
 }

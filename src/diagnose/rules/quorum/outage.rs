@@ -114,7 +114,8 @@ fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
             statement![local_member(input.view, etcd), format!(" waits for a quorum: {}", missing.states)];
         let f = found.add(Severity::Critical, None, line, missing.next);
         f.past_statement = statement![local_member(input.view, etcd), " waited for a quorum"];
-        (f.members, f.cause) = (unhealthy(input.view), Some(Cause::PeerUnreachable));
+        f.members = unhealthy(input.view);
+        f.cause = Some(Cause::PeerUnreachable);
         return;
     }
     let next = advise_on_unreachable(input.view, &failing);

@@ -228,10 +228,12 @@ impl<'a> LogLine<'a> {
     /// Returns the first key of the request, escaped as etcd prints it.
     pub(crate) fn key(&self) -> Option<String> {
         let request = unescaped(self.request()?);
-        let (mut before, mut rest) = request.split_once('"')?;
-        if before.trim_end().ends_with("username:") {
-            (before, rest) = split_string(rest).1.split_once('"')?;
-        }
+        let (before, rest) = match request.split_once('"')? {
+            (header, rest) if header.trim_end().ends_with("username:") => {
+                split_string(rest).1.split_once('"')?
+            }
+            parts => parts,
+        };
         before.trim_end().ends_with("key:").then(|| split_string(rest).0.to_owned())
     }
 }

@@ -57,7 +57,8 @@ impl<'a> Prefix<'a> {
                 if word == "|" {
                     self.set_label(&words[..count]);
                 } else if let Some(program) = self.program_of(word, &words[..count]) {
-                    (self.host, self.program) = (words[count.saturating_sub(1)], program);
+                    self.host = words[count.saturating_sub(1)];
+                    self.program = program;
                 } else if count > 0 && word.ends_with(':') {
                     break;
                 } else if count < MAX_LABEL_WORDS && (self.program.is_empty() || starts_bar(rest)) {
@@ -68,7 +69,8 @@ impl<'a> Prefix<'a> {
                     break;
                 }
             }
-            (certain, count) = (rest, 0);
+            certain = rest;
+            count = 0;
         }
         certain
     }
@@ -76,7 +78,9 @@ impl<'a> Prefix<'a> {
     /// Reads the header of RFC 5424: `<30>1 TIME HOST PROGRAM PID - -`.
     fn read_syslog_header(&mut self, line: &'a str) -> Option<&'a str> {
         let (_, time, host, program, _, _, _, rest) = line.strip_prefix('<')?.splitn(8, ' ').next_tuple()?;
-        (self.time, self.host, self.program) = (Some(LogTime::new(time)?), host, program);
+        self.time = Some(LogTime::new(time)?);
+        self.host = host;
+        self.program = program;
         Some(rest.trim_start())
     }
 

@@ -9,7 +9,8 @@ const PODS: &str = r#"key:"/registry/pods/" range_end:"/registry/pods0" "#;
 const READ: &str = "read-only range ";
 
 fn warning(second: i64, mut fields: serde_json::Value) -> String {
-    (fields["level"], fields["ts"]) = (json!("warn"), json!(1_773_051_308 + second));
+    fields["level"] = json!("warn");
+    fields["ts"] = json!(1_773_051_308 + second);
     fields.to_string() + "\n"
 }
 

@@ -25,7 +25,8 @@ fn leader_is_moved_by_default_only_after_a_long_stall_of_a_follower() {
 fn leader_is_defragmented_although_its_automatic_move_fails() {
     let mut view = healthy(3);
     let status = view.members[0].status.as_mut().unwrap();
-    (status.db_size, status.db_size_in_use) = (Some(Bytes(7 << 30)), Some(Bytes(6 << 30)));
+    status.db_size = Some(Bytes(7 << 30));
+    status.db_size_in_use = Some(Bytes(6 << 30));
     let request = PlanRequest::Defragment(DefragOptions {
         members: Vec::from_iter(view.leader),
         ..DefragOptions::default()
@@ -41,7 +42,8 @@ fn stall_of_a_single_member_is_estimated_also_if_it_becomes_the_leader_after_the
     for (gib, is_moved) in [(1, false), (6, true)] {
         let mut view = healthy(3);
         let status = view.members[1].status.as_mut().unwrap();
-        (status.db_size, status.db_size_in_use) = (Some(Bytes(7 << 30)), Some(Bytes(gib << 30)));
+        status.db_size = Some(Bytes(7 << 30));
+        status.db_size_in_use = Some(Bytes(gib << 30));
         let members = Vec::from_iter(view.members[1].id);
         let request = PlanRequest::Defragment(DefragOptions { members, ..DefragOptions::default() });
         assert_eq!(moves_leader(&request, view, vec![(1, SimFault::NewLeader(1))]), is_moved);
@@ -52,6 +54,7 @@ fn stall_of_a_single_member_is_estimated_also_if_it_becomes_the_leader_after_the
 fn leader_that_is_known_to_be_slow_is_moved_after_fast_followers() {
     let mut view = healthy(3);
     let status = view.members[0].status.as_mut().unwrap();
-    (status.db_size, status.db_size_in_use) = (Some(Bytes(7 << 30)), Some(Bytes(6 << 30)));
+    status.db_size = Some(Bytes(7 << 30));
+    status.db_size_in_use = Some(Bytes(6 << 30));
     assert!(moves_leader(&PlanRequest::Defragment(DefragOptions::default()), view, Vec::new()));
 }

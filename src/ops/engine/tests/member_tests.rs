@@ -124,7 +124,8 @@ impl ClusterApi for &mut MemberSim {
         let members = &mut view.members;
         for m in members.iter_mut().filter(|m| m.learner && self.clock >= self.start_time) {
             let applied = if self.clock < self.stalled_until { 0 } else { 1_000 };
-            (m.state, m.lag) = (MemberState::Ok, m.lag.map(|lag| lag.saturating_sub(applied)));
+            m.state = MemberState::Ok;
+            m.lag = m.lag.map(|lag| lag.saturating_sub(applied));
         }
         let count = members.len();
         for (_, index, state) in self.failures.iter().filter(|(poll, ..)| *poll == self.polls) {
@@ -303,9 +304,11 @@ fn removal_has_a_warning_unless_the_host_is_down_and_no_data_differs() {
 fn resumed_plan_does_not_ask_to_move_the_data_of_a_started_learner() {
     let mut view = healthy(3);
     let request = replace_request(&view.members[2]);
-    (view.members[2].id, view.members[2].learner) = (Some(NEW_ID), true);
+    view.members[2].id = Some(NEW_ID);
+    view.members[2].learner = true;
     assert!(defrag_plan(&view, &request).instructions.is_empty());
-    (view.members[2].name, view.members[2].state) = ("".into(), MemberState::Unstarted);
+    view.members[2].name = "".into();
+    view.members[2].state = MemberState::Unstarted;
     assert!(defrag_plan(&view, &request).instructions[0].contains("move its data"));
 }
 

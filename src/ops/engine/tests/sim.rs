@@ -276,8 +276,10 @@ impl ClusterApi for SimCluster {
         self.view.at = self.now();
         let now = Some(self.view.at);
         for m in self.view.members.iter_mut().filter(|m| m.state.is_responding()) {
-            (m.status_requested_at, m.status_at, m.metrics_requested_at, m.scrape_requested_at) =
-                (now, now, now, now);
+            m.status_requested_at = now;
+            m.status_at = now;
+            m.metrics_requested_at = now;
+            m.scrape_requested_at = now;
             m.latency = Some(self.status_latency);
         }
         Arc::new(self.view.clone())

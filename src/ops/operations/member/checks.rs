@@ -393,7 +393,8 @@ mod tests {
             (MemberState::Ok, true, "etcdtop member promote m3"),
         ] {
             let mut view = healthy(3);
-            (view.members[2].state, view.members[2].learner) = (state, is_learner);
+            view.members[2].state = state;
+            view.members[2].learner = is_learner;
             let refusal = format!("{:?}", can_add(&view, &["http://m4:2380".into()]));
             assert!(refusal.contains(command), "{refusal}");
             assert_eq!(refusal.contains("remove"), refusal.contains("if it is gone for good"));

@@ -369,7 +369,8 @@ impl MemberPlanner<'_, '_> {
         let Some(index) = self.expected.members.iter().position(|m| Some(m) == learner) else { return };
         // The engine waits until this is true.
         let learner = &mut self.expected.members[index];
-        (learner.state, learner.lag) = (MemberState::Ok, Some(0));
+        learner.state = MemberState::Ok;
+        learner.lag = Some(0);
         let id = learner.id.map_or_else(|| "ID".to_owned(), |id| id.to_string());
         let change = MemberChange::PromoteLearner { peer_urls: peer_urls.to_vec() };
         self.step(change, name, &format!("promote {id}"), |members| members[index].learner = false);

@@ -224,7 +224,8 @@ impl PerfCheck<'_> {
                     let sent_at = Instant::now();
                     try_join_all(batch.iter().map(|lease| connection.revoke_lease(self.call.permit, *lease)))
                         .await?;
-                    (leases, advanced_at) = (&leases[batch.len()..], Instant::now());
+                    leases = &leases[batch.len()..];
+                    advanced_at = Instant::now();
                     // Other clients, followers and watchers get half of the time.
                     sleep(sent_at.elapsed().min(MAX_PAUSE)).await;
                 }

@@ -154,7 +154,8 @@ impl RestoreReport {
         let directory = restore.data.restore_directory(&id);
         self.next.push(format!("Old data: {}{}.", directory.display(), wal.unwrap_or_default()));
         self.cluster_id = Some(restore.cluster_id());
-        (self.restore_id, self.revision) = (Some(id), Some(restore.revision()));
+        self.restore_id = Some(id);
+        self.revision = Some(restore.revision());
     }
 }
 

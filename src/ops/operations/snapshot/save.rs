@@ -225,12 +225,14 @@ fn finalize(
     let damages = match verify {
         VerifyLevel::Fast => {
             let report = verify_fast(&snapshot);
-            (metadata.revision, metadata.verified) = (report.revision, Verification::Fast);
+            metadata.revision = report.revision;
+            metadata.verified = Verification::Fast;
             report.damages
         }
         VerifyLevel::Full => {
             let report = verify_streamed(&snapshot, summaries).map_err(read_error)?;
-            (metadata.revision, metadata.verified) = (report.status.revision, Verification::Full);
+            metadata.revision = report.status.revision;
+            metadata.verified = Verification::Full;
             metadata.keys_without_lease = Some(report.keys_without_lease);
             metadata.status = Some(report.status);
             report.damages

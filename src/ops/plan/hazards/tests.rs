@@ -159,7 +159,8 @@ fn check_of(request: &PlanRequest, column: Column, hazard: Hazard, faulty: &[usi
         view.at += Duration::from_secs(seconds);
         let now = view.at;
         for m in &mut view.members {
-            (m.status_at, m.metrics_at) = (Some(now), Some(now));
+            m.status_at = Some(now);
+            m.metrics_at = Some(now);
         }
         for index in faulty {
             text = cause(hazard, &mut view, *index);
@@ -297,7 +298,8 @@ fn addition_at_the_peer_url_of_a_dead_voter_leads_to_its_replacement() {
 fn member_with_an_unknown_lag_is_needed_for_the_quorum() {
     let mut view = healthy(3);
     view.closed_peer_urls.push(id(&view, 2));
-    (view.members[1].lag, view.members[1].status_at) = (None, None);
+    view.members[1].lag = None;
+    view.members[1].status_at = None;
     let (update, _) = request(Column::Update, &view);
     assert_eq!(worst_check(&plan_for(&update, &view), "does not listen"), Some(CheckResult::Block));
 }

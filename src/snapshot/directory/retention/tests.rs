@@ -136,7 +136,8 @@ fn file_that_changed_after_verification_is_damaged() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("x.db");
     let mut metadata = snapshot(0, 1, true).metadata.unwrap();
-    (metadata.file, metadata.sha256) = ("x.db".into(), "00".repeat(TRAILER_SIZE));
+    metadata.file = "x.db".into();
+    metadata.sha256 = "00".repeat(TRAILER_SIZE);
     metadata.taken_at = Timestamp::now();
     let list_one = |metadata: &SnapshotMetadata, bytes: &[u8]| {
         fs::write(&path, bytes).unwrap();
@@ -163,8 +164,10 @@ fn directory_with_two_snapshots(verified: Verification) -> tempfile::TempDir {
     for (hours, name, verified) in [(0, "new.db", Verification::Full), (1, "old.db", verified)] {
         let mut metadata = snapshot(hours, 1, true).metadata.unwrap();
         metadata.taken_at = Timestamp::now().checked_sub(Duration::from_secs(hours * 3_600)).unwrap();
-        (metadata.file, metadata.sha256) = (name.into(), hex(&bytes[trailer..]));
-        (metadata.size, metadata.verified) = (Bytes(trailer as u64), verified);
+        metadata.file = name.into();
+        metadata.sha256 = hex(&bytes[trailer..]);
+        metadata.size = Bytes(trailer as u64);
+        metadata.verified = verified;
         let path = directory.path().join(name);
         fs::write(&path, bytes).unwrap();
         fs::write(SnapshotMetadata::path_of(&path), serde_json::to_vec(&metadata).unwrap()).unwrap();
@@ -206,7 +209,8 @@ fn snapshot_without_damage_on_second_read_is_kept() {
     let mut saved = list(directory.path()).unwrap().snapshots;
     assert_eq!(saved.iter().map(SavedSnapshot::is_verified).collect::<Vec<_>>(), [true, true]);
     // The dashboard marks a snapshot like this after a full verification has found damage.
-    (saved[1].problem, saved[1].is_damaged) = (Some("damaged".into()), true);
+    saved[1].problem = Some("damaged".into());
+    saved[1].is_damaged = true;
     let decisions = apply_retention(&saved, TWO);
     assert_eq!(decisions[1].1, None);
     let result = prune(directory.path(), &decisions, &[]);

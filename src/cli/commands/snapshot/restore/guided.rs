@@ -67,7 +67,8 @@ pub async fn run(settings: &Settings, args: &RestoreRunArgs, request: GuidedRequ
             return print_report(settings, &report, "", Exit::Failed, Some(reason.into()));
         }
     };
-    (report.cluster_id, report.revision) = (Some(status.cluster_id), Some(status.revision));
+    report.cluster_id = Some(status.cluster_id);
+    report.revision = Some(status.revision);
     let revision = format_revision(status.revision);
     report.next = vec!["Finish the remaining steps. Then check all members:".into(), format!("  {diagnose}")];
     let text =

@@ -225,7 +225,9 @@ fn member_that_fails_blocks_the_open_plan() {
 fn cleared_check_does_not_move_the_selection_of_the_user() {
     let mut unknown_lag = healthy(3);
     for m in &mut unknown_lag.members {
-        (m.status_requested_at, m.status_at, m.lag) = (None, None, None);
+        m.status_requested_at = None;
+        m.status_at = None;
+        m.lag = None;
     }
     for view in [unknown_lag, with_state(healthy(3), 1, MemberState::Hung, "why")] {
         let mut s = prod(view, 9 * GIB);

@@ -30,7 +30,8 @@ fn full() -> ClusterEvidence {
     view.alarms =
         view.members.iter().map(|m| Alarm { member: m.id.unwrap(), kind: AlarmKind::NoSpace }).collect();
     for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
-        (status.db_size, status.db_size_in_use) = (Some(Bytes(18 << 20)), Some(Bytes(15 << 20)));
+        status.db_size = Some(Bytes(18 << 20));
+        status.db_size_in_use = Some(Bytes(15 << 20));
         status.db_quota = Some(Bytes(16 << 20));
     }
     view

@@ -45,7 +45,8 @@ pub(super) fn explain_states(shown: &mut Observation, view: Arc<ClusterEvidence>
         view.leader = view.leader.or(shown.view.leader);
         view.term = view.term.or(shown.view.term);
         for m in view.members.iter_mut().filter(|m| is_busy(m, &maintenance, now)) {
-            (m.state, m.detail) = (MemberState::Slow, Some("the operation keeps it busy".into()));
+            m.state = MemberState::Slow;
+            m.detail = Some("the operation keeps it busy".into());
             if m.role == Role::Unknown {
                 m.role = if m.id == view.leader { Role::Leader } else { Role::Follower };
             }
@@ -134,7 +135,8 @@ fn with_own_defragmentation(shown: &Observation, mut view: Arc<ClusterEvidence>)
     if let Some(i) = view.members.iter().position(|m| m.id == Some(member) && is_hung_or_slow(m)) {
         let has_leader = view.leader.is_some();
         let m = &mut Arc::make_mut(&mut view).members[i];
-        (m.state, m.since) = (MemberState::Defragmenting, since);
+        m.state = MemberState::Defragmenting;
+        m.since = since;
         if m.role == Role::Unknown && has_leader {
             m.role = Role::Follower;
         }

@@ -159,7 +159,8 @@ fn wrap_result(parts: &[String], first: u16, room: u16) -> Vec<String> {
         if width(&joined) > first {
             break;
         }
-        (beside, rest) = (joined, others);
+        beside = joined;
+        rest = others;
     }
     if !beside.is_empty() && rest.len() < MAX_ROWS && width(&rest.join(", ")) > room {
         let below = rest.iter().flat_map(|part| wrap(part, room));
