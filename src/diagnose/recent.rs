@@ -100,7 +100,7 @@ pub fn list_recent_events(
         {
             let old = folded.remove(index);
             event.first_at = old.first_at;
-            event.count = old.count + event.count;
+            event.count += old.count;
         }
         folded.push(event);
     }

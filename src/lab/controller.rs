@@ -396,7 +396,7 @@ impl LabController {
             LabAction::SlowNetwork(slot) => self.slow_down(slot).await,
             LabAction::SetLoad(kind) => Ok(self.set_load(kind)),
             LabAction::FillQuota => self.fill_quota().await,
-            LabAction::FreeSpace => self.free_space().await,
+            LabAction::FreeSpace => Box::pin(self.free_space()).await,
             LabAction::RepairAll => self.repair_all().await,
             LabAction::Show(kind) => Ok(self.replace_diagram(Some(kind)).await),
             LabAction::HideDiagram => Ok(self.replace_diagram(None).await),
@@ -606,7 +606,7 @@ impl LabController {
             is_full |= status.alarms().any(|alarm| alarm.kind == AlarmKind::NoSpace);
         }
         if is_full {
-            self.free_space().await?;
+            Box::pin(self.free_space()).await?;
         }
         self.restore_quota().await?;
         Ok("all faults are repaired".into())

@@ -100,7 +100,7 @@ impl LabDiagrams {
             DiagramKind::History => _ = self.task.spawn(observe_history(a, diagram)),
             DiagramKind::Leases => _ = self.task.spawn(observe_leases(all, diagram)),
             DiagramKind::Logs => {
-                _ = self.task.spawn(raft_log::observe_logs(self.current_members.subscribe(), diagram))
+                _ = self.task.spawn(raft_log::observe_logs(self.current_members.subscribe(), diagram));
             }
             DiagramKind::Pages => _ = self.task.spawn(observe_pages(b, diagram)),
         }

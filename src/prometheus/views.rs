@@ -40,7 +40,7 @@ impl<'a> MemberCursor<'a> {
 
     fn advance(&mut self, at: Timestamp) {
         let Some(scrape) = self.upcoming().filter(|scrape| scrape.at == at) else { return };
-        self.next = self.next + 1;
+        self.next += 1;
         self.is_pending = true;
         self.failed_since = if scrape.sample.is_some() { None } else { self.failed_since.or(Some(at)) };
         if let Some(sample) = &scrape.sample {

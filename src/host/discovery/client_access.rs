@@ -110,8 +110,8 @@ impl ClientAccess {
 
     fn add_candidate(&mut self, host: &HostFiles, candidate: &Candidate) {
         let Candidate { label, path, settings, .. } = candidate;
-        self.label = label.clone();
-        self.path = path.clone();
+        self.label.clone_from(label);
+        self.path.clone_from(path);
         if candidate.has_tls() {
             self.add_server_files(host, |name| settings.get(name).map(PathBuf::from));
         }
