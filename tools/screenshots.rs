@@ -290,7 +290,15 @@ fn cluster(directory: &Path) -> Result<()> {
     s.show("1")?;
     s.save_screenshot(directory, "overview")?;
     s.show("7")?;
-    pause(2);
+    // The picture shows the screen of a real cluster, so the menu hides the Raft log.
+    s.wait("voted m", 60)?;
+    for key in ["A", "5", "\r", "8", "\r"] {
+        s.keys(key)?;
+        pause(1);
+    }
+    s.wait("A majority saves an entry", 10)?;
+    // The message of the action must disappear.
+    pause(10);
     s.save_screenshot(directory, "internals")?;
     s.show("5")?;
     pause(11);

@@ -8,7 +8,7 @@ use strsim::damerau_levenshtein;
 use super::error::ConfigError;
 use super::setting_table::SETTINGS;
 use super::settings::Settings;
-use crate::host::lab::{ENV_FILE, current_lab};
+use crate::host::lab::{ENV_FILE, STATE_HOME, current_lab};
 use crate::model::text::printable;
 use crate::os::files;
 
@@ -29,7 +29,7 @@ pub fn env(name: &str) -> Option<String> {
     let set = std::env::var(name).ok();
     let (of_root, of_lab) = match name {
         "XDG_CONFIG_HOME" => ("/etc", "config"),
-        "XDG_STATE_HOME" => ("/var/lib", "state"),
+        "XDG_STATE_HOME" => ("/var/lib", STATE_HOME),
         "XDG_DATA_HOME" => ("/var/lib", "data"),
         _ => return set,
     };

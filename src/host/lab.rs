@@ -5,6 +5,8 @@ use std::sync::LazyLock;
 
 /// The file in the directory of a lab that sets up a shell.
 pub const ENV_FILE: &str = "env";
+/// The directory in a lab that takes the place of `XDG_STATE_HOME`.
+pub const STATE_HOME: &str = "state";
 
 /// Returns the directory of the lab, if etcdtop runs in its shell.
 pub fn current_lab() -> Option<&'static Path> {

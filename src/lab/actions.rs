@@ -162,7 +162,7 @@ pub enum LabAction {
     RecoverQuorum(MemberSlot),
     /// Stop a member with SIGKILL.
     Kill(MemberSlot),
-    /// Suspend a member with SIGSTOP.
+    /// Make a member hang with SIGSTOP.
     Hang(MemberSlot),
     Resume(MemberSlot),
     /// Start a member that was added and never started. The data of an earlier member is deleted first.
@@ -220,13 +220,10 @@ pub enum DiagramKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InjectedFault {
     MakeLeader(MemberSlot),
-    Isolate(MemberSlot),
     /// Delay all traffic of a member.
     Slow(MemberSlot, Duration),
     /// Restart a member with an expired certificate.
     Expire(MemberSlot),
-    /// Overwrite the same keys until etcd raises NOSPACE.
-    FillWithHistory,
     /// Write new keys until etcd raises NOSPACE.
     FillWithKeys,
     /// Start a client that keeps overwriting the same keys.
@@ -340,7 +337,7 @@ impl LabAction {
             Self::FreeSpace => ("free the space", "etcdctl del ...; compaction ...; defrag; alarm disarm"),
             Self::RepairAll => ("repair all", "# repair each network, start each member, free the space"),
             Self::Show(kind) => describe_diagram(kind),
-            Self::HideDiagram => ("hide the diagram", "# growth, revisions and leases get its place"),
+            Self::HideDiagram => ("hide the diagram", "# screen 7 as on a real cluster"),
             Self::Renew(_) => {
                 ("renew the certificate of {member}", "# on {member}: kubeadm certs renew etcd-server")
             }

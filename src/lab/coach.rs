@@ -9,7 +9,7 @@ use jiff::Timestamp;
 
 use super::actions::{LabAction, SlotAssignment};
 use super::clients::write_probe::WriteProbeStates;
-use super::controller::setup::LabSetup;
+use super::controller::state::LabState;
 use super::error::ActionError;
 use super::observations::{FinishedAction, GoalContext, LabHost, ScenarioHistory};
 use super::scenario::{MYSTERY, Scenario};
@@ -54,7 +54,7 @@ pub struct Coach {
     diagram: Option<Diagram>,
     observed: Vec<String>,
     conclusion: Option<String>,
-    setup: LabSetup,
+    lab_state: LabState,
     history: ScenarioHistory,
     /// Views at the start of the user's work and at the start of the current step.
     start: Option<Arc<ClusterEvidence>>,
@@ -81,7 +81,7 @@ impl Coach {
             diagram: None,
             observed: Vec::new(),
             conclusion: None,
-            setup: LabSetup::default(),
+            lab_state: LabState::default(),
             history: ScenarioHistory::default(),
             start: None,
             step_start: None,
@@ -122,7 +122,12 @@ impl Coach {
             return None;
         }
         let view = &self.now.as_ref()?.view;
-        Some(SandboxMenu { setup: &self.setup, view, diagram: self.diagram.as_ref(), slots: &self.slots })
+        Some(SandboxMenu {
+            lab_state: &self.lab_state,
+            view,
+            diagram: self.diagram.as_ref(),
+            slots: &self.slots,
+        })
     }
 
     fn groups(&self) -> Vec<OfferedGroup> {
@@ -135,8 +140,8 @@ impl Coach {
         all.find(|action| action.choice(&self.slots) == *choice)
     }
 
-    pub fn set_setup(&mut self, setup: LabSetup) {
-        self.setup = setup;
+    pub fn set_lab_state(&mut self, lab_state: LabState) {
+        self.lab_state = lab_state;
         self.mark_delayed_members();
     }
 
@@ -144,7 +149,7 @@ impl Coach {
         let Some(Diagram::Write(write)) = &mut self.diagram else { return };
         for row in &mut write.members {
             row.is_delayed =
-                self.setup.members.iter().any(|m| m.is_slow && self.slots.name(m.slot) == row.name);
+                self.lab_state.members.iter().any(|m| m.is_slow && self.slots.name(m.slot) == row.name);
         }
     }
 
@@ -219,8 +224,7 @@ impl Coach {
         match self.state {
             ScenarioState::Preparing(_) => self.check_symptom(view),
             ScenarioState::Running => self.check_goal(view),
-            ScenarioState::Sandbox => {}
-            ScenarioState::Solved | ScenarioState::Lost(_) => {}
+            ScenarioState::Sandbox | ScenarioState::Solved | ScenarioState::Lost(_) => {}
         }
     }
 

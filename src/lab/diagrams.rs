@@ -20,7 +20,7 @@ use super::actions::{
     COLOR_KEY, DiagramKind, LOCK_KEY, LOCK_TTL, MemberSlot, PRICE_KEY, ShopRequest, SlotAssignment,
 };
 use super::clients::load::permit;
-use super::controller::setup::LabSetup;
+use super::controller::state::LabState;
 use super::error::ActionError::Impossible;
 use super::error::ActionResult;
 use super::view::diagram::{
@@ -32,16 +32,14 @@ use crate::model::Revision;
 use crate::model::keys::leases::LeaseView;
 use crate::sandbox::Sandbox;
 use crate::snapshot::{PageMapSlot, Snapshot, compact_revision, inspect};
-use member::{DiagramSender, INTERVAL, ObservedMember, find_leader};
+use member::{DiagramSender, INTERVAL, ObservedMember, ObservedMembers, find_leader};
 use write::WriteTracer;
 
 /// The task stops when this value is dropped.
 #[derive(Debug)]
 pub(super) struct LabDiagrams {
-    /// The members are sorted by name.
-    members: Vec<ObservedMember>,
-    /// The Raft log also follows members that are added or removed later.
-    current_members: watch::Sender<Vec<ObservedMember>>,
+    /// The members are sorted by name. The list is never empty.
+    members: watch::Sender<Vec<ObservedMember>>,
     slots: SlotAssignment,
     diagram: DiagramSender,
     task: JoinSet<()>,
@@ -54,8 +52,7 @@ impl LabDiagrams {
         let members = cluster.members().iter().map(|member| ObservedMember::new(cluster, member)).collect();
         let diagram = DiagramSender::default();
         Self {
-            members,
-            current_members: watch::Sender::default(),
+            members: watch::Sender::new(members),
             slots,
             tracer: WriteTracer::new(diagram.clone()),
             diagram,
@@ -68,40 +65,38 @@ impl LabDiagrams {
         self.diagram.subscribe()
     }
 
-    pub(super) fn set_setup(&self, cluster: &Sandbox, setup: &LabSetup) {
-        let members = setup.members.iter().filter_map(|member| {
+    pub(super) fn set_lab_state(&self, cluster: &Sandbox, lab_state: &LabState) {
+        let members = lab_state.members.iter().filter_map(|member| {
             // A member that was never started may have no ports and no directory yet.
             let known = cluster.members().get(self.slots.index(member.slot))?;
             Some(ObservedMember { is_cut_off: member.is_cut_off, ..ObservedMember::new(cluster, known) })
         });
-        self.current_members.send_replace(members.collect());
-    }
-
-    /// Removes the diagram. The next one shows the members with these indexes.
-    pub(super) async fn reset(&mut self, cluster: &Sandbox, indexes: &[usize]) {
-        self.task.shutdown().await;
-        self.diagram.clear();
-        if !indexes.is_empty() {
-            self.members =
-                indexes.iter().map(|i| ObservedMember::new(cluster, &cluster.members()[*i])).collect();
-            self.slots = SlotAssignment::assign(indexes.len(), 0);
+        let members: Vec<_> = members.collect();
+        if !members.is_empty() {
+            self.members.send_replace(members);
         }
     }
 
+    /// Removes the diagram. For the next one, the current members get the slots.
+    pub(super) async fn reset(&mut self) {
+        self.task.shutdown().await;
+        self.diagram.clear();
+        self.slots = SlotAssignment::assign(self.members.borrow().len(), 0);
+    }
+
+    /// A diagram of all members follows the member list. The others stay with their members.
     pub(super) fn show(&mut self, kind: DiagramKind) {
-        let all = self.members.clone();
+        let all = self.members.subscribe();
         let diagram = self.diagram.clone();
         let [a, b, c] =
-            [MemberSlot::A, MemberSlot::B, MemberSlot::C].map(|s| all[self.slots.index(s)].clone());
+            [MemberSlot::A, MemberSlot::B, MemberSlot::C].map(|s| all.borrow()[self.slots.index(s)].clone());
         match kind {
             DiagramKind::Write => _ = self.task.spawn(self.tracer.clone().observe(all)),
             DiagramKind::Txn => _ = self.task.spawn(txn::observe_stock(all, diagram)),
             DiagramKind::Reads => _ = self.task.spawn(observe_reads([a, c], diagram)),
             DiagramKind::History => _ = self.task.spawn(observe_history(a, diagram)),
             DiagramKind::Leases => _ = self.task.spawn(observe_leases(all, diagram)),
-            DiagramKind::Logs => {
-                _ = self.task.spawn(raft_log::observe_logs(self.current_members.subscribe(), diagram));
-            }
+            DiagramKind::Logs => _ = self.task.spawn(raft_log::observe_logs(all, diagram)),
             DiagramKind::Pages => _ = self.task.spawn(observe_pages(b, diagram)),
         }
     }
@@ -109,14 +104,14 @@ impl LabDiagrams {
     /// Returns when the client has its answer. The diagram follows the put until all members have applied it.
     pub(super) async fn trace_put(&mut self) -> ActionResult<String> {
         let (leader, connection) =
-            find_leader(&self.members).await.ok_or(Impossible("there is no leader"))?;
+            find_leader(&self.members.subscribe()).await.ok_or(Impossible("there is no leader"))?;
         self.traced_puts += 1;
         self.tracer.send(&leader.name, &connection, &format!("hello-{}", self.traced_puts)).await?;
         Ok("the client got OK".into())
     }
 
     pub(super) async fn send_as_shop(&self, shop: usize, request: ShopRequest) -> ActionResult<String> {
-        txn::send_request(&self.members, &self.diagram, shop, request).await
+        txn::send_request(&self.members.subscribe(), &self.diagram, shop, request).await
     }
 
     pub(super) fn set_keep_alives(&self, is_renewed: bool) {
@@ -176,7 +171,7 @@ impl LeaseHolder {
 
 /// Two clients that keep their keys alive with leases, and the list of all leases.
 /// Keep-alives and reads take turns in one task, so no keep-alive can be mistaken for a refill.
-async fn observe_leases(members: Vec<ObservedMember>, diagram: DiagramSender) {
+async fn observe_leases(members: ObservedMembers, diagram: DiagramSender) {
     let mut lock = LeaseHolder { keys: &[LOCK_KEY], ttl: LOCK_TTL, lease: None };
     let mut service = LeaseHolder { keys: &["lab/a", "lab/b"], ttl: LOCK_TTL * 2, lease: None };
     // The lock had this many seconds left at the last read. After a keep-alive it is `None`.

@@ -67,6 +67,12 @@ pub struct ScenarioHistory {
     pub downtimes: Vec<ObservedDowntime>,
     pub actions: Vec<FinishedAction>,
     members_down: BTreeSet<MemberId>,
+    /// The highest number of keys in any view.
+    max_keys: u64,
+}
+
+fn count_keys(view: &ClusterView) -> Option<u64> {
+    view.responding().filter_map(|m| m.metrics.as_ref()?.keys).max()
 }
 
 impl ScenarioHistory {
@@ -83,6 +89,7 @@ impl ScenarioHistory {
             view.leader.is_some() && !listed.is_empty() && listed.iter().all(|m| m.state.is_healthy());
         self.healthy_since = is_healthy.then(|| self.healthy_since.unwrap_or(view.at));
         self.no_alarm_since = view.alarms.is_empty().then(|| self.no_alarm_since.unwrap_or(view.at));
+        self.max_keys = self.max_keys.max(count_keys(view).unwrap_or_default());
         self.lost_quorum |= matches!(view.outage(), Some(Outage::QuorumLost { .. }));
         self.learners.extend(listed.iter().filter(|m| m.learner).filter_map(|m| m.id));
         // During an election members have no leader, but they respond.
@@ -205,7 +212,12 @@ impl<'a> GoalContext<'a> {
         require(newest.verified, "the snapshot was not verified")
     }
 
-    /// Returns whether the user did this successfully.
+    pub(super) fn are_most_keys_deleted(&self) -> bool {
+        count_keys(self.now).is_some_and(|keys| keys < self.history.max_keys / 2)
+    }
+
+    /// Returns whether the user did this successfully. Use it only for what the shell cannot do:
+    /// only the lab can restart a member, or stop an operator.
     pub(crate) fn has_done(&self, is: impl Fn(&LabAction) -> bool) -> bool {
         self.history.actions.iter().any(|done| done.error.is_none() && is(&done.action))
     }

@@ -16,7 +16,7 @@ use super::actions::{DiagramKind, InjectedFault, LabAction, SlotAssignment};
 use super::clients::write_probe::WriteProbeStates;
 use super::coach::{Coach, LabObservation};
 use super::controller::LabController;
-use super::controller::setup::LabSetup;
+use super::controller::state::LabState;
 use super::error::ActionError;
 use super::scenario::Scenario;
 use super::view::diagram::Diagram;
@@ -47,7 +47,7 @@ enum SessionMessage {
     ShowHint,
     RunAction(ActionChoice),
     // From the controller.
-    SetupChanged(LabSetup),
+    StateChanged(LabState),
     FaultsInjected(Result<(), ActionError>),
     ActionFinished(LabAction, Result<String, ActionError>),
 }
@@ -223,14 +223,14 @@ async fn run_controller(
     loop {
         // After an error, the next round tries again.
         let _ = shell::write_members(&controller);
-        controller.diagrams.set_setup(&controller.cluster, &controller.setup());
-        let _ = events.send(SessionMessage::SetupChanged(controller.setup()));
+        controller.diagrams.set_lab_state(&controller.cluster, &controller.state());
+        let _ = events.send(SessionMessage::StateChanged(controller.state()));
         tokio::select! {
             Some(action) = requests.recv() => {
                 is_diagram_chosen |= matches!(action, LabAction::Show(_));
                 let result = controller.run_action(action).await;
                 // The menu must be current when the user reads the result.
-                let _ = events.send(SessionMessage::SetupChanged(controller.setup()));
+                let _ = events.send(SessionMessage::StateChanged(controller.state()));
                 let _ = events.send(SessionMessage::ActionFinished(action, result));
             }
             () = internals_opened.notified(), if !is_diagram_chosen => {
@@ -262,7 +262,7 @@ async fn run_coach(
             }
             Some(command) = commands.recv() => match command {
                 SessionMessage::Follow(new_views) => views = Some(new_views),
-                SessionMessage::SetupChanged(setup) => coach.set_setup(setup),
+                SessionMessage::StateChanged(lab_state) => coach.set_lab_state(lab_state),
                 SessionMessage::ShowHint => coach.show_hint(),
                 SessionMessage::RunAction(choice) => {
                     if coach.can_start_action() && let Some(action) = coach.find_action(&choice) {

@@ -10,8 +10,8 @@ use rustix::stdio::stdin;
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp};
 use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 
-/// The shell has this time to end its jobs.
-const HANGUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The shell has this time to exit after each signal.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The shell makes its own process group, so Ctrl-C and Ctrl-Z reach only its jobs.
 /// Dropping it ends the shell, and takes the terminal back.
@@ -52,12 +52,10 @@ impl Drop for ForegroundShell {
         {
             let _ = kill_process_group(job, Signal::HUP);
         }
-        let deadline = Instant::now() + HANGUP_TIMEOUT;
-        while is_running(shell) && Instant::now() < deadline {
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        wait_for_exit(shell);
         let _ = shell.kill();
-        let _ = shell.wait();
+        // Even SIGKILL does not end a process that waits for a dead disk.
+        wait_for_exit(shell);
         // A killed shell does not give the terminal back. Without the block, the kernel would stop etcdtop
         // when it takes the terminal.
         let blocked = SigSet::from(SIGTTOU);
@@ -65,6 +63,13 @@ impl Drop for ForegroundShell {
         let _ = tcsetpgrp(stdin(), getpgrp());
         let _ = tcsetattr(stdin(), OptionalActions::Now, &self.modes);
         let _ = blocked.thread_unblock();
+    }
+}
+
+fn wait_for_exit(shell: &mut Child) {
+    let deadline = Instant::now() + EXIT_TIMEOUT;
+    while is_running(shell) && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(10));
     }
 }
 

@@ -171,8 +171,6 @@ impl KeyLabel {
                 format!("{} {}", action.footer?, operation::stop_point(running))
             }
             (ActionId::Switch, _) => if state.screen == Screen::Log { "level" } else { "period" }.to_owned(),
-            (ActionId::LabShell, _) => "shell".to_owned(),
-            (ActionId::LabMenu, _) => "lab".to_owned(),
             _ => action.footer?.to_owned(),
         };
         Some(Self { id: action.id, key: state.keymap.keys(action.id).first()?.to_string(), word })

@@ -104,6 +104,9 @@ pub(super) fn blame_common_end(readings: &mut [Reading], view: &ClusterView) {
     if worst.is_empty() {
         worst = worst_links(readings, |r| r.worst.map_or(0.0, |(peak, _)| peak.number));
     }
+    if worst.is_empty() {
+        return;
+    }
     let ids = view.members.iter().filter_map(|m| m.id);
     // One link alone has two such ends.
     let Ok(common) = ids.filter(|id| worst.iter().all(|r| has_end(r, *id))).exactly_one() else { return };
@@ -123,4 +126,54 @@ fn worst_links(readings: &[Reading], value: fn(&Reading) -> f64) -> Vec<&Reading
 
 fn has_end(reading: &Reading, id: MemberId) -> bool {
     reading.member == MemberKey::Id(id) || reading.subject == Subject::Peer(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::diagnose::signals::{all_signals, names};
+    use crate::model::metrics::quantity::Quantity;
+    use crate::testing::healthy;
+
+    /// Each link has the indexes of its two members.
+    type Links<'a> = &'a [[usize; 2]];
+
+    fn round_trip(slow: Links<'_>, from: usize, to: usize) -> Quantity {
+        Quantity::exact(if slow.contains(&[from.min(to), from.max(to)]) { 2.0 } else { 0.001 })
+    }
+
+    fn blamed_member(count: usize, slow_now: Links<'_>, slow_before: Links<'_>) -> Option<usize> {
+        let view = healthy(count);
+        let signal = all_signals().find(|signal| signal.name == names::ROUND_TRIP).unwrap();
+        let mut readings = Vec::new();
+        for (from, to) in (0..count).cartesian_product(0..count).filter(|(from, to)| from != to) {
+            let now = round_trip(slow_now, from, to);
+            readings.push(Reading {
+                now: Some(now),
+                worst: Some((now.max(round_trip(slow_before, from, to)), view.at)),
+                ..Reading::new(signal, &view.members[from], Subject::Peer(view.members[to].id.unwrap()))
+            });
+        }
+        blame_common_end(&mut readings, &view);
+        let blamed = readings.iter().find_map(|reading| reading.blamed_peer)?;
+        view.members.iter().position(|m| m.id == Some(blamed))
+    }
+
+    #[test]
+    fn only_the_one_common_end_of_all_slow_links_is_blamed() {
+        let two_slow = [[0, 1], [0, 2], [0, 3], [0, 4], [1, 2], [1, 3], [1, 4]];
+        let cases: [(&str, usize, Links<'_>, Links<'_>, Option<usize>); 8] = [
+            ("no slow link", 3, &[], &[], None),
+            ("two members", 2, &[[0, 1]], &[], None),
+            ("one bad link", 3, &[[0, 1]], &[], None),
+            ("one of three", 3, &[[0, 1], [1, 2]], &[], Some(1)),
+            ("one of five", 5, &two_slow[..4], &[], Some(0)),
+            ("two of five", 5, &two_slow, &[], None),
+            ("after the repair", 3, &[], &[[0, 1], [1, 2]], Some(1)),
+            ("another member now", 3, &[[0, 2], [1, 2]], &[[0, 1], [1, 2]], Some(2)),
+        ];
+        for (name, count, slow_now, slow_before, wanted) in cases {
+            assert_eq!(blamed_member(count, slow_now, slow_before), wanted, "{name}");
+        }
+    }
 }

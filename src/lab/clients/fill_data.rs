@@ -30,9 +30,9 @@ pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 const SMALL_PUTS: usize = 1_100;
 
 /// Fills the quota with old revisions. It writes large values, then enough small ones that a default
-/// compaction removes the large ones, then large ones again. `room` is the unused part of the quota.
-pub(crate) async fn fill_with_history(connection: &Connection, room: Bytes) -> ActionResult {
-    let large_puts = usize::try_from(room.0 * 7 / 10).unwrap_or_default() / LARGE_VALUE;
+/// compaction removes the large ones, then large ones again.
+pub(crate) async fn fill_with_history(connection: &Connection, unused_quota: Bytes) -> ActionResult {
+    let large_puts = usize::try_from(unused_quota.0 * 7 / 10).unwrap_or_default() / LARGE_VALUE;
     for i in 0..large_puts {
         put(connection, &state_key(i), LARGE_VALUE).await?;
     }

@@ -4,7 +4,7 @@ use crate::lab::actions::{
     COLOR_KEY, DiagramKind, LabAction, MemberSlot, PRICE_KEY, ShopRequest, SlotAssignment,
 };
 use crate::lab::clients::load::LoadKind;
-use crate::lab::controller::setup::{LabSetup, MemberSetup, ProcessCondition};
+use crate::lab::controller::state::{LabMemberState, LabProcessState, LabState};
 use crate::lab::view::ActionGroup;
 use crate::lab::view::diagram::Diagram;
 use crate::model::{AlarmKind, Bytes, ClusterView, MemberView};
@@ -27,27 +27,28 @@ pub(super) struct OfferedGroup {
 }
 
 pub(super) struct SandboxMenu<'a> {
-    pub(super) setup: &'a LabSetup,
+    pub(super) lab_state: &'a LabState,
     pub(super) view: &'a ClusterView,
     pub(super) diagram: Option<&'a Diagram>,
     pub(super) slots: &'a SlotAssignment,
 }
 
 impl SandboxMenu<'_> {
-    /// The members come first, so that the digit of a member is the one in its name.
+    /// The members come first, in the order of their names.
     pub(super) fn groups(&self) -> Vec<OfferedGroup> {
-        let mut groups: Vec<_> = self.setup.members.iter().map(|member| self.of_member(member)).collect();
-        groups.push(self.of_clients());
-        groups.push(self.of_diagrams());
+        let mut groups: Vec<_> =
+            self.lab_state.members.iter().map(|member| self.member_group(member)).collect();
+        groups.push(self.client_group());
+        groups.push(self.diagram_group());
         groups
     }
 
     pub(super) fn needs_repair(&self) -> bool {
-        !self.are_members_intact() || self.is_full() || self.setup.is_quota_lowered
+        !self.are_members_intact() || self.is_full() || self.lab_state.is_quota_lowered
     }
 
     fn are_members_intact(&self) -> bool {
-        self.setup.members.iter().all(|member| {
+        self.lab_state.members.iter().all(|member| {
             member.faults().is_empty() && self.observed(member).is_some_and(|m| m.state.is_healthy())
         })
     }
@@ -56,11 +57,11 @@ impl SandboxMenu<'_> {
         self.view.alarm_member_ids(AlarmKind::NoSpace).next().is_some()
     }
 
-    fn observed(&self, member: &MemberSetup) -> Option<&MemberView> {
+    fn observed(&self, member: &LabMemberState) -> Option<&MemberView> {
         self.view.member(self.slots.id(member.slot, self.view)?)
     }
 
-    fn is_leader(&self, member: &MemberSetup) -> bool {
+    fn is_leader(&self, member: &LabMemberState) -> bool {
         self.view.leader.is_some() && self.view.leader == self.slots.id(member.slot, self.view)
     }
 
@@ -75,9 +76,9 @@ impl SandboxMenu<'_> {
         OfferedGroup { shown, actions }
     }
 
-    fn of_member(&self, member: &MemberSetup) -> OfferedGroup {
+    fn member_group(&self, member: &LabMemberState) -> OfferedGroup {
         let mut status = Vec::new();
-        if member.process == ProcessCondition::Running {
+        if member.process == LabProcessState::Running {
             status.push(match self.observed(member) {
                 None => "running",
                 Some(m) if !m.state.is_healthy() => m.state.label(),
@@ -94,17 +95,17 @@ impl SandboxMenu<'_> {
     }
 
     /// Repairs come before faults.
-    fn member_actions(&self, member: &MemberSetup) -> Vec<LabAction> {
+    fn member_actions(&self, member: &LabMemberState) -> Vec<LabAction> {
         let slot = member.slot;
         let mut actions = Vec::new();
         if member.is_cut_off || member.is_slow {
             actions.push(LabAction::RepairNetwork(slot));
         }
         match member.process {
-            ProcessCondition::Unstarted => actions.push(LabAction::Join(slot)),
-            ProcessCondition::Stopped => actions.push(LabAction::Start(slot)),
-            ProcessCondition::Suspended => actions.extend([LabAction::Resume(slot), LabAction::Kill(slot)]),
-            ProcessCondition::Running => {
+            LabProcessState::Unstarted => actions.push(LabAction::Join(slot)),
+            LabProcessState::Stopped => actions.push(LabAction::Start(slot)),
+            LabProcessState::Hung => actions.extend([LabAction::Resume(slot), LabAction::Kill(slot)]),
+            LabProcessState::Running => {
                 actions.extend([LabAction::Kill(slot), LabAction::ShutDown(slot), LabAction::Hang(slot)]);
                 actions.extend(self.network_faults(member));
                 actions.push(LabAction::PutThrough(slot, COLOR_KEY, "green"));
@@ -116,8 +117,8 @@ impl SandboxMenu<'_> {
         actions
     }
 
-    fn network_faults(&self, member: &MemberSetup) -> Vec<LabAction> {
-        if !self.setup.has_proxies || self.setup.members.len() == 1 || member.is_cut_off {
+    fn network_faults(&self, member: &LabMemberState) -> Vec<LabAction> {
+        if !self.lab_state.has_proxies || self.lab_state.members.len() == 1 || member.is_cut_off {
             return Vec::new();
         }
         let mut actions = vec![LabAction::CutOff(member.slot)];
@@ -131,10 +132,10 @@ impl SandboxMenu<'_> {
         actions
     }
 
-    fn of_clients(&self) -> OfferedGroup {
+    fn client_group(&self) -> OfferedGroup {
         let mut actions = self.diagram_actions();
         for kind in [LoadKind::None, LoadKind::Light, LoadKind::Kubernetes, HEAVY_LOAD] {
-            if kind != self.setup.load {
+            if kind != self.lab_state.load {
                 actions.push(LabAction::SetLoad(kind));
             }
         }
@@ -150,7 +151,7 @@ impl SandboxMenu<'_> {
 
     /// Returns what a client can do to change the diagram.
     fn diagram_actions(&self) -> Vec<LabAction> {
-        let leader = self.setup.members.iter().find(|member| self.is_leader(member));
+        let leader = self.lab_state.members.iter().find(|member| self.is_leader(member));
         let slot = leader.map_or(MemberSlot::A, |member| member.slot);
         match self.diagram {
             Some(Diagram::Leases(leases)) if leases.is_renewed => vec![LabAction::StopLockHolder],
@@ -166,7 +167,7 @@ impl SandboxMenu<'_> {
         }
     }
 
-    fn of_diagrams(&self) -> OfferedGroup {
+    fn diagram_group(&self) -> OfferedGroup {
         let mut actions = DIAGRAMS.map(LabAction::Show).to_vec();
         if self.diagram.is_some() {
             actions.push(LabAction::HideDiagram);

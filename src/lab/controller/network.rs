@@ -32,7 +32,7 @@ type PeerId = (usize, MemberId);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct NetworkFaults {
     /// Members that have no connection to their peers. Each key is an index.
-    isolated: BTreeMap<usize, MemberId>,
+    cut_off: BTreeMap<usize, MemberId>,
     slow: BTreeMap<usize, (MemberId, Duration)>,
 }
 
@@ -69,7 +69,7 @@ impl ProxiedConnection {
 impl NetworkFaults {
     fn blocks(&self, connection: &ProxiedConnection) -> bool {
         connection.port == PortKind::Peer
-            && self.isolated.iter().any(|(index, id)| connection.has_peer((*index, *id)))
+            && self.cut_off.iter().any(|(index, id)| connection.has_peer((*index, *id)))
     }
 
     fn delay(&self, connection: &ProxiedConnection) -> Option<Duration> {
@@ -124,16 +124,16 @@ impl LabNetwork {
     }
 
     /// Cuts a member off from its peers. Clients still reach it.
-    pub(super) fn isolate(&self, member: usize, id: MemberId) {
-        self.faults.send_modify(|faults| _ = faults.isolated.insert(member, id));
+    pub(super) fn cut_off(&self, member: usize, id: MemberId) {
+        self.faults.send_modify(|faults| _ = faults.cut_off.insert(member, id));
     }
 
     pub(super) fn slow(&self, member: usize, id: MemberId, delay: Duration) {
         self.faults.send_modify(|faults| _ = faults.slow.insert(member, (id, delay)));
     }
 
-    pub(super) fn is_isolated(&self, member: usize) -> bool {
-        self.faults.borrow().isolated.contains_key(&member)
+    pub(super) fn is_cut_off(&self, member: usize) -> bool {
+        self.faults.borrow().cut_off.contains_key(&member)
     }
 
     pub(super) fn is_slow(&self, member: usize) -> bool {
@@ -143,8 +143,8 @@ impl LabNetwork {
     /// Removes the faults of this member. Returns whether there were any.
     pub(super) fn clear_faults(&self, member: usize) -> bool {
         self.faults.send_if_modified(|faults| {
-            let was_isolated = faults.isolated.remove(&member).is_some();
-            faults.slow.remove(&member).is_some() || was_isolated
+            let was_cut_off = faults.cut_off.remove(&member).is_some();
+            faults.slow.remove(&member).is_some() || was_cut_off
         })
     }
 }
@@ -272,15 +272,15 @@ mod tests {
             from.map(|from| sender.set(id(from)));
             ProxiedConnection { to, from: sender, port }
         };
-        let isolated = NetworkFaults { isolated: [(1, id(1))].into(), slow: BTreeMap::new() };
+        let cut_off = NetworkFaults { cut_off: [(1, id(1))].into(), slow: BTreeMap::new() };
         assert!(
-            isolated.blocks(&connection(1, Some(0), PortKind::Peer))
-                && isolated.blocks(&connection(0, Some(1), PortKind::Peer))
+            cut_off.blocks(&connection(1, Some(0), PortKind::Peer))
+                && cut_off.blocks(&connection(0, Some(1), PortKind::Peer))
         );
-        assert!(!isolated.blocks(&connection(0, Some(2), PortKind::Peer)));
-        assert!(!isolated.blocks(&connection(1, None, PortKind::Client)), "clients reach it");
+        assert!(!cut_off.blocks(&connection(0, Some(2), PortKind::Peer)));
+        assert!(!cut_off.blocks(&connection(1, None, PortKind::Client)), "clients reach it");
         let slow =
-            NetworkFaults { isolated: BTreeMap::new(), slow: [(2, (id(2), Duration::from_secs(1)))].into() };
+            NetworkFaults { cut_off: BTreeMap::new(), slow: [(2, (id(2), Duration::from_secs(1)))].into() };
         assert!(
             slow.delay(&connection(2, None, PortKind::Client)).is_some()
                 && slow.delay(&connection(0, Some(2), PortKind::Peer)).is_some()

@@ -56,7 +56,11 @@ impl ObservedMember {
     }
 }
 
-pub(super) async fn find_leader(members: &[ObservedMember]) -> Option<(&ObservedMember, Connection)> {
+/// The current members of the lab.
+pub(super) type ObservedMembers = watch::Receiver<Vec<ObservedMember>>;
+
+pub(super) async fn find_leader(members: &ObservedMembers) -> Option<(ObservedMember, Connection)> {
+    let members = members.borrow().clone();
     for member in members {
         if let Some((status, connection)) = member.status().await
             && status.leader == Some(status.member_id)

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
-use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use super::member::{DiagramSender, INTERVAL, ObservedMember};
+use super::member::{DiagramSender, INTERVAL, ObservedMember, ObservedMembers};
 use crate::etcd::Connection;
 use crate::etcd::lab_client::LIMIT;
 use crate::lab::view::diagram::Diagram;
@@ -78,7 +77,7 @@ impl FollowedMember {
     }
 }
 
-pub(super) async fn observe_logs(list: watch::Receiver<Vec<ObservedMember>>, diagram: DiagramSender) {
+pub(super) async fn observe_logs(list: ObservedMembers, diagram: DiagramSender) {
     let mut members = Vec::<FollowedMember>::new();
     loop {
         update_members(&mut members, &list.borrow());
@@ -115,7 +114,7 @@ fn read_logs(members: &mut [FollowedMember]) -> RaftLogDiagram {
     let logs: Vec<_> = members.iter().map(|m| &m.wal.log).collect();
     let rows = select_indexes(&logs).into_iter().map(RaftIndex).map(|index| RaftLogRow {
         index,
-        cells: logs.iter().map(|log| cell_of(log, index, &logs)).collect(),
+        cells: logs.iter().map(|log| build_cell(log, index, &logs)).collect(),
     });
     RaftLogDiagram {
         members: members.iter().map(|m| m.column(members)).collect(),
@@ -127,8 +126,8 @@ fn read_logs(members: &mut [FollowedMember]) -> RaftLogDiagram {
 fn select_indexes(logs: &[&RaftLog]) -> BTreeSet<u64> {
     let newest = logs.iter().map(|log| log.last_index().0).max().unwrap_or(0);
     let mut indexes: BTreeSet<_> = (newest.saturating_sub(NEWEST_ROWS)..=newest).collect();
-    let replaced: BTreeSet<_> = logs.iter().flat_map(|log| log.replaced.keys().copied()).collect();
-    let mut places: Vec<_> = replaced.into_iter().rev().take(MAX_OVERWRITTEN_ROWS).collect();
+    let overwritten: BTreeSet<_> = logs.iter().flat_map(|log| log.overwritten.keys().copied()).collect();
+    let mut places: Vec<_> = overwritten.into_iter().rev().take(MAX_OVERWRITTEN_ROWS).collect();
     places.extend(logs.iter().filter_map(|log| log.term_start()).max());
     for log in logs {
         let committed = log.committed().0;
@@ -143,14 +142,14 @@ fn select_indexes(logs: &[&RaftLog]) -> BTreeSet<u64> {
     indexes
 }
 
-fn cell_of(log: &RaftLog, index: RaftIndex, all: &[&RaftLog]) -> RaftLogCell {
+fn build_cell(log: &RaftLog, index: RaftIndex, all: &[&RaftLog]) -> RaftLogCell {
     // A member that is down or cut off does not learn that its last entries were committed.
     let peers = all.iter().filter(|peer| peer.cluster_id() == log.cluster_id() && peer.committed() >= index);
     let committed: Vec<_> = peers.filter_map(|peer| peer.entry(index)).collect();
     let entry = log.entry(index);
     let is_committed = entry.as_ref().is_some_and(|own| committed.iter().any(|other| own.is_same(other)));
     let is_in_snapshot = entry.is_none() && index <= log.last_snapshot();
-    let mut overwritten = log.replaced.get(&index).cloned();
+    let mut overwritten = log.overwritten.get(&index).cloned();
     if is_in_snapshot {
         overwritten.take_if(|old| committed.iter().all(|other| old.is_same(other)));
     }

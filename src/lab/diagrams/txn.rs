@@ -1,9 +1,10 @@
 //! Two shops that sell from one stock, and the writes of all clients to that key.
 //! The WAL has each request, and the history of the key says which ones have changed it.
 
+use itertools::Itertools;
 use tokio::time::sleep;
 
-use super::member::{DiagramSender, INTERVAL, ObservedMember, find_leader};
+use super::member::{DiagramSender, INTERVAL, ObservedMembers, find_leader};
 use crate::etcd::lab_client::{Consistency, LIMIT};
 use crate::lab::actions::ShopRequest;
 use crate::lab::clients::load::permit;
@@ -18,7 +19,7 @@ const FIRST_STOCK: i64 = 10;
 const MAX_WRITES: usize = 100;
 
 /// Fills the stock, which both shops read. Then it follows the writes.
-pub(super) async fn observe_stock(members: Vec<ObservedMember>, diagram: DiagramSender) {
+pub(super) async fn observe_stock(members: ObservedMembers, diagram: DiagramSender) {
     let (mut applied, first) = loop {
         if let Some((leader, connection)) = find_leader(&members).await
             && let Some((status, _)) = leader.status().await
@@ -40,13 +41,13 @@ pub(super) async fn observe_stock(members: Vec<ObservedMember>, diagram: Diagram
         let Some((status, connection)) = leader.status().await else { continue };
         let Ok(history) = connection.key_history(STOCK_KEY.as_bytes(), LIMIT).await else { continue };
         puts.extend(leader.read_puts(&mut wal, |put| put.key.raw() == STOCK_KEY).await);
-        for put in puts.extract_if(.., |put| put.index <= status.raft_applied_index) {
-            // The WAL of a new leader is read from its start, and it may have overwritten the entry.
-            if put.index <= applied || wal.log.entry(put.index).is_none_or(|entry| entry.term != put.term) {
-                continue;
-            }
+        let mut new: Vec<_> = puts.extract_if(.., |put| put.index <= status.raft_applied_index).collect();
+        // The WAL of a new leader is read from its start, and it may have overwritten the entry.
+        new.retain(|put| put.index > applied && wal.log.entry(put.index).is_some_and(|e| e.term == put.term));
+        let mut new = new.into_iter().unique_by(|put| put.index).collect_vec().into_iter();
+        while let Some(put) = new.next() {
             applied = put.index;
-            let revision = find_revision(&put, &history.changes, last_revision);
+            let revision = find_revision(&put, new.as_slice(), &history.changes, last_revision);
             last_revision = revision.unwrap_or(last_revision);
             let write = StockWrite { index: put.index, condition: put.condition, value: put.value, revision };
             change(&diagram, |txn| {
@@ -57,20 +58,32 @@ pub(super) async fn observe_stock(members: Vec<ObservedMember>, diagram: Diagram
     }
 }
 
-/// Returns the first revision above `after` that the put can have made.
-fn find_revision(put: &WalPut, changes: &[KeyChange], after: Revision) -> Option<Revision> {
+/// The history has only the size of a long value.
+fn has_same_value(put: &WalPut, change: &KeyChange) -> bool {
+    let Some(version) = &change.put else { return false };
+    version.value_size.0 == put.value_size && version.value.as_ref().is_none_or(|value| *value == put.value)
+}
+
+/// Returns the first revision above `after` that the put can have made. etcd has applied `later` after it.
+fn find_revision(put: &WalPut, later: &[WalPut], changes: &[KeyChange], after: Revision) -> Option<Revision> {
     // A missing key compares as 0.
     let mut before = Revision(0);
-    for change in changes {
-        let Some(version) = &change.put else {
+    for (at, change) in changes.iter().enumerate() {
+        if change.put.is_none() {
             before = Revision(0);
             continue;
-        };
+        }
         let is_possible = match put.condition {
             PutCondition::ModRevision(expected) => expected == before,
-            PutCondition::Always | PutCondition::Other => true,
+            PutCondition::Always => true,
+            // The comparison is unknown, but each later plain put needs a later change.
+            PutCondition::Other => {
+                let mut rest = changes[at + 1..].iter();
+                let mut plain = later.iter().filter(|next| next.condition == PutCondition::Always);
+                plain.all(|next| rest.any(|change| has_same_value(next, change)))
+            }
         };
-        if is_possible && change.revision > after && version.value.as_ref().is_none_or(|v| *v == put.value) {
+        if is_possible && change.revision > after && has_same_value(put, change) {
             return Some(change.revision);
         }
         before = change.revision;
@@ -80,7 +93,7 @@ fn find_revision(put: &WalPut, changes: &[KeyChange], after: Revision) -> Option
 
 /// `shop` is an index into [`SHOPS`]. A shop knows only what it has read last.
 pub(super) async fn send_request(
-    members: &[ObservedMember],
+    members: &ObservedMembers,
     diagram: &DiagramSender,
     shop: usize,
     request: ShopRequest,
@@ -116,4 +129,55 @@ fn change(diagram: &DiagramSender, change: impl FnOnce(&mut TxnDiagram)) {
             change(txn);
         }
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Bytes;
+    use crate::model::keys::history::KeyVersion;
+    use crate::snapshot::PutCondition::{Always, ModRevision, Other};
+
+    fn wal_put(condition: PutCondition, value: &str) -> WalPut {
+        let start = &value[..value.len().min(128)];
+        let put = serde_json::json!({"offset": 0, "term": 2, "index": 9, "key": STOCK_KEY, "bytes": [],
+            "value": start, "value_size": value.len(), "condition": condition});
+        serde_json::from_value(put).unwrap()
+    }
+
+    /// An empty value stands for a delete.
+    fn key_change((revision, value): (i64, &str)) -> KeyChange {
+        let version = KeyVersion {
+            version: 1,
+            create_revision: Revision(1),
+            value_size: Bytes(value.len() as u64),
+            value: (value.len() <= 60).then(|| value.into()),
+        };
+        KeyChange { revision: Revision(revision), put: (!value.is_empty()).then_some(version) }
+    }
+
+    #[test]
+    fn put_gets_only_a_revision_that_it_can_have_made() {
+        let longer = "x".repeat(300);
+        let long = &longer[..200];
+        // The put, a later plain put, the values from revision 1 on, and the result.
+        let cases = [
+            (wal_put(Always, "9"), None, vec!["9", "9"], Some(2)),
+            (wal_put(Always, long), None, vec!["10", long], Some(2)),
+            (wal_put(ModRevision(Revision(1)), "9"), None, vec!["10", "9"], Some(2)),
+            (wal_put(ModRevision(Revision(7)), "9"), None, vec!["10", "9"], None),
+            (wal_put(ModRevision(Revision(0)), "9"), None, vec!["10", "", "9"], Some(3)),
+            (wal_put(Other, "9"), None, vec!["10", "9"], Some(2)),
+            (wal_put(Other, "9"), None, vec!["10", long], None),
+            (wal_put(Other, &longer), None, vec!["10", long], None),
+            (wal_put(Other, "9"), Some("9"), vec!["10", "9"], None),
+            (wal_put(Other, "9"), Some("9"), vec!["10", "9", "9"], Some(2)),
+        ];
+        for (put, later, values, wanted) in cases {
+            let later = later.map(|value| wal_put(Always, value));
+            let changes = (1..).zip(values).map(key_change).collect_vec();
+            let found = find_revision(&put, later.as_slice(), &changes, Revision(1));
+            assert_eq!(found, wanted.map(Revision), "{put:?} {changes:?}");
+        }
+    }
 }

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::member::{DiagramSender, ObservedMember};
+use super::member::{DiagramSender, ObservedMember, ObservedMembers};
 use crate::etcd::lab_client::LIMIT;
 use crate::etcd::{Connection, EtcdError};
 use crate::lab::actions::MESSAGE_KEY;
@@ -57,7 +57,20 @@ impl WriteTracer {
         result
     }
 
-    pub(super) async fn observe(self, members: Vec<ObservedMember>) {
+    /// Starts again after each change of the member list.
+    pub(super) async fn observe(self, mut members: ObservedMembers) {
+        loop {
+            let traced = members.borrow().clone();
+            let change =
+                members.wait_for(|now| now.iter().map(|m| &m.name).ne(traced.iter().map(|m| &m.name)));
+            tokio::select! {
+                () = self.trace_puts(traced.clone()) => {}
+                Ok(_) = change => {}
+            }
+        }
+    }
+
+    async fn trace_puts(&self, members: Vec<ObservedMember>) {
         let rows = members.iter().map(|member| empty_row(&member.name)).collect();
         let mut tasks = JoinSet::new();
         let mut traced = Vec::new();
@@ -170,7 +183,7 @@ fn update_rows(write: &mut WriteDiagram, members: &[TracedMember], now: u64) {
         }
         let log = &traced.wal.log;
         if log.entry(put.index).is_none_or(|entry| entry.term != put.term) {
-            row.is_overwritten = row.logged_after.is_some() && log.replaced.contains_key(&put.index);
+            row.is_overwritten = row.logged_after.is_some() && log.overwritten.contains_key(&put.index);
             continue;
         }
         row.logged_after.get_or_insert(now);

@@ -98,7 +98,6 @@ fn observed_in_tour(lab: &GoalContext<'_>) -> Option<String> {
 static WRITE: Scenario = Scenario {
     cluster: ScenarioCluster {
         write_probes: false,
-        proxies: ProxyMode::Peers,
         // With the default of 1 s, the delay would cause elections.
         flags: &["--election-timeout=6000"],
         ..ScenarioCluster::DEFAULT
@@ -167,7 +166,7 @@ fn observed_in_write(lab: &GoalContext<'_>) -> Option<String> {
     })
 }
 
-/// The user kills one leader, and suspends the next one.
+/// The user kills one leader, and makes the next one hang.
 static LEADER_CRASH: Scenario = Scenario {
     // Without writes, the entry of each new leader stays on the screen.
     cluster: ScenarioCluster { write_probes: false, ..ScenarioCluster::DEFAULT },
@@ -225,7 +224,7 @@ fn observed_in_leader_crash(lab: &GoalContext<'_>) -> Option<String> {
 
 /// Three answers from a member that is cut off from the others.
 static READS: Scenario = Scenario {
-    cluster: ScenarioCluster { write_probes: false, proxies: ProxyMode::Peers, ..ScenarioCluster::DEFAULT },
+    cluster: ScenarioCluster { write_probes: false, ..ScenarioCluster::DEFAULT },
     faults: &[MakeLeader(A), Run(PutKey(PRICE_KEY, "10")), ShowDiagram(DiagramKind::Reads)],
     check_symptom: |lab| check_healthy(lab).and_then(|()| check_same_answers(lab)),
     goals: &[check_three_answers, check_same_answers],

@@ -211,7 +211,7 @@ static QUORUM_LOST: Scenario = Scenario {
         ),
     ],
     lost: |lab| {
-        let is_given_up = lab.now.voter_count() == 1 || lab.has_done(|action| *action == DestroyDisk(A));
+        let is_given_up = lab.now.voter_count() == 1 || lab.empty_members.contains(&lab.slots.name(A));
         (lab.step_number < 3 && is_given_up)
             .then(|| "{A} was given up, although its data was valid: starting it was enough".into())
     },

@@ -5,12 +5,11 @@ mod txn;
 use std::time::Duration;
 
 use crate::lab::actions::InjectedFault::{
-    ConsumerSleeps, FillWithHistory, FillWithKeys, FillWithReports, HotLoop, MakeLeader, ReadLoop, Seed,
-    ShowDiagram,
+    ConsumerSleeps, FillWithKeys, FillWithReports, HotLoop, MakeLeader, ReadLoop, Run, Seed, ShowDiagram,
 };
 use crate::lab::actions::LabAction::{
-    DeleteKey, DeleteReports, DisarmByHand, Put, PutKey, RaiseQuota, StopOperator, StopReader, Upgrade,
-    UpgradeCheck, WakeConsumer,
+    DeleteKey, DeleteReports, DisarmByHand, FillQuota, Put, PutKey, RaiseQuota, StopOperator, StopReader,
+    Upgrade, UpgradeCheck, WakeConsumer,
 };
 use crate::lab::actions::MemberSlot::{A, B, C};
 use crate::lab::actions::{COLOR_KEY, DiagramKind, MemberSlot, UPGRADE_TO};
@@ -97,7 +96,7 @@ fn describe_put(change: &KeyChange) -> Option<String> {
 static WATCHER: Scenario = Scenario {
     cluster: ScenarioCluster { write_probes: false, consumer: true, ..ScenarioCluster::DEFAULT },
     faults: &[MakeLeader(A), ConsumerSleeps],
-    check_symptom: check_consumer_suspended,
+    check_symptom: check_consumer_paused,
     goals: &[check_consumer_survived],
     offers: &[One(WakeConsumer), One(Put)],
     lost: watcher_lost_reason,
@@ -106,13 +105,15 @@ static WATCHER: Scenario = Scenario {
 
 /// At most this many revisions may remain above the compact revision.
 const MAX_REVISIONS: i64 = 150;
+/// The lock of each plan adds revisions after the user has chosen the number.
+const LOCK_REVISIONS: i64 = 10;
 
 /// Returns the consumer, and the current revision.
 fn consumer<'a>(lab: &GoalContext<'a>) -> Result<(&'a WatcherView, i64), &'static str> {
     lab.consumer.zip(lab.now.revision).map(|(consumer, r)| (consumer, r.0)).ok_or("no client watches")
 }
 
-fn check_consumer_suspended(lab: &GoalContext<'_>) -> GoalResult {
+fn check_consumer_paused(lab: &GoalContext<'_>) -> GoalResult {
     check_healthy(lab)?;
     let (consumer, revision) = consumer(lab)?;
     let has_lag = consumer.paused && revision - consumer.next_revision > 200;
@@ -120,12 +121,13 @@ fn check_consumer_suspended(lab: &GoalContext<'_>) -> GoalResult {
 }
 
 fn check_consumer_survived(lab: &GoalContext<'_>) -> GoalResult {
-    let (consumer, _) = consumer(lab)?;
-    // Later revisions do not count, because the lock of a plan adds some.
-    let revision = lab.start.revision.ok_or("the revision is unknown")?.0;
+    let (consumer, revision) = consumer(lab)?;
     let compact_revision = lab.now.compact_revision.map_or(0, |r| r.0);
     let kept = revision - compact_revision;
-    require(kept <= MAX_REVISIONS, &format!("{kept} old revisions are kept; keep at most {MAX_REVISIONS}"))?;
+    require(
+        kept <= MAX_REVISIONS + LOCK_REVISIONS,
+        &format!("{kept} old revisions are kept; keep at most {MAX_REVISIONS}"),
+    )?;
     require(
         !consumer.paused,
         "the consumer is still suspended: resume it to see whether its watch still works",
@@ -203,7 +205,7 @@ static NOSPACE: Scenario = Scenario {
         write_probes: false,
         ..ScenarioCluster::DEFAULT
     },
-    faults: &[MakeLeader(A), FillWithHistory],
+    faults: &[MakeLeader(A), Run(FillQuota)],
     check_symptom: check_no_space,
     goals: &[
         |lab| lab.check_no_alarm_for(Duration::ZERO),
@@ -260,7 +262,7 @@ static NOSPACE_FULL: Scenario = Scenario {
 };
 
 fn check_space_reclaimed(lab: &GoalContext<'_>) -> GoalResult {
-    let is_waiting = lab.has_done(|action| *action == DeleteReports) && !lab.now.alarms.is_empty();
+    let is_waiting = lab.are_most_keys_deleted() && !lab.now.alarms.is_empty();
     require(!is_waiting, "old revisions hold the reports: press R")?;
     check_free_space(lab)?;
     lab.check_writes_for(STABLE_TIME)
@@ -338,14 +340,17 @@ fn check_upgrade_prepared(lab: &GoalContext<'_>) -> GoalResult {
 
 /// The goal is met if `count` members run the new version, and the cluster is ready for the next restart.
 fn check_upgraded(lab: &GoalContext<'_>, count: usize) -> GoalResult {
-    let statuses = lab.now.members.iter().filter_map(|m| m.status.as_ref());
-    let upgraded = statuses.filter(|status| status.version.raw().starts_with(UPGRADE_TO)).count();
+    let upgraded = count_upgraded(lab);
     require(upgraded >= count, &format!("members with {UPGRADE_TO}: {upgraded} of 3"))?;
     check_healthy_and_writable(lab)
 }
 
+fn count_upgraded(lab: &GoalContext<'_>) -> usize {
+    let statuses = lab.now.members.iter().filter_map(|m| m.status.as_ref());
+    statuses.filter(|status| status.version.raw().starts_with(UPGRADE_TO)).count()
+}
+
 fn upgrade_lost_reason(lab: &GoalContext<'_>) -> Option<String> {
     let missing = check_upgrade_prepared(lab).err()?;
-    lab.has_done(|action| matches!(action, Upgrade(_)))
-        .then(|| format!("the upgrade has started, and {missing}"))
+    (count_upgraded(lab) > 0).then(|| format!("the upgrade has started, and {missing}"))
 }

@@ -4,9 +4,8 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
 use crate::host::HostProcess;
-use crate::host::data::directory::DataDir;
 use crate::lab::actions::READERS;
-use crate::lab::directories::snapshot_directory;
+use crate::lab::directories::{has_data, snapshot_directory};
 use crate::lab::observations::{LabHost, LabSnapshot};
 use crate::sandbox::Sandbox;
 use crate::snapshot::{self, SavedSnapshot, Snapshot, verify_fast};
@@ -30,7 +29,7 @@ impl HostObserver {
 
     pub(super) fn observe(&self) -> LabHost {
         let mut empty_members = self.members.clone();
-        empty_members.retain(|name| !DataDir { path: self.directory.join(name) }.wal().exists());
+        empty_members.retain(|name| !has_data(&self.directory, name));
         let mut readers = Vec::new();
         for process in HostProcess::find(|name| READERS.contains(&name)) {
             if process.command_line().contains(&self.reader_endpoint) {

@@ -84,8 +84,9 @@ fn format_variables(cluster: &Sandbox) -> io::Result<String> {
     let launcher = cluster.launcher().unwrap_or(&running);
     let etcdtop = checked_program(launcher);
     let etcdctl = checked_program(&cluster.binaries().etcdctl);
-    let etcdutl = cluster.binaries().etcdutl.as_deref().and_then(checked_program);
-    let directories = [&etcdctl, &etcdutl, &etcdtop].into_iter().flatten().filter_map(|file| file.parent());
+    let offline_tool = cluster.binaries().etcdutl.as_deref().and_then(checked_program);
+    let directories =
+        [&etcdctl, &offline_tool, &etcdtop].into_iter().flatten().filter_map(|file| file.parent());
     let path = std::env::join_paths(directories.chain([Path::new("/usr/bin")]).unique());
     let paths = [
         ("path", path.map_err(io::Error::other)?.into()),
@@ -94,7 +95,7 @@ fn format_variables(cluster: &Sandbox) -> io::Result<String> {
         ("cache", std::path::absolute(cache_directory())?),
         ("cacert", cluster.access().tls.cacert.clone().unwrap_or_default()),
         ("etcdctl", etcdctl.unwrap_or_default()),
-        ("etcdutl", etcdutl.unwrap_or_default()),
+        ("etcdutl", offline_tool.unwrap_or_default()),
         ("etcdtop", etcdtop.unwrap_or(running)),
     ];
     let mut text = format!("lab_pid={pid}\n");
@@ -110,8 +111,8 @@ pub(super) fn write_members(lab: &LabController) -> io::Result<()> {
     let mut text = String::new();
     let mut voters = Vec::new();
     let mut peers = Vec::new();
-    for setup in lab.setup().members {
-        let index = lab.slots.index(setup.slot);
+    for lab_state in lab.state().members {
+        let index = lab.slots.index(lab_state.slot);
         let Some(member) = lab.cluster.members().get(index) else { continue };
         let endpoint = lab.endpoints.get(index).unwrap_or(&member.client);
         text += &format!("{0}={endpoint}\n{0}_peer={1}\n", member.name, shell_quoted(&member.peer_url));

@@ -19,6 +19,9 @@ pub struct WalPut {
     pub index: RaftIndex,
     pub key: UntrustedText,
     pub value: UntrustedText,
+    /// In bytes. `value` has only the start of a long value.
+    #[serde(default)]
+    pub value_size: u64,
     /// Encoded `raftpb.Entry`.
     pub bytes: Vec<u8>,
     #[serde(default)]
@@ -54,12 +57,14 @@ impl WalPut {
             None => find_bytes(request, 4)?,
         };
         let key = find_bytes(put, 1)?;
+        let value = find_bytes(put, 2).unwrap_or_default();
         Some(Self {
             offset,
             term: Term(header.term),
             index: RaftIndex(header.index),
             key: String::from_utf8_lossy(cut(key)).into_owned().into(),
-            value: String::from_utf8_lossy(cut(find_bytes(put, 2).unwrap_or_default())).into_owned().into(),
+            value: String::from_utf8_lossy(cut(value)).into_owned().into(),
+            value_size: value.len() as u64,
             bytes: cut(data).to_vec(),
             condition: txn.map_or(PutCondition::Always, |txn| read_condition(txn, key)),
             request_id,

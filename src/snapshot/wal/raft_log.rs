@@ -49,9 +49,9 @@ pub struct RaftLog {
     last_snapshot: u64,
     terms: Vec<TermRange>,
     requests: BTreeMap<u64, UntrustedText>,
-    /// Entries that another entry or a snapshot has replaced.
+    /// Entries that another entry or a snapshot has overwritten.
     /// The snapshot may contain the same entry: only another log can tell.
-    pub replaced: BTreeMap<RaftIndex, RaftEntry>,
+    pub overwritten: BTreeMap<RaftIndex, RaftEntry>,
     /// The member got a snapshot instead of the entries of each range. Both ends are included.
     pub skipped: Vec<(RaftIndex, RaftIndex)>,
 }
@@ -168,7 +168,7 @@ impl RaftLog {
     fn truncate(&mut self, last: u64) {
         for index in (last..=self.last_index).skip(1).take(MAX_OVERWRITTEN).map(RaftIndex) {
             if let Some(entry) = self.entry(index) {
-                self.replaced.insert(index, entry);
+                self.overwritten.insert(index, entry);
             }
         }
         self.requests.retain(|index, _| *index <= last);
@@ -187,8 +187,8 @@ impl RaftLog {
         if self.skipped.len() > MAX_RANGES {
             self.skipped.remove(0);
         }
-        while self.replaced.len() > 2 * MAX_OVERWRITTEN {
-            self.replaced.pop_first();
+        while self.overwritten.len() > 2 * MAX_OVERWRITTEN {
+            self.overwritten.pop_first();
         }
         if self.requests.len() > MAX_REQUESTS {
             let mut places = vec![self.committed];
@@ -224,7 +224,7 @@ mod tests {
             log.add_snapshot(WalSnapshot { index, term });
             assert_eq!(log.committed(), RaftIndex(index));
             assert_eq!(log.entry(RaftIndex(3)).is_some(), is_kept);
-            assert_eq!(log.replaced.is_empty(), is_kept);
+            assert_eq!(log.overwritten.is_empty(), is_kept);
         }
     }
 
@@ -251,6 +251,6 @@ mod tests {
         }
         assert!(log.requests.len() <= MAX_REQUESTS && log.terms.len() <= MAX_RANGES);
         assert!(log.requests.contains_key(&550));
-        assert_eq!(log.replaced[&RaftIndex(3)].request, Some("old".into()));
+        assert_eq!(log.overwritten[&RaftIndex(3)].request, Some("old".into()));
     }
 }

@@ -22,6 +22,7 @@ use crate::support::pty::Pty;
 use crate::support::wrapped_etcd::WrappedEtcd;
 
 const FIRST_FILE: &str = "0000000000000000-0000000000000000.wal";
+const MANY_PUTS: u64 = 6_000;
 
 #[derive(Deserialize)]
 struct DumpedWal {
@@ -43,11 +44,18 @@ fn wal_of(lab: &Path, member: usize) -> PathBuf {
     lab.join(format!("m{}/member/wal", member + 1))
 }
 
+/// The reader can fail while the member writes a record.
 fn dump(wal: &Path) -> DumpedWal {
     let program = cache_directory().join("dump-wal/bin/dump-wal");
-    let output = Command::new(program).arg(wal).output().expect("run tools/scripts/fetch-tools dump-wal");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    serde_json::from_slice(&output.stdout).unwrap()
+    crate::support::wait_for("a WAL that etcd can read", || {
+        let output =
+            Command::new(&program).arg(wal).output().expect("run tools/scripts/fetch-tools dump-wal");
+        if !output.status.success() {
+            println!("{}", String::from_utf8_lossy(&output.stderr));
+            return None;
+        }
+        Some(serde_json::from_slice(&output.stdout).unwrap())
+    })
 }
 
 /// Returns the index and the text of one member in each line, for three members in 80 columns.
@@ -55,7 +63,7 @@ fn column(screen: &str, member: usize) -> Vec<(Option<u64>, String)> {
     let lines = screen.lines().skip_while(|line| !line.starts_with(" RAFT LOG")).skip(1);
     let lines = lines.take_while(|line| !line.starts_with(" ✓ committed"));
     let cells = lines.map(|line| {
-        let index = line.chars().take(10).collect::<String>().trim().parse().ok();
+        let index = line.chars().take(10).collect::<String>().trim().replace(',', "").parse().ok();
         (index, line.chars().skip(10 + 23 * member).take(23).collect::<String>().trim().to_owned())
     });
     cells.collect()
@@ -138,10 +146,25 @@ fn write_much_through_m2(p: &Pty) {
     let url = args.split('\0').find_map(|arg| arg.strip_prefix("--listen-client-urls=")).unwrap();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = etcd_client::Client::connect([url], None).await.unwrap();
-        for _ in 0..60 {
-            join_all((0..100).map(|_| async { client.kv_client().put("n", "1", None).await })).await;
+        let mut written = 0;
+        let mut errors = Vec::new();
+        while written < MANY_PUTS {
+            for put in
+                join_all((0..100).map(|_| async { client.kv_client().put("n", "1", None).await })).await
+            {
+                written += u64::from(put.is_ok());
+                errors.extend(put.err());
+            }
+            // An election on a busy host can lose a few rounds.
+            assert!(errors.len() <= 500, "{:?}", errors.last());
         }
     });
+}
+
+fn wait_for_index(p: &Pty, wanted: u64) -> String {
+    p.wait_until(&format!("an index above {wanted}"), |screen| {
+        column(screen, 1).iter().any(|(index, _)| *index > Some(wanted))
+    })
 }
 
 #[test]
@@ -153,14 +176,14 @@ fn lost_entry_stays_visible_under_load_and_after_a_snapshot() {
     run_action(&mut p, '1', "step 2 of 3");
     write_much_through_m2(&p);
     p.wait("step 3 of 3");
-    let screen = p.wait(" 6,0");
+    let screen = wait_for_index(&p, MANY_PUTS);
     assert!(
         screen.lines().any(|line| line.contains("color=blue") && line.contains("new leader")),
         "{screen}"
     );
     run_action(&mut p, '3', "in a snapshot");
     write_much_through_m2(&p);
-    let screen = p.wait(" 12,0");
+    let screen = wait_for_index(&p, 2 * MANY_PUTS);
     println!("{screen}");
     let blue = column(&screen, 0).into_iter().filter(|(_, text)| text.contains("color=blue")).collect_vec();
     assert!(blue.len() == 1 && blue[0].1.starts_with("was: "));
@@ -238,7 +261,7 @@ async fn tail_follows_torn_writes_new_files_and_new_data() {
         growing.write_all_at(&[byte], offset).unwrap();
         let _ = of_copy.read_new(copy.path(), &[]);
     }
-    assert!(requests(&of_copy.log).starts_with(&first) && of_copy.log.replaced.is_empty());
+    assert!(requests(&of_copy.log).starts_with(&first) && of_copy.log.overwritten.is_empty());
     // Only a reader that starts again would see this damage.
     growing.write_all_at(b"damage", 32).unwrap();
     assert!(of_copy.read_new(copy.path(), &[]).is_ok());

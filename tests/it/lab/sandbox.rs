@@ -87,6 +87,41 @@ fn choose_any(rng: &mut Rng, view: &CoachView) -> Option<ActionChoice> {
     rng.choice(&group.choices).cloned()
 }
 
+fn has_fault(view: &CoachView) -> bool {
+    view.groups.iter().any(|group| group.has_fault)
+}
+
+/// Only the request of a client needs a cluster that works.
+fn is_request(choice: &ActionChoice) -> bool {
+    let starts = ["etcdctl put", "etcdctl get lab/stock", "etcdctl txn --", "etcdctl move-leader"];
+    choice.title.starts_with("set ") || starts.iter().any(|start| choice.command.starts_with(start))
+}
+
+/// Returns whether the lab has done the action. The state of the lab must explain a refusal.
+async fn run_random(session: &LabSession, poller: &ClusterPoller, rng: &mut Rng) -> bool {
+    let mut chosen = None;
+    let refusal = run(session, |view| {
+        chosen = choose_any(rng, view);
+        chosen.clone()
+    });
+    let Some(reason) = refusal.await else { return true };
+    println!("  refused: {reason}");
+    // The menu has changed since the choice.
+    if reason.starts_with("not possible now") {
+        return false;
+    }
+    let choice = chosen.unwrap();
+    assert!(is_request(&choice), "{}: {reason}", choice.title);
+    if !has_fault(&session.coach.borrow()) {
+        // An election can follow a repair. After it, the request must work.
+        wait_for_verdict(poller, VerdictKind::Healthy).await;
+        if session.coach.borrow().all_choices().any(|offered| *offered == choice) {
+            assert_eq!(run(session, |_| Some(choice.clone())).await, None);
+        }
+    }
+    false
+}
+
 /// For other actions, set `SEED`.
 async fn check_random_actions(members: usize, version: &str, first: Option<LabAction>) {
     let _reservation = reserve(members).await;
@@ -98,13 +133,12 @@ async fn check_random_actions(members: usize, version: &str, first: Option<LabAc
         run_offered(&session, action).await;
         wait_for_verdict(&poller, VerdictKind::ReadOnly).await;
     }
-    let mut count = 0;
-    while count < RANDOM_ACTIONS || !session.coach.borrow().groups.iter().any(|group| group.has_fault) {
-        count += 1;
-        // A put fails without a quorum.
-        if let Some(reason) = run(&session, |view| choose_any(&mut rng, view)).await {
-            println!("  refused: {reason}");
-        }
+    let mut done = 0;
+    let mut tried = 0;
+    while done < RANDOM_ACTIONS || !has_fault(&session.coach.borrow()) {
+        tried += 1;
+        assert!(tried <= 5 * RANDOM_ACTIONS, "{done} actions were done: too few, or they left no fault");
+        done += usize::from(run_random(&session, &poller, &mut rng).await);
     }
     run_offered(&session, LabAction::RepairAll).await;
     let mut coach = session.coach.clone();
@@ -168,10 +202,11 @@ async fn sandbox_follows_a_compaction_and_a_new_member_of_another_client() {
     );
     drop(timeout(TIMEOUT, event).await.expect("the watch gets no event"));
 
+    run_offered(&session, LabAction::Show(DiagramKind::Write)).await;
     let url = format!("http://127.0.0.1:{}", free_ports(1).unwrap()[0]);
     let join = LabAction::Join(MemberSlot::At(1)).choice(&session.slots);
     // The second member finds the data of the first one.
-    for _ in 0..2 {
+    for round in 0..2 {
         let options = etcd_client::MemberAddOptions::new().with_is_learner();
         let id = client.member_add([url.clone()], Some(options)).await.unwrap().member().unwrap().id();
         let offered = coach.wait_for(|view| view.all_choices().any(|choice| *choice == join));
@@ -179,6 +214,15 @@ async fn sandbox_follows_a_compaction_and_a_new_member_of_another_client() {
         run_offered(&session, LabAction::RepairAll).await;
         let joined = coach.wait_for(|view| view.choices.is_empty());
         drop(timeout(TIMEOUT, joined).await.expect("the new member is not healthy"));
+        let traced = coach.wait_for(
+            |view| matches!(&view.diagram, Some(Diagram::Write(write)) if write.members.len() == 2),
+        );
+        drop(timeout(TIMEOUT, traced).await.expect("the diagram does not have the new member"));
+        if round == 1 {
+            run_offered(&session, LabAction::FillQuota).await;
+            run_offered(&session, LabAction::FreeSpace).await;
+            client.put("a", "2", None).await.unwrap();
+        }
         client.member_remove(id).await.unwrap();
     }
     drop(poller);
@@ -196,12 +240,21 @@ fn digit_of(screen: &str, text: &str) -> Option<char> {
 
 /// Opens the menu, and chooses the entries with these texts, one after the other.
 pub fn choose(p: &mut Pty, texts: &[&str]) {
-    p.keys("A");
-    for text in texts {
-        let screen = p.wait_until(text, |screen| digit_of(screen, text).is_some());
-        p.keys(&digit_of(&screen, text).unwrap().to_string());
-        p.keys("\r");
-    }
+    // An open menu does not change, and the screen can show a fault before the menu has its repair.
+    crate::support::wait_for(&format!("{texts:?} in the menu"), || {
+        p.wait_until("no menu", |screen| !screen.contains("Actions on the lab"));
+        p.keys("A");
+        let mut title = "Actions on the lab";
+        for text in texts {
+            let Some(digit) = digit_of(&p.wait(title), text) else {
+                p.keys("A");
+                return None;
+            };
+            p.keys(&format!("{digit}\r"));
+            title = "Actions on the lab: ";
+        }
+        Some(())
+    });
 }
 
 #[test]
@@ -228,9 +281,15 @@ fn lab_without_a_lesson_offers_faults_repairs_and_diagrams() {
     p.wait("HEALTHY");
     p.keys("7");
     p.wait("put lab/");
+    p.wait("GROWTH OF");
     p.keys("1");
     choose(&mut p, &["diagrams", "a lock"]);
     p.wait("The worker sends keep-alives");
+    p.wait("lab/a, lab/b");
+    choose(&mut p, &["diagrams", "the Raft log"]);
+    println!("{}", p.wait_until("the log", |screen| screen.contains("RAFT LOG") && screen.contains("pgdn")));
+    p.keys("\x1b[6~");
+    p.wait_until("the leases", |screen| screen.contains("pgup back") && screen.contains("lab/a, lab/b"));
     let directories = directories(p.pid());
     p.keys("q");
     assert!(p.exit().success());

@@ -154,7 +154,9 @@ fn format_coach(coach: &CoachView) -> String {
     match &coach.state {
         ScenarioState::Solved => format!("{}: solved", coach.scenario),
         ScenarioState::Lost(reason) => format!("{}: lost: {reason}", coach.scenario),
-        _ => format!("{}: not solved", coach.scenario),
+        ScenarioState::Preparing(_) | ScenarioState::Running | ScenarioState::Sandbox => {
+            format!("{}: not solved", coach.scenario)
+        }
     }
 }
 

@@ -165,7 +165,7 @@ fn fleet_reason(state: &State, id: ActionId) -> Option<&'static str> {
 }
 
 fn lab_reason(state: &State, id: ActionId) -> Option<&'static str> {
-    let Some(coach) = &state.shown.coach else { return Some("no lab scenario runs") };
+    let Some(coach) = &state.shown.coach else { return Some("only in etcdtop lab") };
     match &coach.state {
         ScenarioState::Sandbox => match id {
             ActionId::Hint | ActionId::Coach => Some("this lab has no lesson: etcdtop lab course has them"),

@@ -46,10 +46,11 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         size_chart::draw(state, canvas, top(rest, rows), m, threshold);
         return members::draw_pages(state, canvas, below(rest, rows), &members, 1);
     }
-    let Some(diagram) = state.shown.coach.as_ref().and_then(|coach| coach.diagram.as_ref()) else {
-        if state.scroll > 0 && leases::rows(state) > 1 {
-            return leases::draw_page(state, canvas, area);
-        }
+    let diagram = state.shown.coach.as_ref().and_then(|coach| coach.diagram.as_ref());
+    if matches!(diagram, None | Some(Diagram::Logs(_))) && state.scroll > 0 && leases::rows(state) > 1 {
+        return leases::draw_page(state, canvas, area);
+    }
+    let Some(diagram) = diagram else {
         let is_crowded = state.shown.lesson().is_some() && area.height <= min_height(state.members().total);
         let rest = if is_crowded { area } else { draw_growth(state, canvas, area) };
         return draw_cluster(state, canvas, rest);
@@ -72,20 +73,34 @@ fn draw_store(state: &State, canvas: &mut ThemedBuffer<'_>, mut area: Rect) {
     members::draw_pages(state, canvas, area, &members, 1);
 }
 
-/// The entries take the place of the bars of the log. Pages and revisions follow if they fit.
+/// The entries take the place of the bars of the log. Pages, revisions and leases follow if they fit.
 fn draw_with_raft_log(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, logs: &RaftLogDiagram) {
+    // In a lesson, the coach needs the rows of the growth and the leases.
+    let is_sandbox = state.shown.lesson().is_none();
+    let area = if is_sandbox { draw_growth(state, canvas, area) } else { area };
     let members = state.members().rows;
     let page_rows = 1 + height(members.len());
     let revision_rows = revisions::preferred_height(state, area.width).max(MIN_REVISION_ROWS);
-    let mut spare = SpareRows(area.height.saturating_sub(MIN_RAFT_LOG_ROWS));
+    // The log gives a row to the growth, so that the pages fit on a screen of 24 rows.
+    let min_log_rows = MIN_RAFT_LOG_ROWS - u16::from(is_sandbox);
+    let mut spare = SpareRows(area.height.saturating_sub(min_log_rows));
     spare.take(1, page_rows + 1);
+    let has_leases = spare.take(u16::from(is_sandbox), MIN_LEASE_ROWS + 1) > 0;
     let has_revisions = spare.take(1, revision_rows + 1) > 0;
     if !has_revisions && state.shown.lesson().is_some_and(|lesson| lesson.is_about_revisions) {
         return revisions::draw(state, canvas, area);
     }
+    let lease_rows = if has_leases { MIN_LEASE_ROWS + spare.take(LEASE_ROWS - MIN_LEASE_ROWS, 1) } else { 0 };
+    let log_rows = min_log_rows + spare.take(MAX_RAFT_LOG_ROWS - min_log_rows, 1);
     let mut rest = area;
-    let log_rows = (MIN_RAFT_LOG_ROWS + spare.0).min(MAX_RAFT_LOG_ROWS);
     raft_log::draw(state, canvas, take_pane(&mut rest, 1, log_rows), logs);
+    if has_leases {
+        let store_rows = rest.height.saturating_sub(lease_rows + spare.0);
+        leases::draw(state, canvas, below(rest, store_rows));
+        rest = top(rest, store_rows);
+    } else if is_sandbox {
+        leases::offer_page(state, canvas, below(area, log_rows));
+    }
     draw_store(state, canvas, rest);
 }
 

@@ -41,7 +41,7 @@ fn refused(s: &mut State, key: &str) -> String {
 fn disabled_keys_show_the_reason() {
     let mut s = state(None);
     for key in ["i", "A", "C"] {
-        assert_eq!(refused(&mut s, key), "no lab scenario runs", "{key}");
+        assert_eq!(refused(&mut s, key), "only in etcdtop lab", "{key}");
     }
     let mut s =
         state(Some(CoachView { state: ScenarioState::Preparing("starts m1".into()), ..sample_coach_view() }));

@@ -41,6 +41,15 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     canvas.text(inner, 1, &text, style);
 }
 
+/// Shows the key for [`draw_page`] on a screen that has no rows for the leases.
+pub fn offer_page(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+    if rows(state) > 1 {
+        canvas.layout.max_scroll = 1;
+        let text = format!("{} leases ", state.keymap.first(ActionId::PageDown));
+        canvas.right(area, &text, canvas.theme.accent);
+    }
+}
+
 /// Fills the screen with leases. `state.scroll` is the number of the page, from 1.
 pub fn draw_page(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let Some(Ok(list)) = &state.shown.leases else { return };

@@ -4,39 +4,39 @@ use crate::lab::actions::MemberSlot;
 use crate::lab::clients::load::LoadKind;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LabSetup {
+pub struct LabState {
     /// Removed members are not in the list.
-    pub members: Vec<MemberSetup>,
+    pub members: Vec<LabMemberState>,
     pub has_proxies: bool,
     pub load: LoadKind,
     pub is_quota_lowered: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProcessCondition {
+pub enum LabProcessState {
     Running,
-    Suspended,
+    Hung,
     Stopped,
     /// The member was added, and has not joined yet.
     Unstarted,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberSetup {
+pub struct LabMemberState {
     pub slot: MemberSlot,
-    pub process: ProcessCondition,
+    pub process: LabProcessState,
     pub is_cut_off: bool,
     pub is_slow: bool,
 }
 
-impl MemberSetup {
+impl LabMemberState {
     /// Returns texts such as `cut off`.
     pub fn faults(&self) -> Vec<&'static str> {
         let mut faults = match self.process {
-            ProcessCondition::Running => Vec::new(),
-            ProcessCondition::Suspended => vec!["hung"],
-            ProcessCondition::Stopped => vec!["stopped"],
-            ProcessCondition::Unstarted => vec!["never started"],
+            LabProcessState::Running => Vec::new(),
+            LabProcessState::Hung => vec!["hung"],
+            LabProcessState::Stopped => vec!["stopped"],
+            LabProcessState::Unstarted => vec!["never started"],
         };
         if self.is_cut_off {
             faults.push("cut off");
