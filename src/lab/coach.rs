@@ -349,6 +349,8 @@ impl Coach {
         let is_over = matches!(self.state, ScenarioState::Solved | ScenarioState::Lost(_));
         let last = scenario.goals.len() - 1;
         let step = &scenario.texts.steps[self.step.min(last)];
+        let has_chosen_diagram =
+            self.history.actions.iter().any(|done| matches!(done.action, LabAction::Show(_)));
         let (debrief, sources) = if is_over { self.debrief() } else { Default::default() };
         let mut view = CoachView {
             title: self.slots.fill_in_names(&scenario.texts.title),
@@ -357,7 +359,7 @@ impl Coach {
             step_count: scenario.goals.len(),
             task: self.slots.fill_in_names(&step.task),
             where_to_look: self.slots.fill_in_names(&step.where_to_look),
-            is_about_revisions: step.is_about_revisions && !is_over,
+            is_about_revisions: step.is_about_revisions && !has_chosen_diagram,
             missing: self.missing.clone(),
             hints: step
                 .hints

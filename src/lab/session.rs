@@ -142,6 +142,11 @@ impl LabSession {
         Ok(session)
     }
 
+    /// Returns a text for the header. It stays true when members or their versions change.
+    pub(crate) fn describe_origin(&self) -> String {
+        format!("started on this machine with etcd {}", self.version)
+    }
+
     /// Restarts the scenario. The caller of the session checks [`Self::is_restart_requested`].
     pub(crate) fn request_restart(&self) {
         self.needs_restart.store(true, Ordering::Relaxed);

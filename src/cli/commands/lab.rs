@@ -148,7 +148,7 @@ async fn show_sandbox(
     let interval = settings.interval.value;
     let metrics_interval = settings.metrics_interval.value;
     let options = poll_options(&session.access, session.endpoints.clone(), interval, metrics_interval)?;
-    let origin = format!("{} members of etcd {} on this machine", session.endpoints.len(), session.version);
+    let origin = session.describe_origin();
     let mut options = ClusterOptions::of_lab(settings, options, origin, &session.directory);
     options.scenario = Some(session);
     options.session.demo = demo;

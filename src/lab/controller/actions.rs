@@ -110,7 +110,7 @@ impl LabController {
         self.diagrams.reset().await;
         let Some(kind) = kind else { return "the diagram is hidden".into() };
         self.diagrams.show(kind);
-        "the Internals screen has the diagram".into()
+        "the diagram is shown; the actions under \"clients\" change it".into()
     }
 
     async fn cut_off_and_put(&self, slot: MemberSlot) -> ActionResult<String> {

@@ -98,7 +98,7 @@ impl LabController {
 
     pub(super) async fn disarm_alarms(&self) -> ActionResult<String> {
         Ok(match self.run_etcdctl(&["alarm", "disarm"]).await?.lines().count() {
-            0 => "no alarm was raised".into(),
+            0 => "there was no alarm to disarm".into(),
             1 => "etcdctl disarmed 1 alarm".into(),
             alarms => format!("etcdctl disarmed {alarms} alarms"),
         })

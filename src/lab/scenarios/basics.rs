@@ -293,6 +293,10 @@ static SLOW_MEMBER: Scenario = Scenario {
         |lab| lab.has_done(|action| matches!(action, Restart(_) | ShutDown(_))),
         "a member was restarted: its process was not the reason",
     )],
+    observed: |lab| {
+        let name = lab.slots.name(B);
+        Some(format!("The network of {name} was slow, and its disk was not the cause."))
+    },
     ..scenario!("slow-member")
 };
 

@@ -287,7 +287,7 @@ fn observed_in_restore(lab: &GoalContext<'_>) -> Option<String> {
     match lab.step_number {
         1 => Some(format!("The snapshot has revision {saved}.")),
         4 => Some(format!(
-            "The snapshot had revision {saved}. The restored cluster has revision {}.",
+            "The cluster has revision {}. Every write after the snapshot (revision {saved}) is lost.",
             lab.now.revision?.0
         )),
         _ => None,

@@ -100,6 +100,13 @@ static WATCHER: Scenario = Scenario {
     goals: &[check_consumer_survived],
     offers: &[One(WakeConsumer), One(Put)],
     lost: watcher_lost_reason,
+    observed: |lab| {
+        let next = lab.consumer?.next_revision;
+        let compacted = lab.now.compact_revision?.0;
+        Some(format!(
+            "The consumer continues at revision {next}, so the compaction at {compacted} cost it no event."
+        ))
+    },
     ..scenario!("watcher")
 };
 
@@ -130,7 +137,7 @@ fn check_consumer_survived(lab: &GoalContext<'_>) -> GoalResult {
     )?;
     require(
         !consumer.paused,
-        "the consumer is still suspended: resume it to see whether its watch still works",
+        "the consumer is still paused: resume it to see whether its watch still works",
     )?;
     require(consumer.next_revision > compact_revision, "the consumer has not caught up yet")
 }

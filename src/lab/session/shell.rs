@@ -175,7 +175,7 @@ fn format_task(coach: &CoachView) -> String {
             if let Some(scenario) = find(&coach.scenario) {
                 lines.extend(scenario.texts.steps[step - 1].commands.lines().map(|line| format!("  {line}")));
             }
-            lines.extend(coach.missing.iter().map(|text| format!("Not solved yet: {text}")));
+            lines.extend(coach.missing.iter().map(|text| format!("Not solved at the last check: {text}")));
         }
         ScenarioState::Solved => lines.push("SOLVED".into()),
         ScenarioState::Lost(reason) => lines.push(format_paragraphs(&format!("LOST: {reason}"))),

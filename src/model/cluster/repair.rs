@@ -47,6 +47,28 @@ impl ClusterEvidence {
     pub(crate) fn has_surveyed_quorum(&self) -> bool {
         self.surveyed_quorum().is_some()
     }
+
+    /// Returns what an empty list of alarms means. Without a quorum, a member may not know the newest alarms.
+    pub(crate) fn describe_no_alarms(&self) -> &'static str {
+        if self.is_from_prometheus && self.has_responses() {
+            // The member without samples may be the only one above its quota.
+            if self.members.iter().all(|m| m.state.is_responding()) {
+                "probably none: Prometheus cannot see alarms"
+            } else {
+                "unknown: a member has no metrics"
+            }
+        } else if self.is_gap() {
+            "unknown: no data"
+        } else if self.has_surveyed_quorum() {
+            "none reported by the members that serve"
+        } else if !self.has_responses() {
+            "unknown: no member responds"
+        } else if self.outage().is_some() {
+            "none reported by the responding members"
+        } else {
+            "none"
+        }
+    }
 }
 
 impl RepairEvidence {

@@ -28,6 +28,25 @@ fn authority(directory: &Path, name: &str) -> PathBuf {
     file
 }
 
+/// Adds an expired authority to the trusted ones. Returns a valid certificate from it, and its key.
+fn client_of_expired_authority(certs: &TestCerts) -> [String; 2] {
+    let mut params = rcgen::CertificateParams::default();
+    params.distinguished_name.push(rcgen::DnType::CommonName, "expired");
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    params.not_after = rcgen::date_time_ymd(2021, 1, 1);
+    let authority_key = rcgen::KeyPair::generate().unwrap();
+    let trusted = std::fs::read_to_string(certs.ca()).unwrap();
+    std::fs::write(certs.ca(), trusted + &params.self_signed(&authority_key).unwrap().pem()).unwrap();
+    let key = rcgen::KeyPair::generate().unwrap();
+    let issuer = rcgen::Issuer::new(params, authority_key);
+    let certificate = rcgen::CertificateParams::default().signed_by(&key, &issuer).unwrap();
+    [("late.crt", certificate.pem()), ("late.key", key.serialize_pem())].map(|(name, pem)| {
+        let file = certs.dir.path().join(name);
+        std::fs::write(&file, pem).unwrap();
+        file.display().to_string()
+    })
+}
+
 /// Connects to a server with an expired certificate. This is not a real etcd, because etcd does not start with one.
 async fn status_with_expired_certificate(certs: &TestCerts) -> RunOutput {
     let pair = certs.issue("expired", &["127.0.0.1"], 2021);
@@ -48,6 +67,7 @@ async fn status_with_expired_certificate(certs: &TestCerts) -> RunOutput {
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_messages_match_the_table() {
     let certs = TestCerts::new();
+    let [late_cert, late_key] = client_of_expired_authority(&certs);
     let (tls, server) = certs.mutual_tls();
     let spec = SandboxOptions { members: 1, tls: Some(tls), ..SandboxOptions::default() };
     let cluster = TestCluster::start(spec).await;
@@ -79,6 +99,7 @@ async fn tls_messages_match_the_table() {
         status(&[&https, "--cacert", &ca]),
         status(&[&https, "--cacert", &ca, "--cert", &strange_cert, "--key", &strange_key]),
         status(&[&https, "--cacert", &ca, "--cert", &old_cert, "--key", &old_key]),
+        status(&[&https, "--cacert", &ca, "--cert", &late_cert, "--key", &late_key]),
         status(&[&https, "--cacert", &ca, "--cert", &cert, "--key", &old_key]),
         status(&[&https, "--cacert", &ca, "--cert", &cert]),
     ];

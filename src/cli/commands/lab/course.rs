@@ -25,11 +25,11 @@ const COLUMNS: usize = 78;
 const PART_COLUMNS: usize = COLUMNS / PARTS.len();
 
 const KEYS: &str = "\
-The coach at the bottom or on the right shows your task. A means shift+a.
+The coach at the bottom or on the right shows your task. Capitals need shift.
   A  actions on the cluster    1 to 7  screens    n  select the next member
-  C  all texts of the coach    i       a hint
-In a plan, up and down select an option, and space changes it. To start the
-plan, type the name if it asks for one, and press enter.
+  C  all texts of the coach    i       a hint     !  a shell with etcdctl
+etcdtop shows a plan before each change. The arrows change its options. To
+start it, type the name if it asks for one, and press enter.
 When the coach says SOLVED, press C to read what etcd did. Then esc, and q.";
 
 pub(super) async fn run(runner: &ScenarioRunner<'_>, signals: &mut Signals) -> Result<Exit> {

@@ -140,7 +140,7 @@ async fn show(
     let metrics_interval =
         settings.metrics_interval.value.map_or(MAX_METRICS_INTERVAL, |i| i.min(MAX_METRICS_INTERVAL));
     let options = poll_options(&session.access, session.endpoints.clone(), interval, Some(metrics_interval))?;
-    let origin = format!("etcd {} on this machine", session.version);
+    let origin = session.describe_origin();
     let mut options = ClusterOptions::of_lab(settings, options, origin, &session.directory);
     options.scenario = Some(session);
     options.session.notices.extend(prometheus.as_ref().map(PrometheusOfLab::notice));

@@ -139,7 +139,12 @@ fn keys(
 ) {
     let theme = canvas.theme;
     let hint = format!("{} left", count(coach.hints_left, "hint"));
-    let (actions, all) = if is_over(coach) { ("sandbox", "what etcd did") } else { ("actions", "details") };
+    let all = if is_over(coach) { "what etcd did" } else { "details" };
+    let actions = match coach.state {
+        ScenarioState::Solved => "try more",
+        ScenarioState::Lost(_) => "try again",
+        _ => "actions",
+    };
     let words = [(ActionId::Hint, hint.as_str()), (ActionId::LabMenu, actions), (ActionId::Coach, all)];
     let mut x = 0;
     for (id, word) in words.into_iter().chain(more.iter().copied()) {
@@ -242,7 +247,10 @@ fn strip(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &Coach
     let room = usize::from(inner.height.saturating_sub(1));
     let columns = strip_columns(inner);
     let mut pieces = pieces(coach, canvas.theme, canvas.glyphs);
-    if let Some(last) = coach.changed.last() {
+    // Below the result, an earlier change would look like a part of it.
+    if let Some(last) = coach.changed.last()
+        && (last.is_action || !is_over(coach))
+    {
         pieces.push(CoachText { rank: 4, text: change(state, last), style: canvas.theme.muted });
     }
     let mut order: Vec<_> = pieces.iter().enumerate().collect();

@@ -312,6 +312,7 @@ fn cluster_actions_are_disabled_in_a_replay() {
             "sizes",
             "hint",
             "lab_menu",
+            "lab_shell",
         ];
         let is_refused = reason.contains("replay") && !reason.contains("--all-contexts");
         assert_eq!(asks.contains(&action.name), is_refused, "{}: {reason}", action.name);

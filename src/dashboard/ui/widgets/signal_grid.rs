@@ -115,7 +115,9 @@ impl<'a> SignalGrid<'a> {
                 None if m.state.is_responding() => (" ", theme.text),
                 None => (" ", theme.muted),
             };
-            let text = format!("{} {mark}", highest.format(aggregate).unwrap_or_default());
+            let value = highest.format(aggregate).unwrap_or_default();
+            let gap = if width(&value) + 2 > self.column_width { "" } else { " " };
+            let text = format!("{value}{gap}{mark}");
             canvas.right(self.cell(line, index), &text, style);
         }
     }

@@ -103,7 +103,9 @@ fn draw_write(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, write: &
     let majority = write.members.len() / 2 + 1;
     let wals = format!("{saved} of {all} members have the entry in their WAL. The quorum is {majority}.");
     let (client, style) = match (&write.leader, write.describe_answer()) {
-        (None, _) if write.entry.is_none() => ("The client has not sent a put yet.".to_owned(), theme.muted),
+        (None, _) if write.entry.is_none() => {
+            ("Put a key, with a lab action or with etcdctl.".to_owned(), theme.muted)
+        }
         _ if write.members.iter().any(|m| m.is_overwritten) => {
             ("No quorum had the entry, and a new leader has overwritten it.".to_owned(), theme.critical)
         }
@@ -144,7 +146,7 @@ fn draw_reads(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, reads: &
     const FIRST_COLUMN: u16 = 21;
     const MEMBER_COLUMNS: u16 = 29;
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let inner = canvas.section(area, "THE PRICE");
+    let inner = canvas.section(area, "READS OF lab/price");
     for (y, kind) in (0..).zip(["serializable read", "linearizable read", "watch"]) {
         canvas.text(row(inner, y), 1, kind, theme.strong);
     }

@@ -170,6 +170,10 @@ impl MemberFields<'_> {
         let now = self.state.shown.display_time;
         let Some(certificate) = &self.m.certificate else { return self.field("certificate", None::<String>) };
         let left = certificate.not_after.duration_since(now);
+        // The last good handshake may have had another certificate.
+        if self.m.state == MemberState::Tls && !left.is_negative() {
+            return self.field("certificate", None::<String>);
+        }
         let value = if left.is_negative() {
             format!("expired {} ago", age(left.unsigned_abs()))
         } else {
