@@ -57,8 +57,8 @@ fn write_log(path: &str, part: fn(Timestamp, i64) -> String) -> Result<()> {
     while size < SIZE {
         let text = part(time_of(number), number);
         file.write_all(text.as_bytes())?;
-        size = size + text.len();
-        number = number + 1;
+        size += text.len();
+        number += 1;
     }
     write!(file, "\n{}", line(time_of(2 * number), "info", "compact tree index", r#""revision":5120"#))?;
     Ok(file.into_inner()?.sync_all()?)
