@@ -46,6 +46,7 @@ const REVIEWED: &[(&str, &str, Reason)] = &[
     ("local_etcd", ".then(\"stop it\")", Reason::NoCopy),
     ("file_limit", "many connections, and stop it", Reason::NoCopy),
     ("upgrade", "\"remove it\".into()", Reason::NoCopy),
+    ("quorum/membership", "remove it from the endpoints", Reason::NoCopy),
     ("rules/keys", "do not stop it", Reason::NoCopy),
     ("rules/keys", "stop it if it is in a loop", Reason::NoCopy),
     ("rules/keys", "in a loop, stop it", Reason::NoCopy),
