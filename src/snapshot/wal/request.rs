@@ -2,7 +2,7 @@
 //! The numbers are fields in `raft_internal.proto` and `rpc.proto` of etcd, and in `raft.proto`.
 
 use super::records::NORMAL_ENTRY;
-use crate::model::{Bytes, MemberId};
+use crate::model::MemberId;
 use crate::protobuf::{WireValue, fields, find_bytes};
 
 /// `raftpb.EntryConfChange`.
@@ -71,11 +71,10 @@ fn describe_put(put: &[u8]) -> String {
     let key = short_key(put, 1);
     let value = find_bytes(put, 2).unwrap_or_default();
     match str::from_utf8(value) {
-        Ok("") => format!("put {key}"),
-        Ok(text) if text.len() <= MAX_VALUE_SIZE && !text.contains(char::is_control) => {
+        Ok(text) if (1..=MAX_VALUE_SIZE).contains(&text.len()) && !text.contains(char::is_control) => {
             format!("put {key}={text}")
         }
-        _ => format!("put {key} ({})", Bytes(value.len() as u64)),
+        _ => format!("put {key}"),
     }
 }
 

@@ -211,7 +211,7 @@ async fn check_requests(version: &str) {
     let cluster = start_single(version).await;
     let commands = [
         ("put a\x1b[2J 1", "put a\\x1b[2J=1"),
-        ("put b a-value-that-is-too-long", "put b (24 B)"),
+        ("put b secret-value-that-is-too-long", "put b"),
         ("del --prefix a", "del a (range)"),
         ("compact 3", "compact 3"),
         ("lease grant 600", "lease grant 600 s"),

@@ -8,6 +8,7 @@ use ratatui::style::Modifier;
 use super::*;
 use crate::dashboard::state::panes::demo::DemoGuide;
 use crate::model::RaftIndex;
+use crate::model::member::PeerCertificate;
 use crate::ops::journal::operation::Operation;
 use crate::testing::{running_defrag, sample_coach_view};
 
@@ -240,5 +241,20 @@ fn demo_advises_a_compaction_only_while_all_members_are_healthy() {
         let screen = text(&mut s, 120, 40);
         assert!(screen.contains("of the db size is reclaimable"), "{screen}");
         assert_eq!(screen.contains("compact first"), is_advised, "{screen}");
+    }
+}
+
+#[test]
+fn earlier_certificate_is_not_called_valid_after_a_failed_handshake() {
+    let failed = with_state(healthy(3), 0, MemberState::Tls, "the server's certificate has expired");
+    for (mut view, is_valid) in [(healthy(3), true), (failed, false)] {
+        let not_after = view.at + Duration::from_secs(100 * 86_400);
+        let certificate =
+            PeerCertificate { subject: "m1".into(), not_before: None, not_after, authority: None };
+        view.members[0].certificate = Some(certificate);
+        let mut s = state(&[view]);
+        press(&mut s, "2 enter");
+        let screen = text(&mut s, 120, 40);
+        assert_eq!(screen.contains("valid for"), is_valid, "{screen}");
     }
 }
