@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -81,6 +82,8 @@ impl WriteTracer {
         }
         let mut newest = read_newest_put(&mut traced).await.map(|put| (put.term, put.index));
         self.diagram.set(Diagram::Write(WriteDiagram { members: rows, ..WriteDiagram::default() }));
+        // Before its first status, a member would look stopped.
+        let _ = timeout(LIMIT, join_all(traced.iter_mut().map(|member| member.statuses.changed()))).await;
         loop {
             sleep(INTERVAL).await;
             if let Some(put) = read_newest_put(&mut traced).await
@@ -183,6 +186,8 @@ fn update_rows(write: &mut WriteDiagram, members: &[TracedMember], now: u64) {
         }
         let log = &traced.wal.log;
         if log.entry(put.index).is_none_or(|entry| entry.term != put.term) {
+            // The member can have stopped between its last status and the put.
+            row.was_running &= traced.status.is_some();
             row.is_overwritten = row.logged_after.is_some() && log.overwritten.contains_key(&put.index);
             continue;
         }
