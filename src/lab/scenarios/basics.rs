@@ -102,7 +102,8 @@ static WRITE: Scenario = Scenario {
         flags: &["--election-timeout=6000"],
         ..ScenarioCluster::DEFAULT
     },
-    faults: &[MakeLeader(A), Slow(C, Duration::from_secs(1)), ShowDiagram(DiagramKind::Write)],
+    // A put through C waits for up to six delays, and etcdctl times out after 5 s.
+    faults: &[MakeLeader(A), Slow(C, Duration::from_millis(500)), ShowDiagram(DiagramKind::Write)],
     check_symptom: check_healthy,
     goals: &[check_all_members_used, check_delayed_member_needed, check_applied],
     offers: &[One(TracePut), Each(ShutDown), Each(Start)],
