@@ -48,8 +48,10 @@ fn wal_of(lab: &Path, member: usize) -> PathBuf {
 fn dump(wal: &Path) -> DumpedWal {
     let program = cache_directory().join("dump-wal/bin/dump-wal");
     crate::support::wait_for("a WAL that etcd can read", || {
-        let output =
-            Command::new(&program).arg(wal).output().expect("run tools/scripts/fetch-tools dump-wal");
+        let output = Command::new(&program)
+            .arg(wal)
+            .output()
+            .unwrap_or_else(|error| panic!("run tools/scripts/fetch-tools dump-wal: {error}"));
         if !output.status.success() {
             println!("{}", String::from_utf8_lossy(&output.stderr));
             return None;

@@ -61,13 +61,18 @@ async fn run(
         choice = if view.running_action.is_none() { choose(view) } else { None };
         choice.is_some()
     });
-    drop(timeout(TIMEOUT, offered).await.expect("the menu does not have the action").unwrap());
+    drop(
+        timeout(TIMEOUT, offered)
+            .await
+            .unwrap_or_else(|error| panic!("the menu does not have the action: {error}"))
+            .unwrap(),
+    );
     let choice = choice.unwrap();
     session.coach.borrow().all_choices().for_each(check_command);
     println!("{}", choice.title);
     session.run_action(choice);
     let finished = timeout(TIMEOUT, progress.wait_for(|now| now.finished_actions > before)).await;
-    finished.expect("the action does not finish").unwrap().refused.clone()
+    finished.unwrap_or_else(|error| panic!("the action does not finish: {error}")).unwrap().refused.clone()
 }
 
 async fn run_offered(session: &LabSession, action: LabAction) {
@@ -142,7 +147,11 @@ async fn check_random_actions(members: usize, version: &str, first: Option<LabAc
     }
     run_offered(&session, LabAction::RepairAll).await;
     let mut coach = session.coach.clone();
-    drop(timeout(TIMEOUT, coach.wait_for(|view| view.choices.is_empty())).await.expect("a fault is left"));
+    drop(
+        timeout(TIMEOUT, coach.wait_for(|view| view.choices.is_empty()))
+            .await
+            .unwrap_or_else(|error| panic!("a fault is left: {error}")),
+    );
     for index in 0..members {
         run_offered(&session, LabAction::PutThrough(MemberSlot::At(index), COLOR_KEY, "green")).await;
     }
