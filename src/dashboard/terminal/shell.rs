@@ -14,7 +14,7 @@ use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The shell makes its own process group, so Ctrl-C and Ctrl-Z reach only its jobs.
-/// Dropping it ends the shell, and takes the terminal back.
+/// Dropping this value stops the shell, and makes etcdtop the foreground process again.
 pub struct ForegroundShell {
     process: Child,
     child_signals: SignalStream,

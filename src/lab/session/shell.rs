@@ -37,8 +37,8 @@ pub fn source_line(directory: &Path) -> String {
 
 /// Returns the user's shell if it is bash, zsh or sh, and otherwise bash or sh.
 ///
-/// In the mode of sh, each of them reads only the file in `ENV`. The user's rc files do not run, because
-/// one that ends with `exec tmux` or is interrupted would leave a shell with the settings of a real cluster.
+/// In the mode of sh, each of them reads only the file in `ENV`. The user's rc files do not run.
+/// After `exec tmux` or Ctrl-C in such a file, the shell would keep the settings of a real cluster.
 pub(crate) fn shell_command(directory: &Path) -> io::Result<Command> {
     // A shell ignores a missing startup file.
     files::open_own(&directory.join(STARTUP_FILE))?;

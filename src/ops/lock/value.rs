@@ -89,7 +89,7 @@ struct LockVersion {
     version: u64,
 }
 
-/// What was found in the key. Each variant means that the lock is held. All texts are safe to print.
+/// The parsed value of the key. Each variant means that the lock is held. All texts are safe to print.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockValue {
     Readable(Box<LockRecord>),

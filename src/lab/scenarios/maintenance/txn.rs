@@ -54,7 +54,7 @@ fn is_successful_txn(write: &StockWrite) -> bool {
     matches!(write.condition, PutCondition::ModRevision(_)) && write.revision.is_some()
 }
 
-/// Returns two transactions with the same comparison: the one that succeeded, and a later one.
+/// Returns a successful transaction, and a later transaction with the same comparison.
 fn find_conflict(writes: &[StockWrite]) -> Result<[&StockWrite; 2], &'static str> {
     for winner in writes.iter().filter(|write| is_successful_txn(write)) {
         let mut failed = writes.iter().filter(|write| write.index > winner.index && write.revision.is_none());
