@@ -2,6 +2,7 @@
 
 use std::fs::{self, Metadata};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
+use std::iter;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -170,16 +171,7 @@ impl LogFollower {
 
     /// Reads the lines that the process has written before its end.
     pub fn read_last_lines(mut self) -> Option<MemberLog> {
-        let source = match self.source.take()? {
-            LogSource::Output(file) => {
-                // Its link has disappeared with the process, and its path can lead to another file.
-                if !is_same_file(self.tail.file.as_ref()?, &fs::metadata(&file.target).ok()?) {
-                    return None;
-                }
-                LogSource::File(file.target.into())
-            }
-            source => source,
-        };
+        let source = self.source.take()?;
         let mut report = self.read_from(source)?;
         report.restarts = self.restarts.or(report.restarts);
         Some(MemberLog { report, read_at: Timestamp::now(), oom_kills: self.oom_kills, pod: None })
@@ -187,7 +179,13 @@ impl LogFollower {
 
     /// Uses the first source that has a line of etcd.
     fn search(&mut self) -> Option<LogReport> {
-        let report = find_sources(&self.process).into_iter().find_map(|source| {
+        let process = self.process.clone();
+        let outputs = written_files(&process).map(LogSource::Output);
+        // The later sources take longer to find.
+        let mut sources = outputs
+            .chain(iter::once(&process).flat_map(sources_of_cgroup))
+            .chain(iter::once(&process).filter_map(source_of_installation));
+        let report = sources.find_map(|source| {
             self.tail = LogTail::default();
             self.tail.summary.unit = unit_name(&HostFiles::this());
             self.restarts =
@@ -213,14 +211,27 @@ impl LogFollower {
         None
     }
 
+    fn read_open_output(&mut self, file: &mut OpenFile) -> Option<()> {
+        if !fs::read_link(&file.link).is_ok_and(|target| target == Path::new(&file.target)) {
+            *file = written_files(&self.process).find(|new| new.target == file.target)?;
+        }
+        self.tail.push_file(&file.link, self.process.required_owner()).ok()
+    }
+
+    /// A process can exit during any read, and its links disappear while it still counts as running.
+    fn read_closed_output(&mut self, file: &OpenFile) -> Option<()> {
+        // For a process in a container, the path can lead to another file.
+        if !is_same_file(self.tail.file.as_ref()?, &fs::metadata(&file.target).ok()?) {
+            return None;
+        }
+        self.tail.push_file(Path::new(&file.target), self.process.required_owner()).ok()
+    }
+
     fn read_from(&mut self, mut source: LogSource) -> Option<LogReport> {
         let (owner, since) = (self.process.required_owner(), self.tail.last_line_at);
         let name = match &mut source {
             LogSource::Output(file) => {
-                if !fs::read_link(&file.link).is_ok_and(|target| target == Path::new(&file.target)) {
-                    *file = written_files(&self.process).find(|new| new.target == file.target)?;
-                }
-                self.tail.push_file(&file.link, owner).ok()?;
+                self.read_open_output(file).or_else(|| self.read_closed_output(file))?;
                 file.target.clone()
             }
             LogSource::Pod(file) | LogSource::File(file) => {
@@ -245,9 +256,9 @@ impl LogFollower {
 }
 
 /// A user can choose the name of a cgroup, so only that of a trusted process selects a container or a unit.
-fn find_sources(process: &HostProcess) -> Vec<LogSource> {
+fn sources_of_cgroup(process: &HostProcess) -> Vec<LogSource> {
     let cgroups = process.read("cgroup");
-    let mut sources = written_files(process).map(LogSource::Output).collect_vec();
+    let mut sources = Vec::new();
     let id = cgroups.split(|c: char| !c.is_ascii_hexdigit()).rfind(|word| word.len() == 64);
     sources.extend(id.and_then(|id| pod_log(id, Path::new("/var/log/containers"))).map(LogSource::Pod));
     if let Some(id) = id
@@ -262,12 +273,15 @@ fn find_sources(process: &HostProcess) -> Vec<LogSource> {
         Some(unit) if process.is_trusted => format!("--unit={unit}.service"),
         _ => format!("_PID={}", process.pid),
     }));
+    sources
+}
+
+fn source_of_installation(process: &HostProcess) -> Option<LogSource> {
     let host = HostFiles::this();
     let setup = stored_setups(&host).find(|setup| {
         process_of(&host, setup, etcd_processes(&host)).is_some_and(|own| own.pid == process.pid)
-    });
-    sources.extend(setup.and_then(|setup| usual_source(&host, &setup.installation())));
-    sources
+    })?;
+    usual_source(&host, &setup.installation())
 }
 
 /// Returns the place that the column `print_log` of the installation reads.
@@ -312,6 +326,8 @@ fn pod_log(id: &str, links: &Path) -> Option<PathBuf> {
 
 #[cfg(test)]
 mod tests {
+    use std::process::{Command, Stdio};
+
     use super::*;
 
     const LINE: &str =
@@ -334,6 +350,22 @@ mod tests {
         fs::rename(&path, path.with_extension("1")).unwrap();
         assert_eq!(write(5), 9);
         assert!(tail.push_file(&path, Some(u32::MAX)).is_err());
+    }
+
+    #[test]
+    fn read_that_meets_the_exit_of_the_process_has_its_last_lines() {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let mut output = fs::File::options().append(true).open(log.path()).unwrap();
+        io::Write::write_all(&mut output, LINE.as_bytes()).unwrap();
+        let mut cat = Command::new("cat");
+        let mut child = cat.stdin(Stdio::piped()).stdout(output).stderr(Stdio::null()).spawn().unwrap();
+        let process = HostProcess::from_directory(format!("/proc/{}", child.id()).into()).unwrap();
+        let mut follower = LogFollower::new(process);
+        assert_eq!(follower.read().unwrap().report.warnings[0].total.count, 1);
+
+        io::Write::write_all(&mut child.stdin.take().unwrap(), LINE.as_bytes()).unwrap();
+        child.wait().unwrap();
+        assert_eq!(follower.read().unwrap().report.warnings[0].total.count, 2);
     }
 
     #[test]
