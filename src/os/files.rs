@@ -46,6 +46,11 @@ pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
     io::read_to_string(read(path)?.as_slice())
 }
 
+/// Like [`read`], with half of its system calls, for a file such as `/proc/7/comm` that no user can replace.
+pub(crate) fn read_from_kernel(path: &Path) -> io::Result<Vec<u8>> {
+    read_limited(File::open(path)?)
+}
+
 fn read_limited(file: File) -> io::Result<Vec<u8>> {
     // An empty buffer grows from 32 bytes, with one system call for each size.
     let mut bytes = Vec::with_capacity(4096);

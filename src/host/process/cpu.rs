@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::procfs::number_after;
-use crate::host::files::{entries, read_text};
+use crate::host::files::{entries, read_process_file, read_text};
 use crate::model::host::CpuWait;
 
 /// Counters of the kernel at one time. Each pair has a part and its whole.
@@ -19,7 +19,7 @@ pub(super) struct CpuCounters {
 impl CpuCounters {
     /// `process` is a directory in `/proc`, and `limits` are its cgroups that have a limit.
     pub(crate) fn read(process: &Path, limits: &[(PathBuf, f64)]) -> Self {
-        let tasks = entries(&process.join("task")).map(|task| read_text(task.join("schedstat")));
+        let tasks = entries(&process.join("task")).map(|task| read_process_file(&task, "schedstat"));
         let waiting =
             tasks.filter_map(|stat| stat.split(' ').nth(1)?.parse().ok()).reduce(u64::saturating_add);
         let pressure = read_text(process.with_file_name("pressure").join("cpu"));

@@ -10,7 +10,7 @@ use itertools::Itertools;
 use procfs_core::FromRead;
 use procfs_core::process::Stat;
 
-use crate::host::files::{entries, file_name, has_extension, read_end, read_text};
+use crate::host::files::{entries, file_name, has_extension, read_end, read_process_file};
 use crate::host::lab::current_lab;
 use crate::host::settings::reader::{EtcdSettings, SettingsError, Variables};
 use crate::model::host::ProcessState;
@@ -78,9 +78,9 @@ impl HostProcess {
         }
     }
 
-    pub(super) fn from_directory(directory: PathBuf) -> Option<Self> {
+    pub(in crate::host) fn from_directory(directory: PathBuf) -> Option<Self> {
         let stat = Stat::from_file(directory.join("stat")).ok().filter(|stat| stat.state != 'Z')?;
-        let uid = number_after(&read_text(directory.join("status")), "Uid:")?;
+        let uid = number_after(&read_process_file(&directory, "status"), "Uid:")?;
         Some(Self {
             pid: stat.pid.try_into().ok()?,
             directory,
@@ -98,7 +98,7 @@ impl HostProcess {
     /// The result is sorted by process id.
     pub(crate) fn find_in(proc: &Path, has_name: impl Fn(&str) -> bool) -> Vec<Self> {
         let all = entries(proc).filter(|path| file_name(path).parse::<u32>().is_ok());
-        let named = all.filter(|directory| has_name(read_text(directory.join("comm")).trim_end()));
+        let named = all.filter(|directory| has_name(read_process_file(directory, "comm").trim_end()));
         named.filter_map(Self::from_directory).sorted_by_key(|process| process.pid).collect()
     }
 
@@ -122,8 +122,8 @@ impl HostProcess {
         self.directory.join(below)
     }
 
-    pub(crate) fn read(&self, file: &str) -> String {
-        read_text(self.path(file))
+    pub(crate) fn read(&self, file: &'static str) -> String {
+        read_process_file(&self.directory, file)
     }
 
     pub(crate) fn command_line(&self) -> Vec<String> {

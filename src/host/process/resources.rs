@@ -47,12 +47,11 @@ pub struct ValueReader {
 }
 
 impl ValueReader {
-    /// Reads the flags, and searches `/proc` for an API server that uses this etcd.
-    pub fn new(MemberProcess { process, setup }: MemberProcess) -> Self {
+    pub fn new(MemberProcess { process, setup, api_server }: MemberProcess) -> Self {
         Self {
             flags: if setup.is_some() { Err(PROTECTED) } else { storage_flags(&process) },
             setup,
-            api_server: find_api_server(&process),
+            api_server,
             searched_at: Instant::now(),
             process,
             file_system: None,

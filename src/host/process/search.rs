@@ -1,6 +1,7 @@
 //! Finds the process of a member.
 //! URLs in flags prove nothing: a tunnel can have the port, and a process can claim any URL.
 
+use std::cell::LazyCell;
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -23,6 +24,7 @@ use crate::resolver::resolve_blocking;
 
 pub(super) const PROTECTED: &str =
     "an etcd runs on this host, but only root with CAP_SYS_PTRACE may inspect it";
+const API_SERVER_NAME: &str = "kube-apiserver";
 const NEEDS_LINUX: &str = "inspecting a host needs Linux: run etcdtop on the Linux host of the member";
 
 #[derive(Debug)]
@@ -30,6 +32,13 @@ pub struct MemberProcess {
     pub(crate) process: HostProcess,
     /// The open files of a protected process are hidden, so these settings say where its data is.
     pub(crate) setup: Option<EtcdSetup>,
+    pub(super) api_server: Option<HostProcess>,
+}
+
+impl MemberProcess {
+    fn new(process: &HostProcess, api_servers: &[HostProcess], trust: &HostTrust) -> Self {
+        Self { process: process.clone(), setup: None, api_server: find_client(process, api_servers, trust) }
+    }
 }
 
 /// Any change of these fields starts a new search.
@@ -72,7 +81,7 @@ impl SoughtMember {
                 && setup.client_url().is_some_and(|url| url.tcp_port() == self.endpoint.tcp_port())
                 && setup.path("data-dir").is_some()
         })?;
-        Some(MemberProcess { process, setup: Some(setup) })
+        Some(MemberProcess { process, setup: Some(setup), api_server: None })
     }
 
     /// Returns whether the process has the name of the member, and the start time that the member reports, to
@@ -100,36 +109,44 @@ fn sockets_at(address: SocketAddr, sockets: &[TcpSocket]) -> HashSet<u64> {
     inodes
 }
 
-/// Finds the process that serves the endpoint of each member. Behind a proxy or the published port of a
-/// container, it compares the start times of process and member instead.
+/// Finds the process of each member by its start time, which also works behind a proxy or a published port.
+/// Without `/metrics`, or for an untrusted process, the sockets of the endpoint show the process.
 pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberProcess>>> {
     if !IS_LINUX {
         // A plan must say that the disk of a member that may run here is not checked.
         return members.iter().map(|m| m.endpoint.is_loopback().then_some(Err(NEEDS_LINUX))).collect();
     }
-    let mut processes = HostProcess::find(is_server_name);
+    let named = HostProcess::find(|name| is_server_name(name) || name == API_SERVER_NAME);
+    let (api_servers, mut processes): (Vec<_>, Vec<_>) =
+        named.into_iter().partition(|p| p.name == API_SERVER_NAME);
     // `HostTrust` reads all units of systemd, which is slow.
     if processes.is_empty() {
         return members.iter().map(|_| None).collect();
     }
     let trust = HostTrust::read(&HostFiles::this());
     trust.mark_trusted(&mut processes);
-    let sockets = tcp_sockets(Path::new("/proc/self"));
+    // The kernel needs milliseconds for this list, also if it is short.
+    let sockets = LazyCell::new(|| tcp_sockets(Path::new("/proc/self")));
     let boot_time = number_after(&read_text("/proc/stat"), "btime").unwrap_or_default();
     // `etcd gateway` and `etcd grpc-proxy` have no write-ahead log.
-    let servers = processes.iter().filter(|p| p.open_files().any(|file| file.is_wal()));
-    let servers: Vec<_> = servers.map(|p| (p, p.sockets())).collect();
+    let servers = processes.iter().filter(|p| p.open_files().any(|file| file.is_wal())).collect_vec();
+    let server_sockets = LazyCell::new(|| servers.iter().map(|p| (p, p.sockets())).collect_vec());
     let mut found = Vec::new();
     for member in members {
+        if let Ok(process) = servers.iter().filter(|p| member.has_started_as(p, boot_time)).exactly_one() {
+            found.push(Some(Ok(MemberProcess::new(process, &api_servers, &trust))));
+            continue;
+        }
         let served = member.server_sockets(&sockets);
-        let by_socket = servers
-            .iter()
-            .filter(|(_, own)| !served.is_empty() && served.iter().all(|s| !s.is_disjoint(own)));
-        let by_time = servers.iter().filter(|(process, _)| member.has_started_as(process, boot_time));
-        found.push(match by_socket.exactly_one().ok().or_else(|| by_time.exactly_one().ok()) {
-            Some(&(process, _)) => Some(Ok(MemberProcess { process: process.clone(), setup: None })),
-            None if served.is_empty() || !processes.iter().any(HostProcess::is_protected) => None,
-            None => Some(member.find_protected(&trust, &processes).ok_or(PROTECTED)),
+        if served.is_empty() {
+            found.push(None);
+            continue;
+        }
+        let serving = server_sockets.iter().filter(|(_, own)| served.iter().all(|s| !s.is_disjoint(own)));
+        found.push(match serving.exactly_one() {
+            Ok((process, _)) => Some(Ok(MemberProcess::new(process, &api_servers, &trust))),
+            Err(_) if !processes.iter().any(HostProcess::is_protected) => None,
+            Err(_) => Some(member.find_protected(&trust, &processes).ok_or(PROTECTED)),
         });
     }
     found
@@ -137,19 +154,25 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
 
 /// Finds an API server that has the other end of one of etcd's connections.
 pub(super) fn find_api_server(etcd: &HostProcess) -> Option<HostProcess> {
-    let candidates = HostProcess::find(|name| name == "kube-apiserver");
+    let candidates = HostProcess::find(|name| name == API_SERVER_NAME);
     if candidates.is_empty() {
         return None;
     }
-    let trust = HostTrust::read(&HostFiles::this());
-    candidates.into_iter().filter(|candidate| trust.has_user(candidate.uid)).find(|candidate| {
+    find_client(etcd, &candidates, &HostTrust::read(&HostFiles::this()))
+}
+
+fn find_client(etcd: &HostProcess, candidates: &[HostProcess], trust: &HostTrust) -> Option<HostProcess> {
+    for candidate in candidates.iter().filter(|candidate| trust.has_user(candidate.uid)) {
         let sockets = tcp_sockets(&etcd.directory);
         let of_etcd = etcd.sockets();
         let own = candidate.sockets();
         let accepted: HashSet<_> =
             sockets.iter().filter(|s| of_etcd.contains(&s.inode)).map(|s| (s.local, s.remote)).collect();
-        sockets.iter().any(|s| own.contains(&s.inode) && accepted.contains(&(s.remote, s.local)))
-    })
+        if sockets.iter().any(|s| own.contains(&s.inode) && accepted.contains(&(s.remote, s.local))) {
+            return Some(candidate.clone());
+        }
+    }
+    None
 }
 
 pub(crate) fn process_of(
