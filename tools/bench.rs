@@ -13,3 +13,4 @@ pub mod log;
 pub mod prometheus;
 pub mod size;
 pub mod snapshot;
+pub mod status;

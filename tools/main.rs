@@ -22,7 +22,7 @@ use color_eyre::Result;
 use color_eyre::eyre::bail;
 
 const USAGE: &str =
-    "usage: tools bench dashboard|defrag|defrag-forecast|fleet|keys|load|log|prometheus|snapshot
+    "usage: tools bench dashboard|defrag|defrag-forecast|fleet|keys|load|log|prometheus|snapshot|status
        tools bench defrag-clients [small|2s|30s|leader|wal|tls|auth]...
        tools bench size GIB MEMBERS ROUND_TRIP_MS
        tools soak [MINUTES [VERSION | ROUND]...]
@@ -45,6 +45,7 @@ fn main() -> Result<ExitCode> {
             bench::size::measure_at(gib.parse()?, members.parse()?, Duration::from_millis(ms.parse()?))?;
         }
         ["bench", "snapshot"] => bench::snapshot::main()?,
+        ["bench", "status"] => bench::status::main()?,
         ["soak", ..] => return soak::main(&args[1..]),
         ["screenshots", directory] => screenshots::main(directory, None)?,
         ["screenshots", directory, part] => screenshots::main(directory, Some(part))?,

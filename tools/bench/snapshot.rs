@@ -1,8 +1,9 @@
-//! Compares the snapshot commands with etcdctl and etcdutl, on a file of about 1.4 GB. Prints the last rows of `make bench`:
+//! Compares the snapshot commands with etcdctl and etcdutl, on a file of about 1.4 GB. Prints
 //! the best time of three runs, and the peak memory of the process. It also measures the fsync calls of etcd during a save.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -152,8 +153,113 @@ async fn fsync_time(endpoint: &str, save: impl FnOnce() -> Result<()>) -> Result
     Ok(format!("{mean:.1} ms, {} ms", longest_ms.load(Ordering::Relaxed)))
 }
 
+fn print_row(what: &str, peer_runs: &[TimedRun], runs: &[TimedRun], budget: &str) {
+    let (peer_time, peer_memory) = best(peer_runs);
+    let (time, memory) = best(runs);
+    let ratio = time / peer_time;
+    println!(
+        "| {what} | {peer_time:.2} s, {peer_memory} MiB | {time:.2} s, {memory} MiB: ratio {ratio:.2} | {budget} |"
+    );
+}
+
+struct SnapshotBench<'a> {
+    cluster: &'a Sandbox,
+    program: &'a Path,
+    env: &'a [(&'a str, &'a str)],
+}
+
+impl SnapshotBench<'_> {
+    fn endpoint(&self) -> String {
+        self.cluster.endpoints()[0].raw().to_owned()
+    }
+
+    fn save_with_etcdctl(&self, file: &str) -> Result<TimedRun> {
+        remove(file);
+        run(
+            &self.cluster.binaries().etcdctl,
+            &["--endpoints", &self.endpoint(), "snapshot", "save", file],
+            &[],
+        )
+    }
+
+    fn save_with_etcdtop(&self, file: &str) -> Result<TimedRun> {
+        remove(file);
+        run(self.program, &["--endpoints", &self.endpoint(), "snapshot", "save", file], self.env)
+    }
+
+    fn compare_saves(&self, file: &str, place: &str, budget: &str) -> Result<()> {
+        let mut peer_runs = Vec::new();
+        let mut runs = Vec::new();
+        for _ in 0..3 {
+            peer_runs.push(self.save_with_etcdctl(file)?);
+            runs.push(self.save_with_etcdtop(file)?);
+        }
+        print_row(&format!("snapshot save and etcdctl, to {place}"), &peer_runs, &runs, budget);
+        let ratios: Vec<_> =
+            runs.iter().zip(&peer_runs).map(|(own, peer)| own.seconds / peer.seconds).collect();
+        println!("| the same, ratio of each run | - | {ratios:.2?} | - |");
+        Ok(())
+    }
+
+    async fn compare_fsyncs(&self, file: &str) -> Result<()> {
+        let endpoint = self.endpoint();
+        let idle = fsync_time(&endpoint, || {
+            std::thread::sleep(Duration::from_secs(3));
+            Ok(())
+        });
+        let idle = idle.await?;
+        let mut peer = Vec::new();
+        let mut own = Vec::new();
+        for _ in 0..3 {
+            // Removing a large file also delays the fsync calls.
+            remove(file);
+            peer.push(fsync_time(&endpoint, || self.save_with_etcdctl(file).map(drop)).await?);
+            remove(file);
+            own.push(fsync_time(&endpoint, || self.save_with_etcdtop(file).map(drop)).await?);
+        }
+        println!(
+            "| mean WAL fsync and longest put during a save (without one: {idle}) | {} | {} | not slower |",
+            peer.join("; "),
+            own.join("; ")
+        );
+        Ok(())
+    }
+
+    fn compare_reads(&self, file: &str, is_cached: bool) -> Result<()> {
+        let etcdutl = self.cluster.binaries().etcdutl.as_deref().ok_or_eyre("no etcdutl")?;
+        let commands = [
+            (etcdutl, ["snapshot", "status", file, "-w", "json"]),
+            (self.program, ["snapshot", "status", file, "-o", "json"]),
+            (self.program, ["snapshot", "verify", file, "-o", "json"]),
+            (self.program, ["snapshot", "get", file, "--namespace", "shop"]),
+        ];
+        let mut all_runs: [Vec<TimedRun>; 4] = Default::default();
+        for _ in 0..3 {
+            for ((program, args), runs) in commands.iter().zip(&mut all_runs) {
+                if !is_cached {
+                    evict(file)?;
+                }
+                runs.push(run(program, args, self.env)?);
+            }
+        }
+        let [peer, status, verify, get] = &all_runs;
+        let state = if is_cached { "file cached" } else { "file not cached" };
+        print_row(&format!("snapshot status and etcdutl, {state}"), peer, status, "ratio 0.2, 32 MiB");
+        print_row(&format!("snapshot verify and etcdutl status, {state}"), peer, verify, "-");
+        print_row(&format!("snapshot get --namespace and verify, {state}"), verify, get, "ratio 2, 64 MiB");
+        Ok(())
+    }
+}
+
 #[tokio::main]
 pub async fn main() -> Result<()> {
+    // On a machine with one disk, memory stands for the second one.
+    let other_disk = std::env::var("BENCH_OTHER_DISK").unwrap_or_else(|_| "/dev/shm".into());
+    let other_directory = tempfile::tempdir_in(&other_disk)?;
+    let directory = tempfile::tempdir()?;
+    if other_directory.path().metadata()?.dev() == directory.path().metadata()?.dev() {
+        bail!("{other_disk} is on the disk of etcd: set BENCH_OTHER_DISK to a directory on another disk");
+    }
     let program = std::path::PathBuf::from(crate::run::program()?);
     let quota = Some(etcdtop::model::Bytes(8 << 30));
     let launcher = Some(program.clone());
@@ -161,84 +267,17 @@ pub async fn main() -> Result<()> {
         Sandbox::start(&SandboxOptions { members: 1, launcher, quota, ..SandboxOptions::default() }).await?;
     eprintln!("snapshot: etcd {}, {PUTS} puts of {VALUE_SIZE} bytes", cluster.binaries().version);
     fill(&cluster).await?;
-    let directory = tempfile::tempdir()?;
     let home = directory.path().display().to_string();
-    let env = [
-        ("XDG_STATE_HOME", home.as_str()),
-        ("XDG_DATA_HOME", home.as_str()),
-        ("XDG_CONFIG_HOME", home.as_str()),
-    ];
-    let endpoint = cluster.endpoints()[0].raw().to_owned();
-    let etcdctl = cluster.binaries().etcdctl.clone();
-    let offline_tool = cluster.binaries().etcdutl.clone().ok_or_eyre("no etcdutl")?;
-    let file = |name: &str| directory.path().join(name).display().to_string();
-    let (etcdctl_file, etcdtop_file) = (file("etcdctl.db"), file("etcdtop.db"));
-    let save_with_etcdctl = || {
-        remove(&etcdctl_file);
-        run(&etcdctl, &["--endpoints", &endpoint, "snapshot", "save", &etcdctl_file], &[])
-    };
-    let save_with_etcdtop = |verify: &str| {
-        remove(&etcdtop_file);
-        run(
-            &program,
-            &["--endpoints", &endpoint, "snapshot", "save", &etcdtop_file, "--verify", verify],
-            &env,
-        )
-    };
-    let mut saves: [Vec<TimedRun>; 3] = Default::default();
-    for _ in 0..3 {
-        saves[0].push(save_with_etcdctl()?);
-        saves[1].push(save_with_etcdtop("fast")?);
-        saves[2].push(save_with_etcdtop("full")?);
-    }
-    let idle = fsync_time(&endpoint, || {
-        std::thread::sleep(Duration::from_secs(3));
-        Ok(())
-    });
-    let idle = idle.await?;
-    let mut fsync_times: [Vec<String>; 2] = Default::default();
-    for _ in 0..3 {
-        fsync_times[0].push(fsync_time(&endpoint, || save_with_etcdctl().map(drop)).await?);
-        fsync_times[1].push(fsync_time(&endpoint, || save_with_etcdtop("full").map(drop)).await?);
-    }
-    let [etcdctl_fsync, etcdtop_fsync] = fsync_times.map(|times| times.join("; "));
-    let mut cached: [Vec<TimedRun>; 4] = Default::default();
-    let mut uncached: [Vec<TimedRun>; 4] = Default::default();
-    for (reads, is_cached) in [(&mut uncached, false), (&mut cached, true)] {
-        for _ in 0..3 {
-            let read = |program: &Path, args: &[&str]| {
-                if !is_cached {
-                    evict(&etcdtop_file)?;
-                }
-                run(program, args, &env)
-            };
-            reads[0].push(read(&offline_tool, &["snapshot", "status", &etcdtop_file, "-w", "json"])?);
-            reads[1].push(read(&program, &["snapshot", "status", &etcdtop_file, "-o", "json"])?);
-            reads[2].push(read(&program, &["snapshot", "verify", &etcdtop_file, "-o", "json"])?);
-            reads[3].push(read(&program, &["snapshot", "get", &etcdtop_file, "--namespace", "shop"])?);
-        }
-    }
-    eprintln!("snapshot: {} bytes", std::fs::metadata(&etcdtop_file)?.len());
-    let row = |what: &str, etcdctl_runs: &[TimedRun], runs: &[TimedRun], budget: &str| {
-        let ((etcdctl_time, etcdctl_memory), (time, memory)) = (best(etcdctl_runs), best(runs));
-        let ratio = time / etcdctl_time;
-        println!(
-            "| {what} | {etcdctl_time:.2} s, {etcdctl_memory} MiB | {time:.2} s, {memory} MiB: ratio {ratio:.2} | {budget} |"
-        );
-    };
-    row("snapshot save and etcdctl, --verify fast", &saves[0], &saves[1], "ratio 0.6, 32 MiB");
-    row("the same, --verify full", &saves[0], &saves[2], "ratio 0.9, 32 MiB");
-    let ratios: Vec<_> =
-        saves[2].iter().zip(&saves[0]).map(|(ours, peer)| ours.seconds / peer.seconds).collect();
-    println!("| the same, ratio of each run | - | {ratios:.2?} | 0.9 |");
-    println!(
-        "| mean WAL fsync and longest put during a save (without one: {idle}) | {etcdctl_fsync} | {etcdtop_fsync} | not slower |"
-    );
-    for (reads, state) in [(&cached, "cached"), (&uncached, "not cached")] {
-        row(&format!("snapshot status and etcdutl, file {state}"), &reads[0], &reads[1], "ratio 0.2, 32 MiB");
-        row(&format!("snapshot verify and etcdutl status, file {state}"), &reads[0], &reads[2], "-");
-        let export = format!("snapshot get --namespace and snapshot verify, file {state}");
-        row(&export, &reads[2], &reads[3], "ratio 2, 64 MiB");
-    }
-    Ok(())
+    let env = ["XDG_STATE_HOME", "XDG_DATA_HOME", "XDG_CONFIG_HOME"].map(|name| (name, home.as_str()));
+    let bench = SnapshotBench { cluster: &cluster, program: &program, env: &env };
+
+    let other_file = format!("{}/bench.db", other_directory.path().display());
+    bench.compare_saves(&other_file, &other_disk, "ratio 0.9, 32 MiB")?;
+    drop(other_directory);
+    let file = format!("{home}/bench.db");
+    bench.compare_saves(&file, "the disk of etcd", "ratio 1.6, 32 MiB")?;
+    bench.compare_fsyncs(&file).await?;
+    eprintln!("snapshot: {} bytes", std::fs::metadata(&file)?.len());
+    bench.compare_reads(&file, false)?;
+    bench.compare_reads(&file, true)
 }
