@@ -92,17 +92,21 @@ lint: rust ## check formatting and lints, also of the fuzz targets
 	@$(CARGO) fmt --check
 	@$(CARGO) clippy --locked --all-targets --test hosts -- -D warnings
 
+# The scripts of staging read their variables from a path that only its hosts have (SC1091, SC2154).
 lint-release: ## check licences, bans, workflows and shell scripts, and compile for macOS; needs micromamba and Go
 	@tools=$$(tools/scripts/fetch-dist-tools) && export PATH=$$tools:$$PATH && \
-	cargo deny --locked check --hide-inclusion-graph licenses bans sources && actionlint && shellcheck .ci/run tools/scripts/*-dist* tools/scripts/build-macos tools/scripts/release-notes packaging/*.sh
+	cargo deny --locked check --hide-inclusion-graph licenses bans sources && actionlint && \
+	shellcheck .ci/run $$(grep -l '^#!.*sh$$' tools/scripts/*) packaging/*.sh assets/lab/shell.sh && \
+	shellcheck --exclude=SC1091,SC2154 $$(find tools/staging -type f ! -name '*.c')
 	@tools/scripts/build-macos
 
 check: lint test ## make lint, then make test
 
-bench: rust ## measure the whole program, compared with htop, btop, jq and ss
+bench: rust ## measure the whole program, compared with etcdctl, htop, btop, jq and ss; for saves to a second disk: BENCH_OTHER_DISK=DIRECTORY
 	@tools/scripts/fetch-tools demo
 	@$(BUILD_BENCH)
 	@$(BENCH) dashboard
+	@$(BENCH) status
 	@$(BENCH) defrag --overhead
 	@$(BENCH) snapshot
 	@$(BENCH) keys
@@ -144,10 +148,10 @@ incident: rust ## record assets/incident.etcdtop again, which `etcdtop replay` s
 	unset SUDO_USER SSH_CONNECTION; USER=operator TMPDIR=/tmp $(TOOLS) incident $(TARGET)/incident.etcdtop'
 	@install -m 644 $(TARGET)/incident.etcdtop assets/incident.etcdtop
 
-screenshots: rust ## create the files in screenshots/ again, from real runs
+screenshots: rust ## create the files in screenshots/ again, from real runs; for a part: PART=staging; needs Debian, root and micromamba
 	@tools/scripts/fetch-tools demo
 	@$(BUILD_TOOLS)
-	@$(TOOLS) screenshots screenshots
+	@$(TOOLS) screenshots screenshots $(PART)
 
 fuzz: ## fuzz all parsers, 10 minutes each; for a shorter run: MINUTES=1 TARGETS="config text"
 	@tools/scripts/fuzz $(or $(MINUTES),10) $(TARGETS)

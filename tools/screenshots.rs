@@ -1,22 +1,22 @@
-//! Screenshots of real runs: `make screenshots`. Starts a real cluster with `etcdtop lab`, uses the dashboard in a
-//! pseudo terminal like a user, and writes the screens as SVG. `make incident` records the included incident in the
-//! same way.
+//! Screenshots of real runs: `make screenshots`. Starts a real cluster with `etcdtop lab` or on staging, uses
+//! the dashboard in a pseudo terminal like a user, and writes the screens as SVG. `make incident` records the
+//! included incident in the same way.
 
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use color_eyre::Result;
 use color_eyre::eyre::OptionExt;
 use rustix::process::Signal;
 
-mod heavy_client;
 mod session;
+mod staging;
 mod svg;
 use crate::run::program;
-use session::Session;
+use session::{Session, pause};
 
 /// The process ids of the members of a lab.
 fn members_of(lab: u32) -> Vec<i32> {
@@ -40,11 +40,6 @@ fn client_url(member: i32) -> Result<String> {
 fn signal(pid: i32, signal: Signal) -> Result<()> {
     let pid = rustix::process::Pid::from_raw(pid).ok_or_eyre("no such process")?;
     Ok(rustix::process::kill_process(pid, signal)?)
-}
-
-/// Waits between two keys, like a user.
-fn pause(seconds: u64) {
-    std::thread::sleep(Duration::from_secs(seconds));
 }
 
 /// Overwrites a few keys through the first member of a lab, until etcd refuses a put.
@@ -201,72 +196,6 @@ fn fleet(directory: &Path) -> Result<()> {
     s.run.wait_for_exit()
 }
 
-/// A member hangs and recovers.
-fn hung_member(directory: &Path) -> Result<()> {
-    let mut s = Session::start(120, 34, &["lab", "--members", "3", "--load", "kubernetes", "--seed", "1"])?;
-    s.wait("HEALTHY", 60)?;
-    pause(HISTORY_SECONDS - 30);
-    let from = Instant::now();
-    pause(2);
-    let member = *members_of(s.run.pid()).get(1).ok_or_eyre("the process of the member was not found")?;
-    signal(member, Signal::STOP)?;
-    s.wait("hung", 10)?;
-    pause(8);
-    signal(member, Signal::CONT)?;
-    s.wait("3 of 3 members healthy", 20)?;
-    pause(2);
-    s.save_animation(directory, "hung-animated", from)?;
-    pause(24);
-    s.keys(",,,")?;
-    s.wait("back to now", 10)?;
-    pause(1);
-    s.save_screenshot(directory, "look-back")?;
-    s.keys("q")?;
-    s.run.wait_for_exit()
-}
-
-/// Its files have more than twice the size of their data.
-fn fragmented_lab() -> Result<Lab> {
-    let lab = Lab::start(&["--members", "3"])?;
-    let endpoints = lab.endpoints.as_str();
-    tokio::runtime::Runtime::new()?.block_on(async {
-        let all: Vec<_> = endpoints.split(',').collect();
-        let mut client = etcd_client::Client::connect(all, None).await?;
-        let mut revision = 0;
-        // etcd keeps these writes in memory. More of them would cause a warning about its memory.
-        for i in 0..220 {
-            let value = vec![u8::try_from(i % 251)?; 1 << 20];
-            let response = client.put(format!("/demo/{}", i % 100), value, None).await?;
-            revision = response.header().map_or(0, etcd_client::ResponseHeader::revision);
-        }
-        client.compact(revision, Some(etcd_client::CompactionOptions::new().with_physical())).await?;
-        color_eyre::eyre::Ok(())
-    })?;
-    Ok(lab)
-}
-
-/// Before, during and after a rolling defragmentation.
-fn rolling_defragmentation(directory: &Path) -> Result<()> {
-    let lab = fragmented_lab()?;
-    let mut s = Session::start(120, 34, &["--endpoints", &lab.endpoints])?;
-    s.wait("is reclaimable", 60)?;
-    pause(10);
-    let name = s.text().split_whitespace().nth(1).ok_or_eyre("the screen has no name")?.to_owned();
-    s.keys("D")?;
-    s.wait("f1 details", 10)?;
-    s.save_screenshot(directory, "plan")?;
-    s.keys(&name)?;
-    pause(1);
-    let from = Instant::now();
-    pause(2);
-    s.keys("\r")?;
-    s.wait("esc close", 120)?;
-    pause(1);
-    s.save_animation(directory, "defragmentation-animated", from)?;
-    s.save_screenshot(directory, "defragmentation")?;
-    s.quit()
-}
-
 /// The time until the first picture, which fills most of the charts.
 const HISTORY_SECONDS: u64 = 110;
 
@@ -328,13 +257,12 @@ fn no_space(directory: &Path) -> Result<()> {
 type Part = fn(&Path) -> Result<()>;
 
 /// `screenshots DIRECTORY NAME` runs only one of them.
-const PARTS: [(&str, Part); 7] = [
+const PARTS: [(&str, Part); 5] = [
+    // It comes first, so that a run without root fails at once.
+    ("staging", staging::save_screenshots),
     ("cluster", cluster),
-    ("load", heavy_client::save_screenshots),
     ("nospace", no_space),
     ("lab", lab),
-    ("hung", hung_member),
-    ("defragmentation", rolling_defragmentation),
     ("fleet", fleet),
 ];
 

@@ -1,5 +1,6 @@
 # Sets up etcdctl, etcdutl and etcdtop for one lab, in bash, zsh and sh.
 # The lab sets the variables lab_* above this line.
+# shellcheck shell=dash disable=SC1091,SC2154
 #
 # After the lab has ended, any user can create its directory again. So no program comes from there, and the
 # functions check its owner before they read a file.
@@ -56,6 +57,7 @@ sudo() {
 
 # Hooks and the startup files of scripts could set the variables again.
 lab_clear() {
+  # shellcheck disable=SC2046 # Each name is one word.
   unset ETCDCTL_ENDPOINTS KUBECONFIG ENV BASH_ENV PROMPT_COMMAND \
     precmd_functions preexec_functions chpwd_functions periodic_functions \
     $(command env | command sed -n 's/^\(ETCD[A-Z]*_[A-Za-z0-9_]*\)=.*/\1/p')

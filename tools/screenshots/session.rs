@@ -12,6 +12,11 @@ use crate::run::{Run, program};
 /// etcdtop writes each frame inside a synchronized update.
 const END_OF_FRAME: &[u8] = b"\x1b[?2026l";
 
+/// Waits between two keys, like a user.
+pub fn pause(seconds: u64) {
+    std::thread::sleep(Duration::from_secs(seconds));
+}
+
 /// The dashboard in a pseudo terminal.
 pub struct Session {
     pub run: Run,
@@ -21,7 +26,12 @@ pub struct Session {
 
 impl Session {
     pub fn start(columns: u16, rows: u16, args: &[&str]) -> Result<Self> {
-        Ok(Self { run: Run::start_with_size(&program()?, args, columns, rows)?, columns, rows })
+        Self::start_through(&program()?, columns, rows, args)
+    }
+
+    /// `command` is etcdtop, or a program that starts it.
+    pub fn start_through(command: &str, columns: u16, rows: u16, args: &[&str]) -> Result<Self> {
+        Ok(Self { run: Run::start_with_size(command, args, columns, rows)?, columns, rows })
     }
 
     pub fn keys(&mut self, keys: &str) -> Result<()> {
