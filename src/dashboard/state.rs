@@ -17,6 +17,7 @@ mod toast;
 pub mod update;
 
 pub use dashboard_state::State;
+pub use dashboard_state::mode::DashboardMode;
 pub use key::{Key, KeyCode};
 pub use keymap::{ActionId, Keymap, KeymapError, action_of};
 pub use message::{Effect, Message};

@@ -17,7 +17,7 @@ use ratatui::layout::{Constraint, Layout, Rect};
 use crate::dashboard::state::frame::FrameLayout;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::update::MIN_SIZE;
-use crate::dashboard::state::{ActionId, State};
+use crate::dashboard::state::{ActionId, DashboardMode, State};
 use canvas::ThemedBuffer;
 use theme::{Glyphs, Theme};
 
@@ -39,16 +39,16 @@ pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> FrameLayout {
         canvas.text(area, 0, &text, theme.text);
         return FrameLayout { max_scroll: u16::MAX, ..FrameLayout::default() };
     }
-    let header = match &state.fleet {
-        Some(fleet) => screens::fleet::header_height(fleet, area.width),
-        None => panes::header::HEIGHT,
+    let header = match &state.mode {
+        DashboardMode::Fleet(fleet) => screens::fleet::header_height(fleet, area.width),
+        _ => panes::header::HEIGHT,
     };
     let footer = footer::HEIGHT + panes::replay::height(state);
     let heights = [Constraint::Length(header), Constraint::Fill(1), Constraint::Length(footer)];
     let [top, body, bottom] = Layout::vertical(heights).areas(area);
-    match &state.fleet {
-        Some(fleet) => screens::fleet::header(state, fleet, &mut canvas, top),
-        None => panes::header::draw(state, &mut canvas, top),
+    match &state.mode {
+        DashboardMode::Fleet(fleet) => screens::fleet::header(state, fleet, &mut canvas, top),
+        _ => panes::header::draw(state, &mut canvas, top),
     }
     let (view, coach) = panes::coach::split(state, &canvas, body);
     let view = panes::demo::draw(state, &mut canvas, view);

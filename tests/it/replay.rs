@@ -11,7 +11,7 @@ use etcdtop::dashboard::state::message::ReplayEvent;
 use etcdtop::dashboard::state::panes::replay::Replay;
 use etcdtop::dashboard::state::replay_seeker::ReplaySeeker;
 use etcdtop::dashboard::state::update::replay::new_state;
-use etcdtop::dashboard::state::{Key, Keymap, Message, State, update};
+use etcdtop::dashboard::state::{DashboardMode, Key, Keymap, Message, State, update};
 use etcdtop::dashboard::ui;
 use etcdtop::lab::{Load, LoadKind};
 use etcdtop::model::{ClusterEvidence, VerdictKind};
@@ -268,7 +268,8 @@ fn empty_state(at: Timestamp) -> State {
 
 /// Draws all screens, without the parts that only a replay has and without messages.
 fn draw_screens(state: &mut State) -> Vec<Buffer> {
-    let (replay, toast) = (state.replay.take(), state.toasts.current.take());
+    let mode = std::mem::replace(&mut state.mode, DashboardMode::Live);
+    let toast = state.toasts.current.take();
     let mut buffers = Vec::new();
     state.display.size = (120, 40);
     for key in ["2", "enter", "3", "4", "5", "6", "7", "1"] {
@@ -277,7 +278,7 @@ fn draw_screens(state: &mut State) -> Vec<Buffer> {
         ui::draw(state, buffer.area, &mut buffer);
         buffers.push(buffer);
     }
-    state.replay = replay;
+    state.mode = mode;
     state.toasts.current = toast;
     buffers
 }
@@ -397,7 +398,7 @@ async fn replay_draws_the_same_screens_as_the_live_dashboard() {
     let recording = Recording::open(&file).unwrap();
     assert!(recording.is_complete() && recording.notices().is_empty(), "{:?}", recording.notices());
     let mut replayed = empty_state(recording.start_time());
-    replayed.replay = Some(Box::new(Replay {
+    replayed.mode = DashboardMode::Replay(Box::new(Replay {
         length: recording.length(),
         player: Playback::default(),
         clock: recording.start_time(),

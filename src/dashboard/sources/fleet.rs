@@ -16,7 +16,7 @@ use crate::dashboard::display::{DisplayOptions, Terminal};
 use crate::dashboard::event_loop::{self, ExitReason, Reply, Source, error_toast};
 use crate::dashboard::state::dashboard_state::SessionInfo;
 use crate::dashboard::state::panes::fleet::{Fleet, FleetAccess, PrometheusStatus};
-use crate::dashboard::state::{Effect, Message, Screen, State, update};
+use crate::dashboard::state::{DashboardMode, Effect, Message, Screen, State, update};
 use crate::dashboard::tasks::fleet_poller::FleetPoller;
 use crate::dashboard::tasks::prometheus_fleet::PrometheusFleet;
 use crate::etcd::ConnectionOptions;
@@ -82,7 +82,7 @@ fn first_state(contexts: &FleetContexts, display: &DisplayOptions) -> State {
     for warning in &contexts.common.warnings {
         state.show_error(printable(warning));
     }
-    state.fleet = Some(Box::new(fleet));
+    state.mode = DashboardMode::Fleet(Box::new(fleet));
     state.screen = Screen::Fleet;
     state
 }

@@ -300,7 +300,7 @@ impl<'a> ClusterSource<'a> {
         {
             lab.open_internals();
         }
-        if state.screen != Screen::Internals || state.is_paused() {
+        if state.screen != Screen::Internals || !state.mode.is_current_time() {
             self.leases = None;
             self.lease_task = None;
         } else if self.lease_task.is_none() && state.newest().view.has_ever_responded() {

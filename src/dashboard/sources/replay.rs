@@ -15,7 +15,7 @@ use crate::dashboard::state::panes::fleet::FleetAccess;
 use crate::dashboard::state::panes::replay::Replay;
 use crate::dashboard::state::replay_seeker::MAX_MEMORY;
 use crate::dashboard::state::update::replay::new_state;
-use crate::dashboard::state::{Effect, Message, State, ToastKind, update};
+use crate::dashboard::state::{DashboardMode, Effect, Message, State, ToastKind, update};
 use crate::dashboard::tasks::replay_thread::{ReplayProgress, ReplayThread};
 use crate::diagnose::history::past::PastHistory;
 use crate::prometheus::PastRecording;
@@ -56,7 +56,7 @@ pub async fn show(
     let mut state = new_state(recording.meta(), start, notices, display.style, display.keymap);
     state.shown.diagnoser.history.past = past;
     let thread = ReplayThread::start(recording.clone(), MAX_MEMORY, state.clone())?;
-    state.replay = Some(Box::new(Replay {
+    state.mode = DashboardMode::Replay(Box::new(Replay {
         length: recording.length(),
         clock: start,
         gaps: recording.gaps().collect(),
@@ -72,7 +72,7 @@ pub async fn show(
     for message in player.messages_until(first_view) {
         update(&mut state, message);
     }
-    if is_from_fleet && let Some(replay) = &mut state.replay {
+    if is_from_fleet && let DashboardMode::Replay(replay) = &mut state.mode {
         replay.player.playing = false;
         replay.seeking = Some(replay.length);
         player.thread.seek(replay.length);
@@ -130,17 +130,19 @@ impl Source for ReplayPlayer {
     fn advance(&mut self, state: &State) -> Vec<Message> {
         let elapsed = self.moved_at.elapsed().min(MAX_STEP);
         self.moved_at = Instant::now();
-        let Some(replay) = state.replay.as_ref().filter(|r| r.player.playing && r.seeking.is_none()) else {
-            return Vec::new();
+        let mut player = match &state.mode {
+            DashboardMode::Replay(replay) if replay.player.playing && replay.seeking.is_none() => {
+                replay.player
+            }
+            _ => return Vec::new(),
         };
-        let mut player = replay.player;
         player.advance(elapsed, self.recording.length());
         self.messages_until(player.at)
     }
 
     /// Returns the next record, or the next second on the clock of the recording.
     fn next_advance(&self, state: &State) -> Option<Instant> {
-        let replay = state.replay.as_ref()?;
+        let DashboardMode::Replay(replay) = &state.mode else { return None };
         if replay.seeking.is_some() || replay.player.at >= self.recording.length() {
             return None;
         }

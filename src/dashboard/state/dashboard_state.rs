@@ -1,5 +1,7 @@
 //! The state of the dashboard. Only `update` changes it, and `ui` reads it.
 
+pub(super) mod mode;
+
 use std::collections::BTreeMap;
 use std::mem::{replace, swap};
 use std::path::PathBuf;
@@ -19,9 +21,8 @@ use super::observation::keys::{KeyTable, KeysState};
 use super::overlay::Overlay;
 use super::panes::demo::DemoGuide;
 use super::panes::evidence::ShownFinding;
-use super::panes::fleet::{Fleet, FleetAccess};
+use super::panes::fleet::FleetAccess;
 use super::panes::log::{LogRow, LogTable};
-use super::panes::replay::Replay;
 use super::panes::signals::SignalTable;
 use super::screen::Screen;
 use super::toast::{ToastKind, ToastQueue};
@@ -36,6 +37,7 @@ use crate::model::keys::KeyGroup;
 use crate::model::{ClusterEvidence, ClusterId, MemberId, Revision, Severity};
 use crate::ops::journal::operation::Operation;
 use crate::ops::operations::delete::DeleteTarget;
+use mode::DashboardMode;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ColorDepth {
@@ -204,13 +206,7 @@ const CHART_SPANS: [Duration; 7] = [
 pub struct State {
     /// The screen shows this observation: the newest one, or that of an earlier time.
     pub shown: Observation,
-    /// The newest observation is here while the user has paused a live cluster or looks back.
-    /// Polls keep it current.
-    pub live: Option<Box<Observation>>,
-    /// Position in a recording, or in the last hour of a live cluster while the user looks back.
-    pub replay: Option<Box<Replay>>,
-    /// If set, the screen shows all contexts instead of a cluster.
-    pub fleet: Option<Box<Fleet>>,
+    pub mode: DashboardMode,
     pub session: SessionInfo,
     pub display: DisplayState,
     pub screen: Screen,
@@ -256,9 +252,7 @@ impl State {
         Self {
             wall_time: view.at,
             shown: Observation::new(view, interval),
-            live: None,
-            replay: None,
-            fleet: None,
+            mode: DashboardMode::Live,
             session,
             display: DisplayState { style, zone, size: (80, 24), frame, mouse: false, notifies: false },
             screen: Screen::Overview,
@@ -285,19 +279,22 @@ impl State {
     /// Applies a change to the newest observation.
     /// While the user looks back, `change` sees the state as if the screen were live.
     pub(super) fn with_newest(&mut self, change: impl FnOnce(&mut Self)) {
-        let Some(mut live) = self.live.take() else { return change(self) };
-        let replay = self.replay.take();
-        swap(&mut self.shown, &mut live);
-        change(self);
-        swap(&mut self.shown, &mut live);
-        self.live = Some(live);
-        self.replay = replay;
+        if !self.mode.can_return_to_live() {
+            return change(self);
+        }
+        let mut mode = replace(&mut self.mode, DashboardMode::Live);
+        if let DashboardMode::Paused { newest } | DashboardMode::LookingBack { newest, .. } = &mut mode {
+            swap(&mut self.shown, newest);
+            change(self);
+            swap(&mut self.shown, newest);
+        }
+        self.mode = mode;
     }
 
     /// Shows a message at the bottom for a few seconds.
     pub(super) fn show_toast(&mut self, kind: ToastKind, text: String) {
         // A replay can run faster than messages are read, so they do not wait for their turn.
-        if self.replay.is_some() {
+        if self.mode.has_recorded_data() {
             self.toasts.current = None;
         }
         self.toasts.push(kind, text, self.wall_time);
@@ -353,29 +350,26 @@ impl State {
         self.shown.findings.clone_from(&self.session.notices);
     }
 
-    /// Returns whether the user has paused the display, or looks at an earlier time of a live cluster.
-    pub const fn is_paused(&self) -> bool {
-        self.live.is_some()
-    }
-
-    pub(crate) const fn is_showing_recording(&self) -> bool {
-        self.replay.is_some() && self.live.is_none()
-    }
-
     /// Returns the newest observation, whatever is on screen. Plans use only this one.
     pub fn newest(&self) -> &Observation {
-        self.live.as_deref().unwrap_or(&self.shown)
+        match &self.mode {
+            DashboardMode::Paused { newest } | DashboardMode::LookingBack { newest, .. } => newest,
+            DashboardMode::Live | DashboardMode::Replay(_) | DashboardMode::Fleet(_) => &self.shown,
+        }
     }
 
     /// Returns the view with the logs of etcd. Earlier times are recorded without them.
     pub(crate) fn view_with_logs(&self) -> &ClusterEvidence {
-        if self.replay.is_some() { &self.newest().view } else { &self.shown.view }
+        match &self.mode {
+            DashboardMode::LookingBack { newest, .. } => &newest.view,
+            _ => &self.shown.view,
+        }
     }
 
     /// Returns the operation that runs now, whatever is on screen.
     /// An operation in a recording does not run now.
     pub(crate) fn running_now(&self) -> Option<&Operation> {
-        if self.is_showing_recording() { None } else { self.newest().operations.running() }
+        if self.mode.is_replay() { None } else { self.newest().operations.running() }
     }
 
     /// Returns the number of events since the time on screen.
@@ -401,7 +395,10 @@ impl State {
 
     pub(super) fn growing_span(&self) -> Duration {
         // While the user looks back, the axis still ends now.
-        let observation = if self.replay.is_some() { self.newest() } else { &self.shown };
+        let observation = match &self.mode {
+            DashboardMode::LookingBack { newest, .. } => newest.as_ref(),
+            _ => &self.shown,
+        };
         let known = observation.history().chart_span();
         let wanted = if self.screen == Screen::Internals { known } else { known.min(FINE_SPAN) };
         let spans = self.chart_spans();

@@ -21,6 +21,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::dashboard_state::State;
+use super::dashboard_state::mode::DashboardMode;
 use super::key::KeyCode;
 use super::message::{Effect, Message, ReplayEvent};
 use super::observation::keys::KeysEvent;
@@ -111,7 +112,7 @@ fn on_change(state: &mut State, msg: Message) {
         Message::ClockSet(by) => view::on_clock_set(state, by),
         Message::Tick(now) => {
             // A replay uses the time of the recording.
-            if state.replay.is_none() {
+            if !state.mode.is_replay() {
                 state.shown.data_time = now;
                 state.shown.display_time = now;
             }
@@ -157,14 +158,14 @@ fn on_entry(state: &mut State, entry: RecordingEntry) {
 }
 
 fn on_replay_event(state: &mut State, event: ReplayEvent) {
-    match (event, &mut state.replay) {
-        (ReplayEvent::Entry(clock, entry), _) => {
+    match event {
+        ReplayEvent::Entry(clock, entry) => {
             replay::before_entry(state, clock, &entry);
             // The effects are in the recording too.
             let _ = update(state, Message::Recorded(*entry));
         }
-        (ReplayEvent::Time(at, clock), replay) => {
-            if let Some(replay) = replay {
+        ReplayEvent::Time(at, clock) => {
+            if let Some(replay) = state.mode.time_bar_mut() {
                 replay.player.at = at;
                 replay.clock = clock;
                 if replay.player.playing && at >= replay.length {
@@ -174,32 +175,33 @@ fn on_replay_event(state: &mut State, event: ReplayEvent) {
             }
             replay::set_time(state, clock);
         }
-        (ReplayEvent::Read(until, marks), Some(replay)) => {
-            replay.read = until;
-            // The events of a live cluster are known already.
-            if state.live.is_none() {
+        ReplayEvent::Read(until, marks) => match &mut state.mode {
+            DashboardMode::Replay(replay) => {
+                replay.read = until;
                 replay.marks.extend(marks);
             }
-        }
-        (ReplayEvent::Found(found, at, clock), _) => replay::finish_seek(state, *found, at, clock),
-        (ReplayEvent::PastRead, _) => state.toasts.remove_progress(),
-        (ReplayEvent::Failed(reason), _) => {
+            // The events of a live cluster are known already.
+            DashboardMode::LookingBack { replay, .. } => replay.read = until,
+            DashboardMode::Live | DashboardMode::Paused { .. } | DashboardMode::Fleet(_) => {}
+        },
+        ReplayEvent::Found(found, at, clock) => replay::finish_seek(state, *found, at, clock),
+        ReplayEvent::PastRead => state.toasts.remove_progress(),
+        ReplayEvent::Failed(reason) => {
             replay::back_to_live(state);
             state.show_error(format!("earlier times cannot be shown: {reason}"));
         }
-        (_, None) => {}
     }
 }
 
 /// Returns the next time at which the screen changes without a message. The result is `None` if it does not.
 pub(crate) fn next_deadline(state: &State) -> Option<Timestamp> {
     let toast = state.toasts.deadline();
-    if state.replay.is_some() || state.is_paused() {
+    if !state.mode.is_current_time() {
         return toast;
     }
     let shown = &state.shown;
     let next_age = shown.display_time.checked_add(AGE_STEP).ok();
-    if let Some(fleet) = &state.fleet {
+    if let DashboardMode::Fleet(fleet) = &state.mode {
         let ages = if fleet.shows_ages(shown.display_time) { next_age } else { None };
         return [toast, ages].into_iter().flatten().min();
     }

@@ -10,7 +10,7 @@ use super::replay_thread::{ReplayProgress, ReplayThread};
 use super::runtime::receive;
 use crate::dashboard::state::message::ReplayEvent;
 use crate::dashboard::state::update::replay::start_of_last_hour;
-use crate::dashboard::state::{Message, State, ToastKind};
+use crate::dashboard::state::{DashboardMode, Message, State, ToastKind};
 use crate::diagnose::history::FINE_SPAN;
 use crate::model::units::time_between;
 use crate::recording::{RecentRecording, Recording};
@@ -46,7 +46,8 @@ impl LookBack {
     /// Starts to seek a position of the replay on screen. [`Self::next`] returns the observation there.
     /// Returns a message if the seek has failed, or waits for Prometheus.
     pub(crate) fn seek(&mut self, to: Duration, recent: &RecentRecording, state: &State) -> Option<Message> {
-        let at = state.replay.as_ref()?.start().checked_add(to).ok()?;
+        let DashboardMode::LookingBack { replay, .. } = &state.mode else { return None };
+        let at = replay.start().checked_add(to).ok()?;
         self.target = at;
         if self.reading.is_some() && self.requested[0] <= at && at <= self.requested[1] {
             return None;
@@ -85,7 +86,7 @@ impl LookBack {
 
     /// Frees its memory when the screen shows the current time again.
     pub(crate) fn close_unused(&mut self, state: &State) {
-        if state.replay.is_none() {
+        if !matches!(state.mode, DashboardMode::LookingBack { .. }) {
             self.opened = None;
             self.reading = None;
         }
@@ -103,7 +104,7 @@ impl LookBack {
             return messages;
         };
         let progress = opened.thread.next().await;
-        let Some(replay) = &state.replay else { return Vec::new() };
+        let DashboardMode::LookingBack { replay, .. } = &state.mode else { return Vec::new() };
         let start = replay.start();
         let event = match progress {
             Some(ReplayProgress::Read(until, _)) => {

@@ -10,7 +10,7 @@ use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::keymap::{ACTIONS, Action, Group, action};
 use crate::dashboard::state::panes::fleet::FleetAccess;
 use crate::dashboard::state::screen::{SCREENS, Screen};
-use crate::dashboard::state::{ActionId, State, action_of};
+use crate::dashboard::state::{ActionId, DashboardMode, State, action_of};
 use crate::model::cluster::verdict::assess_cluster;
 use crate::model::{MemberState, MemberView, VerdictKind};
 
@@ -80,7 +80,7 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
         .and_then(|f| action_of(&worst_finding::current_steps(state, f).0))
         .filter(|id| is_incident || !main_keys.contains(id));
     let of_finding = next.into_iter().chain(is_incident.then_some(ActionId::Explain)).filter_map(action);
-    let of_replay = ACTIONS.iter().filter(|a| a.group == Group::Replay && state.replay.is_some());
+    let of_replay = ACTIONS.iter().filter(|a| a.group == Group::Replay && state.mode.has_recorded_data());
     let about_finding = finding.into_iter().flat_map(|_| &[ActionId::Explain, ActionId::ShowEvidence]);
     // In a lesson, the coach shows the keys of the lab.
     let has_lesson = state.shown.lesson().is_some();
@@ -163,10 +163,11 @@ impl KeyLabel {
     /// Returns `None` for an action without a key or without a text for the footer.
     fn new(state: &State, action: &Action) -> Option<Self> {
         let word = match (action.id, state.shown.operations.running()) {
-            (ActionId::PlayPause, _) if state.is_paused() => "back to now".to_owned(),
-            (ActionId::PlayPause, _) if state.replay.as_ref().is_some_and(|replay| replay.player.playing) => {
-                "pause".to_owned()
-            }
+            (ActionId::PlayPause, _) => match &state.mode {
+                DashboardMode::Paused { .. } | DashboardMode::LookingBack { .. } => "back to now".to_owned(),
+                DashboardMode::Replay(replay) if replay.player.playing => "pause".to_owned(),
+                _ => action.footer?.to_owned(),
+            },
             (ActionId::Stop, Some(running)) => {
                 format!("{} {}", action.footer?, operation::stop_point(running))
             }
@@ -210,7 +211,7 @@ fn tabs_width(titles: &[String], gap: u16) -> u16 {
 fn tabs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let theme = canvas.theme;
     canvas.shade(area, theme.band);
-    let ids = if state.fleet.is_some() { &[Screen::Fleet] } else { SCREENS };
+    let ids = if state.mode.is_single_cluster() { SCREENS } else { &[Screen::Fleet] };
     let titles: Vec<_> = ids.iter().map(|&id| tab_title(state, id, screens::info(id).title)).collect();
     // The titles have spaces between them only if those fit.
     let gap = if tabs_width(&titles, 1) <= area.width { " " } else { "" };

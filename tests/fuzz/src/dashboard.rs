@@ -7,7 +7,7 @@ use etcdtop::dashboard::state::message::ReplayEvent;
 use etcdtop::dashboard::state::panes::replay::Replay;
 use etcdtop::dashboard::state::screen::SCREENS;
 use etcdtop::dashboard::state::update::replay::new_state;
-use etcdtop::dashboard::state::{Keymap, Message, State, update};
+use etcdtop::dashboard::state::{DashboardMode, Keymap, Message, State, update};
 use etcdtop::dashboard::ui;
 use etcdtop::model::ClusterEvidence;
 use etcdtop::recording::{Cursor, Recording, RecordingEntry};
@@ -32,7 +32,7 @@ impl Dashboard {
         let (meta, from) = (recording.meta(), recording.start_time());
         let mut state = new_state(meta, from, recording.notices(), style, Keymap::default());
         state.display.zone = TimeZone::UTC;
-        state.replay = Some(Box::new(Replay {
+        state.mode = DashboardMode::Replay(Box::new(Replay {
             length: recording.length(),
 
             clock: from,

@@ -1,5 +1,6 @@
 //! Why an action is not possible now. An action never disappears from the screen, but gives this reason.
 
+use crate::dashboard::state::DashboardMode;
 use crate::dashboard::state::dashboard_state::State;
 use crate::dashboard::state::keymap::{Action, ActionId, Group};
 use crate::dashboard::state::list::ListId;
@@ -11,16 +12,18 @@ use crate::model::AlarmKind;
 impl Action {
     /// Returns `None` if the action is possible now.
     pub(crate) fn disabled_reason(&self, state: &State) -> Option<&'static str> {
-        let reason = match (&state.live, &state.replay) {
-            (Some(_), _) => reason_at_earlier_time(self),
-            (None, Some(_)) => reason_in_replay(self, state),
-            (None, None) => reason_at_current_time(self.id),
+        let reason = match state.mode {
+            DashboardMode::Live => reason_at_current_time(self.id),
+            DashboardMode::Paused { .. } | DashboardMode::LookingBack { .. } => reason_at_earlier_time(self),
+            DashboardMode::Replay(_) => reason_in_replay(self, state),
+            DashboardMode::Fleet(_) => reason_at_current_time(self.id).or_else(|| reason_in_fleet(self.id)),
         };
-        if let Some(reason) = reason.or_else(|| fleet_reason(state, self.id)) {
-            return Some(reason);
+        if reason.is_some() {
+            return reason;
         }
         match self.id {
-            ActionId::Faster | ActionId::Slower if state.replay.is_some() => None,
+            ActionId::Show(Screen::Fleet) => fleet_access_reason(state),
+            ActionId::Faster | ActionId::Slower if state.mode.is_replay() => None,
             ActionId::Verify if state.screen != Screen::Snapshots => {
                 Some("select a snapshot on the Snapshots screen first")
             }
@@ -127,25 +130,21 @@ fn reason_in_replay(action: &Action, state: &State) -> Option<&'static str> {
     }
 }
 
-/// Returns why the action is not possible in the fleet, or why the fleet cannot be opened.
-fn fleet_reason(state: &State, id: ActionId) -> Option<&'static str> {
+fn reason_in_fleet(id: ActionId) -> Option<&'static str> {
     use ActionId::{
         Back, Copy, Down, Explain, Faster, Filter, First, Help, Last, Mouse, Open, PageDown, PageUp, Palette,
         PollNow, Quit, Redraw, Show, Slower, Sort, Suspend, Theme, Up,
     };
-    if state.fleet.is_some() {
-        return match id {
-            Show(Screen::Fleet) => Some("these are all contexts: enter opens one"),
-            Up | Down | PageUp | PageDown | First | Last | Open | Back | Filter | Palette | Help
-            | Explain | PollNow | Slower | Faster | Copy | Mouse | Sort | Theme | Redraw | Suspend | Quit => {
-                None
-            }
-            _ => Some("this needs a single cluster: enter opens the selected one"),
-        };
+    match id {
+        Show(Screen::Fleet) => Some("these are all contexts: enter opens one"),
+        Up | Down | PageUp | PageDown | First | Last | Open | Back | Filter | Palette | Help | Explain
+        | PollNow | Slower | Faster | Copy | Mouse | Sort | Theme | Redraw | Suspend | Quit => None,
+        _ => Some("this needs a single cluster: enter opens the selected one"),
     }
-    if id != Show(Screen::Fleet) {
-        return None;
-    }
+}
+
+/// Returns why the user cannot leave this cluster for the fleet.
+fn fleet_access_reason(state: &State) -> Option<&'static str> {
     match state.session.fleet_access {
         FleetAccess::Unavailable => Some("not possible in a lab or a replay; use etcdtop --all-contexts"),
         FleetAccess::NoContexts => {

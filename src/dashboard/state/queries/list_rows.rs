@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use itertools::Itertools;
 
+use crate::dashboard::state::DashboardMode;
 use crate::dashboard::state::dashboard_state::State;
 use crate::dashboard::state::list::{ListId, RowKey, SortColumn, SortValue};
 use crate::dashboard::state::observation::keys::KeyRow;
@@ -139,7 +140,15 @@ impl State {
     }
 
     pub fn contexts(&self) -> ShownRows<'_, ContextRow> {
-        ShownRows::new(self, ListId::Contexts, self.fleet.iter().flat_map(|fleet| fleet.rows()))
+        ShownRows::new(self, ListId::Contexts, self.all_contexts())
+    }
+
+    /// Also returns the rows that the filter hides.
+    pub(crate) fn all_contexts(&self) -> &[ContextRow] {
+        match &self.mode {
+            DashboardMode::Fleet(fleet) => fleet.rows(),
+            _ => &[],
+        }
     }
 
     pub(crate) fn key_rows(&self) -> ShownRows<'_, KeyRow> {

@@ -43,7 +43,7 @@ pub fn matches(state: &State, typed: &str) -> Vec<PaletteEntry> {
     let words = typed.replace('_', " ");
     let actions = ACTIONS.iter().filter_map(|a| Some((score(a, &words)?, PaletteEntry::Action(a))));
     let mut found = Vec::new();
-    if !typed.is_empty() && state.fleet.is_none() {
+    if !typed.is_empty() && state.mode.is_single_cluster() {
         for (i, m) in state.shown.view.members.iter().enumerate() {
             let labels = [m.full_label().to_lowercase(), m.label().to_lowercase()];
             if labels.iter().any(|label| label.contains(&typed)) {

@@ -61,7 +61,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
         ActionId::Palette => state.overlay = Some(Overlay::Palette { input: Input::default(), chosen: 0 }),
         ActionId::Help => state.overlay = Some(Overlay::Help { scroll: 0 }),
         ActionId::Explain => navigation::explain(state),
-        ActionId::Freeze if state.is_paused() => replay::back_to_live(state),
+        ActionId::Freeze if state.mode.can_return_to_live() => replay::back_to_live(state),
         ActionId::Freeze => replay::pause(state),
         ActionId::ShowEvidence => navigation::show_evidence(state),
         ActionId::PollNow => {
@@ -75,7 +75,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
         | ActionId::Forward1min
         | ActionId::PreviousEvent
         | ActionId::NextEvent => replay::perform(state, id),
-        ActionId::Faster | ActionId::Slower if state.replay.is_some() => replay::perform(state, id),
+        ActionId::Faster | ActionId::Slower if state.mode.is_replay() => replay::perform(state, id),
         ActionId::Record => state.effects.push(Effect::Record),
         ActionId::Faster => set_interval(state, state.shown.shorter_interval()),
         ActionId::Slower => set_interval(state, state.shown.longer_interval()),
@@ -132,7 +132,7 @@ fn back(state: &mut State) {
         list::clear_filter(state);
     } else if state.screen == Screen::Overview && state.session.fleet_access == FleetAccess::OpenedFromFleet {
         perform(state, ActionId::Show(Screen::Fleet));
-    } else if state.fleet.is_none() {
+    } else if state.mode.is_single_cluster() {
         show(state, Screen::Overview);
     }
 }

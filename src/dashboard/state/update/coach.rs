@@ -19,7 +19,7 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
     let kind = EventKind::Operation;
     let has_lesson = now.state != ScenarioState::Sandbox;
     let has_new_diagram = now.diagram.is_some() && before.is_none_or(|b| b.diagram.is_none());
-    if has_lesson && has_new_diagram && state.screen == Screen::Overview && state.replay.is_none() {
+    if has_lesson && has_new_diagram && state.screen == Screen::Overview && !state.mode.is_replay() {
         state.screen = Screen::Internals;
     }
     if now.state == ScenarioState::Running

@@ -3,19 +3,19 @@
 use super::list;
 use crate::dashboard::state::list::ListId;
 use crate::dashboard::state::panes::fleet::PrometheusStatus;
-use crate::dashboard::state::{Effect, State};
+use crate::dashboard::state::{DashboardMode, Effect, State};
 use crate::model::VerdictKind;
 use crate::model::cluster::fleet::{ContextRow, ContextStatus};
 
 pub(super) fn on_rows(state: &mut State, rows: Vec<ContextRow>) {
-    let Some(fleet) = &mut state.fleet else { return };
+    let DashboardMode::Fleet(fleet) = &mut state.mode else { return };
     fleet.apply_rows(rows);
     pin_first_selection(state);
 }
 
 /// Until every cluster was polled, the first (worst) row is selected.
 fn pin_first_selection(state: &mut State) {
-    let Some(fleet) = &state.fleet else { return };
+    let DashboardMode::Fleet(fleet) = &state.mode else { return };
     let is_connecting = matches!(fleet.prometheus, Some(PrometheusStatus::Waiting(_)))
         || fleet.rows().iter().any(|r| r.status() == ContextStatus::Polled(VerdictKind::Connecting));
     if !is_connecting && !state.lists.selected.contains_key(&ListId::Contexts) {
@@ -24,7 +24,7 @@ fn pin_first_selection(state: &mut State) {
 }
 
 pub(super) fn on_prometheus_rows(state: &mut State, rows: Vec<ContextRow>, notice: Option<String>) {
-    let Some(fleet) = &mut state.fleet else { return };
+    let DashboardMode::Fleet(fleet) = &mut state.mode else { return };
     if matches!(fleet.prometheus, Some(PrometheusStatus::Waiting(_))) {
         // The first rows do not wait for the next frame.
         state.effects.push(Effect::Redraw);

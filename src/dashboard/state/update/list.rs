@@ -66,7 +66,7 @@ pub(super) fn selected_member(state: &State) -> Option<MemberId> {
 /// Selects a member once, when it starts to fail. Without a failure, the selection follows a rolling
 /// defragmentation. The selection stays while the user works with it.
 pub(super) fn select_important_member(state: &mut State) {
-    if state.is_paused() {
+    if state.mode.can_return_to_live() {
         return;
     }
     let findings = state.shown.findings.iter().flat_map(Finding::parts);

@@ -48,7 +48,7 @@ pub(super) fn show(state: &mut State, screen: Screen) {
 /// Makes the rows of the Members screen or the Log screen again.
 pub(super) fn update_rows(state: &mut State) {
     if state.screen == Screen::Log {
-        let until = if state.replay.is_some() { state.shown.display_time } else { Timestamp::MAX };
+        let until = if state.mode.has_recorded_data() { state.shown.display_time } else { Timestamp::MAX };
         let mut log = std::mem::take(&mut state.log);
         log.fill(&state.shown, state.view_with_logs(), until);
         state.log = log;
@@ -195,7 +195,7 @@ fn show_evidence_of(state: &mut State, selected: Option<&FindingKey>) {
         findings: Vec::new(),
     };
     let mut origin = before.map_or(here, |before| before.origin);
-    if state.replay.is_none() || origin.findings.is_empty() || selected.is_some() {
+    if !state.mode.has_recorded_data() || origin.findings.is_empty() || selected.is_some() {
         let since = &state.shown.findings_since;
         origin.findings =
             state.shown.findings.iter().map(|f| (f.clone(), since.get(&f.key).copied())).collect();
@@ -218,7 +218,7 @@ fn show_evidence_of(state: &mut State, selected: Option<&FindingKey>) {
         list::select_member(state, key);
     }
     // A live cluster stays at the current time, because an earlier header would hide the problem.
-    if state.replay.is_some()
+    if state.mode.has_recorded_data()
         && let Some(since) = since
     {
         replay::show_time(state, state.shown.recorded_time(since));
@@ -281,12 +281,12 @@ fn fullest_member(state: &State, pane: Pane) -> Option<&MemberView> {
 /// Returns false if both are on screen already.
 pub(super) fn close_evidence(state: &mut State) -> bool {
     let evidence = state.charts.evidence.take();
-    if evidence.is_none() && !state.is_paused() {
+    if evidence.is_none() && !state.mode.can_return_to_live() {
         return false;
     }
     replay::back_to_live(state);
     if let Some(ShownFinding { origin, .. }) = evidence {
-        if state.replay.is_some() {
+        if state.mode.is_replay() {
             replay::show_time(state, origin.time);
         }
         show(state, origin.screen);

@@ -5,7 +5,7 @@ use super::fleet;
 use crate::advice::next_step::{Means, NextStep};
 use crate::dashboard::state::message::{PastObservation, PrometheusEvent};
 use crate::dashboard::state::panes::fleet::PrometheusStatus;
-use crate::dashboard::state::{Effect, State};
+use crate::dashboard::state::{DashboardMode, Effect, State};
 use crate::diagnose::{Finding, RuleId};
 use crate::model::Severity;
 use crate::model::cluster::event::EventKind;
@@ -16,7 +16,7 @@ const MAX_PAST_EVENTS: usize = super::view::MAX_EVENTS / 2;
 pub(super) fn on_event(state: &mut State, event: PrometheusEvent) {
     match event {
         PrometheusEvent::Problem(line) => {
-            if let Some(fleet) = &mut state.fleet {
+            if let DashboardMode::Fleet(fleet) = &mut state.mode {
                 fleet.prometheus = Some(PrometheusStatus::Failed(line));
                 return;
             }
@@ -116,7 +116,7 @@ mod tests {
             notices: Vec::new(),
         };
         update(&mut state, Message::Prometheus(PrometheusEvent::Past(Box::new(past))));
-        assert_eq!(state.replay.as_ref().unwrap().start(), start);
+        assert_eq!(state.mode.time_bar().unwrap().start(), start);
         show(&mut state, later(with_state(healthy(3), 1, MemberState::Hung, "accepts TCP")));
         assert_eq!(state.newest().findings_since[&key], start);
     }

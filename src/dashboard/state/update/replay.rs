@@ -1,6 +1,7 @@
 //! Other times on screen, of a recording or of the last hour of a live cluster: the keys that move to them,
 //! and the entries of a recording. A recording that is written has the same entries.
 
+use std::mem::{replace, swap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use super::{prometheus, view};
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
 use crate::dashboard::state::message::{RecordingEvent, SnapshotTask};
 use crate::dashboard::state::panes::replay::{Replay, ReplayMarker};
-use crate::dashboard::state::{ActionId, Effect, Keymap, Observation, State};
+use crate::dashboard::state::{ActionId, DashboardMode, Effect, Keymap, Observation, State};
 use crate::diagnose::{Finding, RuleId};
 use crate::model::cluster::event::EventKind;
 use crate::model::keys::{KeyGroup, KeyReport};
@@ -93,7 +94,7 @@ pub(crate) fn start_of_last_hour(state: &State, recording: &Recording) -> State 
 /// Shows the state at another position of the recording.
 pub(crate) fn finish_seek(state: &mut State, found: Observation, at: Duration, clock: Timestamp) {
     // The user may have returned to the current time of a live cluster.
-    let Some(replay) = &mut state.replay else { return };
+    let Some(replay) = state.mode.time_bar_mut() else { return };
     replay.player.at = at;
     replay.clock = clock;
     replay.seeking = None;
@@ -101,9 +102,9 @@ pub(crate) fn finish_seek(state: &mut State, found: Observation, at: Duration, c
     state.update_key_table();
     set_time(state, clock);
     // The newest observation also has the events from before the last hour.
-    if let Some(live) = &state.live {
+    if let DashboardMode::LookingBack { newest, .. } = &state.mode {
         let until = state.shown.display_time;
-        state.shown.timeline = live.timeline.iter().filter(|e| e.at <= until).cloned().collect();
+        state.shown.timeline = newest.timeline.iter().filter(|e| e.at <= until).cloned().collect();
     }
 }
 
@@ -143,35 +144,42 @@ fn extend(replay: &mut Replay, live: &Observation) {
 
 /// Pauses the display of a live cluster, and opens its last hour.
 fn open_last_hour(state: &mut State) {
-    if state.replay.is_none() {
-        state.replay = Some(Box::new(last_hour(state)));
-        pause(state);
+    if state.mode.has_recorded_data() {
+        return;
     }
+    let replay = Box::new(last_hour(state));
+    pause(state);
+    state.mode = match replace(&mut state.mode, DashboardMode::Live) {
+        DashboardMode::Paused { newest } => DashboardMode::LookingBack { newest, replay },
+        other => other,
+    };
 }
 
 pub(super) fn pause(state: &mut State) {
-    state.live.get_or_insert_with(|| Box::new(state.shown.clone()));
+    if matches!(state.mode, DashboardMode::Live) {
+        state.mode = DashboardMode::Paused { newest: Box::new(state.shown.clone()) };
+    }
 }
 
 /// Shows the current time of a live cluster again.
 pub(super) fn back_to_live(state: &mut State) {
-    if let Some(live) = state.live.take() {
-        state.shown = *live;
+    if let DashboardMode::Paused { newest } | DashboardMode::LookingBack { newest, .. } = &mut state.mode {
+        swap(&mut state.shown, newest);
+        state.mode = DashboardMode::Live;
         state.update_key_table();
-        state.replay = None;
         state.charts.evidence = None;
     }
 }
 
 /// The last hour of a live cluster ends now.
 pub(super) fn extend_to_now(state: &mut State) {
-    if let (Some(live), Some(replay)) = (&state.live, &mut state.replay) {
-        extend(replay, live);
+    if let DashboardMode::LookingBack { newest, replay } = &mut state.mode {
+        extend(replay, newest);
     }
 }
 
 fn earliest_time(state: &State) -> Timestamp {
-    state.replay.as_ref().map_or_else(|| last_hour(state).start(), |replay| replay.start())
+    state.mode.time_bar().map_or_else(|| last_hour(state).start(), Replay::start)
 }
 
 /// `at` is on the clock of recordings.
@@ -263,18 +271,18 @@ pub(crate) fn initial_entries(newest: &Observation) -> Vec<RecordingEntry> {
 }
 
 pub(super) fn perform(state: &mut State, id: ActionId) {
-    if id == ActionId::PlayPause && state.is_paused() {
+    if id == ActionId::PlayPause && state.mode.can_return_to_live() {
         // The message may be about the earlier time.
         state.toasts.current = None;
         return back_to_live(state);
     }
     open_last_hour(state);
     // After another jump, `f` starts again with the findings of that time.
-    if !state.is_paused() {
+    if state.mode.is_replay() {
         state.charts.evidence = None;
     }
-    let is_looking_back = state.is_paused();
-    let Some(replay) = &mut state.replay else { return };
+    let is_looking_back = matches!(state.mode, DashboardMode::LookingBack { .. });
+    let Some(replay) = state.mode.time_bar_mut() else { return };
     let to = match id {
         ActionId::PlayPause => {
             replay.player.playing = !replay.player.playing;
@@ -311,8 +319,8 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
 }
 
 fn seek(state: &mut State, to: Duration) {
-    let is_looking_back = state.is_paused();
-    let Some(replay) = &mut state.replay else { return };
+    let is_looking_back = matches!(state.mode, DashboardMode::LookingBack { .. });
+    let Some(replay) = state.mode.time_bar_mut() else { return };
     if is_looking_back && to >= replay.length {
         return back_to_live(state);
     }
@@ -323,11 +331,11 @@ fn seek(state: &mut State, to: Duration) {
 
 /// Seeks to a typed time, such as `14:02:30` or `+5m`, or says why that is not possible.
 pub(super) fn go_to(state: &mut State, target: SeekTarget, typed: &str) {
-    let replay = state.replay.as_deref().cloned().unwrap_or_else(|| last_hour(state));
+    let replay = state.mode.time_bar().cloned().unwrap_or_else(|| last_hour(state));
     if let Some(position) = position_of(state, &replay, target) {
         open_last_hour(state);
         seek(state, position);
-    } else if state.is_showing_recording() {
+    } else if state.mode.is_replay() {
         state.show_error(format!("the recording has no {typed}"));
     } else if state.newest().history().past.is_some() {
         let start = state.format_event_time(replay.start());
@@ -352,7 +360,7 @@ fn position_of(state: &State, replay: &Replay, target: SeekTarget) -> Option<Dur
             let days = days.zip(0..=replay.length.as_secs() / 86_400 + 1);
             let mut positions =
                 days.filter_map(|(day, _)| position_of_date(replay, day.at(hour, minute, second, 0), zone));
-            if state.is_showing_recording() { positions.next() } else { positions.last() }
+            if state.mode.is_replay() { positions.next() } else { positions.last() }
         }
     }
 }

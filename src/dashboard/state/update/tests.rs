@@ -119,7 +119,7 @@ fn paused_display_does_not_change_and_events_are_still_collected() {
     let mut down = with_state(healthy(3), 1, MemberState::Refused, "nothing listens on port 2379");
     down.at = down.at.checked_add(Duration::from_secs(1)).unwrap();
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(down.clone()))));
-    assert!(s.is_paused());
+    assert!(matches!(s.mode, DashboardMode::Paused { .. }));
     assert_eq!(s.new_event_count(), 2, "the verdict and the member");
     assert_eq!(s.shown.view.members[1].state, MemberState::Ok);
     let known = s.newest().timeline.clone();

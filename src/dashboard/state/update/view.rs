@@ -46,7 +46,7 @@ pub(super) fn on_view(state: &mut State, mut view: Arc<ClusterEvidence>) {
         Arc::make_mut(&mut view).shorten_names();
     }
     state.shown.data_time = view.at;
-    if state.replay.is_none() {
+    if !state.mode.is_replay() {
         state.set_wall_time(view.at);
     }
     let view = state.shown.history().correct_since(view);

@@ -56,7 +56,7 @@ impl Dashboard {
                 if let Some(message) = self.look_back.seek(to, self.recorder.recent(), &self.state) {
                     update(&mut self.state, message);
                 }
-                while self.state.replay.as_ref().is_some_and(|r| r.seeking.is_some()) {
+                while self.state.mode.time_bar().is_some_and(|r| r.seeking.is_some()) {
                     for message in self.runtime.block_on(self.look_back.next(&self.state)) {
                         update(&mut self.state, message);
                     }
@@ -115,8 +115,7 @@ impl Dashboard {
     /// All screens, without what only an earlier time has.
     fn screens(&self) -> Vec<Buffer> {
         let mut state = self.state.clone();
-        state.live = None;
-        state.replay = None;
+        state.mode = DashboardMode::Live;
         state.toasts.current = None;
         let screens = crate::dashboard::state::screen::SCREENS.iter().map(|&screen| {
             state.screen = screen;
@@ -160,19 +159,20 @@ fn each_key_shows_its_time() {
     ] {
         d.press(keys);
         assert_eq!(d.shown(), shown, "{keys}");
-        assert!(d.state.is_paused(), "{keys}");
+        assert!(d.state.mode.can_return_to_live(), "{keys}");
     }
     d.press("space");
-    assert_eq!((d.shown(), d.state.is_paused(), d.state.replay.is_none()), (600, false, true));
+    assert_eq!(d.shown(), 600);
+    assert!(matches!(d.state.mode, DashboardMode::Live));
     assert!(d.look_back.opened.is_none(), "its memory is free");
     // The newest time is live, also after a step forward.
     for keys in [", .", ", >", ", ] ] ] ]", "p space", "p p", ", p", ", esc", "p .", ": + 5 m enter"] {
         d.press(keys);
-        assert_eq!((d.shown(), d.state.is_paused()), (600, false), "{keys}");
+        assert_eq!((d.shown(), d.state.mode.can_return_to_live()), (600, false), "{keys}");
     }
     d.press(": 9 : 0 0 enter");
     assert!(d.state.toasts.current.as_ref().unwrap().text.contains("9:00"), "{:?}", d.state.toasts.current);
-    assert!(!d.state.is_paused());
+    assert!(!d.state.mode.can_return_to_live());
 }
 
 #[test]
@@ -236,9 +236,9 @@ fn changes_are_blocked_at_an_earlier_time_and_a_running_operation_can_be_stopped
     d.press("esc");
     d.record(RecordingEntry::Started(Box::new(running_defrag())));
     d.press("< x");
-    assert!(!d.state.is_paused() && d.effects.contains(&Effect::StopOperation));
+    assert!(!d.state.mode.can_return_to_live() && d.effects.contains(&Effect::StopOperation));
     d.press("< q");
-    assert!(matches!(d.state.overlay, Some(Overlay::ConfirmQuit)) && !d.state.is_paused());
+    assert!(matches!(d.state.overlay, Some(Overlay::ConfirmQuit)) && !d.state.mode.can_return_to_live());
 }
 
 #[test]
@@ -301,7 +301,7 @@ fn evidence_stays_at_the_current_time_and_its_chart_includes_the_start() {
     assert_eq!((d.state.screen, d.shown()), (Screen::Log, 1_500));
     assert_eq!(d.state.members().position, 1);
     d.press("esc");
-    assert_eq!((d.state.screen, d.shown(), d.state.is_paused()), (Screen::Load, 1_500, false));
+    assert_eq!((d.state.screen, d.shown(), d.state.mode.can_return_to_live()), (Screen::Load, 1_500, false));
     // Again: the next finding, and the first one after the last.
     let count = d.state.shown.findings.len();
     assert!(count > 1, "{:?}", d.state.shown.findings);
@@ -314,7 +314,7 @@ fn evidence_stays_at_the_current_time_and_its_chart_includes_the_start() {
     }
     assert_eq!(d.state.charts.evidence.clone().unwrap().finding, first);
     d.press("esc");
-    assert_eq!((d.state.screen, d.state.is_paused()), (Screen::Load, false));
+    assert_eq!((d.state.screen, d.state.mode.can_return_to_live()), (Screen::Load, false));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use ratatui::style::Style;
 
 use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::queries::list_rows::ALWAYS_VISIBLE_MEMBERS;
-use crate::dashboard::state::{Observation, State};
+use crate::dashboard::state::{DashboardMode, Observation, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width};
 use crate::dashboard::ui::widgets::labels;
 use crate::diagnose::history::phases::MemberPhase;
@@ -78,14 +78,15 @@ impl<'a> TimeAxis<'a> {
     /// screen.
     pub fn with_margins(state: &'a State, columns: u16, margins: [u16; 2]) -> Self {
         let span = state.chart_span();
-        let live =
-            state.live.as_deref().filter(|live| state.replay.is_some() && can_show(live, &state.shown));
-        match live.map(|live| Self::with_span(live, columns, margins, span)) {
-            Some(axis) if axis.time_at(0) <= state.shown.display_time => {
-                Self { cursor: Some(state.shown.display_time), ..axis }
+        if let DashboardMode::LookingBack { newest, .. } = &state.mode
+            && can_show(newest, &state.shown)
+        {
+            let axis = Self::with_span(newest, columns, margins, span);
+            if axis.time_at(0) <= state.shown.display_time {
+                return Self { cursor: Some(state.shown.display_time), ..axis };
             }
-            _ => Self::with_span(&state.shown, columns, margins, span),
         }
+        Self::with_span(&state.shown, columns, margins, span)
     }
 
     /// Creates an axis of this length that ends at the time of `data`.

@@ -9,7 +9,7 @@ use super::worst_finding::{self, INDENT, explained_finding, worst_problem};
 use crate::dashboard::state::queries::operation_progress::OperationProgress;
 use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::dashboard::state::update::AGE_STEP;
-use crate::dashboard::state::{Observation, Screen, State};
+use crate::dashboard::state::{DashboardMode, Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, top, width, wrap_to};
 use crate::dashboard::ui::widgets::rate::per_second;
 use crate::model::cluster::verdict::tolerated_failures_text;
@@ -43,10 +43,10 @@ pub fn long_result(state: &State, columns: u16) -> Option<&Operation> {
 pub fn right_end(state: &State, canvas: &mut ThemedBuffer<'_>, first: Rect) -> Rect {
     let theme = canvas.theme;
     let mode = if state.session.read_only.is_some() { " VIEW ONLY " } else { "" };
-    let earlier = state.live.as_ref().map_or_else(String::new, |live| earlier_time(state, live));
+    let earlier = earlier_time(state);
     let lab = if state.session.lab { " LAB " } else { "" };
     let clock = state.format_time(state.shown.display_time, "%H:%M");
-    let replay = if state.replay.is_some() && !state.is_paused() { " REPLAY " } else { "" };
+    let replay = if state.mode.is_replay() { " REPLAY " } else { "" };
     let rec = if state.recording.is_some() { " REC " } else { "" };
     let badges: Vec<_> = [replay, rec, lab, &earlier, mode].into_iter().filter(|b| !b.is_empty()).collect();
     let right: u16 = badges.iter().map(|b| width(b) + 1).sum::<u16>() + width(&clock) + 1;
@@ -60,16 +60,19 @@ pub fn right_end(state: &State, canvas: &mut ThemedBuffer<'_>, first: Rect) -> R
 }
 
 /// Returns a text such as ` 14:00:03, 2 min ago `.
-fn earlier_time(state: &State, live: &Observation) -> String {
-    if state.replay.is_some() {
-        let shown = state.shown.recorded_time(state.shown.display_time);
-        let now = live.recorded_time(live.data_time);
-        let ago = age(time_between(shown, now));
-        return format!(" {}, {ago} ago ", state.format_time(state.shown.display_time, "%H:%M:%S"));
-    }
-    match state.new_event_count() {
-        0 => " PAUSED ".to_owned(),
-        n => format!(" PAUSED, {n} new "),
+fn earlier_time(state: &State) -> String {
+    match &state.mode {
+        DashboardMode::LookingBack { newest, .. } => {
+            let shown = state.shown.recorded_time(state.shown.display_time);
+            let now = newest.recorded_time(newest.data_time);
+            let ago = age(time_between(shown, now));
+            format!(" {}, {ago} ago ", state.format_time(state.shown.display_time, "%H:%M:%S"))
+        }
+        DashboardMode::Paused { .. } => match state.new_event_count() {
+            0 => " PAUSED ".to_owned(),
+            n => format!(" PAUSED, {n} new "),
+        },
+        DashboardMode::Live | DashboardMode::Replay(_) | DashboardMode::Fleet(_) => String::new(),
     }
 }
 
@@ -290,7 +293,7 @@ fn poll_age(state: &State) -> Option<String> {
     if state.shown.view.is_from_prometheus {
         return every.map(|every| format!("scraped {every}"));
     }
-    if age_of_view < AGE_STEP || state.is_paused() {
+    if age_of_view < AGE_STEP || state.mode.can_return_to_live() {
         return every;
     }
     let polled = format!("polled {} ago", age(age_of_view));

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use ratatui::layout::Rect;
 
-use crate::dashboard::state::State;
 use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::panes::replay::Replay;
+use crate::dashboard::state::{DashboardMode, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, width};
 use crate::dashboard::ui::widgets::bar;
 use crate::model::Severity;
@@ -14,16 +14,17 @@ use crate::model::units::age;
 
 /// Returns 0 without a replay.
 pub fn height(state: &State) -> u16 {
-    u16::from(state.replay.is_some())
+    u16::from(state.mode.time_bar().is_some())
 }
 
 const MIN_WIDTH: u16 = 12;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let Some(replay) = &state.replay else { return };
+    let Some(replay) = state.mode.time_bar() else { return };
     let theme = canvas.theme;
+    let is_looking_back = matches!(state.mode, DashboardMode::LookingBack { .. });
     // The last hour of a live cluster is not played.
-    let (glyph, speed) = if state.is_paused() {
+    let (glyph, speed) = if is_looking_back {
         ("", String::new())
     } else {
         let glyph = if replay.player.playing { canvas.glyphs.playing } else { canvas.glyphs.paused };
@@ -31,7 +32,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     };
     let when = state.format_time(replay.clock, "%Y-%m-%d %H:%M:%S");
     // On a live cluster, the header says how long ago the time on screen is.
-    let position = if state.is_paused() {
+    let position = if is_looking_back {
         format!("last {}", age(replay.length))
     } else {
         format!("at {} of {}", format_position(replay.player.at), format_position(replay.length))

@@ -151,9 +151,5 @@ fn wrap_with<'a>(text: &str, parts: impl IntoIterator<Item = &'a String>, column
 
 /// Returns the flags for a command on screen. A recording does not say how to reach its cluster.
 pub fn connection(state: &State) -> ConnectionFlags {
-    if state.is_showing_recording() {
-        ConnectionFlags::unknown()
-    } else {
-        state.newest().view.connection.clone()
-    }
+    if state.mode.is_replay() { ConnectionFlags::unknown() } else { state.newest().view.connection.clone() }
 }

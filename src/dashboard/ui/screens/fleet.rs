@@ -4,9 +4,9 @@ use itertools::Itertools;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
-use crate::dashboard::state::State;
 use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::panes::fleet::{Fleet, PrometheusStatus};
+use crate::dashboard::state::{DashboardMode, State};
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width, wrap_to};
 use crate::dashboard::ui::panes::header;
 use crate::dashboard::ui::theme::Theme;
@@ -127,9 +127,11 @@ pub fn header(state: &State, fleet: &Fleet, canvas: &mut ThemedBuffer<'_>, area:
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let details = if area.height >= 12 { DETAIL_ROWS } else { 0 };
-    let mut table = match state.fleet.as_ref().and_then(|fleet| fleet.prometheus.as_ref()) {
-        Some(_) => Table::from_list(COLUMNS, state.contexts(), "no cluster yet"),
-        None => Table::from_list(&COLUMNS[..COLUMNS.len() - 1], state.contexts(), "no context yet"),
+    let mut table = match &state.mode {
+        DashboardMode::Fleet(fleet) if fleet.prometheus.is_some() => {
+            Table::from_list(COLUMNS, state.contexts(), "no cluster yet")
+        }
+        _ => Table::from_list(&COLUMNS[..COLUMNS.len() - 1], state.contexts(), "no context yet"),
     };
     table.is_old =
         |state, r| r.status() == ContextStatus::Polled(VerdictKind::Unreachable) || is_out_of_date(state, r);
@@ -185,8 +187,7 @@ const fn max_name_width(state: &State) -> u16 {
 }
 
 fn widest(state: &State, text: fn(&ContextRow) -> u16, min: u16, max: u16) -> u16 {
-    let rows = state.fleet.as_ref().map_or(&[][..], |fleet| fleet.rows());
-    rows.iter().map(text).max().unwrap_or(min).clamp(min, max)
+    state.all_contexts().iter().map(text).max().unwrap_or(min).clamp(min, max)
 }
 
 fn leader(r: &ContextRow) -> &str {

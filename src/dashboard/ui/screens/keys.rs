@@ -116,7 +116,7 @@ fn draw_bar(r: &TableRow<'_, KeyRow>, canvas: &mut ThemedBuffer<'_>, area: Rect)
 fn empty_text(state: &State, location: &KeyGroup) -> &'static str {
     if state.shown.keys.counts_of(location).is_some() {
         "no keys"
-    } else if state.replay.is_some() || state.is_paused() {
+    } else if !state.mode.is_current_time() {
         "not recorded at this time"
     } else if state.shown.keys.errors.contains_key(&KeyQuery::Keys) {
         "unknown"

@@ -3,9 +3,9 @@
 use itertools::Itertools;
 use ratatui::layout::Rect;
 
-use crate::dashboard::state::State;
 use crate::dashboard::state::list::SortColumn::Client;
 use crate::dashboard::state::observation::keys::KeyQuery;
+use crate::dashboard::state::{DashboardMode, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, top, wrap, wrap_to};
 use crate::dashboard::ui::panes::top_lists::TopLists;
 use crate::dashboard::ui::theme::Glyphs;
@@ -57,7 +57,11 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let clients = state.clients();
     let logs = view.members.iter().filter_map(|m| view.newest_log_of(m)).collect_vec();
     let mut slow = SlowRequests::sum_recent(logs.iter().flat_map(|log| &log.slow_requests), view.at);
-    let is_earlier = state.replay.is_some() || state.is_paused() && clients.total == 0;
+    let is_earlier = match state.mode {
+        DashboardMode::LookingBack { .. } | DashboardMode::Replay(_) => true,
+        DashboardMode::Paused { .. } => clients.total == 0,
+        DashboardMode::Live | DashboardMode::Fleet(_) => false,
+    };
     let unread = if is_earlier { Some(NOT_RECORDED.into()) } else { describe_unread_clients(view) };
 
     let note = wrap(unread.as_deref().unwrap_or_default(), area.width - 2);
@@ -158,7 +162,7 @@ fn draw_writers(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, writer
         // The rate in the header covers a longer time.
         (Some(report), _) => format!("no writes in the last {}", age(report.span)),
         (None, Some(error)) => format!("unknown: {error}"),
-        (None, None) if state.replay.is_some() || state.is_paused() => NOT_RECORDED.into(),
+        (None, None) if !state.mode.is_current_time() => NOT_RECORDED.into(),
         (None, None) => "reading".into(),
     };
     let rest = canvas.section(area, "WRITERS");

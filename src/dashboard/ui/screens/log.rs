@@ -93,7 +93,7 @@ fn draw_member_states(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) 
 }
 
 fn describe_unread_logs(state: &State) -> Vec<String> {
-    if state.is_showing_recording() {
+    if state.mode.is_replay() {
         return vec!["etcd's log is not recorded".into()];
     }
     let unread = list_not_read(state.view_with_logs()).into_iter().filter(|unread| unread.source == "log");

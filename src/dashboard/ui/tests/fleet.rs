@@ -1,16 +1,16 @@
 //! Compares the fleet with stored screens.
 
 use super::*;
-use crate::dashboard::state::Screen;
 use crate::dashboard::state::dashboard_state::SymbolSet;
 use crate::dashboard::state::panes::fleet::{Fleet, FleetAccess};
+use crate::dashboard::state::{DashboardMode, Screen};
 use crate::model::cluster::fleet::ContextRow;
 use crate::testing::{cluster_without_findings, context, contexts};
 
 pub(super) fn fleet(rows: Vec<ContextRow>) -> State {
     let mut s = state(&[]);
     s.session = SessionInfo::default();
-    s.fleet = Some(Box::new(Fleet::new("/home/ops/.config/etcdtop/config.toml".into(), rows)));
+    s.mode = DashboardMode::Fleet(Box::new(Fleet::new("/home/ops/.config/etcdtop/config.toml".into(), rows)));
     s.screen = Screen::Fleet;
     s
 }
@@ -45,9 +45,9 @@ fn fleet_matches_stored_screens() {
 #[test]
 fn names_verdicts_and_reasons_fit_in_80_columns() {
     let mut s = fleet(contexts());
-    for i in 0..s.fleet.as_ref().unwrap().rows().len() {
+    for i in 0..s.all_contexts().len() {
         let shown = text(&mut s, 80, 24);
-        let row = s.fleet.as_ref().unwrap().rows()[i].clone();
+        let row = s.all_contexts()[i].clone();
         let start: String = row.context.chars().take(8).collect();
         let line = shown.lines().find(|l| l.contains(&start));
         assert!(line.is_some_and(|line| line.contains(row.headline())), "{}:\n{shown}", row.context);

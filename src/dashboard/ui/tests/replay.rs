@@ -13,7 +13,7 @@ use crate::dashboard::state::message::{RecordingEvent, ReplayEvent};
 use crate::dashboard::state::panes::replay::Replay;
 use crate::dashboard::state::replay_seeker::ReplaySeeker;
 use crate::dashboard::state::update::{replay, update};
-use crate::dashboard::state::{Effect, Keymap, Message, State};
+use crate::dashboard::state::{DashboardMode, Effect, Keymap, Message, State};
 use crate::model::ClusterEvidence;
 use crate::recording::encoder::Encoder;
 use crate::recording::{Cursor, Playback, Recorder, Recording, RecordingEntry, UserAction};
@@ -53,7 +53,8 @@ fn live(state: &mut State, at: Timestamp, entry: RecordingEntry) {
 
 /// All screens, cell by cell, without the parts that only a replay has.
 fn screens(state: &mut State) -> Vec<ratatui::buffer::Buffer> {
-    let (replay, toast) = (state.replay.take(), state.toasts.current.take());
+    let mode = std::mem::replace(&mut state.mode, DashboardMode::Live);
+    let toast = state.toasts.current.take();
     let mut shown = Vec::new();
     for (width, height) in [(80, 24), (140, 45)] {
         state.display.size = (width, height);
@@ -62,7 +63,7 @@ fn screens(state: &mut State) -> Vec<ratatui::buffer::Buffer> {
             shown.push(buffer(state, width, height));
         }
     }
-    state.replay = replay;
+    state.mode = mode;
     state.toasts.current = toast;
     shown
 }
@@ -71,7 +72,7 @@ fn screens(state: &mut State) -> Vec<ratatui::buffer::Buffer> {
 fn opened(recording: &Recording) -> State {
     let mut s = blank();
     replay::apply_settings(&mut s, recording.meta(), recording.notices());
-    s.replay = Some(Box::new(Replay {
+    s.mode = DashboardMode::Replay(Box::new(Replay {
         length: recording.length(),
         player: Playback::default(),
         clock: recording.start_time(),
@@ -202,7 +203,7 @@ fn goes(s: &mut State, keys: &str) -> Option<u64> {
             }
         }
     }
-    if let Some(replay) = &mut s.replay {
+    if let Some(replay) = s.mode.time_bar_mut() {
         replay.seeking = None;
     }
     to
@@ -259,19 +260,19 @@ fn keys_seek_in_the_replay() {
     }
     assert_eq!(to.last(), Some(&Effect::Seek(Duration::from_secs(94))));
     let mut s = at(64);
-    assert_eq!(s.replay.as_ref().unwrap().player.speed_label(), "x1");
+    assert_eq!(s.mode.time_bar().unwrap().player.speed_label(), "x1");
     press(&mut s, "+ + -");
-    assert_eq!(s.replay.as_ref().unwrap().player.speed_label(), "x2");
+    assert_eq!(s.mode.time_bar().unwrap().player.speed_label(), "x2");
     assert_eq!(s.shown.interval, Duration::from_secs(1), "the pause between polls was what it was");
 }
 
 #[test]
 fn replay_stops_at_the_end_and_play_restarts_it() {
     let mut s = at(64);
-    let length = s.replay.as_ref().unwrap().length;
-    let end = s.replay.as_ref().unwrap().clock;
+    let length = s.mode.time_bar().unwrap().length;
+    let end = s.mode.time_bar().unwrap().clock;
     update(&mut s, Message::Replay(ReplayEvent::Time(length, end)));
-    assert!(!s.replay.as_ref().unwrap().player.playing);
+    assert!(!s.mode.time_bar().unwrap().player.playing);
     assert!(s.toasts.current.as_ref().unwrap().text.contains("the end of the recording"));
     // A message uses the real time, because the time of the recording stands still.
     let later = s.wall_time.checked_add(Duration::from_secs(5)).unwrap();

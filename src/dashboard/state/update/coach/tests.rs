@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
-use crate::dashboard::state::{Key, Keymap, Message, Screen, update};
+use crate::dashboard::state::{DashboardMode, Key, Keymap, Message, Screen, update};
 use crate::lab::view::CoachEvent;
 use crate::recording::RecordingEntry;
 use crate::testing::{healthy, sample_coach_view, solved_coach_view, test_time};
@@ -54,7 +54,7 @@ fn disabled_keys_show_the_reason() {
     assert_eq!(refused(&mut s, "i"), "the scenario is over");
     // A replay shows all texts of the coach, and changes nothing.
     let mut s = state(Some(sample_coach_view()));
-    s.replay = Some(Box::default());
+    s.mode = DashboardMode::Replay(Box::default());
     for key in ["i", "A"] {
         assert_eq!(refused(&mut s, key), "not available in a replay", "{key}");
     }

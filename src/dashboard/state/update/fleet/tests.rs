@@ -20,7 +20,7 @@ fn blank() -> State {
 
 fn fleet(rows: Vec<ContextRow>) -> State {
     let mut state = blank();
-    state.fleet = Some(Box::new(Fleet::new("/c/config.toml".into(), rows)));
+    state.mode = DashboardMode::Fleet(Box::new(Fleet::new("/c/config.toml".into(), rows)));
     state.screen = Screen::Fleet;
     state
 }
@@ -44,7 +44,7 @@ fn selection_stays_on_the_context_when_rows_move() {
     assert_eq!(selected(&s), "b");
     let hung = with_state(cluster_without_findings(3), 1, MemberState::Hung, "accepts TCP");
     update(&mut s, Message::Fleet(vec![context("c", &hung)]));
-    let order: Vec<_> = s.fleet.as_ref().unwrap().rows().iter().map(|r| r.context.clone()).collect();
+    let order: Vec<_> = s.all_contexts().iter().map(|r| r.context.clone()).collect();
     assert_eq!((order.join(" ").as_str(), selected(&s)), ("c a b", "b"));
     assert_eq!(press(&mut s, "enter"), [Effect::OpenContext("b".into())]);
     press(&mut s, "g");

@@ -32,7 +32,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
             return;
         }
         Some(Err(reason)) => (format!("unknown: {reason}"), canvas.theme.warning),
-        None if state.replay.is_some() || state.is_paused() => {
+        None if !state.mode.is_current_time() => {
             ("only read while the display is live".into(), canvas.theme.muted)
         }
         None => ("not read yet".into(), canvas.theme.muted),
