@@ -53,8 +53,10 @@ impl<'a> HostJson<'a> {
         json.memory_limit = json.known("memory_limit", &host.memory_limit).copied().flatten();
         json.cpu_limit = json.known("cpu_limit", &host.cpu_limit).copied().flatten();
         if let Some(wait) = json.known("cpu_wait", &host.cpu_wait) {
-            [json.cpu_throttled, json.cpu_waiting, json.cpu_pressure, json.cpu_steal] =
-                [wait.throttled, wait.waiting, wait.pressure, wait.steal].map(|share| share.map(rounded));
+            json.cpu_throttled = wait.throttled.map(rounded);
+            json.cpu_waiting = wait.waiting.map(rounded);
+            json.cpu_pressure = wait.pressure.map(rounded);
+            json.cpu_steal = wait.steal.map(rounded);
         }
         if let Some(flags) = json.known("flags", &host.flags) {
             json.quota_backend_bytes = flags.quota.as_ref();
