@@ -263,6 +263,8 @@ fn refused_restore_changes_nothing() {
     let host = RestoreHost::without_cluster();
     for (flags, code, text) in [
         ("--dry-run --read-only", 0, "swap old and new data"),
+        ("--dry-run --read-only --confirm=m1", 0, "swap old and new data"),
+        ("--read-only --confirm=m1", 3, "refused: read-only"),
         ("", 3, "not confirmed"),
         ("--confirm=m2", 3, "not \"m1\""),
         ("--yes --read-only", 3, "read-only"),

@@ -40,8 +40,8 @@ impl<'a> Confirmation<'a> {
         matches!(self, Self::Name(_) | Self::Yes)
     }
 
-    /// Returns the text that confirms the restore of the member `name`, or why it is not confirmed.
-    pub fn confirm_restore(self, name: &str, checks: &RestoreChecks) -> Result<String, String> {
+    /// The error says why the restore of the member `name` is not confirmed.
+    pub fn confirm_restore(self, name: &str, checks: &RestoreChecks) -> Result<(), String> {
         let remedy = use_confirm(name);
         let typed = match self {
             Self::Name(typed) => typed.to_owned(),
@@ -50,14 +50,14 @@ impl<'a> Confirmation<'a> {
                     "--yes does not confirm a restore with a warning: read it, then {remedy}"
                 ));
             }
-            Self::Yes => return Ok(name.to_owned()),
+            Self::Yes => return Ok(()),
             Self::Prompt => prompt::ask(&prompt::name_question(&printable(name))),
             Self::Missing => return Err(format!("{NOT_CONFIRMED}: without a terminal, {remedy}")),
         };
         if typed.trim() != name {
             return Err(format!("you typed {typed:?}, not {name:?}: type that name, or {remedy}"));
         }
-        Ok(name.to_owned())
+        Ok(())
     }
 }
 

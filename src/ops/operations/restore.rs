@@ -23,7 +23,7 @@ pub use execution::{RestoreRun, RestoreRunError};
 pub use expected_cluster::ExpectedCluster;
 pub use guided::{GuidedRecovery, GuidedRequest};
 pub use manual::ManualRecovery;
-pub use plan::{ConfirmedRestore, RestoreAction, RestorePlan};
+pub use plan::{RestoreAction, RestoreDecision, RestorePlan};
 pub use report::RestoreReport;
 pub use request::{RestoreId, RestoreRequest};
 pub use survivor::Survivor;

@@ -4,7 +4,8 @@ use super::check_list::RestoreChecks;
 use super::target::MemberRestore;
 use crate::host::data::restore::RestoreStage;
 use crate::ops::plan::CheckResult;
-use crate::ops::plan::guard::{AccessMode, ConfirmError};
+use crate::ops::plan::conditions::Refusal;
+use crate::ops::plan::guard::AccessMode;
 
 /// The steps of a restore, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +52,7 @@ pub struct RestorePlan<'a> {
     restore: &'a MemberRestore,
     steps: Vec<RestoreAction>,
     checks: RestoreChecks,
-    mode: AccessMode,
+    is_dry_run: bool,
 }
 
 impl<'a> RestorePlan<'a> {
@@ -64,7 +65,7 @@ impl<'a> RestorePlan<'a> {
     ) -> Self {
         let mut checks = RestoreChecks::new(restore, warn).await;
         checks.check_read_only(&mode, is_dry_run);
-        Self { restore, steps: RestoreAction::remaining(restore), checks, mode }
+        Self { restore, steps: RestoreAction::remaining(restore), checks, is_dry_run }
     }
 
     pub fn steps(&self) -> &[RestoreAction] {
@@ -75,19 +76,36 @@ impl<'a> RestorePlan<'a> {
         &self.checks
     }
 
-    /// `typed` must be the name of the member, unless an earlier run has done all steps.
-    pub fn confirm(self, typed: &str) -> Result<ConfirmedRestore<'a>, ConfirmError> {
-        if let AccessMode::ReadOnly(setting) = self.mode {
-            return Err(ConfirmError::ReadOnly(setting));
+    /// `ask` gets the user's confirmation for the member with this name, or returns why there is none.
+    /// It is not called if a check blocks, or if an earlier run has done all steps.
+    pub fn confirm(
+        self,
+        ask: impl FnOnce(&str, &RestoreChecks) -> Result<(), String>,
+    ) -> RestoreDecision<'a> {
+        if let Some(reason) = self.checks.first(CheckResult::Block) {
+            return RestoreDecision::Blocked(reason, self.checks);
         }
-        if let Some(refusal) = self.checks.first(CheckResult::Block) {
-            return Err(ConfirmError::Blocked(refusal));
+        if !self.steps.is_empty()
+            && let Err(reason) = ask(&self.restore.name, &self.checks)
+        {
+            return RestoreDecision::NotConfirmed(reason);
         }
-        if !self.steps.is_empty() && typed != self.restore.name {
-            return Err(ConfirmError::NotConfirmed(self.restore.name.clone()));
+        // Read-only mode does not block a dry run, so a dry run must never start.
+        if self.is_dry_run {
+            RestoreDecision::DryRun
+        } else {
+            RestoreDecision::Confirmed(ConfirmedRestore(self))
         }
-        Ok(ConfirmedRestore(self))
     }
+}
+
+/// Whether a restore may start.
+pub enum RestoreDecision<'a> {
+    Confirmed(ConfirmedRestore<'a>),
+    /// The checks can undo an earlier run.
+    Blocked(Refusal, RestoreChecks),
+    NotConfirmed(String),
+    DryRun,
 }
 
 /// A plan that no check blocks, confirmed by the user, in read-write mode.

@@ -17,7 +17,7 @@ use crate::host::static_pods::MANIFEST_DIRECTORY;
 use crate::model::text::{printable, wrap};
 use crate::ops::engine::launch::access_mode;
 use crate::ops::operations::restore::{
-    ConfirmedRestore, MemberRestore, RestoreAction, RestorePlan, RestoreReport, RestoreRun, RestoreRunError,
+    MemberRestore, RestoreAction, RestoreDecision, RestorePlan, RestoreReport, RestoreRun, RestoreRunError,
 };
 use crate::ops::plan::CheckResult;
 use crate::ops::plan::conditions::Refusal;
@@ -70,26 +70,32 @@ pub async fn check_and_restore(
         stderr_line!("etcdtop: an earlier run has not finished: {progress}");
     }
     let plan = RestorePlan::new(restore, access_mode(settings), args.dry_run, print_warning).await;
-    let checks = plan.checks();
     let steps = plan.steps().to_vec();
-    let mut report = RestoreReport::new(restore, &steps, checks);
+    let mut report = RestoreReport::new(restore, &steps, plan.checks());
     let text = format_plan(&report, args);
-    if let Some(reason) = checks.first(CheckResult::Block) {
-        if !args.dry_run && !settings.read_only.value {
-            report_undo(checks.undo_earlier_run(restore));
+    let decision = plan.confirm(|name, checks| {
+        if !args.dry_run {
+            write_stderr(&text);
+        } else if !args.confirmation().is_flag() {
+            // A dry run checks the flags, and asks no question.
+            return Ok(());
         }
-        return print_report(settings, &report, &text, Exit::Refused, Some(reason));
-    }
-    if args.dry_run {
-        let has_confirmation = args.confirmation().is_flag() && !steps.is_empty();
-        if has_confirmation && let Err(e) = args.confirmation().confirm_restore(&restore.name, checks) {
-            return print_report(settings, &report, &text, Exit::Refused, Some(e.into()));
+        args.confirmation().confirm_restore(name, checks)
+    });
+    let confirmed = match decision {
+        RestoreDecision::Confirmed(confirmed) => confirmed,
+        RestoreDecision::Blocked(reason, checks) => {
+            if !args.dry_run && !settings.read_only.value {
+                report_undo(checks.undo_earlier_run(restore));
+            }
+            return print_report(settings, &report, &text, Exit::Refused, Some(reason));
         }
-        return print_report(settings, &report, &text, Exit::Done, None);
-    }
-    let confirmed = match confirm(plan, &text, &restore.name, args) {
-        Ok(confirmed) => confirmed,
-        Err(reason) => return print_report(settings, &report, "", Exit::Refused, Some(reason.into())),
+        RestoreDecision::NotConfirmed(reason) => {
+            // A real run has shown the plan before its question.
+            let text = if args.dry_run { &text } else { "" };
+            return print_report(settings, &report, text, Exit::Refused, Some(reason.into()));
+        }
+        RestoreDecision::DryRun => return print_report(settings, &report, &text, Exit::Done, None),
     };
     let run = match RestoreRun::start(confirmed) {
         Ok(run) => run,
@@ -118,22 +124,6 @@ pub async fn check_and_restore(
     print_report(settings, &report, &format_result(&report), Exit::Done, None)?;
     run.finish()?;
     Ok(Exit::Done)
-}
-
-/// Shows the `text` of the plan and asks for the `name` of the member, unless no step is left.
-fn confirm<'a>(
-    plan: RestorePlan<'a>,
-    text: &str,
-    name: &str,
-    args: &RestoreRunArgs,
-) -> Result<ConfirmedRestore<'a>, String> {
-    let typed = if plan.steps().is_empty() {
-        String::new()
-    } else {
-        write_stderr(text);
-        args.confirmation().confirm_restore(name, plan.checks())?
-    };
-    plan.confirm(&typed).map_err(|error| error.to_string())
 }
 
 pub(super) fn print_report(
