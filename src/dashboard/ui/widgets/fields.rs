@@ -26,14 +26,24 @@ pub struct FieldGroup {
     pub fields: Vec<Field>,
 }
 
-/// From this width on, there is a third column.
+/// From this width on, there is room for a third column.
 const WIDE: u16 = 118;
 /// With less, there is only one column.
 const NARROW: u16 = 70;
 
-/// Returns the columns of a page. The first two are its main part.
-fn columns(area: Rect) -> Vec<Rect> {
-    let side = if area.width < WIDE { 0 } else { area.width / 3 };
+/// Returns the columns of a page. There is no third column if it would split a word, such as a name.
+fn columns(area: Rect, groups: &[FieldGroup]) -> Vec<Rect> {
+    if area.width >= WIDE {
+        let three = columns_with_side(area, area.width / 3);
+        if groups.iter().zip(three.iter().cycle()).all(|(group, column)| group.min_width() <= column.width) {
+            return three;
+        }
+    }
+    columns_with_side(area, 0)
+}
+
+/// `side` is the width of the third column, or 0.
+fn columns_with_side(area: Rect, side: u16) -> Vec<Rect> {
     let main = area.width - side;
     if area.width < NARROW {
         return vec![area];
@@ -69,6 +79,12 @@ impl FieldGroup {
 
     fn value_column(&self) -> u16 {
         self.fields.iter().map(|f| width(&f.label)).max().unwrap_or(0) + 3
+    }
+
+    /// With less width, a word is split.
+    fn min_width(&self) -> u16 {
+        let words = self.fields.iter().flat_map(|field| field.value.split_whitespace());
+        self.value_column().saturating_add(words.map(width).max().unwrap_or(0))
     }
 
     pub fn height(&self, columns: u16) -> u16 {
@@ -114,7 +130,7 @@ pub fn wrap_all(text: &str, columns: u16) -> Vec<String> {
 
 /// Returns the rows that the groups need in the columns of `area`.
 pub fn height(area: Rect, groups: &[FieldGroup]) -> u16 {
-    let columns = columns(area);
+    let columns = columns(area, groups);
     let heights = groups.chunks(columns.len()).map(|groups| row_height(&columns, groups));
     heights.reduce(|a, b| a.saturating_add(b).saturating_add(1)).unwrap_or(0)
 }
@@ -125,13 +141,13 @@ fn row_height(columns: &[Rect], groups: &[FieldGroup]) -> u16 {
 
 pub fn draw(canvas: &mut ThemedBuffer<'_>, area: Rect, groups: &[FieldGroup]) {
     let mut rest = area;
-    let count = columns(area).len();
-    for groups in groups.chunks(count) {
-        let columns = columns(rest);
-        for (group, column) in groups.iter().zip(&columns) {
+    let count = columns(area, groups).len();
+    for row in groups.chunks(count) {
+        let columns = columns(rest, groups);
+        for (group, column) in row.iter().zip(&columns) {
             group.draw(canvas, *column);
         }
-        rest = below(rest, row_height(&columns, groups) + 1);
+        rest = below(rest, row_height(&columns, row) + 1);
     }
 }
 
@@ -150,7 +166,7 @@ mod tests {
     fn columns_do_not_overlap() {
         for width in 0..300 {
             let area = Rect::new(3, 0, width, 9);
-            let columns = columns(area);
+            let columns = columns(area, &[]);
             assert!(columns.iter().all(|c| c.right() <= area.right()), "{width}");
             assert!(columns.windows(2).all(|c| c[0].right() < c[1].x), "{width}");
         }
