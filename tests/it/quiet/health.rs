@@ -55,6 +55,12 @@ async fn only_the_slow_peer_connections_are_found() {
     diagnosis_watch.wait_for_finding("round_trip", is_about_m3).await;
     let is_warning = |f: &&Finding| name_of(f) == "round_trip" && f.severity >= Severity::Warning;
     for warning in diagnosis_watch.findings.iter().filter(is_warning) {
-        assert!(!warning.line().contains("m1 to m2") && !warning.line().contains("m2 to m1"), "{warning:?}");
+        // Each slow link has m3 at one of its ends.
+        let mut ends = [&warning.members, &warning.peers].into_iter();
+        let view = &diagnosis_watch.view;
+        assert!(
+            ends.any(|end| matches!(&end[..], [key] if key.find(view).unwrap().label() == "m3")),
+            "{warning:#?}"
+        );
     }
 }
