@@ -291,6 +291,13 @@ async fn replacement_that_ends_after_the_removal_prints_the_command_that_finishe
     let (_, _, failed) = running.wait_for_exit().await;
     assert!(failed.contains("the learner was removed") && failed.contains(" diagnose\n"), "{failed}");
 
+    // A new container has no journal.
+    let other = JobHost::new("");
+    let refused = other.expect_exit(2, &last_command(&failed, &old)).await.err;
+    let (_, add) = refused.split_once("add the new one: etcdtop ").unwrap_or_else(|| panic!("{refused}"));
+    let add: Vec<_> = add.split_whitespace().chain(["--dry-run"]).collect();
+    other.expect_exit(0, &add).await;
+
     let waiting = run_until_waiting(&job, &last_command(&failed, &old)).await;
     follow_instructions(&mut cluster, index, &waiting);
     let done = job.expect_exit(0, &last_command(&waiting, &old)).await;

@@ -16,6 +16,7 @@ use crate::cli::headless::member_names::find_member;
 use crate::cli::output::{fits_width, or_dash, print_result, table, terminal_width, wrap_note};
 use crate::cli::runtime::run_async;
 use crate::config::Settings;
+use crate::model::text::shell_quoted;
 use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView};
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::operations::member::checks::{LearnerState, listed, member_at};
@@ -206,11 +207,19 @@ fn replacement(
         }
         return Ok(MemberRequest::Replace { member, name, new: changed });
     }
-    let member = find_member(view, text)?;
-    let old = listed(view, member).ok_or_else(|| {
-        usage_error!("{text} is not in the member list: use {}", view.connection.etcdtop("member add"))
-    })?;
+    let advice = advise_addition(view, new_name, peer_urls);
+    let member = find_member(view, text).map_err(|error| usage_error!("{error}. {advice}"))?;
+    let old =
+        listed(view, member).ok_or_else(|| usage_error!("{text} is not in the member list. {advice}"))?;
     Ok(MemberRequest::Replace { member, name: old.full_label(), new: with_flags(NewMember::from_view(old)) })
+}
+
+/// Without the journal of the earlier run, only `member add` can finish a replacement.
+fn advise_addition(view: &ClusterEvidence, name: Option<&str>, peer_urls: &[String]) -> String {
+    let name = shell_quoted(name.unwrap_or("NAME"));
+    let urls = if peer_urls.is_empty() { "URL".to_owned() } else { peer_urls.join(",") };
+    let command = view.connection.etcdtop(&format!("member add {name} --peer-urls={}", shell_quoted(&urls)));
+    format!("If the old member is already removed, add the new one: {command}")
 }
 
 /// The last replacement that `text` can mean, if it has removed the old member and is not done.
