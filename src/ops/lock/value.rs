@@ -4,7 +4,7 @@
 use std::fmt;
 
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::announcement::Announcement;
 use crate::host::host_name;
@@ -63,8 +63,14 @@ pub struct LockRecord {
     pub holder: LockHolder,
     /// The step that was started last, such as `defragment m2`.
     pub step: Option<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "read_announcement")]
     pub announcement: Announcement,
+}
+
+/// Another release can announce values that this one does not know. The holder must stay readable then.
+fn read_announcement<'de, D: Deserializer<'de>>(source: D) -> Result<Announcement, D::Error> {
+    let value = serde_json::Value::deserialize(source)?;
+    Ok(Announcement::deserialize(&value).unwrap_or_default())
 }
 
 impl LockRecord {
@@ -230,5 +236,14 @@ mod tests {
             let fields = format!("{:?}", LockValue::parse(&value));
             assert!(fields.contains("x1b[2J") && fields.len() < 1_500, "{fields}");
         }
+    }
+
+    #[test]
+    fn announcement_with_an_unknown_value_is_ignored() {
+        let LockValue::Readable(mut record) = LockValue::parse(documented_value()) else { panic!() };
+        assert_eq!(record.announcement.defragmentations.len(), 1);
+        record.announcement = Announcement::default();
+        let later = documented_value().replace("running", "paused");
+        assert_eq!(LockValue::parse(&later), LockValue::Readable(record));
     }
 }
