@@ -26,7 +26,7 @@ use super::event::OperationEvent;
 use super::journal::JournalLine;
 use super::operations::defrag::checks::find_full_quota;
 use super::operations::defrag::forecast::StallForecast;
-use super::outcome::{JOURNAL_WARNING, OperationOutcome, StepOutcome, StepStats, StopPoint, StopReason};
+use super::outcome::{OperationOutcome, StepOutcome, StepStats, StopPoint, StopReason};
 use super::plan::{DefragOptions, PlanRequest, StepAction};
 use super::table::properties::SafePoint;
 use crate::etcd::EtcdError;
@@ -211,13 +211,11 @@ impl<C: ClusterApi> Engine<'_, C> {
         if end == StepOutcome::Done && output.note.is_none() {
             output.note = self.describe_result(before, &after, unavailable);
         }
-        let notes = [output.note.take(), self.journal_error.take().map(|e| format!("{JOURNAL_WARNING}{e}"))];
         let member = self.step().action.member();
         let stats = StepStats {
             before: member.and_then(|id| before.member(id)?.db_size()),
             after: member.and_then(|id| after.member(id)?.db_size()),
             took_ms,
-            note: notes.into_iter().flatten().reduce(|first, second| format!("{first}; {second}")),
             ..output
         };
         if end == StepOutcome::Done

@@ -96,6 +96,10 @@ pub enum OperationEvent {
         end: StepOutcome,
         stats: StepStats,
     },
+    /// A write of the journal has failed, and the operation goes on. Only the first failure is reported.
+    JournalFailed {
+        reason: String,
+    },
     Ended(OperationOutcome),
 }
 

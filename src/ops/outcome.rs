@@ -71,9 +71,6 @@ pub fn step_line(step: &Step, end: &StepOutcome, stats: &StepStats) -> String {
     }
 }
 
-/// In the note of a step, an error of the journal follows this text.
-pub const JOURNAL_WARNING: &str = "warning: ";
-
 impl StepOutcome {
     pub const fn severity(&self) -> Severity {
         match self {

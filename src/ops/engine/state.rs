@@ -48,9 +48,7 @@ pub struct Engine<'a, C> {
     /// What the finished defragmentations of this operation have measured.
     pub(super) stalls: Vec<(MemberId, StallForecast)>,
     pub(super) late_move: LateMoveState,
-    /// The first failed write of the journal, until a step has reported it.
-    pub(super) journal_error: Option<JournalError>,
-    pub(super) has_journal_failed: bool,
+    has_journal_failed: bool,
     waiting_reason: String,
     /// The defragmentations that have ended, for the cluster lock.
     pub(super) ended_defragmentations: Vec<AnnouncedStep>,
@@ -113,7 +111,6 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
             is_in_use_stale: false,
             stalls: Vec::new(),
             late_move: LateMoveState::Unused,
-            journal_error: None,
             has_journal_failed: false,
             waiting_reason: String::new(),
             ended_defragmentations: Vec::new(),
@@ -230,8 +227,10 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
     }
 
     pub(super) fn check_journal(&mut self, written: Result<(), JournalError>) {
-        if written.is_err() && !self.has_journal_failed {
-            self.journal_error = written.err();
+        if let Err(error) = written
+            && !self.has_journal_failed
+        {
+            (self.report)(OperationEvent::JournalFailed { reason: error.to_string() });
             self.has_journal_failed = true;
         }
     }

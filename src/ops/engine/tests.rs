@@ -311,10 +311,13 @@ fn hung_member_stops_the_rolling_defragmentation() {
 
 #[test]
 fn full_journal_is_a_warning() {
-    for entries in [0, 1, 5] {
+    let (_, complete, _) = defragment_all(3, false, Vec::new());
+    for entries in 0..u32::try_from(complete.journal.len()).unwrap() {
         let (end, log, events) = defragment_all(3, false, vec![(entries, SimFault::JournalFull)]);
         assert_eq!((end, log.calls.len()), (OperationOutcome::Done, 3));
         assert!(format!("{events:?}").contains("it cannot be resumed"), "{events:?}");
+        let failures = events.iter().filter(|event| matches!(event, OperationEvent::JournalFailed { .. }));
+        assert_eq!(failures.count(), 1, "{events:?}");
     }
 }
 

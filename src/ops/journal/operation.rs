@@ -10,7 +10,7 @@ use crate::ops::event::{OperationEvent, Progress};
 use crate::ops::operations::defrag::forecast::StallForecast;
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::recovery::cause::HOW_TO_FIND;
-use crate::ops::outcome::{JOURNAL_WARNING, OperationOutcome, StepOutcome, StepStats, step_line};
+use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};
 use crate::ops::plan::{Plan, PlanRequest, Step};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::SafePoint;
@@ -69,6 +69,9 @@ pub struct Operation<P = Plan, S = Step> {
     /// Only steps that were started have a time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub times: Vec<StepTime>,
+    /// Why the journal could not be written.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub journal_error: Option<String>,
     /// Whether it stops at the next safe point.
     pub is_stopping: bool,
     #[serde(rename = "outcome")]
@@ -201,11 +204,6 @@ impl Operation {
         self.snapshot_stats()?.held.as_deref()
     }
 
-    /// Returns the end of a note that says that the journal could not be written.
-    pub(crate) fn journal_warning(&self) -> Option<&str> {
-        self.result_notes().find_map(|note| Some(&note[note.find(JOURNAL_WARNING)?..]))
-    }
-
     /// Returns what had filled the db before a recovery, or else how to find out.
     pub(crate) fn nospace_cause(&self) -> Option<&str> {
         if let Some((_, StepState::Ended(_, stats))) = self.steps.first()
@@ -236,6 +234,7 @@ impl Operation {
             OperationEvent::StepEnded { step, end, stats } => {
                 step_line(&self.steps.get(*step)?.0, end, stats)
             }
+            OperationEvent::JournalFailed { reason } => format!("warning: {reason}"),
             OperationEvent::Ended(end) => end.to_string(),
         })
     }
@@ -266,6 +265,7 @@ impl<P, S: From<Step>> Operation<P, S> {
             progress: Progress::default(),
             log: Vec::new(),
             times: Vec::new(),
+            journal_error: None,
             is_stopping: false,
             end: None,
         }
@@ -297,6 +297,7 @@ impl<P, S: From<Step>> Operation<P, S> {
                 self.finish_call(step, stats.took_ms, at);
                 self.set_state(step, StepState::Ended(end, stats));
             }
+            OperationEvent::JournalFailed { reason } => self.journal_error = Some(reason),
             OperationEvent::Ended(end) => self.end = Some((end, at)),
         }
     }

@@ -240,8 +240,8 @@ fn compare_events(defrag: &[Value], saving: &[Value]) {
         ended.as_object().unwrap().keys().filter(|k| *k != "at" && *k != "event").cloned().collect();
     assert_eq!(of("steps[]."), fields);
     let printed: BTreeSet<_> = defrag.iter().chain(saving).filter_map(|e| e["event"].as_str()).collect();
-    // The other events need a slow defragmentation or a new leader.
+    // The other events need a full disk, a slow defragmentation or a new leader.
     let not_printed: Vec<_> =
         documented_events.keys().filter(|name| !printed.contains(name.as_str())).collect();
-    assert_eq!(not_printed, ["leader_move_sent", "reordered"]);
+    assert_eq!(not_printed, ["journal_failed", "leader_move_sent", "reordered"]);
 }

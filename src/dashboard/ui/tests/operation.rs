@@ -239,6 +239,20 @@ fn warning_is_explained_beside_an_operation() {
 }
 
 #[test]
+fn result_says_that_the_journal_has_failed() {
+    let mut s = rolling(8_000);
+    let failed = OperationEvent::JournalFailed { reason: "disk-full".into() };
+    for event in [failed, OperationEvent::Ended(OperationOutcome::Done)] {
+        send(&mut s, RecordingEntry::Operation(event));
+    }
+    let shown = text(&mut s, 120, 40);
+    assert!(
+        shown.lines().any(|row| row.contains("done in") && row.contains("warning: disk-full")),
+        "{shown}"
+    );
+}
+
+#[test]
 fn result_of_a_recovery_names_the_cause_in_three_rows() {
     let request = PlanRequest::RecoverNoSpace { directory: None, keep: 0, move_leader: None };
     let plan = planner::plan(&request, &PlanInput::new(&no_space(), "prod", "k")).unwrap();

@@ -258,9 +258,12 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
     if let Some(held) = operation.held_snapshot() {
         parts.push(format!("but {}", held.drop));
         parts.push(format!("the previous snapshot is held: {}", name_of(&held.file)));
-        if matches!(operation.plan.request, PlanRequest::Snapshot { .. }) {
-            return parts;
-        }
+    }
+    if let Some(error) = &operation.journal_error {
+        parts.push(format!("warning: {}", printable(error)));
+    }
+    if operation.held_snapshot().is_some() && matches!(operation.plan.request, PlanRequest::Snapshot { .. }) {
+        return parts;
     }
     if progress.defragmentations().any(StepProgress::is_done) {
         parts.push(format!("{} reclaimed", progress.reclaimed()));
@@ -280,7 +283,6 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
     if let Some(cause) = operation.nospace_cause() {
         let has_written = *end == OperationOutcome::Done && operation.plan.has_step(StepKind::TestWrite);
         parts.push(format!("{}{}", if has_written { "writes work; " } else { "" }, printable(cause)));
-        parts.extend(operation.journal_warning().map(|warning| printable(warning).into_owned()));
         return parts;
     }
     parts.extend(operation.result_notes().map(|note| printable(note).into_owned()));
