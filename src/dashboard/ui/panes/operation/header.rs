@@ -183,7 +183,11 @@ fn short_title(operation: &Operation) -> String {
 }
 
 pub fn without_cluster(title: &str, cluster: &str) -> String {
-    if cluster.is_empty() { title.to_owned() } else { title.replacen(&format!(" of {cluster}"), "", 1) }
+    // The name can also be the start of another word.
+    match title.rsplit_once(&format!(" of {cluster}")) {
+        Some((start, end)) if end.is_empty() || end.starts_with(' ') => format!("{start}{end}"),
+        _ => title.to_owned(),
+    }
 }
 
 /// Returns a text such as `after m2`. A defragmentation is named by its member alone.
@@ -305,4 +309,22 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
 fn longest_silence(state: &State, progress: &OperationProgress) -> Option<String> {
     let (silence, member) = progress.longest_silence()?;
     Some(format!("longest time without response {} ({})", latency(silence), state.shown.view.name_of(member)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn title_loses_only_the_whole_name_of_the_cluster() {
+        for (title, cluster, expected) in [
+            ("Deletion of keys of k", "k", "Deletion of keys"),
+            ("Deletion of keys of keys", "keys", "Deletion of keys"),
+            ("Recovery of a from NOSPACE", "a", "Recovery from NOSPACE"),
+            ("Defragmentation of etcd-1", "etcd", "Defragmentation of etcd-1"),
+            ("Snapshot of a", "", "Snapshot of a"),
+        ] {
+            assert_eq!(without_cluster(title, cluster), expected);
+        }
+    }
 }
