@@ -63,10 +63,12 @@ fn report_error(cli: &Cli, error: &Report) -> Exit {
     if error.is::<SandboxError>() || matches!(error.downcast_ref(), Some(ConfigError::SeveralEtcds(_))) {
         // An error may contain several lines from the log of a member.
         text.lines().for_each(|line| stderr_line!("{line}"));
-    } else if let Some(PlanError::Impossible(refusal)) = error.downcast_ref()
-        && let Some(start) = text.strip_suffix(&refusal.to_string())
-    {
-        output::write_refusal(start, refusal);
+    } else if let Some(PlanError::Impossible(refusal)) = error.downcast_ref() {
+        let mut start = "etcdtop: ".to_owned();
+        for context in error.chain().take_while(|cause| !cause.is::<PlanError>()) {
+            start += &format!("{context}: ");
+        }
+        output::write_refusal(&start, refusal);
     } else {
         stderr_line!("{text}");
     }
