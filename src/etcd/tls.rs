@@ -31,8 +31,8 @@ fn not_pem(flag: &str, path: &Path, expected: &str, reason: impl Display) -> Con
     ConfigError::Invalid(format!("{flag} {} has no {expected} in PEM format: {reason}", path.display()))
 }
 
-fn no_roots(reason: impl Display) -> ConfigError {
-    ConfigError::Invalid(format!("no certificate authority: use --cacert ({reason})"))
+fn no_roots(prefix: &str, reason: impl Display) -> ConfigError {
+    ConfigError::Invalid(format!("no certificate authority: use {prefix}cacert ({reason})"))
 }
 
 /// A defect of the client certificate.
@@ -83,17 +83,22 @@ pub(super) struct TlsConfigs {
 
 impl TlsConfigs {
     pub(super) fn load(options: &ConnectionOptions) -> Result<Self, ConfigError> {
+        Self::load_with_prefix(options, "--")
+    }
+
+    /// In an error, the flag of each file starts with `prefix`.
+    fn load_with_prefix(options: &ConnectionOptions, prefix: &str) -> Result<Self, ConfigError> {
         let provider = p521::provider();
         let authorities = match &options.tls.cacert {
-            Some(path) => Arc::new(certificates(&options.tls, "--cacert", path)?),
+            Some(path) => Arc::new(certificates(&options.tls, &format!("{prefix}cacert"), path)?),
             None => Arc::default(),
         };
         let chains = if options.insecure_skip_verify {
             None
         } else {
-            let roots = Arc::new(roots(&options.tls, &authorities)?);
+            let roots = Arc::new(roots(&options.tls, prefix, &authorities)?);
             let builder = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));
-            Some(builder.build().map_err(no_roots)?)
+            Some(builder.build().map_err(|e| no_roots(prefix, e))?)
         };
         let algorithms = provider.signature_verification_algorithms;
         // The API server has identified the pod, and etcdtop does not know which names its certificate has.
@@ -103,7 +108,7 @@ impl TlsConfigs {
             MemberVerifier { algorithms, chains, trusted: Arc::clone(&authorities), is_any_name_accepted };
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(no_roots)?
+            .map_err(|e| no_roots(prefix, e))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         let mut own_defect = Some(OwnDefect::Missing);
@@ -111,7 +116,7 @@ impl TlsConfigs {
         let mut config = match options.tls.cert.as_ref().zip(options.tls.key.as_ref()) {
             None => builder.with_no_client_auth(),
             Some((cert, key)) => {
-                let identity = client_identity(&options.tls, cert, key)?;
+                let identity = client_identity(&options.tls, prefix, cert, key)?;
                 own_defect = identity.cert.first().and_then(OwnDefect::find);
                 builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
             }
@@ -131,15 +136,16 @@ impl TlsConfigs {
     }
 }
 
-/// Returns a configuration for another server than etcd.
+/// Returns a configuration for another server than etcd, whose flags start with `prefix`.
 /// Without `files`, it trusts no server and needs no authority on this host.
-pub(crate) fn https_config(files: Option<TlsFiles>) -> Result<ClientConfig, ConfigError> {
+pub(crate) fn https_config(files: Option<TlsFiles>, prefix: &str) -> Result<ClientConfig, ConfigError> {
     let Some(tls) = files else {
         let builder = ClientConfig::builder_with_provider(p521::provider());
-        let builder = builder.with_safe_default_protocol_versions().map_err(no_roots)?;
+        let builder = builder.with_safe_default_protocol_versions().map_err(|e| no_roots(prefix, e))?;
         return Ok(builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth());
     };
-    let configs = TlsConfigs::load(&ConnectionOptions { tls, ..ConnectionOptions::default() })?;
+    let configs =
+        TlsConfigs::load_with_prefix(&ConnectionOptions { tls, ..ConnectionOptions::default() }, prefix)?;
     Ok(Arc::unwrap_or_clone(configs.http1))
 }
 
@@ -201,14 +207,18 @@ fn certificates(
     Ok(found)
 }
 
-fn roots(files: &TlsFiles, authorities: &[CertificateDer<'_>]) -> Result<RootCertStore, ConfigError> {
+fn roots(
+    files: &TlsFiles,
+    prefix: &str,
+    authorities: &[CertificateDer<'_>],
+) -> Result<RootCertStore, ConfigError> {
     let mut store = RootCertStore::empty();
     if let Some(path) = &files.cacert {
         // As in Go, one bad certificate does not spoil the rest of a bundle.
         let (added, _) = store.add_parsable_certificates(authorities.iter().cloned());
         if added == 0 {
             let reason = "none of its certificates is a CA certificate";
-            return Err(not_pem("--cacert", path, "usable certificate", reason));
+            return Err(not_pem(&format!("{prefix}cacert"), path, "usable certificate", reason));
         }
         return Ok(store);
     }
@@ -216,30 +226,37 @@ fn roots(files: &TlsFiles, authorities: &[CertificateDer<'_>]) -> Result<RootCer
     let (added, _) = store.add_parsable_certificates(native.certs);
     if added == 0 {
         let reason = native.errors.first().map_or("the system has none".into(), ToString::to_string);
-        return Err(no_roots(reason));
+        return Err(no_roots(prefix, reason));
     }
     Ok(store)
 }
 
 /// Compares key and certificate itself, because rustls refuses a certificate of X.509 version 1.
 /// `openssl x509 -req` makes one by default.
-fn client_identity(files: &TlsFiles, cert: &Path, key: &Path) -> Result<CertifiedKey, ConfigError> {
-    let chain = certificates(files, "--cert", cert)?;
-    let Ok(der) = PrivateKeyDer::from_pem_slice(&read(files, "--key", key)?) else {
+fn client_identity(
+    files: &TlsFiles,
+    prefix: &str,
+    cert: &Path,
+    key: &Path,
+) -> Result<CertifiedKey, ConfigError> {
+    let cert_flag = format!("{prefix}cert");
+    let key_flag = format!("{prefix}key");
+    let chain = certificates(files, &cert_flag, cert)?;
+    let Ok(der) = PrivateKeyDer::from_pem_slice(&read(files, &key_flag, key)?) else {
         let reason = "no PRIVATE KEY block in it; etcdctl cannot use an encrypted key either";
-        return Err(not_pem("--key", key, "private key", reason));
+        return Err(not_pem(&key_flag, key, "private key", reason));
     };
     let signer = rustls::crypto::ring::sign::any_supported_type(&der).ok();
     let Some(signer) = signer.or_else(|| Some(Arc::new(P521Key::from_der(&der)?) as Arc<dyn SigningKey>))
     else {
         let remedy = "use RSA with 2048 to 4096 bits, ECDSA or Ed25519";
-        return Err(not_pem("--key", key, "key of a supported type", remedy));
+        return Err(not_pem(&key_flag, key, "key of a supported type", remedy));
     };
     let own = parse(&chain[0])
-        .ok_or_else(|| not_pem("--cert", cert, "certificate", "its first block is damaged"))?;
+        .ok_or_else(|| not_pem(&cert_flag, cert, "certificate", "its first block is damaged"))?;
     if signer.public_key().is_some_and(|public| public.as_ref() != own.public_key().raw) {
         return Err(ConfigError::Invalid(format!(
-            "--cert {} and --key {} do not match: use the key that belongs to the certificate",
+            "{cert_flag} {} and {key_flag} {} do not match: use the key that belongs to the certificate",
             cert.display(),
             key.display()
         )));

@@ -64,13 +64,8 @@ impl PrometheusClient {
         }
         let (cacert, cert, key) = (settings.cacert.clone(), settings.cert.clone(), settings.key.clone());
         let files = TlsFiles { cacert, cert, key, ..TlsFiles::default() };
-        let tls = https_config(is_tls.then_some(files)).map_err(|error| {
-            let mut reason = error.to_string();
-            for flag in ["cacert", "cert", "key"] {
-                reason = reason.replace(&format!("--{flag}"), &format!("--prometheus-{flag}"));
-            }
-            PrometheusError::Tls { reason: printable(&reason).into_owned() }
-        })?;
+        let tls = https_config(is_tls.then_some(files), "--prometheus-")
+            .map_err(|error| PrometheusError::Tls { reason: printable(&error.to_string()).into_owned() })?;
         // The tenant and the client certificate would follow a redirect, even if the library removes the
         // token.
         let origin = url.origin();

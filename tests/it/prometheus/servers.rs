@@ -202,7 +202,7 @@ async fn certificate_of_the_server_is_verified() {
         |ca: &std::path::Path| failure(&["--prometheus", &url, "--prometheus-cacert", ca.to_str().unwrap()]);
     assert!(with(&certs.ca()).contains("has no samples"));
     assert!(with(&foreign.ca()).contains("check --prometheus-cacert"));
-    assert!(with("/no/such".as_ref()).contains("cannot read --prometheus-cacert /no/such"));
+    assert!(with("/no/such--cert".as_ref()).contains("cannot read --prometheus-cacert /no/such--cert"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
