@@ -23,6 +23,7 @@ const READ_BUFFER: usize = 32 << 10;
 #[derive(Debug, Default)]
 pub struct HttpConnection {
     sender: Option<SendRequest<Empty<Bytes>>>,
+    has_response: bool,
 }
 
 #[derive(Debug)]
@@ -36,6 +37,11 @@ pub struct HttpReply {
 }
 
 impl HttpConnection {
+    /// Returns whether the server has ever sent the head of a response, also if its body was lost.
+    pub(crate) const fn has_response(&self) -> bool {
+        self.has_response
+    }
+
     /// Sends `GET path` on the open connection or on a new one.
     pub async fn get(
         &mut self,
@@ -76,6 +82,7 @@ impl HttpConnection {
             .body(Empty::new())
             .map_err(|e| EtcdError::Unreachable { reason: e.to_string() })?;
         let reply = sender.send_request(request).await.map_err(connection_lost)?;
+        self.has_response = true;
         let status = reply.status();
         let date = reply.headers().get(hyper::header::DATE).and_then(|d| d.to_str().ok()).and_then(date);
         let cluster_id = reply.headers().get("x-etcd-cluster-id").and_then(|id| id.to_str().ok());
@@ -104,12 +111,33 @@ fn connection_lost(error: impl std::error::Error) -> EtcdError {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader, Write};
+
     use super::*;
+    use crate::etcd::ConnectionOptions;
 
     #[test]
     fn http_dates_are_parsed() {
         let found = date("Fri, 15 Jan 2027 08:00:00 GMT").unwrap();
         assert_eq!(found.as_second(), 1_800_000_000);
         assert_eq!(date("yesterday"), None);
+    }
+
+    #[tokio::test]
+    async fn head_without_its_body_counts_as_a_response() {
+        for (reply, expected) in [("", false), ("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n", true)] {
+            let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+            let endpoint = Endpoint::parse(&format!("http://{}", server.local_addr().unwrap())).unwrap();
+            std::thread::spawn(move || {
+                let (mut stream, _) = server.accept().unwrap();
+                assert!(BufReader::new(&stream).lines().any(|line| line.unwrap().is_empty()));
+                stream.write_all(reply.as_bytes()).unwrap();
+            });
+            let dialer = Dialer::new(ConnectionOptions::default(), &[]).unwrap();
+            let mut http = HttpConnection::default();
+            let error = http.get(&dialer, &endpoint, "/", Duration::from_secs(60)).await.unwrap_err();
+            assert!(matches!(error, EtcdError::ConnectionLost { .. }), "{error}");
+            assert_eq!(http.has_response(), expected);
+        }
     }
 }

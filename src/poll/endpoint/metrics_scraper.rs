@@ -50,7 +50,6 @@ impl MetricsScraper {
             return std::future::pending().await;
         };
         let mut fallback = self.fallback(&client_url);
-        let mut may_be_grpc = self.dialer.options().metrics_url.is_none();
         let mut http = HttpConnection::default();
         let mut last: Option<Instant> = None;
         loop {
@@ -94,8 +93,9 @@ impl MetricsScraper {
                     self.dialer = dialer;
                 }
             }
-            may_be_grpc &= result.is_err() && date.is_none();
-            if may_be_grpc && result.as_ref().is_err_and(ScrapeError::is_before_response) {
+            // A gRPC server closes the connection, or answers with HTTP/2.
+            let may_be_grpc = self.dialer.options().metrics_url.is_none() && !http.has_response();
+            if may_be_grpc && matches!(result, Err(ScrapeError::ConnectionLost { .. })) {
                 result = Err(ScrapeError::OnlyGrpc);
             }
             if let Some(date) = date {

@@ -120,11 +120,3 @@ pub(crate) enum ScrapeError {
     #[error("its /metrics belong to member {0}: a load balancer, or --metrics-url without * for the host")]
     OtherMember(MemberId),
 }
-
-impl ScrapeError {
-    /// A gRPC server closes the connection, or answers with HTTP/2.
-    /// Errors in the body of a response start with its path.
-    pub(super) fn is_before_response(&self) -> bool {
-        matches!(self, Self::ConnectionLost { reason } if !reason.starts_with("/metrics"))
-    }
-}
