@@ -32,11 +32,9 @@ impl ConnectionFlags {
         }
         let list = endpoints.iter().map(|endpoint| endpoint.raw()).join(",");
         let mut flags = self.etcdtop.to_vec();
-        match flags.iter_mut().find(|flag| flag.name == "endpoints") {
-            Some(flag) => flag.value = list,
-            // Other endpoints do not get the certificates of a context or of this host.
-            None => flags = self.flags_at(&list),
-        }
+        flags.retain(|flag| !matches!(flag.name, "endpoints" | "discovery_srv" | "discovery_srv_name"));
+        flags.push(ConnectionFlag { name: "endpoints", value: list, is_variable: false });
+        flags.extend_from_slice(&self.implied);
         Self { etcdtop: flags.into(), ..self.clone() }
     }
 

@@ -56,6 +56,7 @@ impl Settings {
         }
         ConnectionFlags {
             etcdtop: self.etcdtop_flags(&values).into(),
+            implied: self.implied_flags(&values).into(),
             etcdctl: etcdctl.into(),
             is_sudo: env("SUDO_USER").is_some_and(|user| !user.is_empty()),
             is_plugin: self.pods.is_some(),
@@ -87,6 +88,22 @@ impl Settings {
         flags
     }
 
+    fn implied_flags(&self, values: &[ConnectionValue<'_>]) -> Vec<ConnectionFlag> {
+        let mut flags = Vec::new();
+        for value in values.iter().filter(|v| !matches!(v.origin, Origin::Flag(_) | Origin::Env(_))) {
+            let is_needed = match value.setting.name {
+                // As a flag, an unused file would win over the password of a variable.
+                "password_file" => self.password.as_ref().is_some_and(|used| used.origin == *value.origin),
+                "server_name" => true,
+                name => ETCDCTL_CREDENTIALS.contains(&name),
+            };
+            if is_needed {
+                flags.push(flag(value.setting.name, value.text.clone()));
+            }
+        }
+        flags
+    }
+
     /// Returns `None` if the setting has its default, or is not used.
     fn connection_value(&self, setting: &'static Setting) -> Option<ConnectionValue<'_>> {
         let row =
@@ -98,7 +115,7 @@ impl Settings {
             "cacert" => absolute(&self.cacert.as_ref()?.value),
             "cert" => absolute(&self.cert.as_ref()?.value),
             "key" => absolute(&self.key.as_ref()?.value),
-            "password_file" if !text.starts_with('~') => absolute(Path::new(text)),
+            "password_file" => absolute(&self.password_file.as_ref()?.value),
             // The text after a colon is probably a password.
             "user" => text.split(':').next()?.to_owned(),
             _ => text.to_owned(),
@@ -119,6 +136,7 @@ fn absolute(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use crate::config::{HostFiles, Inputs, load};
+    use crate::model::Endpoint;
 
     type Pairs<'a> = &'a [(&'static str, &'a str)];
 
@@ -201,5 +219,32 @@ mod tests {
             let read = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();
             assert_eq!(String::from_utf8(read.stdout).unwrap(), format!("--user={user}|x|"), "{line}");
         }
+    }
+
+    #[test]
+    fn command_for_other_members_keeps_the_password_file_and_the_flags() {
+        let password = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&password, "secret").unwrap();
+        let name = password.path().file_name().unwrap().to_str().unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let toml = format!("[contexts.p]\nendpoints = ['a:1']\nuser = 'ops'\npassword_file = '{name}'\n");
+        std::fs::write(&file, toml).unwrap();
+        let mut inputs = Inputs {
+            flags: [("insecure_transport", "true".to_owned())].into(),
+            context: Some("p".into()),
+            config: Some(file.path().to_owned()),
+            env: &|_| None,
+            host: HostFiles::tree("/nonexistent", "h"),
+        };
+        let settings = load(&inputs).unwrap();
+        let flags = settings.connection_flags_in(&settings.endpoints.value, &|_| None);
+        let flags = flags.reaching_one_of(&[&Endpoint::parse("b:1").unwrap()]).etcdtop;
+        let names: Vec<_> = flags.iter().map(|flag| flag.name).collect();
+        assert_eq!(names, ["config", "context", "insecure_transport", "endpoints", "user", "password_file"]);
+
+        inputs.flags = flags[2..].iter().map(|flag| (flag.name, flag.value.clone())).collect();
+        let repeated = load(&inputs).unwrap();
+        assert_eq!(repeated.endpoints.value[0].raw(), "b:1");
+        assert_eq!(repeated.password.unwrap().value.expose(), "secret");
     }
 }

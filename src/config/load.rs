@@ -409,6 +409,7 @@ impl SettingsReader<'_> {
             insecure_skip_tls_verify: self.value("insecure_skip_tls_verify", "false", parse_switch)?,
             user,
             password,
+            password_file,
             dial_timeout: self.value("dial_timeout", "2s", parse_positive_duration)?,
             command_timeout: self.value("command_timeout", "5s", parse_positive_duration)?,
             keepalive_time: self.value("keepalive_time", "10s", parse_duration)?,

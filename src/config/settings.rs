@@ -142,6 +142,7 @@ pub struct Settings {
     pub user: Option<Sourced<String>>,
     /// `None` if the user must be asked for the password.
     pub password: Option<Sourced<Secret>>,
+    pub password_file: Option<Sourced<PathBuf>>,
     pub dial_timeout: Sourced<Duration>,
     pub command_timeout: Sourced<Duration>,
     pub keepalive_time: Sourced<Duration>,
