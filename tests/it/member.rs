@@ -9,6 +9,7 @@ use crate::support::cluster::{NEWEST, TestCluster, stable_leader_args, test_each
 use crate::support::job::JobHost;
 use crate::support::process::send;
 use crate::support::proxy::free_port;
+use crate::support::pty::Pty;
 use crate::support::writes::client;
 use crate::support::{wait_for, wait_timeout};
 
@@ -299,6 +300,19 @@ async fn replacement_that_ends_after_the_removal_prints_the_command_that_finishe
     other.expect_exit(0, &add).await;
 
     let waiting = run_until_waiting(&job, &last_command(&failed, &old)).await;
+
+    // The dashboard resumes it, and prints the same command when it ends.
+    let state = job.directory().join("state");
+    let endpoints = last_command(&waiting, &old)[0];
+    let mut p = Pty::with_env(240, 50, &[endpoints], &[("XDG_STATE_HOME", state.to_str().unwrap())]);
+    p.repeat_until("o", "the plan", |screen| screen.contains("f1 details") && screen.contains(" passed"));
+    p.keys("\r");
+    p.wait_words("start the new member now");
+    send(p.pid(), Signal::TERM);
+    p.exit();
+    let printed = String::from_utf8_lossy(&p.bytes()).into_owned();
+    assert!(printed.contains(waiting.lines().last().unwrap().trim()), "{}", p.screen());
+
     follow_instructions(&mut cluster, index, &waiting);
     let done = job.expect_exit(0, &last_command(&waiting, &old)).await;
     assert!(!done.err.contains("Finish the replacement"), "{}", done.err);

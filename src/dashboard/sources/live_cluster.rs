@@ -378,8 +378,15 @@ impl<'a> ClusterSource<'a> {
         {
             terminal.print_below(&format!("{}: {outcome}", operation.plan.title));
         }
+        let mut operation = operation.clone();
         if self.operations.is_busy() {
-            self.operations.finish(operation.clone(), terminal).await;
+            self.operations.finish(&mut operation, terminal).await;
+        }
+        // The cluster of a lab ends with its dashboard.
+        if !state.session.lab
+            && let Some(operation) = &operation
+        {
+            self.operations.print_next_steps(operation, terminal);
         }
         let recorder = self.recorder;
         let at = state.newest().data_time;

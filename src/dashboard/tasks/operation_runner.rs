@@ -15,14 +15,16 @@ use crate::config::{OnHangup, Settings, state_directory};
 use crate::dashboard::display::Terminal;
 use crate::etcd::Dialer;
 use crate::lab;
-use crate::model::ClusterId;
+use crate::model::{ClusterEvidence, ClusterId};
 use crate::ops::engine::launch::{
     LaunchError, PreparedOperation, RunningOperation, access_mode, launch, prepare,
 };
 use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::history::{self, OperationHistory};
 use crate::ops::journal::operation::{Operation, OperationLine};
+use crate::ops::operations::member::unfinished::advise_on_replacement;
 use crate::ops::operations::snapshot::save::remove_stale_parts;
+use crate::ops::plan::conditions::Refusal;
 use crate::ops::{
     AccessMode, EngineTimeouts, OperationEvent, Plan, SnapshotLister, StopMode, StopReason, StopRequest,
     confirm,
@@ -41,6 +43,8 @@ pub(crate) struct OperationRunner {
     /// The user stopped the operation before it had started.
     early_stop: Option<StopRequest>,
     running: Option<RunningOperation>,
+    /// The view from the start of the last operation.
+    before: Option<Arc<ClusterEvidence>>,
     reading: Option<JoinHandle<Option<(history::JournalVersion, OperationHistory)>>>,
     /// The connection is `None` until the cluster is polled.
     pub(crate) connection: Option<(PollHandle, Dialer)>,
@@ -67,6 +71,7 @@ impl OperationRunner {
             starting: None,
             early_stop: None,
             running: None,
+            before: None,
             reading: None,
             connection: None,
             cluster: None,
@@ -82,6 +87,7 @@ impl OperationRunner {
         let confirmed = confirm(plan, &self.mode, typed)?;
         let directory = self.journals.clone().unwrap_or_else(crate::config::journal_directory);
         self.early_stop = None;
+        self.before = Some(poller.view());
         let prepared = prepare(confirmed, directory, dialer, poller, Duration::ZERO, |_| ());
         self.starting = Some(tokio::spawn(prepared));
         Ok(())
@@ -182,7 +188,7 @@ impl OperationRunner {
     /// Ends the operation after the terminal was closed or a signal came: the running step is always
     /// finished, the other steps only with `on_hangup = "finish"`.
     /// A second signal cancels a snapshot, which changes nothing. `operation` is the one on screen.
-    pub(crate) async fn finish(&mut self, mut operation: Option<Operation>, terminal: &mut Terminal<'_>) {
+    pub(crate) async fn finish(&mut self, operation: &mut Option<Operation>, terminal: &mut Terminal<'_>) {
         // The stop comes before the terminal is restored: that may take time, and the next step must not
         // start meanwhile.
         if self.on_hangup == OnHangup::Step {
@@ -209,7 +215,7 @@ impl OperationRunner {
                 RecordingEntry::Refused(reason) => {
                     terminal.print_below(&format!("etcdtop: nothing was changed: {reason}"));
                 }
-                RecordingEntry::Started(started) => operation = Some(*started),
+                RecordingEntry::Started(started) => *operation = Some(*started),
                 _ => {}
             }
         }
@@ -217,18 +223,36 @@ impl OperationRunner {
         loop {
             tokio::select! {
                 biased;
-                Some(event) = events.recv() => if let Some(operation) = &mut operation {
+                Some(event) = events.recv() => if let Some(operation) = operation.as_mut() {
                     operation.apply(event, Timestamp::now());
                 },
                 ended = &mut task => {
                     let end = ended.unwrap_or_else(|e| OperationOutcome::Unknown(format!("internal error: {e}")));
                     terminal.print_below(&format!("etcdtop: {end}"));
+                    if let Some(operation) = operation.as_mut() {
+                        operation.end = Some((end, Timestamp::now()));
+                    }
                     return;
                 }
                 signal = terminal.signals.next() => if cancels_step(signal, operation.as_ref()) {
                     stop.send_replace(Some(StopRequest { reason: StopReason::ProgramEnds, mode: StopMode::AtOnce }));
                 }
             }
+        }
+    }
+
+    /// Prints the next steps if `operation` is a replacement that has ended half way.
+    pub(crate) fn print_next_steps(&self, operation: &Operation, terminal: &Terminal<'_>) {
+        let Some((outcome, _)) = &operation.end else { return };
+        let Some(before) = &self.before else { return };
+        let next = advise_on_replacement(operation, outcome, before);
+        if next.steps().is_empty() {
+            return;
+        }
+        let message = Refusal::new("etcdtop: this dashboard has not finished the replacement", next);
+        terminal.print_below(&message.first_line());
+        for line in message.step_lines() {
+            terminal.print_below(&line);
         }
     }
 }
