@@ -6,6 +6,7 @@ use super::state::dashboard_state::{Background, DisplayStyle, SymbolSet};
 use super::state::{Keymap, KeymapError};
 use super::terminal::{TerminalGuard, TerminalInput, background, color};
 use crate::config::{ColorChoice, Settings};
+use crate::ops::operations::member::unfinished::ReplacementReminders;
 use crate::os::signals::Signals;
 
 /// Prints a line after the terminal was restored. It must not wait for a terminal that does not read.
@@ -54,6 +55,8 @@ pub(super) struct Terminal<'a> {
     pub(super) guard: TerminalGuard,
     pub(super) signals: &'a mut Signals,
     pub(super) input: TerminalInput,
+    /// They are printed at the very end, because the fleet may need the terminal after a cluster.
+    pub(super) reminders: ReplacementReminders,
     print: PrintLine,
 }
 
@@ -66,12 +69,26 @@ impl<'a> Terminal<'a> {
         if style.needs_background() {
             background::query();
         }
-        Ok(Self { guard, signals, input: TerminalInput::default(), print })
+        Ok(Self {
+            guard,
+            signals,
+            input: TerminalInput::default(),
+            reminders: ReplacementReminders::default(),
+            print,
+        })
     }
 
     /// Restores the terminal and prints a line below.
     pub(super) fn print_below(&self, line: &str) {
         self.guard.release();
         (self.print)(line);
+    }
+}
+
+impl Drop for Terminal<'_> {
+    fn drop(&mut self) {
+        for line in self.reminders.lines() {
+            self.print_below(&line);
+        }
     }
 }

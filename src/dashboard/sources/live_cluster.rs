@@ -42,7 +42,7 @@ use crate::lab::snapshot_directory;
 use crate::lab::view::CoachView;
 use crate::model::{ClusterEvidence, ClusterId};
 use crate::ops::journal::other_operation::LockStatus;
-use crate::ops::{SnapshotLister, StopMode, StopReason};
+use crate::ops::{OperationEvent, SnapshotLister, StopMode, StopReason};
 use crate::poll::{ClusterPoller, HostDemand, PollOptions, known_members, merge};
 use crate::recording::RecordingEntry;
 
@@ -155,6 +155,7 @@ pub async fn show(
     let settings = options.settings;
     let mut state = options.state(display);
     let mut cluster = ClusterSource::new(options, &state);
+    cluster.operations.reminders = std::mem::take(&mut terminal.reminders);
     let reason = event_loop::run(terminal, &mut state, &mut cluster).await;
     cluster.finish(&state, terminal).await;
     // The disk may hang, so the operation is stopped first.
@@ -315,6 +316,11 @@ impl<'a> ClusterSource<'a> {
                     self.start_polling(found.unwrap_or_else(|_| Err(eyre!("looking up the endpoints failed")))?);
                 }
                 entry = self.operations.next() => {
+                    if let RecordingEntry::Operation(OperationEvent::Ended(outcome)) = &entry
+                        && let Some(operation) = &state.newest().operations.operation
+                    {
+                        self.operations.update_reminders(operation, outcome);
+                    }
                     // The durations of steps need the exact time.
                     return Ok(vec![Message::Tick(Timestamp::now()), Message::Recorded(entry)]);
                 }
@@ -383,10 +389,8 @@ impl<'a> ClusterSource<'a> {
             self.operations.finish(&mut operation, terminal).await;
         }
         // The cluster of a lab ends with its dashboard.
-        if !state.session.lab
-            && let Some(operation) = &operation
-        {
-            self.operations.print_next_steps(operation, terminal);
+        if !state.session.lab {
+            terminal.reminders = self.operations.reminders;
         }
         let recorder = self.recorder;
         let at = state.newest().data_time;

@@ -22,9 +22,8 @@ use crate::ops::engine::launch::{
 use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::history::{self, OperationHistory};
 use crate::ops::journal::operation::{Operation, OperationLine};
-use crate::ops::operations::member::unfinished::advise_on_replacement;
+use crate::ops::operations::member::unfinished::ReplacementReminders;
 use crate::ops::operations::snapshot::save::remove_stale_parts;
-use crate::ops::plan::conditions::Refusal;
 use crate::ops::{
     AccessMode, EngineTimeouts, OperationEvent, Plan, SnapshotLister, StopMode, StopReason, StopRequest,
     confirm,
@@ -45,6 +44,7 @@ pub(crate) struct OperationRunner {
     running: Option<RunningOperation>,
     /// The view from the start of the last operation.
     before: Option<Arc<ClusterEvidence>>,
+    pub(crate) reminders: ReplacementReminders,
     reading: Option<JoinHandle<Option<(history::JournalVersion, OperationHistory)>>>,
     /// The connection is `None` until the cluster is polled.
     pub(crate) connection: Option<(PollHandle, Dialer)>,
@@ -72,6 +72,7 @@ impl OperationRunner {
             early_stop: None,
             running: None,
             before: None,
+            reminders: ReplacementReminders::default(),
             reading: None,
             connection: None,
             cluster: None,
@@ -229,8 +230,8 @@ impl OperationRunner {
                 ended = &mut task => {
                     let end = ended.unwrap_or_else(|e| OperationOutcome::Unknown(format!("internal error: {e}")));
                     terminal.print_below(&format!("etcdtop: {end}"));
-                    if let Some(operation) = operation.as_mut() {
-                        operation.end = Some((end, Timestamp::now()));
+                    if let Some(operation) = operation.as_ref() {
+                        self.update_reminders(operation, &end);
                     }
                     return;
                 }
@@ -241,18 +242,10 @@ impl OperationRunner {
         }
     }
 
-    /// Prints the next steps if `operation` is a replacement that has ended half way.
-    pub(crate) fn print_next_steps(&self, operation: &Operation, terminal: &Terminal<'_>) {
-        let Some((outcome, _)) = &operation.end else { return };
-        let Some(before) = &self.before else { return };
-        let next = advise_on_replacement(operation, outcome, before);
-        if next.steps().is_empty() {
-            return;
-        }
-        let message = Refusal::new("etcdtop: this dashboard has not finished the replacement", next);
-        terminal.print_below(&message.first_line());
-        for line in message.step_lines() {
-            terminal.print_below(&line);
+    /// Call this when an operation ends: the next one replaces it on screen.
+    pub(crate) fn update_reminders(&mut self, operation: &Operation, outcome: &OperationOutcome) {
+        if let Some(before) = &self.before {
+            self.reminders.update(operation, outcome, before);
         }
     }
 }

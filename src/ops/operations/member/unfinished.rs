@@ -4,11 +4,61 @@ use itertools::Itertools;
 
 use super::{MemberChange, MemberRequest};
 use crate::advice::next_step::NextStep;
-use crate::model::ClusterEvidence;
 use crate::model::text::shell_quoted;
+use crate::model::{ClusterEvidence, ClusterId};
 use crate::ops::journal::operation::{Operation, StepState};
 use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::PlanRequest;
+use crate::ops::plan::conditions::Refusal;
+
+/// The replacements that a dashboard has left half done, in any cluster.
+#[derive(Default)]
+pub(crate) struct ReplacementReminders(Vec<ReplacementReminder>);
+
+struct ReplacementReminder {
+    cluster: ClusterId,
+    /// The replacement is done after this change, in whichever operation.
+    promotion: MemberChange,
+    message: Refusal,
+}
+
+impl ReplacementReminders {
+    /// Takes the end of any operation. `before` is the view from its start.
+    pub(crate) fn update(
+        &mut self,
+        operation: &Operation,
+        outcome: &OperationOutcome,
+        before: &ClusterEvidence,
+    ) {
+        let cluster = operation.plan.cluster;
+        if *outcome == OperationOutcome::Done {
+            for change in operation.steps.iter().filter_map(|(step, _)| step.action.member_change()) {
+                self.remove(cluster, change);
+            }
+        }
+        let PlanRequest::Member(MemberRequest::Replace { new, .. }) = &operation.plan.request else { return };
+        let next = advise_on_replacement(operation, outcome, before);
+        if !next.steps().is_empty() {
+            let promotion = MemberChange::PromoteLearner { peer_urls: new.peer_urls.clone() };
+            self.remove(cluster, &promotion);
+            let message = Refusal::new("etcdtop: this dashboard has not finished the replacement", next);
+            self.0.push(ReplacementReminder { cluster, promotion, message });
+        }
+    }
+
+    fn remove(&mut self, cluster: ClusterId, change: &MemberChange) {
+        self.0.retain(|reminder| reminder.cluster != cluster || reminder.promotion != *change);
+    }
+
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for reminder in &self.0 {
+            lines.push(reminder.message.first_line());
+            lines.extend(reminder.message.step_lines());
+        }
+        lines
+    }
+}
 
 /// Returns no step for another operation, and if the removal was never started.
 /// `before` is the view from the start of the operation.
@@ -50,8 +100,24 @@ pub(crate) fn advise_on_replacement(
 mod tests {
     use super::*;
     use crate::ops::outcome::{StepOutcome, StepStats, StopPoint, StopReason};
-    use crate::ops::plan::conditions::Refusal;
-    use crate::testing::{defrag_plan, healthy, replace_request, test_time};
+    use crate::testing::{defrag_plan, healthy, replace_request, running_defrag, test_time};
+
+    #[test]
+    fn reminder_stays_until_the_replacement_is_done() {
+        let view = healthy(3);
+        let refused = Operation::new(defrag_plan(&view, &replace_request(&view.members[2])), test_time());
+        let mut started = refused.clone();
+        started.steps[0].1 = StepState::Ended(StepOutcome::Done, StepStats::default());
+        let failed = OperationOutcome::CheckFailed(String::new());
+        let mut reminders = ReplacementReminders::default();
+        for operation in [&started, &started, &refused] {
+            reminders.update(operation, &failed, &view);
+        }
+        reminders.update(&running_defrag(), &OperationOutcome::Done, &view);
+        assert_eq!(reminders.lines().concat().matches("member replace").count(), 1);
+        reminders.update(&started, &OperationOutcome::Done, &view);
+        assert!(reminders.lines().is_empty());
+    }
 
     #[test]
     fn each_early_end_after_the_start_of_the_removal_has_the_command_that_finishes() {
