@@ -180,6 +180,7 @@ impl CommandRun {
             context: self.context.as_deref(),
             plan: plan.map(|p| &p.id),
             title: plan.map(|p| p.title.as_str()),
+            journal_error: self.operation.as_ref().and_then(|operation| operation.journal_error.as_deref()),
             started_at: self.started_at,
             finished_at: Timestamp::now(),
             seconds: (self.start.elapsed().as_secs_f64() * 1e3).round() / 1e3,

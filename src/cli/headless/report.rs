@@ -50,6 +50,8 @@ pub struct RunReport<'a> {
     /// The id of the plan in the journal.
     pub plan: Option<&'a PlanId>,
     pub title: Option<&'a str>,
+    /// Why the journal could not be written. That does not stop the operation.
+    pub journal_error: Option<&'a str>,
     pub started_at: Timestamp,
     pub finished_at: Timestamp,
     pub seconds: f64,

@@ -170,7 +170,7 @@ impl OperationRunner {
                 let now = Timestamp::now();
                 let mut shown = Operation::new(prepared.confirmed.plan().clone(), now);
                 for warning in &prepared.warnings {
-                    shown.log.push(OperationLine::new(now, format!("warning: {warning}")));
+                    shown.log.push(OperationLine::warning(now, format!("warning: {warning}")));
                 }
                 let running = launch(prepared, EngineTimeouts::default());
                 if let Some(stop) = self.early_stop.take() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Bytes, MemberId};
+use crate::model::{Bytes, MemberId, Severity};
 use crate::ops::event::{OperationEvent, Progress};
 use crate::ops::operations::defrag::forecast::StallForecast;
 use crate::ops::operations::member::MemberChange;
@@ -45,11 +45,26 @@ pub struct OperationLine {
     /// Only the line that ends a step has an outcome.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<StepOutcome>,
+    /// Without it, the outcome decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    severity: Option<Severity>,
 }
 
 impl OperationLine {
     pub(crate) const fn new(at: Timestamp, text: String) -> Self {
-        Self { at, text, outcome: None }
+        Self { at, text, outcome: None, severity: None }
+    }
+
+    pub(crate) const fn warning(at: Timestamp, text: String) -> Self {
+        Self { at, text, outcome: None, severity: Some(Severity::Warning) }
+    }
+
+    pub(crate) fn severity(&self) -> Severity {
+        match (self.severity, &self.outcome) {
+            (Some(severity), _) => severity,
+            (None, Some(outcome)) => outcome.severity(),
+            (None, None) => Severity::Note,
+        }
     }
 }
 
@@ -250,7 +265,10 @@ impl Operation {
         }
         self.log.push(match event {
             OperationEvent::StepStarted { at: started_at, .. } => OperationLine::new(started_at, text),
-            OperationEvent::StepEnded { end, .. } => OperationLine { at, text, outcome: Some(end) },
+            OperationEvent::StepEnded { end, .. } => {
+                OperationLine { at, text, outcome: Some(end), severity: None }
+            }
+            OperationEvent::JournalFailed { .. } => OperationLine::warning(at, text),
             _ => OperationLine::new(at, text),
         });
     }
@@ -358,8 +376,11 @@ mod tests {
             let stats = StepStats::default();
             operation.apply(OperationEvent::StepEnded { step, end, stats }, test_time());
         }
+        operation.apply(OperationEvent::JournalFailed { reason: "disk full".into() }, test_time());
+        let severities: Vec<_> = operation.log.iter().map(OperationLine::severity).collect();
+        assert_eq!(severities, [Severity::Note, Severity::Note, Severity::Critical, Severity::Warning]);
         let outcomes: Vec<_> = operation.log.into_iter().map(|line| line.outcome).collect();
-        assert_eq!(outcomes, [None, Some(StepOutcome::Done), Some(failed)]);
+        assert_eq!(outcomes, [None, Some(StepOutcome::Done), Some(failed), None]);
     }
 
     #[test]

@@ -18,6 +18,7 @@ fn report(result: RunResult, exit: u8, finished_at: Timestamp) -> RunReport<'sta
         context: Some("prod \"eu\"\\1"),
         plan: None,
         title: None,
+        journal_error: None,
         started_at: test_time(),
         finished_at,
         seconds: 2.5,

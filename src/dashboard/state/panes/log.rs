@@ -9,7 +9,7 @@ use crate::dashboard::state::observation::Observation;
 use crate::model::cluster::event::EventKind;
 use crate::model::log::entry::{EntryLevel, LogEntry};
 use crate::model::{ClusterEvidence, Severity};
-use crate::ops::journal::{OperationOutcome, StepOutcome};
+use crate::ops::journal::OperationOutcome;
 use crate::ops::plan::PlanId;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::Display)]
@@ -85,7 +85,7 @@ impl LogTable {
         if let Some(own) = own {
             // Its end is an event too.
             for line in own.log.iter().dropping_back(own.end.iter().len()) {
-                let severity = line.outcome.as_ref().map_or(Severity::Note, StepOutcome::severity);
+                let severity = line.severity();
                 self.add_own(line.at, severity, line.text.clone(), LogSubject::Step(own.plan.id.clone()));
             }
         }
