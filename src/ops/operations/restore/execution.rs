@@ -1,5 +1,6 @@
 //! Runs the steps of a confirmed restore.
 
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -61,6 +62,8 @@ pub enum RestoreRunError {
 /// A restore that holds the lock of the data directory.
 pub struct RestoreRun<'a> {
     restore: &'a MemberRestore,
+    /// The steps of the confirmed plan that are not done yet. No other step can run.
+    steps: VecDeque<RestoreAction>,
     directory: RestoreDirectory<'a>,
     etcdutl: Option<Etcdutl>,
     /// Whether the confirmed plan has said that another cluster accepts writes.
@@ -69,12 +72,13 @@ pub struct RestoreRun<'a> {
 
 impl<'a> RestoreRun<'a> {
     pub fn start(confirmed: ConfirmedRestore<'a>) -> Result<Self, RestoreRunError> {
-        let (restore, checks) = confirmed.into_parts();
+        let (restore, steps, checks) = confirmed.into_parts();
         let started = restore.data.start_restore(&restore.id.to_string());
         match started.and_then(|directory| directory.write_journal(&start_entry(restore)).map(|()| directory))
         {
             Ok(directory) => Ok(Self {
                 restore,
+                steps: steps.into(),
                 directory,
                 etcdutl: checks.etcdutl,
                 has_quorum_warning: checks.has_quorum_warning,
@@ -84,8 +88,21 @@ impl<'a> RestoreRun<'a> {
         }
     }
 
+    pub fn next_step(&self) -> Option<RestoreAction> {
+        self.steps.front().copied()
+    }
+
+    /// A step that fails stays the next one.
+    pub async fn run_next_step(&mut self) -> Result<(), RestoreRunError> {
+        if let Some(step) = self.next_step() {
+            Box::pin(self.run_step(step)).await?;
+            self.steps.pop_front();
+        }
+        Ok(())
+    }
+
     /// Asks the other members again first: they may have returned since the last step.
-    pub async fn run_step(&self, step: RestoreAction) -> Result<(), RestoreRunError> {
+    async fn run_step(&self, step: RestoreAction) -> Result<(), RestoreRunError> {
         let MemberRestore { request, data, id, .. } = self.restore;
         let _activity = Activity::new(step.title());
         let has_old_data = self.restore.has_old_data();

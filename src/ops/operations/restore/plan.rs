@@ -102,17 +102,17 @@ impl<'a> RestorePlan<'a> {
 /// Whether a restore may start.
 pub enum RestoreDecision<'a> {
     Confirmed(ConfirmedRestore<'a>),
-    /// The checks can undo an earlier run.
+    /// A check refuses the restore. The caller needs the checks to undo what an earlier run has done.
     Blocked(Refusal, RestoreChecks),
     NotConfirmed(String),
     DryRun,
 }
 
-/// A plan that no check blocks, confirmed by the user, in read-write mode.
+/// A plan that no check blocks, in read-write mode. The user has confirmed it, unless it has no steps.
 pub struct ConfirmedRestore<'a>(RestorePlan<'a>);
 
 impl<'a> ConfirmedRestore<'a> {
-    pub(super) fn into_parts(self) -> (&'a MemberRestore, RestoreChecks) {
-        (self.0.restore, self.0.checks)
+    pub(super) fn into_parts(self) -> (&'a MemberRestore, Vec<RestoreAction>, RestoreChecks) {
+        (self.0.restore, self.0.steps, self.0.checks)
     }
 }

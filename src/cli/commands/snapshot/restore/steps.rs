@@ -97,16 +97,16 @@ pub async fn check_and_restore(
         }
         RestoreDecision::DryRun => return print_report(settings, &report, &text, Exit::Done, None),
     };
-    let run = match RestoreRun::start(confirmed) {
+    let mut run = match RestoreRun::start(confirmed) {
         Ok(run) => run,
         Err(e @ RestoreRunError::Locked) => {
             return print_report(settings, &report, "", Exit::Refused, Some(e.to_string().into()));
         }
         Err(e) => return print_report(settings, &report, "", Exit::Failed, Some(e.to_string().into())),
     };
-    for step in &steps {
+    while let Some(step) = run.next_step() {
         stderr_line!("step {} of {}: {}", report.steps_done + 1, steps.len(), step.title());
-        match Box::pin(run.run_step(*step)).await {
+        match run.run_next_step().await {
             Ok(()) => report.steps_done += 1,
             Err(RestoreRunError::Refused { reason, undo }) => {
                 report_undo(undo);
