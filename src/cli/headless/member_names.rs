@@ -7,6 +7,15 @@ use crate::model::{ClusterView, Endpoint, MemberId, MemberView};
 
 /// The member with this name, short name, id or endpoint. A full name wins.
 pub fn find_member(view: &ClusterView, text: &str) -> Result<MemberId> {
+    find_optional_member(view, text)?.ok_or_else(|| usage_error!("{}", describe_missing(view, text)))
+}
+
+pub fn describe_missing(view: &ClusterView, text: &str) -> String {
+    format!("no member {text:?}: there are {}", view.members.iter().map(MemberView::label).join(", "))
+}
+
+/// Like [`find_member`], but only an ambiguous name is an error.
+pub fn find_optional_member(view: &ClusterView, text: &str) -> Result<Option<MemberId>> {
     let mut found = view.members.iter().filter(|m| m.name.raw() == text).collect_vec();
     if found.is_empty() {
         found.extend(view.members.iter().find(|m| has_id_or_address(m, text)));
@@ -18,8 +27,7 @@ pub fn find_member(view: &ClusterView, text: &str) -> Result<MemberId> {
         let labels = found.iter().map(|m| m.full_label()).join(" or ");
         return Err(usage_error!("several members have the name {text:?}: use {labels}"));
     }
-    let known = view.members.iter().map(MemberView::label).join(", ");
-    found.first().and_then(|m| m.id).ok_or_else(|| usage_error!("no member {text:?}: there are {known}"))
+    Ok(found.first().and_then(|m| m.id))
 }
 
 fn has_id_or_address(m: &MemberView, text: &str) -> bool {
@@ -72,6 +80,8 @@ mod tests {
             m.distinct_name = Some(format!("10.0.0.{i}:2379").into());
         }
         assert_eq!(find_member(&view, "10.0.0.2:2379").unwrap(), view.members[1].id.unwrap());
+        assert!(find_optional_member(&view, "default").is_err());
+        assert_eq!(find_optional_member(&view, "other").unwrap(), None);
         let refused = find_member(&view, "default").unwrap_err().to_string();
         assert!(refused.contains("10.0.0.1:2379"), "{refused}");
     }

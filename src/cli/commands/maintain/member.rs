@@ -12,7 +12,7 @@ use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::headless;
 use crate::cli::headless::args::{ChangeArgs, PlanCommand};
-use crate::cli::headless::member_names::find_member;
+use crate::cli::headless::member_names::{describe_missing, find_member, find_optional_member};
 use crate::cli::output::{fits_width, or_dash, print_result, table, terminal_width, wrap_note};
 use crate::cli::runtime::run_async;
 use crate::config::Settings;
@@ -208,7 +208,8 @@ fn replacement(
         return Ok(MemberRequest::Replace { member, name, new: changed });
     }
     let advice = advise_addition(view, new_name, peer_urls);
-    let member = find_member(view, text).map_err(|error| usage_error!("{error}. {advice}"))?;
+    let member = find_optional_member(view, text)?
+        .ok_or_else(|| usage_error!("{}. {advice}", describe_missing(view, text)))?;
     let old =
         listed(view, member).ok_or_else(|| usage_error!("{text} is not in the member list. {advice}"))?;
     Ok(MemberRequest::Replace { member, name: old.full_label(), new: with_flags(NewMember::from_view(old)) })
