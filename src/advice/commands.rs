@@ -34,7 +34,7 @@ impl ConnectionFlags {
         let mut flags = self.etcdtop.to_vec();
         flags.retain(|flag| !matches!(flag.name, "endpoints" | "discovery_srv" | "discovery_srv_name"));
         flags.push(ConnectionFlag { name: "endpoints", value: list, is_variable: false });
-        flags.extend_from_slice(&self.implied);
+        flags.extend_from_slice(&self.implied_credentials);
         Self { etcdtop: flags.into(), ..self.clone() }
     }
 

@@ -56,7 +56,7 @@ impl Settings {
         }
         ConnectionFlags {
             etcdtop: self.etcdtop_flags(&values).into(),
-            implied: self.implied_flags(&values).into(),
+            implied_credentials: self.implied_flags(&values).into(),
             etcdctl: etcdctl.into(),
             is_sudo: env("SUDO_USER").is_some_and(|user| !user.is_empty()),
             is_plugin: self.pods.is_some(),

@@ -85,8 +85,8 @@ impl<'a> Evidence<'a> {
 
     /// Returns the sizes of keys, if the user has measured them lately.
     pub fn current_sizes(&self) -> Option<&'a KeySizes> {
-        const MAX_AGE: Duration = Duration::from_secs(15 * 60);
-        self.sources.key_sizes.filter(|sizes| time_between(sizes.at, self.view.at) <= MAX_AGE)
+        const MAX_KEY_SIZES_AGE: Duration = Duration::from_secs(15 * 60);
+        self.sources.key_sizes.filter(|sizes| time_between(sizes.at, self.view.at) <= MAX_KEY_SIZES_AGE)
     }
 
     /// Returns the first signal that explains why a member does not respond, or has no leader.

@@ -20,7 +20,7 @@ use crate::model::metrics::NOW;
 use crate::model::units::time_between;
 use crate::model::{MemberId, MemberState, MemberView, Severity};
 
-const MAX_AGE: Duration = Duration::from_secs(15 * 60);
+const MAX_LOG_EVENT_AGE: Duration = Duration::from_secs(15 * 60);
 /// etcd repeats its warnings about a peer every 5 s, and those about a request every 7 s.
 const MAX_REPEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// Lines of a running member within less time are a hiccup.
@@ -210,7 +210,7 @@ impl<'a> JudgedLog<'a> {
     }
 
     fn is_recent(&self, at: Timestamp) -> bool {
-        time_between(at, self.input.view.at) <= MAX_AGE
+        time_between(at, self.input.view.at) <= MAX_LOG_EVENT_AGE
     }
 
     fn has_leader(&self) -> bool {
@@ -268,7 +268,7 @@ impl<'a> JudgedLog<'a> {
         let is_busy = earlier.find_map(|(time, event)| match event {
             // The line that ends these can be in a part of a long log that was not read.
             LogEvent::Stopped => Some(time_between(*time, at) <= MAX_STOP_TIME),
-            LogEvent::DefragmentationStarted => Some(time_between(*time, at) <= MAX_AGE),
+            LogEvent::DefragmentationStarted => Some(time_between(*time, at) <= MAX_LOG_EVENT_AGE),
             LogEvent::DefragmentationEnded => Some(time_between(*time, at) <= CATCH_UP_TIME),
             LogEvent::Started | LogEvent::Ready | LogEvent::DefragmentationFailed => Some(false),
             _ => None,

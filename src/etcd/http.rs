@@ -23,7 +23,7 @@ const READ_BUFFER: usize = 32 << 10;
 #[derive(Debug, Default)]
 pub struct HttpConnection {
     sender: Option<SendRequest<Empty<Bytes>>>,
-    has_response: bool,
+    has_ever_responded: bool,
 }
 
 #[derive(Debug)]
@@ -38,8 +38,8 @@ pub struct HttpReply {
 
 impl HttpConnection {
     /// Returns whether the server has ever sent the head of a response, also if its body was lost.
-    pub(crate) const fn has_response(&self) -> bool {
-        self.has_response
+    pub(crate) const fn has_ever_responded(&self) -> bool {
+        self.has_ever_responded
     }
 
     /// Sends `GET path` on the open connection or on a new one.
@@ -82,7 +82,7 @@ impl HttpConnection {
             .body(Empty::new())
             .map_err(|e| EtcdError::Unreachable { reason: e.to_string() })?;
         let reply = sender.send_request(request).await.map_err(connection_lost)?;
-        self.has_response = true;
+        self.has_ever_responded = true;
         let status = reply.status();
         let date = reply.headers().get(hyper::header::DATE).and_then(|d| d.to_str().ok()).and_then(date);
         let cluster_id = reply.headers().get("x-etcd-cluster-id").and_then(|id| id.to_str().ok());
@@ -137,7 +137,7 @@ mod tests {
             let mut http = HttpConnection::default();
             let error = http.get(&dialer, &endpoint, "/", Duration::from_secs(60)).await.unwrap_err();
             assert!(matches!(error, EtcdError::ConnectionLost { .. }), "{error}");
-            assert_eq!(http.has_response(), expected);
+            assert_eq!(http.has_ever_responded(), expected);
         }
     }
 }

@@ -116,7 +116,7 @@ struct LockState {
     /// The revision that wrote the key for the first time.
     revision: OnceLock<Revision>,
     /// The value with the current step, until the key has it.
-    unwritten_step: watch::Sender<Option<String>>,
+    unwritten_value: watch::Sender<Option<String>>,
 }
 
 #[derive(Debug)]
@@ -155,7 +155,7 @@ impl ClusterLock {
             ttl,
             lease: Mutex::new(None),
             revision: OnceLock::new(),
-            unwritten_step: watch::Sender::new(None),
+            unwritten_value: watch::Sender::new(None),
         });
         let warning = match state.write_key(&mut *state.lease.lock().await, ttl).await {
             Err(held @ LockError::Held(..)) => return Err(held),
@@ -211,7 +211,7 @@ impl ClusterLock {
     /// The operation does not depend on it, so after a failure the next renewal of the lock tries again.
     pub(crate) async fn announce(&self, step: &str, announcement: &Announcement) {
         let record = LockRecord::new(self.state.holder.clone(), Some(step), announcement.clone());
-        self.state.unwritten_step.send_replace(Some(record.into_json()));
+        self.state.unwritten_value.send_replace(Some(record.into_json()));
         let _ = timeout(ANNOUNCE_TIMEOUT, Box::pin(self.state.write_step())).await;
     }
 
@@ -345,11 +345,11 @@ impl LockState {
     async fn write_step(&self) {
         // The lease stays locked until the response, so that an older step cannot replace a newer one.
         let lease = self.lease.lock().await;
-        let step = self.unwritten_step.borrow().clone();
+        let step = self.unwritten_value.borrow().clone();
         let (Some(lease), Some(step)) = (&*lease, step) else { return };
         let call = async { self.connect().await?.update_lock(&self.permit, lease.id, &step).await };
         match with_timeout(call).await {
-            Ok(()) => self.unwritten_step.send_modify(|newest| _ = newest.take_if(|newest| *newest == step)),
+            Ok(()) => self.unwritten_value.send_modify(|newest| _ = newest.take_if(|newest| *newest == step)),
             Err(error) => tracing::warn!("the cluster lock does not name the step yet: {error}"),
         }
     }

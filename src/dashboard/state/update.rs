@@ -165,7 +165,7 @@ fn on_replay_event(state: &mut State, event: ReplayEvent) {
             let _ = update(state, Message::Recorded(*entry));
         }
         ReplayEvent::Time(at, clock) => {
-            if let Some(replay) = state.mode.time_bar_mut() {
+            if let Some(replay) = state.mode.replay_mut() {
                 replay.player.at = at;
                 replay.clock = clock;
                 if replay.player.playing && at >= replay.length {

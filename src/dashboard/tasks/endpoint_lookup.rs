@@ -16,7 +16,7 @@ use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Untrus
 use crate::poll::PollOptions;
 
 /// The pause between two lookups starts at a second, and doubles up to this.
-const MAX_PAUSE: Duration = Duration::from_secs(30);
+const MAX_LOOKUP_PAUSE: Duration = Duration::from_secs(30);
 
 /// Returns what to poll as soon as the endpoints are found.
 /// After each failure, `views` gets a view with the reason. `now` ends a pause.
@@ -45,7 +45,7 @@ async fn repeat<T, F: Future<Output = Result<T>>>(
             result => return result,
         }
         let _ = timeout(pause, now.notified()).await;
-        pause = (pause * 2).min(MAX_PAUSE);
+        pause = (pause * 2).min(MAX_LOOKUP_PAUSE);
     }
 }
 

@@ -15,7 +15,7 @@ use crate::poll::{ClusterPoller, PollHandle};
 /// Two reads are at least this far apart. It is below the default poll interval, so that no poll is skipped.
 const MIN_INTERVAL: Duration = Duration::from_millis(500);
 /// The last status stays for this time while the lock cannot be read, for example during an election.
-const MAX_AGE: Duration = Duration::from_secs(10);
+const MAX_LOCK_STATUS_AGE: Duration = Duration::from_secs(10);
 /// etcd logs and counts each refused call, so the reader pauses after one.
 const ERROR_PAUSE: Duration = Duration::from_secs(3);
 const DENIED_PAUSE: Duration = Duration::from_secs(300);
@@ -57,7 +57,7 @@ async fn read_after_each_poll(
             // Plans need this too, and the lock has shown that the user may read keys.
             poll.find_kubernetes().await;
         }
-        if result.is_ok() || read_at.elapsed() > MAX_AGE {
+        if result.is_ok() || read_at.elapsed() > MAX_LOCK_STATUS_AGE {
             let new = result.unwrap_or(LockStatus::Unknown);
             status.send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
         }

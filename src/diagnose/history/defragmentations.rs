@@ -18,7 +18,7 @@ use crate::model::{Bytes, ClusterEvidence, MemberId, MemberState, MemberView};
 /// For each member. A job that runs each minute fills this in an hour.
 const MAX_COUNT: usize = 60;
 /// The longest pause between two members in one run. OpenShift waits for 36 s.
-pub const MAX_PAUSE: Duration = Duration::from_secs(60);
+pub const MAX_MEMBER_PAUSE: Duration = Duration::from_secs(60);
 /// Two sources can differ by this much about the time of one defragmentation.
 const TOLERANCE: Duration = Duration::from_secs(2);
 
@@ -83,7 +83,7 @@ impl DefragmentationHistory {
     pub(crate) fn is_other_tool_active(&self, now: Timestamp) -> bool {
         let mut all = self.members.keys().flat_map(|id| self.watched(*id));
         all.any(|known| {
-            !known.is_planned && known.is_noticeable() && time_between(known.to, now) <= MAX_PAUSE
+            !known.is_planned && known.is_noticeable() && time_between(known.to, now) <= MAX_MEMBER_PAUSE
         })
     }
 

@@ -10,7 +10,7 @@ use crate::diagnose::history::ClusterHistory;
 use crate::model::{ClusterEvidence, MemberId, MemberState};
 
 /// The windows of the signals move with time, also without a new scrape.
-const MAX_AGE: SignedDuration = SignedDuration::from_secs(5);
+const MAX_CACHE_AGE: SignedDuration = SignedDuration::from_secs(5);
 
 /// After a change of one of these values, all signals are measured again.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -31,7 +31,7 @@ pub struct ReadingCache {
 }
 
 impl ReadingCache {
-    /// Like [`read_signals`], but the readings of scrapes can be up to [`MAX_AGE`] old.
+    /// Like [`read_signals`], but the readings of scrapes can be up to [`MAX_CACHE_AGE`] old.
     pub fn read(&mut self, view: &ClusterEvidence, history: &ClusterHistory) -> Vec<Reading> {
         let key = CacheKey {
             members: view.members.iter().map(|m| (m.id, m.state, m.metrics_at)).collect(),
@@ -40,7 +40,7 @@ impl ReadingCache {
             has_stored_totals: view.stored_totals.is_some(),
         };
         let age = view.at.duration_since(self.measured_at);
-        if key == self.key && age.is_positive() && age < MAX_AGE {
+        if key == self.key && age.is_positive() && age < MAX_CACHE_AGE {
             return read_between_scrapes(view, history, &self.readings);
         }
         *self = Self { key, measured_at: view.at, readings: read_signals(view, history).into() };

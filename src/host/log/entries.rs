@@ -20,7 +20,7 @@ use crate::model::units::time_between;
 /// Each level has its own limit, so a flood of warnings removes no election.
 const MAX_ENTRIES_OF_LEVEL: usize = 150;
 /// A line that comes after a longer pause is not a repeat.
-const MAX_PAUSE: Duration = Duration::from_secs(60);
+const MAX_REPEAT_PAUSE: Duration = Duration::from_secs(60);
 /// An entry with repeats moves to the end of the log after this time.
 const MOVE_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_KEY_CHARS: usize = 100;
@@ -51,7 +51,7 @@ impl RecentEntries {
         let max_pause = match level {
             _ if is_change => Duration::from_secs(3),
             EntryLevel::Event => Duration::from_secs(15),
-            _ => MAX_PAUSE,
+            _ => MAX_REPEAT_PAUSE,
         };
         let mut hasher = DefaultHasher::new();
         match meaning.pattern {
@@ -80,7 +80,7 @@ impl RecentEntries {
 
     /// Notes that the lines after `at` were not read.
     pub(super) fn add_gap(&mut self, at: Timestamp) {
-        self.fold(EntryLevel::Warning, 0, at, MAX_PAUSE).text = GAP.into();
+        self.fold(EntryLevel::Warning, 0, at, MAX_REPEAT_PAUSE).text = GAP.into();
     }
 
     /// Counts a line, and returns its entry.

@@ -17,7 +17,7 @@ use crate::model::units::time_between;
 use crate::os::programs;
 
 /// The kubelet tries again within five minutes.
-const MAX_AGE: Duration = Duration::from_secs(360);
+const MAX_START_ERROR_AGE: Duration = Duration::from_secs(360);
 const MAX_FILE_LINES: usize = 300;
 /// Errors with these words follow from the missing etcd.
 const RESULTS: [&str; 7] = [
@@ -56,13 +56,15 @@ pub(crate) fn read_supervisor(
     let output = command.env_clear().args(["is-active", unit]).output().ok()?;
     let state = String::from_utf8_lossy(&output.stdout).trim().parse().ok()?;
     let mut report = SupervisorReport { unit: unit.into(), state, errors: Vec::new(), file: None };
-    let since = report.is_started().then(|| format!("--since=-{}s", MAX_AGE.as_secs()));
+    let since = report.is_started().then(|| format!("--since=-{}s", MAX_START_ERROR_AGE.as_secs()));
     let filter = [&format!("--unit={unit}.service"), since.as_deref().unwrap_or("--boot")];
     let of_unit = journal_errors(&journal(&filter).unwrap_or_default(), state);
     let mut errors = of_unit.into_iter().map(|error| (error, None)).collect_vec();
     for file in files {
         let path = host.path(file);
-        if report.is_started() && modified_at(&path).is_some_and(|at| time_between(at, now) < MAX_AGE) {
+        if report.is_started()
+            && modified_at(&path).is_some_and(|at| time_between(at, now) < MAX_START_ERROR_AGE)
+        {
             let log = read_log_file(&path).unwrap_or_default();
             errors.extend(file_errors(&log, state).into_iter().map(|error| (error, Some(*file))));
         }

@@ -22,7 +22,7 @@ pub struct ConnectionFlags {
     pub etcdtop: Arc<[ConnectionFlag]>,
     /// The credentials from the config file or from this host. With other endpoints, etcdtop needs them as
     /// flags.
-    pub implied: Arc<[ConnectionFlag]>,
+    pub implied_credentials: Arc<[ConnectionFlag]>,
     pub etcdctl: Arc<[ConnectionFlag]>,
     /// Whether commands start with `sudo`.
     /// Without it they would read the variables and the config file of the user.

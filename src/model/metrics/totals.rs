@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::units::time_between;
 use crate::model::{MemberId, MetricsSample};
 
-const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3_600);
+const MAX_TOTALS_AGE: Duration = Duration::from_secs(7 * 24 * 3_600);
 const MIN_INTERVAL: Duration = Duration::from_secs(15);
 const HOUR: Duration = Duration::from_secs(3_600);
 /// A longer time between two scrapes does not show when its events have happened.
@@ -55,7 +55,7 @@ impl ClusterTotals {
 }
 
 fn thin_out(scrapes: &mut Vec<Scrape>, now: Timestamp) {
-    let expired = scrapes.partition_point(|scrape| time_between(scrape.at, now) > MAX_AGE);
+    let expired = scrapes.partition_point(|scrape| time_between(scrape.at, now) > MAX_TOTALS_AGE);
     scrapes.drain(..expired.saturating_sub(1));
     for i in (1..scrapes.len() - 1).rev() {
         let (before, after) = (scrapes[i - 1].at, scrapes[i + 1].at);

@@ -94,7 +94,7 @@ impl MetricsScraper {
                 }
             }
             // A gRPC server closes the connection, or answers with HTTP/2.
-            let may_be_grpc = self.dialer.options().metrics_url.is_none() && !http.has_response();
+            let may_be_grpc = self.dialer.options().metrics_url.is_none() && !http.has_ever_responded();
             if may_be_grpc && matches!(result, Err(ScrapeError::ConnectionLost { .. })) {
                 result = Err(ScrapeError::OnlyGrpc);
             }

@@ -32,9 +32,9 @@ impl DashboardMode {
         matches!(self, Self::Paused { .. } | Self::LookingBack { .. })
     }
 
-    /// Returns whether the data on screen is read from a recording. The last hour is one too.
+    /// Returns whether the data on screen is recorded: in a replay, and while the user looks back.
     pub(crate) const fn has_recorded_data(&self) -> bool {
-        self.time_bar().is_some()
+        self.replay().is_some()
     }
 
     pub(crate) const fn is_replay(&self) -> bool {
@@ -46,14 +46,14 @@ impl DashboardMode {
     }
 
     /// Returns the times that the user can seek, and the position in them.
-    pub(crate) const fn time_bar(&self) -> Option<&Replay> {
+    pub(crate) const fn replay(&self) -> Option<&Replay> {
         match self {
             Self::LookingBack { replay, .. } | Self::Replay(replay) => Some(replay),
             Self::Live | Self::Paused { .. } | Self::Fleet(_) => None,
         }
     }
 
-    pub(crate) const fn time_bar_mut(&mut self) -> Option<&mut Replay> {
+    pub(crate) const fn replay_mut(&mut self) -> Option<&mut Replay> {
         match self {
             Self::LookingBack { replay, .. } | Self::Replay(replay) => Some(replay),
             Self::Live | Self::Paused { .. } | Self::Fleet(_) => None,

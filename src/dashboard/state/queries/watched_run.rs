@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::dashboard::state::{Observation, Screen, State};
 use crate::diagnose::RuleId;
-use crate::diagnose::history::defragmentations::MAX_PAUSE;
+use crate::diagnose::history::defragmentations::MAX_MEMBER_PAUSE;
 use crate::model::Severity;
 use crate::model::cluster::defragmentation::Defragmentation;
 use crate::model::units::time_between;
@@ -33,7 +33,7 @@ impl WatchedRun {
         let mut started_at = view.at;
         for known in observation.defragmentations.iter().rev().filter(|known| known.is_dated()) {
             let is_repeated = steps.iter().any(|step| step.member == known.member);
-            if known.is_planned || is_repeated || time_between(known.to, started_at) > MAX_PAUSE {
+            if known.is_planned || is_repeated || time_between(known.to, started_at) > MAX_MEMBER_PAUSE {
                 break;
             }
             started_at = started_at.min(known.started_at());

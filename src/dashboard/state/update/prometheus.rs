@@ -116,7 +116,7 @@ mod tests {
             notices: Vec::new(),
         };
         update(&mut state, Message::Prometheus(PrometheusEvent::Past(Box::new(past))));
-        assert_eq!(state.mode.time_bar().unwrap().start(), start);
+        assert_eq!(state.mode.replay().unwrap().start(), start);
         show(&mut state, later(with_state(healthy(3), 1, MemberState::Hung, "accepts TCP")));
         assert_eq!(state.newest().findings_since[&key], start);
     }

@@ -94,7 +94,7 @@ pub(crate) fn start_of_last_hour(state: &State, recording: &Recording) -> State 
 /// Shows the state at another position of the recording.
 pub(crate) fn finish_seek(state: &mut State, found: Observation, at: Duration, clock: Timestamp) {
     // The user may have returned to the current time of a live cluster.
-    let Some(replay) = state.mode.time_bar_mut() else { return };
+    let Some(replay) = state.mode.replay_mut() else { return };
     replay.player.at = at;
     replay.clock = clock;
     replay.seeking = None;
@@ -179,7 +179,7 @@ pub(super) fn extend_to_now(state: &mut State) {
 }
 
 fn earliest_time(state: &State) -> Timestamp {
-    state.mode.time_bar().map_or_else(|| last_hour(state).start(), Replay::start)
+    state.mode.replay().map_or_else(|| last_hour(state).start(), Replay::start)
 }
 
 /// `at` is on the clock of recordings.
@@ -282,7 +282,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
         state.charts.evidence = None;
     }
     let is_looking_back = matches!(state.mode, DashboardMode::LookingBack { .. });
-    let Some(replay) = state.mode.time_bar_mut() else { return };
+    let Some(replay) = state.mode.replay_mut() else { return };
     let to = match id {
         ActionId::PlayPause => {
             replay.player.playing = !replay.player.playing;
@@ -320,7 +320,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
 
 fn seek(state: &mut State, to: Duration) {
     let is_looking_back = matches!(state.mode, DashboardMode::LookingBack { .. });
-    let Some(replay) = state.mode.time_bar_mut() else { return };
+    let Some(replay) = state.mode.replay_mut() else { return };
     if is_looking_back && to >= replay.length {
         return back_to_live(state);
     }
@@ -331,7 +331,7 @@ fn seek(state: &mut State, to: Duration) {
 
 /// Seeks to a typed time, such as `14:02:30` or `+5m`, or says why that is not possible.
 pub(super) fn go_to(state: &mut State, target: SeekTarget, typed: &str) {
-    let replay = state.mode.time_bar().cloned().unwrap_or_else(|| last_hour(state));
+    let replay = state.mode.replay().cloned().unwrap_or_else(|| last_hour(state));
     if let Some(position) = position_of(state, &replay, target) {
         open_last_hour(state);
         seek(state, position);

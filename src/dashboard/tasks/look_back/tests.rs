@@ -56,7 +56,7 @@ impl Dashboard {
                 if let Some(message) = self.look_back.seek(to, self.recorder.recent(), &self.state) {
                     update(&mut self.state, message);
                 }
-                while self.state.mode.time_bar().is_some_and(|r| r.seeking.is_some()) {
+                while self.state.mode.replay().is_some_and(|r| r.seeking.is_some()) {
                     for message in self.runtime.block_on(self.look_back.next(&self.state)) {
                         update(&mut self.state, message);
                     }

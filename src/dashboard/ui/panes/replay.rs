@@ -14,13 +14,13 @@ use crate::model::units::age;
 
 /// Returns 0 without a replay.
 pub fn height(state: &State) -> u16 {
-    u16::from(state.mode.time_bar().is_some())
+    u16::from(state.mode.replay().is_some())
 }
 
 const MIN_WIDTH: u16 = 12;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let Some(replay) = state.mode.time_bar() else { return };
+    let Some(replay) = state.mode.replay() else { return };
     let theme = canvas.theme;
     let is_looking_back = matches!(state.mode, DashboardMode::LookingBack { .. });
     // The last hour of a live cluster is not played.

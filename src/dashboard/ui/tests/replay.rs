@@ -203,7 +203,7 @@ fn goes(s: &mut State, keys: &str) -> Option<u64> {
             }
         }
     }
-    if let Some(replay) = s.mode.time_bar_mut() {
+    if let Some(replay) = s.mode.replay_mut() {
         replay.seeking = None;
     }
     to
@@ -260,19 +260,19 @@ fn keys_seek_in_the_replay() {
     }
     assert_eq!(to.last(), Some(&Effect::Seek(Duration::from_secs(94))));
     let mut s = at(64);
-    assert_eq!(s.mode.time_bar().unwrap().player.speed_label(), "x1");
+    assert_eq!(s.mode.replay().unwrap().player.speed_label(), "x1");
     press(&mut s, "+ + -");
-    assert_eq!(s.mode.time_bar().unwrap().player.speed_label(), "x2");
+    assert_eq!(s.mode.replay().unwrap().player.speed_label(), "x2");
     assert_eq!(s.shown.interval, Duration::from_secs(1), "the pause between polls was what it was");
 }
 
 #[test]
 fn replay_stops_at_the_end_and_play_restarts_it() {
     let mut s = at(64);
-    let length = s.mode.time_bar().unwrap().length;
-    let end = s.mode.time_bar().unwrap().clock;
+    let length = s.mode.replay().unwrap().length;
+    let end = s.mode.replay().unwrap().clock;
     update(&mut s, Message::Replay(ReplayEvent::Time(length, end)));
-    assert!(!s.mode.time_bar().unwrap().player.playing);
+    assert!(!s.mode.replay().unwrap().player.playing);
     assert!(s.toasts.current.as_ref().unwrap().text.contains("the end of the recording"));
     // A message uses the real time, because the time of the recording stands still.
     let later = s.wall_time.checked_add(Duration::from_secs(5)).unwrap();

@@ -25,7 +25,7 @@ const MIN_SAMPLE_KEYS: u64 = 1_024;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The sample ends when etcd has visited this many keys of its index for it.
 const MAX_SAMPLE_VISITS: u64 = 2_000_000;
-pub(in crate::ops) const MAX_PAUSE: Duration = Duration::from_secs(1);
+pub(in crate::ops) const MAX_DELETE_PAUSE: Duration = Duration::from_secs(1);
 
 pub(in crate::ops) const NO_PERMISSION: &str =
     "permission denied: use a user whose role may read and write these keys";
@@ -202,7 +202,7 @@ impl Deletion<'_> {
                 None => batches.extend(batch.chunks(batch.len().div_ceil(2)).rev()),
             }
             // Other clients, followers and watchers get half of the time.
-            sleep(started_at.elapsed().min(MAX_PAUSE)).await;
+            sleep(started_at.elapsed().min(MAX_DELETE_PAUSE)).await;
         }
         Ok(changed)
     }

@@ -21,7 +21,7 @@ use crate::model::{ClusterEvidence, ClusterId, Revision};
 use crate::ops::call::CallContext;
 use crate::ops::event::Progress;
 use crate::ops::lock::{self, voter_for_reads};
-use crate::ops::operations::delete::call::{MAX_PAUSE, NO_PERMISSION};
+use crate::ops::operations::delete::call::{MAX_DELETE_PAUSE, NO_PERMISSION};
 use crate::ops::operations::delete::reclaim_commands;
 use crate::ops::outcome::StepStats;
 use crate::ops::plan::builder::PlanError;
@@ -227,7 +227,7 @@ impl PerfCheck<'_> {
                     leases = &leases[batch.len()..];
                     advanced_at = Instant::now();
                     // Other clients, followers and watchers get half of the time.
-                    sleep(sent_at.elapsed().min(MAX_PAUSE)).await;
+                    sleep(sent_at.elapsed().min(MAX_DELETE_PAUSE)).await;
                 }
                 count(&connection, &prefix).await
             };

@@ -25,7 +25,7 @@ const BLOCK: usize = 1 << 20;
 /// Number of blocks in memory. The writer fills one, writes one and scans one, while two wait.
 const BLOCKS: usize = 5;
 /// The longest pause after a block. All pauses add at most about 10 s for each GiB.
-const MAX_PAUSE: Duration = Duration::from_millis(10);
+const MAX_BLOCK_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DiskLimits {
@@ -244,7 +244,7 @@ fn write_blocks(
         if syncs_each_block {
             file.sync_data().map_err(|e| disk_error("cannot write", path, &e))?;
             // Leave the disk to etcd for up to half of the time.
-            std::thread::sleep(started_at.elapsed().min(MAX_PAUSE));
+            std::thread::sleep(started_at.elapsed().min(MAX_BLOCK_PAUSE));
         }
         let free = DirectorySpace::from_file(&file).ok().map(|space| space.free);
         if let Some(free) = free.filter(|free| is_shared && *free < limits.spare) {

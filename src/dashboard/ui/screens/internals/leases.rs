@@ -13,7 +13,7 @@ use crate::model::keys::leases::{LeaseList, LeaseView};
 use crate::model::units::thousands;
 
 /// An older list says when it was read.
-const MAX_AGE: Duration = Duration::from_secs(3);
+const MAX_LEASE_LIST_AGE: Duration = Duration::from_secs(3);
 const BAR_COLUMN: u16 = 19;
 
 /// Returns the rows that the heading and all known leases need.
@@ -78,7 +78,7 @@ pub fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, list:
         count if count > shown.into() => format!("{shown} of {}, the next to expire", thousands(count)),
         _ => "time left, and the keys that expire with it".into(),
     };
-    if state.shown.time_since(list.at) > MAX_AGE {
+    if state.shown.time_since(list.at) > MAX_LEASE_LIST_AGE {
         note += &format!("   as of {}", state.format_time(list.at, "%H:%M:%S"));
     }
     canvas.text(area, 10, &note, theme.muted);
