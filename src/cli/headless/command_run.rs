@@ -255,3 +255,36 @@ fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String {
     }
     out
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ops::OperationEvent;
+    use crate::testing::{running_defrag, test_time};
+
+    #[test]
+    fn json_of_a_successful_run_has_the_failure_of_the_journal() {
+        let mut operation = running_defrag();
+        operation.apply(OperationEvent::JournalFailed { reason: "disk full".into() }, test_time());
+        let run = CommandRun {
+            command: "defrag",
+            cluster: String::new(),
+            context: None,
+            cluster_id: None,
+            started_at: test_time(),
+            start: Instant::now(),
+            result: RunResult::Done,
+            reason: None,
+            exit: Exit::Done,
+            last_line: None,
+            effect: None,
+            plan: None,
+            is_plan_shown: false,
+            operation: Some(operation),
+            old_snapshots: OldSnapshots::default(),
+            is_pruned: true,
+            change: None,
+        };
+        assert_eq!(serde_json::to_value(run.report()).unwrap()["journal_error"], "disk full");
+    }
+}
