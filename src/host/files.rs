@@ -68,7 +68,7 @@ pub(super) fn read_text(path: impl AsRef<Path>) -> String {
 }
 
 /// Like [`read_text`], for a file in the directory of a process or a thread. A search reads hundreds of them.
-pub(super) fn read_process_file(directory: &Path, name: &'static str) -> String {
+pub(super) fn read_process_file(directory: &Path, name: &str) -> String {
     String::from_utf8_lossy(&files::read_from_kernel(&directory.join(name)).unwrap_or_default()).into_owned()
 }
 

@@ -122,7 +122,7 @@ impl HostProcess {
         self.directory.join(below)
     }
 
-    pub(crate) fn read(&self, file: &'static str) -> String {
+    pub(crate) fn read(&self, file: &str) -> String {
         read_process_file(&self.directory, file)
     }
 

@@ -110,7 +110,7 @@ fn sockets_at(address: SocketAddr, sockets: &[TcpSocket]) -> HashSet<u64> {
 }
 
 /// Finds the process of each member by its start time, which also works behind a proxy or a published port.
-/// Without `/metrics`, or for an untrusted process, the sockets of the endpoint show the process.
+/// Without `/metrics`, for k3s, and for an untrusted process, the sockets of the endpoint show the process.
 pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberProcess>>> {
     if !IS_LINUX {
         // A plan must say that the disk of a member that may run here is not checked.

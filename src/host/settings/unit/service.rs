@@ -34,12 +34,13 @@ impl<'a> ServiceUnit<'a> {
         let mut files = vec![paths.find(|unit| host.path(unit).exists())?];
         files.extend(find_drop_ins(host, &names));
         let mut text = files.iter().filter_map(|file| host.read(file).ok()).join("\n");
-        for (specifier, value) in
+        if text.contains('%') { for (specifier, value) in
             [("%p", prefix), ("%i", instance), ("%N", name), ("%n", &names[0]), ("%H", &host.host_name)]
         {
             text = text.replace(specifier, value);
         }
-        let text = join_lines(&text.replace("%I", &instance.replace('-', "/")), " ");
+text = text.replace("%I", &instance.replace('-', "/")); }
+        let text = join_lines(&text, " ");
         Some(Self { host, name: name.into(), files, text })
     }
 
