@@ -34,12 +34,14 @@ impl<'a> ServiceUnit<'a> {
         let mut files = vec![paths.find(|unit| host.path(unit).exists())?];
         files.extend(find_drop_ins(host, &names));
         let mut text = files.iter().filter_map(|file| host.read(file).ok()).join("\n");
-        if text.contains('%') { for (specifier, value) in
-            [("%p", prefix), ("%i", instance), ("%N", name), ("%n", &names[0]), ("%H", &host.host_name)]
-        {
-            text = text.replace(specifier, value);
+        if text.contains('%') {
+            for (specifier, value) in
+                [("%p", prefix), ("%i", instance), ("%N", name), ("%n", &names[0]), ("%H", &host.host_name)]
+            {
+                text = text.replace(specifier, value);
+            }
+            text = text.replace("%I", &instance.replace('-', "/"));
         }
-text = text.replace("%I", &instance.replace('-', "/")); }
         let text = join_lines(&text, " ");
         Some(Self { host, name: name.into(), files, text })
     }
