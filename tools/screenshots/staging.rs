@@ -176,9 +176,9 @@ fn slow_disk(hosts: &StagingHosts, directory: &Path) -> Result<()> {
 
 pub fn save_screenshots(directory: &Path) -> Result<()> {
     let hosts = StagingHosts::start()?;
-    hung_member(&hosts, directory)?;
-    // The order matters. Load would list the bursts as slow requests, and a slow disk would change the plan.
+    // The order matters. Load would list the bursts as slow requests, and a fault stays in the next pictures.
     heavy_reader(&hosts, directory)?;
     rolling_defragmentation(&hosts, directory)?;
+    hung_member(&hosts, directory)?;
     slow_disk(&hosts, directory)
 }
