@@ -161,7 +161,7 @@ async fn wait_for_turn(args: &[&str]) {
     first.while_running(call.wait()).await;
     let mut second = hosts[1].start(args);
     let mut messages = BufReader::new(second.child.stderr.take().unwrap()).lines();
-    while !messages.next_line().await.unwrap().unwrap().contains("waiting: another") {}
+    while !messages.next_line().await.unwrap().unwrap().contains("that operation is ") {}
     // This job ends when it has seen a sign of life. The second one has then seen it too.
     JobHost::new(cluster.endpoints_text()).expect_exit(0, &["defrag", "--yes", "--member", "m1"]).await;
     drop(call);

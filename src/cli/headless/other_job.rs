@@ -51,6 +51,9 @@ pub(super) async fn wait(plan: &Plan, poll: &PollHandle) -> Result<bool, NotStar
             }
             continue;
         };
+        if previous.is_none() {
+            stderr_line!("etcdtop: that operation is {}, by {}", other.title, other.by);
+        }
         // A killed process leaves the cluster lock, but neither changes nor renews it.
         let seconds_left = read_seconds_left(poll).await;
         let is_alive = !other.has_lock
