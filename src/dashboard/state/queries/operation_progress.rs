@@ -39,6 +39,17 @@ pub struct StepProgress {
 }
 
 impl StepProgress {
+    /// Returns whether the step is still running, clearly after its expected end.
+    fn is_overdue(&self) -> bool {
+        const TOLERANCE: Duration = Duration::from_secs(2);
+        match (&self.state, self.span, self.estimate) {
+            (StepState::Running(_), Some((from, to)), Some(estimate)) => {
+                to.saturating_sub(from) > estimate.saturating_add(TOLERANCE)
+            }
+            _ => false,
+        }
+    }
+
     pub const fn is_ended(&self) -> bool {
         matches!(self.state, StepState::Ended(..))
     }
@@ -188,6 +199,9 @@ impl OperationProgress {
 
     /// Returns `None` if unknown, or if the operation takes longer than expected.
     pub fn left(&self) -> Option<Duration> {
+        if self.steps.iter().any(StepProgress::is_overdue) {
+            return None;
+        }
         self.expected?.checked_sub(self.elapsed).filter(|left| *left >= Duration::from_secs(1))
     }
 

@@ -186,6 +186,14 @@ fn each_member_appears_once_in_each_pane_and_works_from_the_moment_of_the_call()
 }
 
 #[test]
+fn time_left_is_unknown_while_a_step_is_overdue() {
+    let mut s = rolling(4_800);
+    update(&mut s, Message::Tick(at(9_000)));
+    let shown = text(&mut s, 120, 40);
+    assert!(shown.contains("  2 of 3\n"), "{shown}");
+}
+
+#[test]
 fn progress_bar_never_moves_back() {
     let cells = |ms| text(&mut rolling(ms), 80, 24).lines().nth(1).unwrap().matches('█').count();
     let lengths: Vec<_> = (0..16).map(|i| cells(i * 500)).collect();
