@@ -18,6 +18,7 @@ use crate::model::{MemberState, VerdictKind};
 use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::operation::{Operation, StepState};
 use crate::ops::journal::other_operation::OtherOperation;
+use crate::ops::last_snapshot;
 
 /// A reason gets up to two rows.
 const MAX_LINES: usize = 2;
@@ -262,7 +263,7 @@ fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         facts.push(format!("db {size} of {quota} ({}){full}", percent(size.share_of(quota))));
     }
     canvas.side_by_side(area, &facts, theme.text);
-    let mut facts = Vec::from_iter(last_snapshot(state));
+    let mut facts = Vec::from_iter(describe_last_snapshot(state));
 
     if !view.is_from_prometheus {
         facts.push("read-write".into());
@@ -274,15 +275,24 @@ fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 }
 
 /// Returns a text such as `snapshot 6 h ago, verified`. The result is `None` if unknown.
-fn last_snapshot(state: &State) -> Option<String> {
+fn describe_last_snapshot(state: &State) -> Option<String> {
     let cluster = state.shown.view.cluster_id?;
-    let Some(Ok(_)) = &state.shown.snapshots.listing else { return None };
-    let Some(newest) = state.shown.snapshots.newest(cluster) else { return Some("no snapshot here".into()) };
-    let old = state.shown.time_since(newest.taken_at);
-    let word = if state.shown.snapshots.is_verified(newest) { "verified" } else { "not verified" };
+    let snapshots = &state.shown.snapshots;
+    let Some(Ok(_)) = &snapshots.listing else { return None };
+    let journal = &state.shown.operations.history;
+    let last = last_snapshot(journal, &state.session.snapshot_path, snapshots.saved(), Some(cluster));
+    let (taken_at, detail) = match (snapshots.newest(cluster), last) {
+        (newest, Some((at, Some(file)))) if newest.is_none_or(|newest| newest.path != file) => {
+            (at, "in another directory")
+        }
+        (Some(newest), _) if snapshots.is_verified(newest) => (newest.taken_at, "verified"),
+        (Some(newest), _) => (newest.taken_at, "not verified"),
+        (None, _) => return Some("no snapshot here".into()),
+    };
+    let old = state.shown.time_since(taken_at);
     // The age has no seconds, because this row is always visible.
     let when = if old < Duration::from_secs(60) { "just now".into() } else { format!("{} ago", age(old)) };
-    Some(format!("snapshot {when}, {word}"))
+    Some(format!("snapshot {when}, {detail}"))
 }
 
 /// Returns a text such as `polled 15 s ago, every 1 min`. The result is `None` with an interval of a second.

@@ -112,3 +112,15 @@ fn snapshot_that_was_modified_after_its_verification_is_not_shown_as_verified() 
     let screen = text(&mut s, 120, 40);
     assert!(screen.contains("changed after it was verified") && !screen.contains('✓'), "{screen}");
 }
+
+#[test]
+fn header_counts_a_snapshot_in_another_directory() {
+    let mut s = super::operation::rolling(9_000);
+    press(&mut s, "4");
+    s.shown.snapshots.listing = Some(Ok(crate::snapshot::DirectoryListing::default()));
+    assert!(text(&mut s, 120, 40).contains("no snapshot here"));
+    s.shown.operations.history.last_snapshot = Some(s.shown.view.at);
+    s.shown.operations.history.last_snapshot_file = Some("/backups/new.db".into());
+    let screen = text(&mut s, 120, 40);
+    assert!(screen.contains("snapshot just now, in another directory"), "{screen}");
+}
