@@ -55,7 +55,7 @@ pub(super) struct Terminal<'a> {
     pub(super) guard: TerminalGuard,
     pub(super) signals: &'a mut Signals,
     pub(super) input: TerminalInput,
-    /// They are printed at the very end, because the fleet may need the terminal after a cluster.
+    /// Printed at the exit, because the user can still return from a cluster to the fleet.
     pub(super) reminders: ReplacementReminders,
     print: PrintLine,
 }

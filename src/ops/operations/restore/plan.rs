@@ -77,7 +77,7 @@ impl<'a> RestorePlan<'a> {
     }
 
     /// `ask` gets the user's confirmation for the member with this name, or returns why there is none.
-    /// It is not called if a check blocks, or if an earlier run has done all steps.
+    /// The user is not asked if a check blocks, or if an earlier run has done all steps.
     pub fn confirm(
         self,
         ask: impl FnOnce(&str, &RestoreChecks) -> Result<(), String>,
