@@ -1,18 +1,16 @@
 //! A gRPC connection to one member, and the calls that only read.
 
+mod channel;
 mod token;
 
 use std::error::Error;
-use std::future::ready;
 use std::time::Duration;
 
 use etcd_client::{Client, ConnectOptions, GetOptions, PermissionType};
-use http::Uri;
-use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Endpoint as TonicEndpoint;
-use tower::service_fn;
 
+use self::channel::StreamChannel;
 use self::token::TokenRenewal;
 use super::connection_options::MIN_KEEPALIVE;
 use super::error::EtcdError;
@@ -101,14 +99,7 @@ impl Dialer {
             .initial_stream_window_size(window_size(self.latency))
             // The unread events of a watch must not block the other calls.
             .initial_connection_window_size(MIN_WINDOW + window_size(self.latency));
-        // The channel gets exactly one stream. Otherwise tonic would reconnect on its own, and the caller
-        // would not learn why the first connection broke.
-        let mut stream = Some(TokioIo::new(stream));
-        let connector = service_fn(move |_: Uri| {
-            ready(stream.take().ok_or_else(|| std::io::Error::other("the connection was closed")))
-        });
-        let channel = settings.connect_with_connector(connector);
-        let channel = match timeout(options.dial_timeout, channel).await {
+        let channel = match timeout(options.dial_timeout, StreamChannel::connect(settings, stream)).await {
             Ok(Ok(channel)) => channel,
             Ok(Err(e)) => return Err(transport_error(&e, &last_error)),
             Err(_) => return Err(EtcdError::Hung { after: options.dial_timeout }),

@@ -10,6 +10,7 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
@@ -339,6 +340,8 @@ pub(super) struct MemberStream {
     pub(super) last_error: LastError,
     expected_name: String,
     own_defect: Option<OwnDefect>,
+    /// Sends nothing. Its receivers see when it is dropped.
+    open: watch::Sender<()>,
 }
 
 impl MemberStream {
@@ -348,7 +351,22 @@ impl MemberStream {
         name: &str,
         own_defect: Option<OwnDefect>,
     ) -> Self {
-        Self { io, certificate, last_error: LastError::default(), expected_name: name.to_owned(), own_defect }
+        Self {
+            io,
+            certificate,
+            last_error: LastError::default(),
+            expected_name: name.to_owned(),
+            own_defect,
+            open: watch::Sender::new(()),
+        }
+    }
+
+    /// Returns a future that finishes when the stream is dropped.
+    pub(super) fn closed(&self) -> impl Future<Output = ()> + use<> {
+        let mut open = self.open.subscribe();
+        async move {
+            let _ = open.changed().await;
+        }
     }
 
     fn keep_error<T>(&self, result: Poll<io::Result<T>>) -> Poll<io::Result<T>> {

@@ -13,8 +13,9 @@ use jiff::Timestamp;
 use tokio::time::timeout;
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
-use tower::{BoxError, ServiceExt, service_fn};
+use tower::{BoxError, service_fn};
 
+use super::channel::StreamChannel;
 use crate::host::log::own_calls::{PendingCall, record_refusal};
 use crate::model::units::time_between;
 
@@ -41,7 +42,7 @@ struct TokenLifetime {
 
 impl TokenRenewal {
     /// Returns a channel that notes the token of each call, and records the calls that authentication refuses.
-    pub(super) fn observe(&self, channel: tonic::transport::Channel) -> Channel {
+    pub(super) fn observe(&self, channel: StreamChannel) -> Channel {
         let renewal = self.clone();
         Channel::Custom(BoxCloneSyncService::new(service_fn(move |request: Request<Body>| {
             let sent_at = Timestamp::now();
@@ -51,7 +52,7 @@ impl TokenRenewal {
             let has_secret =
                 request.headers().contains_key("token") || request.uri().path().ends_with("/Authenticate");
             let mut pending = has_secret.then(|| PendingCall::new(sent_at));
-            let call = channel.clone().oneshot(request);
+            let call = channel.clone().send(request);
             async move {
                 let response = call.await?;
                 note_status(response.headers(), sent_at);
