@@ -74,6 +74,10 @@ async fn check_counts_and_names(version: &str) {
         let names = run(&host, &["keys", "/registry/pods/", "--list", "--limit", &limit.to_string()]).await;
         assert_eq!(names, json!({"keys": pods.clone().sorted().take(limit).collect_vec(), "more": more}));
     }
+    for args in [&["keys", "pods"][..], &["keys", "pods", "--list"]] {
+        let output = host.expect_exit(0, args).await.all();
+        assert!(output.contains("no key starts with pods"), "{output}");
+    }
 }
 
 test_each_version!(counts_and_names_are_right, check_counts_and_names);

@@ -137,16 +137,22 @@ fn with_reader(
 
 async fn print_counts(member: &MemberReader, args: &KeysArgs, format: OutputFormat) -> Result<()> {
     let counts = Activity::new("counting the keys").run(count_keys(member, args.prefix.as_bytes())).await?;
-    if counts.total == 0 && !args.prefix.is_empty() {
-        stderr_line!(
-            "etcdtop: no key starts with {}; without a prefix, this command shows the whole paths",
-            args.prefix.display()
-        );
+    if counts.total == 0 {
+        report_no_match(args);
     }
     let rows = GroupRows::new(&counts.level, &counts.groups, &counts.total, args.limit, format);
     let text =
         rows.format_table(["KEYS", "SHARE"], |keys| [thousands(*keys), percent(share(*keys, counts.total))]);
     print_result(format, &text, &KeysJson { member_id: member.id, rows: rows.map(|keys| CountJson { keys }) })
+}
+
+fn report_no_match(args: &KeysArgs) {
+    if !args.prefix.is_empty() {
+        stderr_line!(
+            "etcdtop: no key starts with {}; without a prefix, this command shows the whole paths",
+            args.prefix.display()
+        );
+    }
 }
 
 async fn print_sizes(
@@ -213,6 +219,9 @@ async fn print_names(member: &MemberReader, args: &KeysArgs, format: OutputForma
             keys.extend(page.iter().map(ToString::to_string));
         }
     };
+    if remaining == limit {
+        report_no_match(args);
+    }
     if format != OutputFormat::Table {
         return print_json(&NamesJson { keys, more });
     }
