@@ -102,15 +102,17 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
         _ => None,
     });
     let defragmented = plan.steps.iter().filter(|s| s.action.defragmented_member().is_some()).collect_vec();
-    let subject = match defragmented[..] {
-        [only] => only.member_name.as_deref().unwrap_or("The member"),
-        _ => "One member at a time",
+    let stall = match defragmented[..] {
+        [only] => {
+            format!("{} stops responding for a time", only.member_name.as_deref().unwrap_or("The member"))
+        }
+        _ => "Members stop responding, one at a time".to_owned(),
     };
     // Without a row for each member, the sentence has the longest time.
     let longest = defragmented.iter().filter_map(|step| step.forecast).max_by_key(|stall| stall.longest());
     let waits = match longest {
-        Some(forecast) if !has_member_rows(plan) => format!("{subject} does not respond ({forecast})."),
-        _ => format!("{subject} does not respond meanwhile."),
+        Some(forecast) if !has_member_rows(plan) => format!("{stall} ({forecast})."),
+        _ => format!("{stall}."),
     };
     let sentences = match (&plan.request, compaction) {
         _ if plan.steps.is_empty() && dialog.empty_field().is_none() => Vec::new(),
