@@ -98,12 +98,18 @@ async fn full_quota_and_failed_requests_are_found() {
     let cluster = TestCluster::start(spec).await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
-    let client = client(&cluster).await;
-    puts(&client, 540, 1_000, 100 << 10).await;
-    diagnosis_watch.wait_for_finding("quota_nearly_full", |f| f.severity >= Severity::Warning).await;
-    let _writer = BackgroundPuts::start(&client, 8);
+    let mut client = client(&cluster).await;
     let mut kv = client.kv_client();
     let value = vec![b'x'; 100 << 10];
+    // A put that times out may still be applied, so a fixed number of puts can reach the quota.
+    for key in 0.. {
+        if client.status().await.unwrap().db_size() >= 54 << 20 {
+            break;
+        }
+        put_unless_full(&mut kv, &format!("fill/{key}"), &value).await.unwrap();
+    }
+    diagnosis_watch.wait_for_finding("quota_nearly_full", |f| f.severity >= Severity::Warning).await;
+    let _writer = BackgroundPuts::start(&client, 8);
     while put_unless_full(&mut kv, "more", &value).await.is_some() {}
     let alarm = diagnosis_watch.wait_for_finding("alarm_nospace", |_| true).await;
     assert_eq!((alarm.severity, alarm.next.action()), (Severity::Critical, Some(&Action::Recover)));
