@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::support::capacity::reserve_blocking;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, program};
 use crate::support::fake::{FakeEtcd, FakeReplies};
 use crate::support::held_call::HeldCall;
 use crate::support::operate::fill;
@@ -17,8 +17,8 @@ use crate::support::process::{children, is_alive, send, wait_for_process};
 use crate::support::proxy::{FaultProxy, ProxyFault, behind_proxies, endpoints_of};
 use crate::support::pty::{DETECT_PASTES, Pty};
 use crate::support::stalled_defragmentation::StalledDefragmentation;
-use crate::support::wait_for;
 use crate::support::wrapped_etcd::WrappedEtcd;
+use crate::support::{clean_command, wait_for};
 
 /// A cluster, and a directory for the journal and snapshots of etcdtop.
 pub struct OperationTest {
@@ -89,7 +89,7 @@ impl OperationTest {
             "cd {0} && mount -t tmpfs -o size={size} none {0} && cd {0} && {{ {prepare}; }} && exec {1} \
                 --endpoints {2}",
             directory.display(),
-            crate::support::cluster::program().display(),
+            program().display(),
             self.endpoints
         );
         let env = self.env();
@@ -490,6 +490,22 @@ fn defragmentation_runs_while_the_disk_of_the_journal_is_full() {
         log.contains("defragment")
     });
     assert!(is_defragmented, "no member was defragmented");
+}
+
+#[test]
+#[ignore = "make test-rest: user namespaces"]
+fn job_prints_one_event_for_a_full_disk_under_the_journal() {
+    let test = OperationTest::start(SandboxOptions { members: 1, ..SandboxOptions::default() });
+    let script = r#"mount -t tmpfs -o size=64k,mode=700 none "$XDG_STATE_HOME" || exit
+        head -c 1m /dev/zero > "$XDG_STATE_HOME/junk"
+        exec "$0" --endpoints "$1" defrag --yes -o jsonl"#;
+    let mut job = clean_command("unshare");
+    job.args(["-Urm", "sh", "-c", script]).arg(program()).arg(&test.endpoints).envs(test.env());
+    let output = job.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let events = String::from_utf8(output.stdout).unwrap();
+    let failures: Vec<_> = events.lines().filter(|event| event.contains(r#""journal_failed""#)).collect();
+    assert!(matches!(failures[..], [event] if event.contains("No space left on device")), "{events}");
 }
 
 #[test]
