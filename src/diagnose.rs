@@ -20,7 +20,7 @@ pub(crate) mod upgrade;
 mod verdict;
 
 pub use diagnoser::{Diagnoser, Diagnosis};
-pub use evidence::{LatestSnapshot, Sources, kept_revisions};
+pub use evidence::{LatestSnapshot, MAX_SNAPSHOT_AGE, Sources, kept_revisions};
 pub use evidence::{NotRead, describe_unread_clients, list_not_read};
 pub use finding::life::{Episode, Life, LifeStage};
 pub use finding::measurement::{Direction, Measurement, Unit};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::advice::next_step::{Action, Means, NextStep};
-use crate::diagnose::evidence::{Evidence, LatestSnapshot};
+use crate::diagnose::evidence::{Evidence, LatestSnapshot, MAX_SNAPSHOT_AGE};
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
@@ -24,7 +24,6 @@ pub const RULES: &[Rule] = &[Rule {
     find: no_backup,
 }];
 
-const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(24 * 3600);
 const MAX_DRILL_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 
 fn no_backup(input: &Evidence<'_>, found: &mut FindingCollector) {

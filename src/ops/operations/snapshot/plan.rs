@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::{TIME_IN_NAME, VerifyLevel};
+use crate::diagnose::MAX_SNAPSHOT_AGE;
 use crate::model::text::shell_quoted;
 use crate::model::units::{age, thousands, time_between};
 use crate::model::{ClusterEvidence, MemberId, MemberView, Role};
@@ -17,8 +18,6 @@ use crate::ops::table::StepKind;
 use crate::ops::table::properties::SnapshotFirst;
 use crate::snapshot::cluster_in_name;
 
-/// Backup practice is one snapshot every 1 to 24 h.
-const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(24 * 3600);
 /// A warning that asks for a snapshot first is answered by a snapshot of up to this age.
 const NEW_SNAPSHOT_AGE: Duration = Duration::from_secs(3600);
 
