@@ -18,7 +18,7 @@ use crate::model::log::{Cause, LogEvent, LogReport};
 use crate::model::units::time_between;
 
 /// The kubelet starts a container again within five minutes. An older error may be about other data.
-const MAX_ERROR_AGE: Duration = Duration::from_secs(600);
+const MAX_EXIT_ERROR_AGE: Duration = Duration::from_secs(600);
 /// A panic has no time, so etcd can write a file shortly after the last time in its log.
 const MARGIN: SignedDuration = SignedDuration::from_secs(1);
 
@@ -112,7 +112,7 @@ pub(super) fn forget_old_error(
     let has_new_settings = settings_changed_at > Some(at);
     let is_old = if known.row().remedy.needs_new_data() {
         // etcd logs this error only if it has no WAL.
-        has_new_settings || time_between(at, now) > MAX_ERROR_AGE || known == Cause::AlreadyBootstrapped
+        has_new_settings || time_between(at, now) > MAX_EXIT_ERROR_AGE || known == Cause::AlreadyBootstrapped
     } else {
         has_new_settings && known == Cause::NoPermission
     };

@@ -179,7 +179,10 @@ pub(super) fn extend_to_now(state: &mut State) {
 }
 
 fn earliest_time(state: &State) -> Timestamp {
-    state.mode.replay().map_or_else(|| last_hour(state).start(), Replay::start)
+    match state.mode.replay() {
+        Some(replay) => replay.start(),
+        None => last_hour(state).start(),
+    }
 }
 
 /// `at` is on the clock of recordings.
