@@ -51,6 +51,7 @@ use commands::{config, dashboard, diagnose, fleet, lab, record, replay};
 /// Runs the command. Prints its error, if any, on standard error.
 pub fn run(cli: &Cli) -> Exit {
     let exit = run_command(cli).unwrap_or_else(|error| report_error(cli, &error));
+    output::warn_about_hung_mounts();
     output::activity_line::stop();
     logging::flush();
     output::flush();
@@ -59,6 +60,7 @@ pub fn run(cli: &Cli) -> Exit {
 
 /// Prints the error, notes it in `--metrics-file`, and returns its exit code.
 fn report_error(cli: &Cli, error: &Report) -> Exit {
+    output::warn_about_hung_mounts();
     let text = format!("etcdtop: {error:#}");
     if error.is::<SandboxError>() || matches!(error.downcast_ref(), Some(ConfigError::SeveralEtcds(_))) {
         // An error may contain several lines from the log of a member.

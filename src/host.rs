@@ -20,6 +20,7 @@ mod settings;
 mod sockets;
 mod sudo;
 
+pub use crate::os::mounts::{PROBE_ARGUMENT, probe_main};
 pub(crate) use data::disks::may_share_disk_with_etcd;
 pub use data::reader::DataReader;
 pub use data::repair_evidence::{MemberFiles, RememberedState, read_repair_evidence};

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use etcdtop::cli::{self, Cli};
-use etcdtop::{lab, sandbox};
+use etcdtop::{host, lab, sandbox};
 use rustix::process::{Resource, Rlimit, setrlimit};
 
 fn main() -> ExitCode {
@@ -21,6 +21,10 @@ fn main() -> ExitCode {
         }
         Some(first) if first == lab::READER_ARGUMENT => {
             return lab::reader_main(args).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+        }
+        Some(first) if first == host::PROBE_ARGUMENT => {
+            host::probe_main();
+            return ExitCode::SUCCESS;
         }
         _ => {}
     }

@@ -10,6 +10,7 @@ pub mod files;
 mod linux;
 #[cfg(target_os = "macos")]
 mod macos;
+pub mod mounts;
 mod paths;
 pub mod programs;
 pub mod signals;

@@ -10,7 +10,7 @@ use itertools::Itertools;
 use super::global_args::GlobalArgs;
 use super::plugin;
 use super::runtime::DIRECTORY_TIMEOUT;
-use crate::cli::output::{fitted_sentence, terminal_width};
+use crate::cli::output::{fitted_sentence, terminal_width, warn_about_hung_mounts};
 use crate::config::{
     HostFiles, Inputs, Origin, OutputFormat, Settings, env, journal_directory, load, load_for_pods,
     load_without_cluster,
@@ -65,6 +65,7 @@ pub fn warn(settings: &Settings) {
     for warning in &settings.warnings {
         warning!("{warning}");
     }
+    warn_about_hung_mounts();
     if let Origin::Host { what, path } = &settings.endpoints.origin {
         let text = format!(
             "etcdtop: found {} on this host ({what}, {}); use --endpoints for another cluster",

@@ -16,6 +16,7 @@ use serde::Serialize;
 use crate::config::OutputFormat;
 use crate::model::text::{printable, printable_json, printable_lines};
 use crate::ops::plan::conditions::Refusal;
+use crate::os::mounts;
 use crate::snapshot::PruneResult;
 
 pub use self::error_reports::install_error_reports;
@@ -80,4 +81,11 @@ pub fn report_removal(result: &PruneResult) -> bool {
 
 pub fn print_warning(text: &str) {
     warning!("{text}");
+}
+
+/// Names each mount that was skipped since the last call.
+pub fn warn_about_hung_mounts() {
+    for warning in mounts::take_warnings() {
+        warning!("{warning}");
+    }
 }

@@ -41,6 +41,11 @@ impl Inputs<'_> {
         let value = (self.env)(name).filter(|text| !text.is_empty())?;
         Some(Sourced { value, origin: Origin::Env(name.to_owned()) })
     }
+
+    /// Returns whether a flag or a variable names the endpoints.
+    pub(super) fn has_endpoints(&self) -> bool {
+        Layers::new(self, None).find("endpoints").is_some()
+    }
 }
 
 /// Says how the endpoints in use relate to the config file.

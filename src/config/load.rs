@@ -25,7 +25,7 @@ use crate::host::ClientAccess;
 use crate::model::Endpoint;
 use crate::model::endpoint::{Transport, without_secrets};
 use crate::model::text::printable;
-use crate::os::{PathRule, files, is_own_user};
+use crate::os::{PathRule, files, is_own_user, mounts};
 
 const CLEAR_TEXT_WARNING: &str = "the password goes over plain http, so others on the network can read it. \
     Use https://, or accept this with --insecure-transport";
@@ -110,18 +110,31 @@ pub fn config_path(named: Option<&Path>, env: &dyn Fn(&str) -> Option<String>) -
 pub(super) fn read_file(inputs: &Inputs<'_>) -> Result<Option<ConfigFile>, ConfigError> {
     let named = inputs.config.as_deref();
     let Some(path) = config_path(named, inputs.env) else { return Ok(None) };
+    let is_default = named_file(named, inputs.env).is_none();
+    if is_default && let Err(hung) = mounts::check(&path) {
+        // Without endpoints, the file may select another cluster than the default.
+        if inputs.has_endpoints() && inputs.context.is_none() {
+            return Ok(None);
+        }
+        return Err(ConfigError::Invalid(format!(
+            "config file {}: {hung}; to run without that file, use --config /dev/null",
+            path.display()
+        )));
+    }
     let text = PathRule::Named.check_existing(&path).and_then(|()| files::read_input_to_string(&path));
     let error = match text {
         Ok(text) => return ConfigFile::parse(&path, &text).map(Some),
         Err(error) => error,
     };
-    let is_default = named_file(named, inputs.env).is_none();
-    let home = (inputs.env)("HOME").and_then(|home| Path::new(&home).metadata().ok());
+    if is_default && matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) {
+        return Ok(None);
+    }
+    let home = (inputs.env)("HOME").filter(|home| mounts::is_responding(home.as_ref()));
+    let home = home.and_then(|home| Path::new(&home).metadata().ok());
     let has_own_home = home.is_some_and(|home| home.uid() == rustix::process::geteuid().as_raw());
     let is_chosen = (inputs.env)("XDG_CONFIG_HOME").is_some() && path.exists();
     let is_foreign = path.metadata().is_ok_and(|file| !is_own_user(file.uid()));
     let remedy = match error.kind() {
-        ErrorKind::NotFound | ErrorKind::NotADirectory if is_default => return Ok(None),
         ErrorKind::PermissionDenied if is_default && !has_own_home && !is_chosen => return Ok(None),
         _ if is_default && is_foreign => return Ok(None),
         ErrorKind::NotFound => "use a file that exists, or remove --config",
@@ -362,6 +375,7 @@ impl SettingsReader<'_> {
 
     fn read_all(mut self) -> Result<Settings, ConfigError> {
         if let (None, Some(path)) = (self.layers.file, default_path(self.layers.inputs.env))
+            && mounts::is_responding(&path)
             && path.try_exists().unwrap_or_else(|e| e.kind() == ErrorKind::PermissionDenied)
         {
             self.warnings

@@ -147,6 +147,9 @@ pub fn list_not_read(view: &ClusterEvidence) -> Vec<NotRead> {
             None => list.push(NotRead { source, members: vec![m.label()], reason }),
         }
     }
+    for hung in &view.hung_mounts {
+        list.push(NotRead { source: "files", members: Vec::new(), reason: hung.to_string() });
+    }
     list
 }
 

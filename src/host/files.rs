@@ -11,7 +11,7 @@ use rustix::fs::statvfs;
 
 use super::lab::current_lab;
 use crate::model::Bytes;
-use crate::os::files;
+use crate::os::{files, mounts};
 use crate::snapshot::DirectorySpace;
 
 /// The root of the file system, or a directory that a test has filled.
@@ -45,15 +45,27 @@ impl HostFiles {
         let below = file.strip_prefix("/").unwrap_or(file);
         if let Some(lab) = current_lab()
             && !["proc", "sys", "dev"].iter().any(|kernel| below.starts_with(kernel))
-            && !resolve(file).starts_with(resolve(lab))
+            && !resolve_unless_hung(file).starts_with(resolve(lab))
         {
             return lab.join("host").join(below);
         }
         self.root.join(below)
     }
 
+    /// Like [`Self::path`], but fails with `TimedOut` if a mount on that path hangs.
+    pub(super) fn checked_path(&self, file: impl AsRef<Path>) -> io::Result<PathBuf> {
+        let path = self.path(file);
+        mounts::check(&path)?;
+        Ok(path)
+    }
+
     pub(super) fn read(&self, file: impl AsRef<Path>) -> io::Result<String> {
-        Ok(String::from_utf8_lossy(&files::read(self.path(file))?).into_owned())
+        Ok(String::from_utf8_lossy(&files::read(self.checked_path(file)?)?).into_owned())
+    }
+
+    /// Returns false if the mount hangs.
+    pub(super) fn exists(&self, file: impl AsRef<Path>) -> bool {
+        mounts::exists(&self.path(file))
     }
 }
 
@@ -93,6 +105,12 @@ pub(super) fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<>
     fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
+/// Like [`entries`], for a search. It skips mounts that hang.
+pub(super) fn responding_entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let all = mounts::is_responding(directory).then(|| entries(directory));
+    all.into_iter().flatten().filter(|entry| mounts::is_responding(entry))
+}
+
 pub(super) fn has_extension(path: impl AsRef<Path>, extension: &str) -> bool {
     path.as_ref().extension().is_some_and(|own| own == extension)
 }
@@ -104,10 +122,11 @@ pub(super) fn file_name(path: &Path) -> Cow<'_, str> {
 
 /// Returns false if this user cannot find that out.
 pub(super) fn is_absent(path: &Path) -> bool {
-    path.try_exists().is_ok_and(|exists| !exists)
+    mounts::is_responding(path) && path.try_exists().is_ok_and(|exists| !exists)
 }
 
 pub(super) fn modified_at(path: &Path) -> Option<Timestamp> {
+    mounts::check(path).ok()?;
     path.metadata().ok()?.modified().ok()?.try_into().ok()
 }
 
@@ -124,6 +143,11 @@ pub fn resolve(path: &Path) -> PathBuf {
         Some(start.canonicalize().ok()?.components().chain(below.components()).collect())
     });
     resolved.unwrap_or(path)
+}
+
+/// Like [`resolve`], for a search. If a mount hangs, the path keeps its links.
+pub(super) fn resolve_unless_hung(path: &Path) -> PathBuf {
+    if mounts::is_responding(path) { resolve(path) } else { path.to_owned() }
 }
 
 /// Fails if `to` exists.

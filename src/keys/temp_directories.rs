@@ -10,6 +10,7 @@ use crate::config::{Settings, snapshot_dir};
 use crate::host::{HostFiles, etcd_devices};
 use crate::model::Bytes;
 use crate::model::text::{printable, shell_quoted};
+use crate::os::mounts;
 use crate::snapshot::{DirectoryError, create_file_on_disk};
 
 /// A snapshot up to this size may go to the disk of etcd if there is no other.
@@ -41,7 +42,11 @@ impl TempDirectories {
         let (mut directories, etcd_devices) = match self {
             Self::Named(directory) => (vec![directory], Vec::new()),
             Self::Candidates(directories) => (
-                directories.iter().filter(|directory| directory.is_dir()).unique().collect(),
+                directories
+                    .iter()
+                    .filter(|path| mounts::is_responding(path) && path.is_dir())
+                    .unique()
+                    .collect(),
                 etcd_devices(&HostFiles::this()),
             ),
         };

@@ -17,12 +17,11 @@ use rustix::fs::{AtFlags, FileType, Mode, OFlags, mkdirat, openat, statat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
+use super::mounts::{self, MAX_LINKS};
 use super::system::{PIN_FLAGS, is_on_remote_file_system, is_private_group, read_link};
 
 /// Only root can give this directory away: to the user of the image, or by a volume that changes owners.
 const STATE_DIRECTORY: &str = "/var/lib/etcdtop";
-/// The limit of Linux for one path.
-const MAX_LINKS: u32 = 40;
 /// `root_squash` and `all_squash` of NFS give files to this user (`exports(5)`).
 const NOBODY: u32 = 65_534;
 const GROUP_WRITE: u32 = 0o020;
@@ -123,6 +122,10 @@ impl PathRule {
     /// Returns a handle for `openat` and for the metadata.
     /// With `new_mode`, missing directories are created with that mode.
     pub(super) fn resolve(self, path: &Path, new_mode: Option<Mode>) -> io::Result<File> {
+        // A path that the user has named is worth any wait.
+        if matches!(self, Self::Own | Self::Program) {
+            mounts::check(path)?;
+        }
         // The user has chosen the current directory, and may have no access to its parents.
         let path = if self == Self::Named { path.to_owned() } else { std::path::absolute(path)? };
         let start = rustix::fs::open(if path.is_absolute() { "/" } else { "." }, PIN_FLAGS, Mode::empty())?;

@@ -9,6 +9,7 @@ use std::process::Command;
 
 use rustix::fs::{Access, access};
 
+use super::mounts;
 use super::paths::PathRule;
 
 /// Returns the programs with this name in `PATH`.
@@ -16,9 +17,8 @@ use super::paths::PathRule;
 pub fn in_path(name: &str) -> Vec<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let files = std::env::split_paths(&path).map(|directory| directory.join(name));
-    files
-        .filter(|file| file.is_absolute() && file.is_file() && access(file, Access::EXEC_OK).is_ok())
-        .collect()
+    let files = files.filter(|file| file.is_absolute() && mounts::is_responding(file));
+    files.filter(|file| file.is_file() && access(file, Access::EXEC_OK).is_ok()).collect()
 }
 
 /// Returns the first program with this name in `PATH` that passes [`check`].
@@ -46,6 +46,7 @@ pub fn check(program: &Path) -> io::Result<()> {
     let Err(reason) = PathRule::Program.check_existing(program) else { return Ok(()) };
     let remedy = match reason.raw_os_error() {
         Some(_) => String::new(),
+        None if reason.kind() == ErrorKind::TimedOut => String::new(),
         None if program.starts_with("/usr") => {
             ". If you trust it, correct that with chown root or chmod go-w".into()
         }

@@ -40,8 +40,8 @@ use crate::model::metrics::totals::ClusterTotals;
 use crate::model::{
     ClusterEvidence, ClusterView, Endpoint, MemberId, MemberState, MemberView, UntrustedText,
 };
-use crate::os::IS_LINUX;
 use crate::os::activity::unless_stalled;
+use crate::os::{IS_LINUX, mounts};
 use peer_links::LinkReader;
 use peer_ports::{needs_probes, probe_peers};
 
@@ -222,7 +222,8 @@ impl LocalPoller {
         view.peer_links.clone_from(&evidence.peer_links);
         view.closed_peer_urls.clone_from(&evidence.closed_peer_urls);
         view.separate_new_members.clone_from(&evidence.separate_new_members);
-        view.lacks_local_etcd = evidence.lacks_etcd;
+        view.hung_mounts = mounts::hung_mounts().iter().map(|hung| hung.to_string().into()).collect();
+        view.lacks_local_etcd = evidence.lacks_etcd && view.hung_mounts.is_empty();
         view.members_at_own_address.clone_from(&evidence.members_at_own_address);
     }
 

@@ -18,6 +18,7 @@ use crate::model::installation::InstallationKind;
 use crate::model::metrics::totals::ClusterTotals;
 use crate::model::text::hex;
 use crate::model::{ClusterId, ClusterView, Endpoint, Revision};
+use crate::os::mounts;
 
 /// The path is relative to the state directory of etcdtop.
 const DIRECTORY: &str = "clusters";
@@ -111,7 +112,9 @@ impl MemoryFile {
         let origin = settings.target_origin();
         let host = HostFiles::this();
         let path = directory.join(THIS_HOST);
-        if settings.is_for_this_host() && (*origin != Origin::Default || path.exists() || has_etcd(&host)) {
+        if settings.is_for_this_host()
+            && (*origin != Origin::Default || mounts::exists(&path) || has_etcd(&host))
+        {
             // An ordinary user without stored settings runs test clusters.
             let raises_alarm = rustix::process::geteuid().is_root() || stored_setups(&host).next().is_some();
             return Some(Self { path, raises_alarm, host: Some(host) });

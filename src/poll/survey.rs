@@ -24,6 +24,7 @@ use crate::model::host::repair::{OwnRole, PeerState, RepairEvidence, RunningEtcd
 use crate::model::installation::LocalContainer;
 use crate::model::membership::MemberRecord;
 use crate::model::{ClusterId, ClusterView, Endpoint, MemberStatus, UntrustedText, WriteSample};
+use crate::os::mounts;
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The path is relative to the state directory of etcdtop.
@@ -53,7 +54,7 @@ impl SurveyOptions {
             known_members: known_members::recall(settings).into_iter().map(Into::into).collect(),
             // The default directory exists only after the first snapshot.
             snapshot_directory: Some(snapshot_dir(settings))
-                .filter(|path| settings.snapshot_dir.is_some() || path.exists()),
+                .filter(|path| settings.snapshot_dir.is_some() || mounts::exists(path)),
         }
     }
 

@@ -8,6 +8,7 @@ mod dist;
 mod distributions;
 mod etcd_hosts;
 mod host;
+mod hung_mounts;
 mod incidents;
 mod kubeadm;
 mod kubernetes;

@@ -196,6 +196,7 @@ impl CommandRun {
     /// Prints why the run was not successful, if it was not.
     /// This must be the last output, because a user reads it first.
     pub fn print_last_line(&self) {
+        output::warn_about_hung_mounts();
         if let Some(message) = &self.last_line {
             let effect = self.effect.map(|effect| format!("{effect}: ")).unwrap_or_default();
             let first = format!("etcdtop: {effect}{}", printable(&message.first_line()));

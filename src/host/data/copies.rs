@@ -9,12 +9,13 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::reader::{DataReader, FileContents};
-use crate::host::files::{entries, modified_at, resolve};
+use crate::host::files::{entries, modified_at, resolve_unless_hung, responding_entries};
 use crate::model::cluster::change::ClusterRecord;
 use crate::model::host::repair::{CopyKind, DataCopy, OwnMember, PRIVATE_COPY, RepairEvidence, UnreadCopy};
+use crate::model::text::printable;
 use crate::model::{Bytes, ClusterId, Revision, UntrustedText};
-use crate::os::Directory;
 use crate::os::files::with_suffix;
+use crate::os::{Directory, mounts};
 use crate::snapshot::{
     HistoryComparison, SavedSnapshot, Snapshot, check_directory, compare_history, is_compressed,
     is_in_memory, list, newest_revision, read_wal_ids, regular_files, stored_members, unpacked_size,
@@ -54,7 +55,17 @@ impl ClusterIdentity<'_> {
     ) -> FoundCopies {
         let mut found = FoundCopies::default();
         let (mut saved, mut unread) = (Vec::new(), Vec::new());
-        for directory in snapshot_directories.iter().unique_by(|path| resolve(path)) {
+        for directory in snapshot_directories.iter().unique_by(|path| resolve_unless_hung(path)) {
+            if let Err(hung) = mounts::check(directory) {
+                found.unread.push(UnreadCopy {
+                    path: directory.clone(),
+                    written_at: None,
+                    reason: printable(&hung.to_string()).into_owned(),
+                    unpack_command: None,
+                    is_unpacked: false,
+                });
+                continue;
+            }
             let files = Directory::open(directory).and_then(|opened| regular_files(&opened));
             let (Ok(listing), Ok(files)) = (list(directory), files) else {
                 unread.push(directory.clone());
@@ -182,7 +193,7 @@ fn unread_copy(path: PathBuf, reader: &mut DataReader) -> UnreadCopy {
 pub(super) fn directory_with_space(sources: &[&Path], candidates: &[PathBuf]) -> Option<PathBuf> {
     let files = sources.iter().flat_map(|path| entries(path)).filter_map(|file| file.metadata().ok());
     let size = Bytes(files.map(|stat| stat.len()).fold(0, u64::saturating_add));
-    let found = candidates.iter().find(|path| {
+    let found = candidates.iter().filter(|path| mounts::is_responding(path)).find(|path| {
         let space = check_directory(path).and_then(|space| space.check(path, size, "the copy"));
         path.is_dir() && space.is_ok() && !is_in_memory(path)
     });
@@ -192,7 +203,7 @@ pub(super) fn directory_with_space(sources: &[&Path], candidates: &[PathBuf]) ->
 /// Returns the db of each copy that this user has made before a start.
 pub(super) fn private_copies(places: &[PathBuf]) -> impl Iterator<Item = PathBuf> {
     let user = rustix::process::geteuid().as_raw();
-    let copies = places.iter().flat_map(|place| entries(place)).filter(move |path| {
+    let copies = places.iter().flat_map(|place| responding_entries(place)).filter(move |path| {
         path.file_stem().is_some_and(|name| name == PRIVATE_COPY)
             && path.symlink_metadata().is_ok_and(|stat| stat.is_dir() && stat.uid() == user)
     });

@@ -3,6 +3,7 @@
 use crate::host::files::{HostFiles, entries, has_extension};
 use crate::host::settings::setup::EtcdSetup;
 use crate::os::files::{self};
+use crate::os::mounts;
 use rustix::fs::{FlockOperation, fcntl_lock, flock};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -15,8 +16,12 @@ pub struct DataDir {
 }
 
 impl DataDir {
+    /// Returns `None` if the settings name no directory, or if the mount of the db or of the WAL hangs.
     pub(crate) fn from_setup(host: &HostFiles, setup: &EtcdSetup) -> Option<Self> {
-        Some(Self { path: host.path(setup.path("data-dir")?) })
+        let data = Self { path: host.path(setup.path("data-dir")?) };
+        mounts::check(&data.database()).ok()?;
+        mounts::check(&wal_directory(host, setup, &data)).ok()?;
+        Some(data)
     }
 
     /// Returns `member/`, which etcd creates at its first start.

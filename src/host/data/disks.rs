@@ -7,8 +7,9 @@ use procfs_core::process::MountInfo;
 use procfs_core::{FromBufRead, LockType, Locks};
 
 use crate::host::discovery::distribution::stored_setups;
-use crate::host::files::{HostFiles, read_text, resolve};
-use crate::host::process::trust::{HostTrust, data_directories, mount_of, read_mounts};
+use crate::host::files::{HostFiles, read_text, resolve_unless_hung};
+use crate::host::process::trust::{HostTrust, data_directories, mount_of};
+use crate::os::mounts::{self, read_mounts};
 
 /// Returns whether an etcd uses the disk of `path`, or may use it. The path does not need to exist.
 pub(crate) fn may_share_disk_with_etcd(host: &HostFiles, path: &Path) -> bool {
@@ -43,7 +44,8 @@ fn etcd_disks(host: &HostFiles, mounts: &[MountInfo]) -> Option<Vec<String>> {
         }
     }
     // A stopped etcd needs the space when it starts.
-    let mut paths = data_directories().map(|path| host.path(path)).filter(|p| p.exists()).collect_vec();
+    let mut paths =
+        data_directories().filter(|path| host.exists(path)).map(|path| host.path(path)).collect_vec();
     for setup in stored_setups(host) {
         let data = setup.path("data-dir");
         if data.is_none() && servers.is_empty() {
@@ -58,7 +60,7 @@ fn etcd_disks(host: &HostFiles, mounts: &[MountInfo]) -> Option<Vec<String>> {
 }
 
 fn disk_of_path(mounts: &[MountInfo], path: &Path) -> Option<String> {
-    let mount = mount_of(mounts, &resolve(path))?;
+    let mount = mount_of(mounts, &resolve_unless_hung(path))?;
     Some(disk_of_mount(mounts, mount_below(mounts, mount).unwrap_or(mount)))
 }
 
@@ -86,6 +88,7 @@ fn mount_below<'a>(mounts: &'a [MountInfo], mount: &MountInfo) -> Option<&'a Mou
 }
 
 fn total_size(mount: &MountInfo) -> Option<u64> {
+    mounts::check(&mount.mount_point).ok()?;
     let stat = rustix::fs::statvfs(&mount.mount_point).ok()?;
     Some(stat.f_blocks.saturating_mul(stat.f_frsize))
 }

@@ -3,21 +3,24 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::host::files::{HostFiles, entries, has_extension, read_text, resolve};
+use crate::host::files::{
+    HostFiles, has_extension, read_text, resolve, resolve_unless_hung, responding_entries,
+};
 
 /// Returns the mount point in `/etc/fstab` or in a mount unit of systemd that contains `path`, if nothing
 /// is mounted there.
 pub(super) fn missing_disk(host: &HostFiles, path: &Path) -> Option<PathBuf> {
     let fstab = host.read("/etc/fstab").unwrap_or_default();
     let mounts = host.read("/proc/self/mounts").ok()?;
-    let units = entries(&host.path("/etc/systemd/system")).filter(|unit| has_extension(unit, "mount"));
+    let units =
+        responding_entries(&host.path("/etc/systemd/system")).filter(|unit| has_extension(unit, "mount"));
     let of_units = units.filter_map(|unit| {
         read_text(unit).lines().find_map(|line| Some(PathBuf::from(line.trim().strip_prefix("Where=")?)))
     });
     let expected = mount_points(&fstab).chain(of_units).filter(|point| point.parent().is_some());
     expected.filter(|point| point.is_absolute()).find(|point| {
         // The kernel lists a mount point without links.
-        let real = host.path(point).canonicalize().unwrap_or_else(|_| host.path(point));
+        let real = resolve_unless_hung(&host.path(point));
         let contains = path.starts_with(host.path(point)) || resolve_links(path).starts_with(&real);
         contains && !mount_points(&mounts).any(|mounted| host.path(mounted) == real)
     })

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::directory::{DataDir, is_database_open};
 use crate::advice::installation::layout::USUAL_DATA_DIR;
 use crate::host::discovery::distribution::stored_setups;
-use crate::host::files::{HostFiles, entries, file_name};
+use crate::host::files::{HostFiles, file_name, responding_entries};
+use crate::os::mounts;
 use crate::snapshot::{HistoryComparison, Snapshot, compare_history, is_compressed, newest_revision};
 
 /// The inode of a directory and the time of its creation. A rename keeps both.
@@ -56,6 +57,9 @@ pub(super) fn other_member_directories(
 /// Returns whether the `member` directory `old` has writes that `new` lacks.
 /// After a move to a new disk, it has none.
 pub fn has_unique_writes(old: &Path, new: &Path) -> bool {
+    if !mounts::is_responding(old) {
+        return false;
+    }
     let [Ok(old), Ok(new)] = [old, new].map(|member| Snapshot::open(&member.join("snap/db"))) else {
         return false;
     };
@@ -74,15 +78,17 @@ fn with_similar_names(root: &Path) -> Vec<PathBuf> {
 
 /// Returns no links, and nothing from a directory in which any user can create files.
 fn subdirectories(path: &Path) -> Vec<PathBuf> {
-    if !path.metadata().is_ok_and(|stat| stat.mode() & 0o002 == 0) {
+    if !mounts::is_responding(path) || !path.metadata().is_ok_and(|stat| stat.mode() & 0o002 == 0) {
         return Vec::new();
     }
-    entries(path).filter(|entry| entry.symlink_metadata().is_ok_and(|stat| stat.is_dir())).collect()
+    responding_entries(path)
+        .filter(|entry| entry.symlink_metadata().is_ok_and(|stat| stat.is_dir()))
+        .collect()
 }
 
 /// Returns files such as `member/snap/db.bak`. etcd's temporary files are valid, but incomplete.
 pub(super) fn renamed_databases(data: &DataDir) -> Vec<PathBuf> {
-    let mut files = entries(&data.member().join("snap")).collect_vec();
+    let mut files = responding_entries(&data.member().join("snap")).collect_vec();
     files.retain(|file| {
         let name = file_name(file);
         name.starts_with("db") && name != "db" && !name.contains("tmp") && is_unused(file)
@@ -91,7 +97,8 @@ pub(super) fn renamed_databases(data: &DataDir) -> Vec<PathBuf> {
 }
 
 fn is_unused(db: &Path) -> bool {
-    db.symlink_metadata().is_ok_and(|stat| stat.is_file())
+    mounts::is_responding(db)
+        && db.symlink_metadata().is_ok_and(|stat| stat.is_file())
         && !is_compressed(db)
         && is_database_open(db).is_ok_and(|is_open| !is_open)
 }

@@ -131,7 +131,9 @@ impl ClientAccess {
     /// Adds all files or none, and returns whether it has added them.
     /// A file that exists but cannot be read adds a warning.
     fn add_files(&mut self, host: &HostFiles, files: &[(&'static str, PathBuf)]) -> bool {
-        let failure = files.iter().find_map(|(_, file)| Some((file, files::open(host.path(file)).err()?)));
+        let failure = files
+            .iter()
+            .find_map(|(_, file)| Some((file, host.checked_path(file).and_then(files::open).err()?)));
         let Some((file, error)) = failure else {
             for (name, file) in files {
                 self.values.insert(name, host.path(file).display().to_string());

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
 
-use crate::host::files::{HostFiles, resolve};
+use crate::host::files::{HostFiles, resolve_unless_hung};
 use crate::host::process::container_engine::{list_containers, stored_containers};
 use crate::host::settings::container::Container;
 use crate::host::settings::reader::EtcdSettings;
@@ -18,6 +18,7 @@ use crate::host::sockets::{is_own_address, listening_sockets};
 use crate::model::endpoint::DEFAULT_CLIENT_PORT;
 use crate::model::installation::LocalContainer;
 use crate::model::{ClusterView, Endpoint, MemberView};
+use crate::os::mounts;
 
 impl Container {
     fn has_peer_url_of(&self, m: &MemberView) -> bool {
@@ -138,7 +139,7 @@ pub(crate) fn yields_to_container(
     file: &EtcdSettings,
     containers: impl FnOnce(&HostFiles) -> Vec<Container>,
 ) -> bool {
-    let data = file.get("data-dir").map(PathBuf::from).filter(|path| host.path(path).join("member").exists());
+    let data = file.get("data-dir").map(PathBuf::from).filter(|path| host.exists(path.join("member")));
     let urls = file.get("initial-advertise-peer-urls");
     unit_files(host).is_empty()
         && containers(host).iter().any(|c| {
@@ -164,20 +165,21 @@ pub(crate) fn container_of(host: &HostFiles, view: &ClusterView) -> Option<(Etcd
 /// Returns the settings of the container that has this data directory. The path must have no links.
 pub fn container_with_data(host: &HostFiles, data_dir: &Path) -> Option<EtcdSetup> {
     let all = list_containers(host);
-    let with_data = all.iter().filter(|c| c.data_dir().is_some_and(|path| resolve(&path) == data_dir));
+    let with_data =
+        all.iter().filter(|c| c.data_dir().is_some_and(|path| resolve_unless_hung(&path) == data_dir));
     let own = with_data.max_by_key(|c| c.started_at())?;
     Some(own.to_setup(&newest(all.iter().filter(|c| c.is_peer_of(own)))))
 }
 
 /// Returns the endpoint of the container that has this data directory.
 pub(crate) fn container_endpoint(host: &HostFiles, data_dir: &Path) -> Option<Endpoint> {
-    container_with_data(host, &resolve(data_dir))?.container?.client_url()
+    container_with_data(host, &resolve_unless_hung(data_dir))?.container?.client_url()
 }
 
 /// Returns the name and the data directory of each container that has a WAL.
 pub fn container_data(host: &HostFiles) -> Vec<(String, PathBuf)> {
     let all = list_containers(host).into_iter().filter_map(|c| Some((c.name().to_owned(), c.data_dir()?)));
-    all.filter(|(_, path)| path.join("member/wal").exists()).sorted().collect()
+    all.filter(|(_, path)| mounts::exists(&path.join("member/wal"))).sorted().collect()
 }
 
 /// Returns one member of each cluster that runs in Docker, or only of the cluster at etcd's default port.

@@ -16,7 +16,7 @@ use super::settings_source::SettingsSource;
 use crate::advice::installation::layout::{Launcher, MANIFEST_DIRECTORY};
 use crate::advice::installation::supervisor::DEFAULT_UNIT;
 use crate::host::data::directory::DataDir;
-use crate::host::files::{HostFiles, entries, has_extension, read_text, resolve};
+use crate::host::files::{HostFiles, has_extension, read_text, resolve, responding_entries};
 use crate::host::log::supervisor::read_supervisor;
 use crate::host::settings::manifest::PodManifest;
 use crate::host::settings::reader::{DEFAULT_CLIENT_URL, EtcdSettings, SettingsError};
@@ -89,12 +89,12 @@ fn setups_of(host: &HostFiles, kind: InstallationKind) -> Vec<EtcdSetup> {
 fn static_pod_setup(host: &HostFiles, kind: InstallationKind) -> Option<EtcdSetup> {
     let files = kind.layout().static_pod.as_ref()?;
     // OpenShift moves its manifest into a home directory. On other hosts, that can belong to any user.
-    if files.has_script && !kind.layout().credentials.iter().any(|c| host.path(c.directory).exists()) {
+    if files.has_script && !kind.layout().credentials.iter().any(|c| host.exists(c.directory)) {
         return None;
     }
     let pod = match find_manifest(host, files.name) {
         Some(pod) => pod,
-        None if host.path(MANIFEST_DIRECTORY).join(files.name).exists() => return None,
+        None if host.exists(Path::new(MANIFEST_DIRECTORY).join(files.name)) => return None,
         None => read_manifest(host, Path::new(files.moved))?,
     };
     let settings = if files.has_script { pod.script_settings()? } else { pod.etcd_settings(host).ok()? };
@@ -143,9 +143,7 @@ fn launched_setup(host: &HostFiles, kind: InstallationKind) -> Option<EtcdSetup>
     let stored = launcher.config_file.map(|name| directory.join(name)).and_then(|path| {
         EtcdSettings::from_config_file(&path, &host.read(&path).ok()?).ok().filter(|s| !s.is_empty())
     });
-    if has_other_datastore(host, kind)
-        || stored.is_none() && !host.path(directory.join(launcher.marker)).exists()
-    {
+    if has_other_datastore(host, kind) || stored.is_none() && !host.exists(directory.join(launcher.marker)) {
         return None;
     }
     let mut settings = stored.unwrap_or_default();
@@ -173,12 +171,12 @@ pub(super) fn has_other_datastore(host: &HostFiles, kind: InstallationKind) -> b
     let Some((launcher, data_dir)) = kind.layout().launcher.as_ref().zip(kind.row().data_dir) else {
         return false;
     };
-    if host.path(configured_path(host, data_dir)).join("member").exists() {
+    if host.exists(configured_path(host, data_dir).join("member")) {
         return false;
     }
     let mut switches =
         launcher.without_etcd.iter().filter_map(|name| launcher_values(host, launcher, name).pop());
-    host.path(configured_path(host, launcher.directory)).join(launcher.sqlite).exists()
+    host.exists(configured_path(host, launcher.directory).join(launcher.sqlite))
         || switches.any(|value| value != "false")
 }
 
@@ -191,14 +189,14 @@ pub(super) fn configured_path(host: &HostFiles, default: &str) -> PathBuf {
         let values = launcher_values(host, launcher, "data-dir");
         let mut directories = values.iter().map(|value| Path::new(value).join(name));
         // `etcd-arg` can have a `data-dir` too, which lacks this directory.
-        Some(directories.rfind(|path| path.is_absolute() && host.path(path).exists())?.join(below))
+        Some(directories.rfind(|path| path.is_absolute() && host.exists(path))?.join(below))
     });
     configured.unwrap_or_else(|| default.into())
 }
 
 /// Returns the word after each `name` in YAML files, units and environment files.
 fn launcher_values(host: &HostFiles, launcher: &Launcher, name: &str) -> Vec<String> {
-    let files = launcher.settings.iter().flat_map(|path| with_yaml_files(host.path(path)));
+    let files = launcher.settings.iter().flat_map(|path| host.checked_path(path)).flat_map(with_yaml_files);
     let text = files.map(read_text).join("\n");
     let lines = text.lines().filter_map(|line| line.split('#').next());
     let words = lines.flat_map(|line| line.split([' ', '\t', '=', '"', '\'', '\\', ',', '}']));
@@ -276,7 +274,7 @@ fn certified_addresses(host: &HostFiles, path: &Path) -> Vec<IpAddr> {
 pub(crate) fn distribution_snapshot_directories(host: &HostFiles) -> Vec<PathBuf> {
     InstallationKind::ON_HOSTS
         .iter()
-        .filter_map(|kind| Some(host.path(configured_path(host, kind.layout().snapshot_dir?))))
+        .filter_map(|kind| host.checked_path(configured_path(host, kind.layout().snapshot_dir?)).ok())
         .collect()
 }
 
@@ -293,7 +291,8 @@ pub(crate) fn is_snapshot_of_member(host: &HostFiles, file: &Path, view: &Cluste
 
 /// Returns the YAML files in `path`, if it is a directory, and then `path`.
 fn with_yaml_files(path: PathBuf) -> impl Iterator<Item = PathBuf> {
-    let files = entries(&path).filter(|file| has_extension(file, "yaml") || has_extension(file, "yml"));
+    let files =
+        responding_entries(&path).filter(|file| has_extension(file, "yaml") || has_extension(file, "yml"));
     files.sorted().chain([path])
 }
 

@@ -22,6 +22,7 @@ use crate::model::host::local_etcd::BlockingProcess;
 use crate::model::host::settings::DEFAULT_PEER_URL;
 use crate::model::log::{Cause, LogEvent, LogReport};
 use crate::model::units::time_between;
+use crate::os::mounts;
 
 /// The age of a process is known only in whole seconds.
 const AGE_MARGIN: Duration = Duration::from_secs(2);
@@ -122,7 +123,8 @@ fn collides(url: &Endpoint, bound: SocketAddr) -> bool {
 fn opened(process: &HostProcess, paths: &[PathBuf]) -> impl Iterator<Item = OpenFile> {
     process.open_files().filter(|file| file.is_database() || file.is_wal()).filter(move |file| {
         let mut wanted = paths.iter().filter_map(|path| path.metadata().ok());
-        file.link.metadata().is_ok_and(|open| wanted.any(|other| is_same_file(&open, &other)))
+        mounts::is_responding(&file.link)
+            && file.link.metadata().is_ok_and(|open| wanted.any(|other| is_same_file(&open, &other)))
     })
 }
 

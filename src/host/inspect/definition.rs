@@ -21,6 +21,7 @@ use crate::model::host::files::{
 use crate::model::host::settings::table;
 use crate::model::installation::InstallationKind;
 use crate::model::units::time_between;
+use crate::os::mounts;
 
 /// The stored settings of a member, and its process.
 pub(super) struct MemberDefinition<'a> {
@@ -125,7 +126,7 @@ impl<'a> MemberDefinition<'a> {
             paths.extend(own.map(|file| file.path));
         }
         if let Some(launcher) = &self.setup.kind.layout().launcher {
-            let existing = launcher.settings.iter().filter(|path| self.host.path(path).exists());
+            let existing = launcher.settings.iter().filter(|path| self.host.exists(path));
             paths.extend(existing.map(PathBuf::from));
         }
         let config = self.setup.path("config-file");
@@ -192,7 +193,7 @@ impl<'a> MemberDefinition<'a> {
             return false;
         }
         // A unit can give etcd other files than the host has, for example in a container.
-        if self.process.is_some_and(|process| process.path(&format!("root{path}")).exists()) {
+        if self.process.is_some_and(|process| mounts::exists(&process.path(&format!("root{path}")))) {
             return false;
         }
         let listeners = if name.starts_with("peer-") { "listen-peer-urls" } else { "listen-client-urls" };
@@ -284,7 +285,7 @@ fn program_path(process: &HostProcess) -> Option<PathBuf> {
     }
     let target = process.path("exe").read_link().ok()?;
     let beside = target.with_file_name(called.file_name()?);
-    if beside.exists() {
+    if mounts::exists(&beside) {
         return Some(beside);
     }
     Some(target.to_str()?.trim_end_matches(" (deleted)").into())

@@ -49,6 +49,7 @@ pub(super) fn with_error_context(host: &HostFiles, setup: &EtcdSetup, etcd: Loca
 
 /// Describes the nearest parent if the path does not exist.
 fn describe_path(host: &HostFiles, path: &Path) -> Option<String> {
+    host.checked_path(path).ok()?;
     let (found, stat) = path.ancestors().find_map(|p| Some((p, host.path(p).metadata().ok()?)))?;
     let name = match quoted_path(found) {
         parent if found != path => format!("{} does not exist; {parent}", quoted_path(path)),

@@ -12,6 +12,7 @@ use crate::host::files::{HostFiles, is_absent, modified_at};
 use crate::model::host::files::{CLOCK_MARGIN, DefiningFile, FileBaseline, FileReport, FileRole};
 use crate::model::log::{LogEvent, LogReport};
 use crate::model::units::time_between;
+use crate::os::mounts;
 
 /// etcd reports that it is ready before it serves its clients, which can still fail.
 const MIN_GOOD_RUN: Duration = Duration::from_secs(1);
@@ -22,6 +23,7 @@ fn ctime(stat: &Metadata) -> Option<Timestamp> {
 
 /// A link in the path counts too, because it can have been turned to an old file.
 pub(super) fn changed_at(path: &Path) -> Option<Timestamp> {
+    mounts::check(path).ok()?;
     let file = path.metadata().ok()?;
     let links = path.ancestors().filter_map(|part| part.symlink_metadata().ok()).filter(Metadata::is_symlink);
     links.chain([file]).filter_map(|stat| ctime(&stat)).max()

@@ -105,6 +105,12 @@ fn inspect_member(
     etcd.has_process = process.is_some();
     etcd.pid = process.map(|process| process.pid);
     etcd.units = member_units(host).map(|unit| unit.name).collect();
+    // A file that was skipped must not count as missing.
+    etcd.hung_file = find_hung_file(host, &setup);
+    if etcd.hung_file.is_some() {
+        etcd.log = read_setup_log(host, &setup).map(without_exit);
+        return Some(etcd);
+    }
     let tls = MemberTls { host, setup: &setup };
     etcd.certificates = tls.certificates();
     etcd.peer_authority = tls.peer_authority();
@@ -189,6 +195,16 @@ fn inspect_member(
         etcd.repair = Some(evidence);
     }
     Some(with_error_context(host, &setup, etcd))
+}
+
+fn find_hung_file(host: &HostFiles, setup: &EtcdSetup) -> Option<UntrustedText> {
+    let names = setup.settings.names().filter(|name| name.ends_with("-file") || name.ends_with("-dir"));
+    let mut paths: Vec<_> = names.filter_map(|name| setup.path(name)).collect();
+    if let Some(path) = setup.path("data-dir") {
+        let data = DataDir { path };
+        paths.extend([data.database(), data.wal()]);
+    }
+    paths.iter().find_map(|path| Some(with_path(path, &host.checked_path(path).err()?).to_string().into()))
 }
 
 /// Returns the first of the peer URLs in the db, if etcd serves none of them.

@@ -14,7 +14,7 @@ use jiff::tz::TimeZone;
 use super::report::LogSummary;
 use super::sources::{files_of_pod, journal, pod_log_files};
 use crate::host::discovery::distribution::stored_setups;
-use crate::host::files::{HostFiles, entries, has_extension, is_same_file};
+use crate::host::files::{HostFiles, has_extension, is_same_file, responding_entries};
 use crate::host::process::container_engine::{container_engines, docker_log_file, timed_log};
 use crate::host::process::oom_kills::read_oom_kills;
 use crate::host::process::procfs::{HostProcess, OpenFile};
@@ -26,7 +26,7 @@ use crate::model::host::local_etcd::OomKills;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::log::{LogEvent, LogReport};
 use crate::model::member::MemberLog;
-use crate::os::files;
+use crate::os::{files, mounts};
 
 /// The first read of a file gets this many bytes of its end.
 const MAX_FIRST_READ: u64 = 2 << 20;
@@ -99,6 +99,7 @@ impl LogTail {
 
     /// Adds the new bytes of a file. A file that was replaced or has become shorter is read from its start.
     fn push_file(&mut self, path: &Path, owner: Option<u32>) -> io::Result<()> {
+        mounts::check(path)?;
         let mut file = files::open(path)?;
         let now = file.metadata()?;
         if owner.is_some_and(|owner| owner != now.uid()) {
@@ -220,6 +221,7 @@ impl LogFollower {
 
     /// A process can exit during any read, and its links disappear while it still counts as running.
     fn read_closed_output(&mut self, file: &OpenFile) -> Option<()> {
+        mounts::check(file.target.as_ref()).ok()?;
         // For a process in a container, the path can lead to another file.
         if !is_same_file(self.tail.file.as_ref()?, &fs::metadata(&file.target).ok()?) {
             return None;
@@ -320,7 +322,8 @@ fn may_be_log(file: &OpenFile) -> bool {
 
 /// The kubelet keeps a link to each log in `/var/log/pods`. Its name ends with the id of the container.
 fn pod_log(id: &str, links: &Path) -> Option<PathBuf> {
-    let link = entries(links).find(|link| link.to_string_lossy().ends_with(&format!("-{id}.log")))?;
+    let link =
+        responding_entries(links).find(|link| link.to_string_lossy().ends_with(&format!("-{id}.log")))?;
     Some(links.join(fs::read_link(&link).unwrap_or(link)))
 }
 

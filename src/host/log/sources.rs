@@ -9,24 +9,29 @@ use jiff::tz::TimeZone;
 use super::report::{LogSummary, report_log};
 use crate::advice::installation::layout::POD_LOG_DIRECTORY;
 use crate::host::discovery::containers::container_with_data;
-use crate::host::files::{HostFiles, entries, file_name, modified_at, read_end, resolve};
+use crate::host::files::{
+    HostFiles, file_name, modified_at, read_end, resolve_unless_hung, responding_entries,
+};
 use crate::host::process::container_engine::{docker_log_file, timed_log};
 use crate::host::settings::container::Container;
 use crate::host::settings::setup::EtcdSetup;
 use crate::model::log::LogReport;
-use crate::os::{PathRule, programs};
+use crate::os::{PathRule, mounts, programs};
 
 /// A crash of Go can print the stacks of all goroutines after its cause.
 const MAX_READ: u64 = 1 << 20;
+const JOURNAL_DIRECTORY: &str = "/var/log/journal";
 const JOURNALCTL: [&str; 3] = ["/usr/local/bin/journalctl", "/usr/bin/journalctl", "/bin/journalctl"];
 
 /// Reads the end of a regular file.
 pub(super) fn read_log_file(path: &Path) -> io::Result<String> {
+    mounts::check(path)?;
     read_end(path, MAX_READ, None)
 }
 
 /// `filter` selects the lines, for example `_PID=7`.
 pub(super) fn journal(filter: &[&str]) -> Option<String> {
+    mounts::check(Path::new(JOURNAL_DIRECTORY)).ok()?;
     let mut command = JOURNALCTL.iter().find_map(|path| programs::command(path.as_ref()).ok())?;
     // The environment of etcdtop can contain passwords.
     command.env_clear();
@@ -36,7 +41,7 @@ pub(super) fn journal(filter: &[&str]) -> Option<String> {
 
 /// Returns the last files of a container. The kubelet writes one for each start, and numbers them from 0.
 pub(super) fn pod_log_files(directory: &Path) -> Vec<(u64, PathBuf)> {
-    let numbered = entries(directory).filter_map(|file| {
+    let numbered = responding_entries(directory).filter_map(|file| {
         let number: u64 = file.file_name()?.to_str()?.strip_suffix(".log")?.parse().ok()?;
         Some((number, file))
     });
@@ -58,7 +63,8 @@ pub(crate) fn read_setup_log(host: &HostFiles, setup: &EtcdSetup) -> Option<LogR
 
 /// Returns the files of the newest pod whose directory starts with `prefix`.
 pub(super) fn files_of_pod(host: &HostFiles, prefix: &str) -> Vec<(u64, PathBuf)> {
-    let pods = entries(&host.path(POD_LOG_DIRECTORY)).filter(|pod| file_name(pod).starts_with(prefix));
+    let pods =
+        responding_entries(&host.path(POD_LOG_DIRECTORY)).filter(|pod| file_name(pod).starts_with(prefix));
     let directories = pods.map(|pod| pod.join("etcd")).filter(|path| path.is_dir());
     directories.max_by_key(|path| modified_at(path)).map(|path| pod_log_files(&path)).unwrap_or_default()
 }
@@ -80,6 +86,7 @@ fn service_log(host: &HostFiles, setup: &EtcdSetup) -> Option<LogReport> {
     let journal =
         setup.installation().journal_unit().and_then(|unit| journal(&[&format!("--unit={unit}.service")]));
     let output = setup.output.as_ref().and_then(|(file, owner)| {
+        mounts::check(file).ok()?;
         PathRule::Named.check_existing(file).ok()?;
         Some((file.display().to_string(), read_end(file, MAX_READ, Some(*owner)).ok()?))
     });
@@ -95,7 +102,7 @@ fn service_log(host: &HostFiles, setup: &EtcdSetup) -> Option<LogReport> {
 
 /// Returns the log of a container that runs with stored settings, as with kubespray.
 fn container_log(host: &HostFiles, setup: &EtcdSetup) -> Option<LogReport> {
-    container_with_data(host, &resolve(&setup.path("data-dir")?))?.container?.log()
+    container_with_data(host, &resolve_unless_hung(&setup.path("data-dir")?))?.container?.log()
 }
 
 impl Container {

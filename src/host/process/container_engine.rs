@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::procfs::HostProcess;
-use crate::host::files::{HostFiles, entries};
+use crate::host::files::{HostFiles, responding_entries};
 use crate::host::settings::container::Container;
 use crate::model::installation::InstallationKind;
 use crate::os::{files, memory_file, programs};
@@ -79,15 +79,15 @@ fn is_docker_running() -> bool {
 
 /// Returns whether this host has the files of an engine.
 pub fn may_have_containers(host: &HostFiles) -> bool {
-    PODMAN_STATE.iter().chain([&DOCKER_SOCKET, &DOCKER_CONTAINERS]).any(|path| host.path(path).exists())
+    PODMAN_STATE.iter().chain([&DOCKER_SOCKET, &DOCKER_CONTAINERS]).any(|path| host.exists(path))
 }
 
 /// Returns the engines that can be asked.
 pub(crate) fn container_engines(host: &HostFiles) -> impl Iterator<Item = InstallationKind> {
     // systemd would start a stopped Docker for a request to its socket.
-    let has_docker = host.path(DOCKER_SOCKET).exists() && is_docker_running();
+    let has_docker = host.exists(DOCKER_SOCKET) && is_docker_running();
     let has_podman =
-        rustix::process::geteuid().is_root() && PODMAN_STATE.iter().any(|path| host.path(path).exists());
+        rustix::process::geteuid().is_root() && PODMAN_STATE.iter().any(|path| host.exists(path));
     let docker = has_docker.then_some(InstallationKind::Docker);
     docker.into_iter().chain(has_podman.then_some(InstallationKind::Podman))
 }
@@ -111,7 +111,8 @@ pub(crate) fn list_containers(host: &HostFiles) -> Vec<Container> {
 /// Returns the same from the files of Docker, which only root can read.
 /// It cannot wait for a daemon that hangs.
 pub(crate) fn stored_containers(host: &HostFiles) -> Vec<Container> {
-    let found = entries(&host.path(DOCKER_CONTAINERS)).filter_map(|directory| read_stored(&directory));
+    let found =
+        responding_entries(&host.path(DOCKER_CONTAINERS)).filter_map(|directory| read_stored(&directory));
     found.filter_map(|json| Container::new(host, InstallationKind::Docker, json)).collect()
 }
 

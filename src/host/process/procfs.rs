@@ -15,7 +15,7 @@ use crate::host::lab::current_lab;
 use crate::host::settings::reader::{EtcdSettings, SettingsError, Variables};
 use crate::model::host::ProcessState;
 use crate::model::installation::InstallationKind;
-use crate::os::{files, time_since_boot};
+use crate::os::{files, mounts, time_since_boot};
 
 /// etcdtop reads at most this many bytes of a config file.
 const MAX_READ: u64 = 256 << 10;
@@ -178,7 +178,8 @@ impl HostProcess {
     /// one.
     pub(crate) fn can_be_setuid(&self) -> bool {
         const SETUID: u32 = 0o4000;
-        match self.path("exe").metadata() {
+        let program = self.path("exe");
+        match mounts::check(&program).and_then(|()| program.metadata()) {
             Ok(program) => program.mode() & SETUID != 0,
             Err(_) => number_after(&self.read("status"), "Threads:").is_none_or(|threads: u32| threads < 2),
         }
@@ -216,6 +217,7 @@ impl HostProcess {
     /// Reads the end of a file that this process has chosen.
     /// It must be a regular file, and an untrusted process must own it.
     pub(crate) fn read_chosen_file(&self, path: &Path) -> io::Result<String> {
+        mounts::check(path)?;
         read_end(path, MAX_READ, self.required_owner())
     }
 

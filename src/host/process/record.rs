@@ -15,6 +15,7 @@ use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::unit::member_units;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::installation::InstallationKind;
+use crate::os::mounts;
 
 /// Other settings can be secrets.
 const TEXTS: [&str; 7] = [
@@ -78,6 +79,7 @@ impl SeenProcess {
 
 /// Returns the path and the owner of a file of the process, if that path leads to the same file for etcdtop.
 fn link_target(process: &HostProcess, link: &str) -> Option<(PathBuf, u32)> {
+    mounts::check(&process.path(link)).ok()?;
     let (path, stat) = (process.path(link).read_link().ok()?, process.path(link).metadata().ok()?);
     is_same_file(&path.metadata().ok()?, &stat).then_some((path, stat.uid()))
 }

@@ -16,8 +16,11 @@ use crate::host::files::{free_space, read_text};
 use crate::host::settings::reader::parse_flags;
 use crate::host::settings::setup::EtcdSetup;
 use crate::model::host::settings::MemberSettings;
-use crate::model::host::{CpuWait, DataDisk, FileUse, HostMemory, HostValue, MemberHost, StorageFlags};
+use crate::model::host::{
+    CpuWait, DataDisk, FileUse, HostMemory, HostValue, MemberHost, StorageFlags, TIMED_OUT,
+};
 use crate::model::{Bytes, UntrustedText};
+use crate::os::mounts;
 
 const ONE_READING: &str = "needs two readings";
 const NO_DEVICE: &str = "no block device";
@@ -103,6 +106,9 @@ impl ValueReader {
 
     fn disk(&mut self) -> HostValue<DataDisk> {
         let (db, wal, directory) = self.data_paths().ok_or("etcd has no open database file")?;
+        if !wal.iter().chain([&db]).all(|path| mounts::is_responding(path)) {
+            return Err(TIMED_OUT);
+        }
         let space = statvfs(&db).ok().filter(|space| space.f_blocks > 0);
         let (space, file) = space.zip(stat(&db).ok()).ok_or("the file system reports no size")?;
         let wal = wal.filter(|wal| stat(wal).is_ok_and(|wal| wal.st_dev != file.st_dev));

@@ -18,9 +18,10 @@ use procfs_core::process::MountInfo;
 
 use super::procfs::{HostProcess, is_server_name};
 use crate::host::discovery::distribution::stored_setups;
-use crate::host::files::{HostFiles, read_text, resolve};
+use crate::host::files::{HostFiles, resolve, resolve_unless_hung};
 use crate::host::settings::unit::unit_user;
 use crate::model::installation::InstallationKind;
+use crate::os::mounts::{self, read_mounts};
 use crate::os::{PathRule, account_id, is_caller};
 
 /// Packages and k0s create these accounts. The API server has all rights in etcd.
@@ -98,15 +99,6 @@ pub(crate) fn mount_of<'a>(mounts: &'a [MountInfo], path: &Path) -> Option<&'a M
     containing.max_by_key(|mount| mount.mount_point.components().count())
 }
 
-pub(crate) fn read_mounts(process: &Path) -> Vec<MountInfo> {
-    let text = read_text(process.join("mountinfo"));
-    let mut mounts = text.lines().filter_map(|line| MountInfo::from_line(line).ok()).collect_vec();
-    for mount in &mut mounts {
-        mount.mount_point = mount.mount_point.to_string_lossy().replace("\\040", " ").into();
-    }
-    mounts
-}
-
 /// Each network namespace has its own inode for this file. `ns/net` would need `CAP_SYS_PTRACE`.
 fn network_id(process: &Path) -> Option<u64> {
     Some(process.join("net/dev").metadata().ok()?.ino())
@@ -130,8 +122,10 @@ impl HostTrust {
         let member = directory.join("member");
         // Any user can create a missing directory in `/tmp`.
         let mut checked = member.ancestors().filter(|path| PathRule::Named.check_existing(path).is_ok());
-        self.users.extend(checked.find_map(|path| Some(path.metadata().ok()?.uid())));
-        self.data_directories.extend(DiskPath::find(&self.mounts, &resolve(directory)));
+        if mounts::is_responding(&member) {
+            self.users.extend(checked.find_map(|path| Some(path.metadata().ok()?.uid())));
+        }
+        self.data_directories.extend(DiskPath::find(&self.mounts, &resolve_unless_hung(directory)));
     }
 
     /// Returns whether the user is root, this user, the caller of sudo or the user of etcd.
@@ -188,6 +182,7 @@ fn configured_directories(host: &HostFiles) -> Vec<PathBuf> {
 /// Returns `None` below a directory such as `/tmp`, where any user can create the missing one.
 fn appointed_owner(directory: &Path) -> Option<u32> {
     const OTHERS_WRITE: u32 = 0o002;
+    mounts::check(directory).ok()?;
     let resolved = resolve(directory);
     for parent in directory.ancestors().skip(1).chain(resolved.ancestors().skip(1)) {
         if parent.metadata().ok()?.mode() & OTHERS_WRITE != 0 {
@@ -254,6 +249,7 @@ pub(crate) fn etcd_devices(host: &HostFiles) -> Vec<u64> {
     let open = HostTrust::read(host).trusted_servers().flat_map(|process| process.open_files().collect_vec());
     let data = open.filter(|file| file.is_database() || file.is_wal()).map(|file| file.link);
     let paths = data_directories().map(|directory| host.path(directory)).chain(data);
+    let paths = paths.filter(|path| mounts::is_responding(path));
     paths.filter_map(|path| Some(path.metadata().ok()?.dev())).unique().collect()
 }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::child::child_command;
 use crate::model::text::shell_quoted;
-use crate::os::{files, programs};
+use crate::os::{files, mounts, programs};
 
 /// The programs of one release of etcd. Only `etcd` is known to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,7 +91,7 @@ impl Binaries {
         let cache = cache_directory();
         for version in wanted.map_or(TESTED_VERSIONS.to_vec(), |version| vec![version]).into_iter().rev() {
             let directory = cache.join("etcd").join(version);
-            if directory.join("etcd").is_file() {
+            if mounts::is_responding(&directory) && directory.join("etcd").is_file() {
                 return Self::in_directory(&directory).map(Some);
             }
         }

@@ -23,7 +23,7 @@ use crate::host::settings::manifest::PodManifest;
 use crate::host::settings::reader::SettingsError;
 use crate::host::settings::static_pods::{ETCD, StaticPods};
 use crate::model::version::Release;
-use crate::os::{PathRule, files, memory_file, programs};
+use crate::os::{PathRule, files, memory_file, mounts, programs};
 
 const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -126,7 +126,7 @@ impl Etcdutl {
         warn: impl Fn(&str),
     ) -> Result<Self, Vec<ProgramError>> {
         let cached = cache.join(format!("etcd/{}.{}/etcdutl", needed.0, needed.1));
-        let cached = Some(cached).filter(|file| file.is_absolute() && file.exists());
+        let cached = Some(cached).filter(|file| file.is_absolute() && mounts::exists(file));
         let installed = programs::in_path("etcdutl").into_iter().chain(cached).map(Self::from_path);
         let processes = HostProcess::find(|name| name == "etcd");
         let copies = processes.iter().filter_map(|p| copy_from_process(&p.directory, data, &["etcdutl"]));

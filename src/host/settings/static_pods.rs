@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use super::manifest::PodManifest;
 use super::reader::SettingsError;
-use crate::host::files::{HostFiles, entries, file_name, move_durably};
+use crate::host::files::{HostFiles, file_name, move_durably, responding_entries};
 use crate::model::text::quoted_path;
-use crate::os::{PathRule, files};
+use crate::os::{PathRule, files, mounts};
 
 pub use crate::advice::installation::layout::MANIFEST_DIRECTORY;
 
@@ -56,13 +56,13 @@ impl StaticPods {
 
     /// Returns whether one of the [`MANIFESTS`] is in the directory `stopped`.
     pub fn has_stopped_pods(&self) -> bool {
-        MANIFESTS.iter().any(|name| self.stopped.join(name).exists())
+        MANIFESTS.iter().any(|name| mounts::exists(&self.stopped.join(name)))
     }
 
     /// Returns other manifests of the pods in `files` or with the same data directory, such as
     /// `etcd.yaml.bak`. The kubelet ignores only names that start with a dot.
     pub fn copies(&self, files: &[&str], data_directory: &Path) -> impl Iterator<Item = PathBuf> {
-        entries(&self.running).filter(move |path| {
+        responding_entries(&self.running).filter(move |path| {
             let name = file_name(path);
             !name.starts_with('.') && !MANIFESTS.contains(&&*name) && is_copy(path, files, data_directory)
         })

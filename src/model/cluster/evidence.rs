@@ -17,7 +17,7 @@ use crate::model::host::{DataDisk, HostValue, MemberHost};
 use crate::model::installation::LocalContainer;
 use crate::model::member::MemberLog;
 use crate::model::metrics::totals::ClusterTotals;
-use crate::model::{ClusterId, Endpoint, MemberId, MemberView};
+use crate::model::{ClusterId, Endpoint, MemberId, MemberView, UntrustedText};
 
 /// Everything that was read about a cluster.
 /// Recordings store only the view, because the rest can contain paths and the names of keys.
@@ -30,6 +30,8 @@ pub struct ClusterEvidence {
     pub local_etcd: Option<Arc<LocalEtcd>>,
     /// Whether the user has selected no cluster, and a search of this host has found no member.
     pub lacks_local_etcd: bool,
+    /// One statement for each mount of this host that etcdtop skips now.
+    pub hung_mounts: Vec<UntrustedText>,
     /// The pods of members that are not healthy.
     pub pod_reports: Vec<PodReport>,
     /// The cluster differs from what this host remembers.

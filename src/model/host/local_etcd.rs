@@ -68,6 +68,8 @@ pub struct LocalEtcd {
     pub supervisor: Option<SupervisorReport>,
     /// Why its manifest or a file of its unit cannot be used, with the path. Its settings are unknown then.
     pub definition_error: Option<UntrustedText>,
+    /// One of its paths, and the mount that hangs there. None of its files was checked then.
+    pub hung_file: Option<UntrustedText>,
     pub unmounted_files: Vec<UnmountedFile>,
     pub denied_file: Option<DeniedFile>,
     /// One line of facts from this host for each path, address and setting in the logged error.

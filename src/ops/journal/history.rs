@@ -22,10 +22,8 @@ use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::plan::run_options::RunOptions;
 use crate::ops::plan::{PlanId, PlanRequest, Step, StepAction};
 use crate::ops::table::StepKind;
-use crate::os::files;
+use crate::os::{files, mounts};
 
-/// Longest wait for the disk of the last snapshot, which can be on a server that does not respond.
-pub(in crate::ops) const FILE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A month of nightly runs on three members.
 const MAX_DEFRAGMENTATIONS: usize = 90;
 
@@ -312,9 +310,7 @@ impl OperationHistory {
 
 /// Returns whether a file surely does not exist. A disk that hangs does not tell.
 fn is_gone(file: &Path) -> bool {
-    let file = file.to_owned();
-    call_with_timeout(FILE_TIMEOUT, move || file.is_absolute() && matches!(file.try_exists(), Ok(false)))
-        .unwrap_or(false)
+    file.is_absolute() && mounts::is_responding(file) && matches!(file.try_exists(), Ok(false))
 }
 
 /// Calls a function that may hang, for example on a network disk. Returns `None` after `limit`.
@@ -334,7 +330,8 @@ fn cluster_of(entry: &fs::DirEntry) -> Option<ClusterId> {
 
 /// Reads the journals of all clusters.
 pub fn read_all(directory: &Path) -> Vec<(ClusterId, OperationHistory)> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let entries =
+        mounts::check(directory).and_then(|()| fs::read_dir(directory)).into_iter().flatten().flatten();
     let clusters = entries.filter_map(|entry| cluster_of(&entry));
     clusters.map(|cluster| (cluster, read(directory, cluster))).collect()
 }
@@ -375,7 +372,9 @@ pub(crate) struct JournalVersion {
 /// Looks at the length and the locks of a journal, and reads none of its lines.
 pub(crate) fn journal_version(directory: &Path, cluster: ClusterId) -> JournalVersion {
     JournalVersion {
-        length: fs::metadata(path_of(directory, cluster)).map_or(0, |m| m.len()),
+        length: files::open_own(&path_of(directory, cluster))
+            .and_then(|file| file.metadata())
+            .map_or(0, |m| m.len()),
         lock_holder: lock_holder(&lock_of(directory, cluster)),
         snapshot_lock_holder: lock_holder(&snapshot_lock_of(directory, cluster)),
     }

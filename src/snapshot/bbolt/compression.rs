@@ -20,7 +20,7 @@ use super::format::{HEADER_SIZE, MetaPage, MetaPageError};
 use crate::model::Bytes;
 use crate::model::text::shell_quoted;
 use crate::os::activity::Activity;
-use crate::os::files;
+use crate::os::{files, mounts};
 use crate::snapshot::free_space::{DirectorySpace, create_file_on_disk};
 
 const META_END: usize = HEADER_SIZE + MetaPage::SIZE;
@@ -216,7 +216,8 @@ fn decode_zstd(mut input: BufReader<&File>, output: &mut impl Write, limit: u64)
 fn create_temporary_file(snapshot: &Path, size: Bytes) -> io::Result<File> {
     let own = std::path::absolute(snapshot)?.parent().map(Path::to_owned);
     let mut reasons = Vec::new();
-    for directory in [std::env::temp_dir(), "/var/tmp".into()].into_iter().chain(own).unique() {
+    let usual = [std::env::temp_dir(), "/var/tmp".into()].into_iter();
+    for directory in usual.filter(|path| mounts::is_responding(path)).chain(own).unique() {
         match create_file_on_disk(&directory, size, "it") {
             Ok(file) => return Ok(file),
             Err(reason) => reasons.push(reason),

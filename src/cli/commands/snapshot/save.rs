@@ -31,8 +31,8 @@ use crate::ops::plan::planner::PlanError;
 use crate::ops::plan::run_options::RunOptions;
 use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
 use crate::os::files::directory_of;
-use crate::os::require_linux;
 use crate::os::signals::Signals;
+use crate::os::{mounts, require_linux};
 use crate::snapshot::{
     HeldSnapshot, RetentionPolicy, SavedSnapshot, SnapshotMetadata, list, mark_other_clusters,
     mark_shared_ids, newest,
@@ -247,7 +247,9 @@ pub fn is_missing(directory: &Path) -> bool {
 
 /// A path with a / at its end can be a new directory.
 pub fn is_directory(path: &Path) -> bool {
-    path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/")
+    let path = path.to_owned();
+    path.as_os_str().as_encoded_bytes().ends_with(b"/")
+        || call_with_timeout(DIRECTORY_TIMEOUT, move || path.is_dir()) == Some(true)
 }
 
 /// The directory, and the file name if the user gave one.
@@ -273,7 +275,7 @@ fn check_target(settings: &Settings, args: &SaveArgs, directory: &Path, name: Op
     }
     // The rename would replace /dev/null, or the link /dev/stdout, for the whole host.
     if let Some(file) = name.map(|name| directory.join(name))
-        && (directory == Path::new("/dev") || file.exists() && !file.is_file())
+        && (directory == Path::new("/dev") || mounts::exists(&file) && !file.is_file())
     {
         let reason = format!("{} is not a regular file: for a pipe, use snapshot save -", file.display());
         return Err(PlanError::Impossible(reason.into()).into());

@@ -9,12 +9,13 @@ use std::time::Duration;
 use jiff::SignedDuration;
 
 use super::{follow_up, list};
+use crate::advice::next_step::NextStep;
 use crate::dashboard::state::State;
 use crate::diagnose::{self, Diagnosis, Finding, FindingKey, LifeStage, RuleId, Sources};
 use crate::model::cluster::event::{EventKind, diff_views};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::age;
-use crate::model::{ClusterEvidence, ClusterView, Event, Severity};
+use crate::model::{ClusterEvidence, ClusterView, Event, Severity, UntrustedText};
 use crate::ops::newest_good_snapshot;
 
 pub(super) const MAX_EVENTS: usize = 1_000;
@@ -102,6 +103,7 @@ pub(super) fn on_view(state: &mut State, mut view: Arc<ClusterEvidence>) {
     // Notes come after all other findings.
     state.shown.findings = findings;
     state.shown.findings.extend(state.session.notices.iter().cloned());
+    state.shown.findings.extend(state.shown.view.hung_mounts.iter().map(hung_mount_note));
     interrupted::update_finding(state);
     let known = std::mem::take(&mut state.shown.findings_since);
     for Finding { key, .. } in &state.shown.findings {
@@ -111,6 +113,13 @@ pub(super) fn on_view(state: &mut State, mut view: Arc<ClusterEvidence>) {
     }
     state.shown.verdict = verdict;
     follow_up::on_view(state);
+}
+
+fn hung_mount_note(hung: &UntrustedText) -> Finding {
+    let meaning =
+        "etcdtop skips the files on this mount. They can be files of etcd, snapshots or the journal.";
+    let next = NextStep::from("repair the mount, or unmount it");
+    Finding::new(RuleId::Settings, None, Severity::Note, hung.to_string(), next, meaning)
 }
 
 fn diagnose_view(state: &mut State, view: &ClusterEvidence) -> Diagnosis {

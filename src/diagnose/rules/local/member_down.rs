@@ -118,7 +118,8 @@ fn find_cause(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
     }
     let is_down = !state.is_some_and(MemberState::is_responding);
     let cause = if is_down {
-        interruption(input, etcd)
+        hung_file(etcd)
+            .or_else(|| interruption(input, etcd))
             .or_else(|| displacement(input, etcd))
             .or_else(|| container_problem(etcd))
             .or_else(|| invalid_definition(etcd))
@@ -168,6 +169,7 @@ fn needs_data(evidence: &RepairEvidence, choice: &RepairChoice) -> bool {
 pub fn needs_repair(input: &Evidence<'_>) -> bool {
     input.view.local_etcd.as_deref().is_some_and(|etcd| {
         etcd.interrupted_restore.is_some()
+            || etcd.hung_file.is_some()
             || etcd.container_problem.is_some()
             || etcd.definition_error.is_some()
             || etcd.data.as_ref().is_some_and(|data| data.damage().is_some())
@@ -256,6 +258,13 @@ fn displacement(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
         return None;
     }
     Some(LocalCause { text: describe_cause(&evidence, &choice.repair)?, next: advise(&evidence, &choice) })
+}
+
+fn hung_file(etcd: &LocalEtcd) -> Option<LocalCause> {
+    Some(LocalCause {
+        text: format!("is down, and it needs {}", etcd.hung_file.as_ref()?),
+        next: NextStep::from("repair that mount, or the server behind it").then(DIAGNOSE_AGAIN),
+    })
 }
 
 fn container_problem(etcd: &LocalEtcd) -> Option<LocalCause> {

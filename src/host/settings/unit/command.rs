@@ -102,8 +102,8 @@ impl<'a> CommandReader<'a> {
 
     /// A script chooses the endpoint, so no other user may be able to write it.
     fn read_file(&mut self, file: &str, args: &[String]) -> StartedProgram {
-        let path = self.host.path(file);
         if file.starts_with('/')
+            && let Ok(path) = self.host.checked_path(file)
             && path.metadata().is_ok_and(|stat| stat.len() <= MAX_SCRIPT_SIZE)
             && PathRule::Program.check_existing(&path).is_ok()
             && let Ok(script) = self.host.read(file)

@@ -9,7 +9,7 @@ use itertools::Itertools;
 
 use super::service::ServiceUnit;
 use crate::advice::installation::supervisor::{DEFAULT_UNIT, UNIT_DIRECTORIES};
-use crate::host::files::{HostFiles, entries, file_name, has_extension, resolve};
+use crate::host::files::{HostFiles, file_name, has_extension, resolve, responding_entries};
 
 /// A host has hundreds of units, and one inspection asks many times. Only the names are kept this long.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
@@ -58,7 +58,7 @@ fn search(host: &HostFiles) -> Vec<String> {
 
 pub(crate) fn is_unit_enabled(host: &HostFiles, name: &str) -> bool {
     let link = format!("{name}.service");
-    entries(&host.path(UNIT_DIRECTORIES[0])).any(|target| target.join(&link).is_symlink())
+    responding_entries(&host.path(UNIT_DIRECTORIES[0])).any(|target| target.join(&link).is_symlink())
 }
 
 /// The journal knows only the real name.
@@ -71,9 +71,9 @@ fn is_alias(host: &HostFiles, unit: &ServiceUnit<'_>) -> bool {
 fn unit_names(host: &HostFiles) -> BTreeSet<String> {
     let mut paths = Vec::new();
     for directory in UNIT_DIRECTORIES.into_iter().chain(["/run/systemd/units"]) {
-        for path in entries(&host.path(directory)) {
+        for path in responding_entries(&host.path(directory)) {
             if has_extension(&path, "wants") || has_extension(&path, "requires") {
-                paths.extend(entries(&path));
+                paths.extend(responding_entries(&path));
             }
             paths.push(path);
         }

@@ -9,7 +9,7 @@ use itertools::Itertools;
 use super::command::{CommandReader, StartedProgram};
 use super::syntax::{join_lines, parse_variables, split_words, values_of};
 use crate::advice::installation::supervisor::{DEFAULT_UNIT, UNIT_DIRECTORIES};
-use crate::host::files::{HostFiles, entries, has_extension, is_absent};
+use crate::host::files::{HostFiles, has_extension, is_absent, responding_entries};
 use crate::host::settings::reader::{EtcdSettings, SettingsError, Variables, has_variable};
 use crate::os::PathRule;
 
@@ -31,7 +31,7 @@ impl<'a> ServiceUnit<'a> {
             names.push(format!("{prefix}@.service"));
         }
         let mut paths = names.iter().flat_map(|name| UNIT_DIRECTORIES.map(|d| Path::new(d).join(name)));
-        let mut files = vec![paths.find(|unit| host.path(unit).exists())?];
+        let mut files = vec![paths.find(|unit| host.exists(unit))?];
         files.extend(find_drop_ins(host, &names));
         let mut text = files.iter().filter_map(|file| host.read(file).ok()).join("\n");
         if text.contains('%') {
@@ -161,7 +161,7 @@ fn find_drop_ins(host: &HostFiles, names: &[String]) -> Vec<PathBuf> {
     let mut drop_ins = BTreeMap::new();
     for (parent, name) in UNIT_DIRECTORIES.iter().cartesian_product(names) {
         let directory = Path::new(parent).join(format!("{name}.d"));
-        for file in entries(&host.path(&directory)).filter(|f| has_extension(f, "conf")) {
+        for file in responding_entries(&host.path(&directory)).filter(|f| has_extension(f, "conf")) {
             let name = file.file_name().unwrap_or_default();
             drop_ins.entry(name.to_owned()).or_insert_with(|| directory.join(name));
         }

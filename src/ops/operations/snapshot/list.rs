@@ -14,7 +14,8 @@ use crate::host::HostFiles;
 use crate::model::cluster::change::ClusterChange;
 use crate::model::keys::KUBERNETES_ROOTS;
 use crate::model::{Bytes, ClusterEvidence, ClusterId, ClusterView, KeyRecord, MemberView, RecordMark};
-use crate::ops::journal::history::{self, FILE_TIMEOUT, OperationHistory, call_with_timeout};
+use crate::ops::journal::history::{self, OperationHistory};
+use crate::os::mounts;
 use crate::poll::PollHandle;
 use crate::snapshot::{DirectoryListing, SavedSnapshot, list, mark_other_clusters, newest, read_snapshot};
 
@@ -55,6 +56,8 @@ impl SnapshotLister {
     /// saved. That one can be in a directory of k3s or RKE2. `directory` does not exist before the first
     /// snapshot, which is not an error.
     pub async fn list_known(&self, directory: PathBuf) -> io::Result<DirectoryListing> {
+        let probed = directory.clone();
+        spawn_blocking(move || mounts::check(&probed)).await??;
         let mut listing = match self.list(directory.clone()).await {
             Err(e) if e.kind() == io::ErrorKind::NotFound => DirectoryListing::default(),
             listing => listing?,
@@ -181,7 +184,8 @@ fn is_in_directory(file: &Path, directory: &Path) -> bool {
 /// Reads a snapshot in another directory.
 /// `None` if its disk hangs: the snapshots in the snapshot directory are still useful.
 fn read_elsewhere(file: PathBuf) -> Option<SavedSnapshot> {
-    call_with_timeout(FILE_TIMEOUT, move || read_snapshot(file).ok()).flatten()
+    mounts::check(&file).ok()?;
+    read_snapshot(file).ok()
 }
 
 /// Returns the newest verified snapshot of a cluster that does not respond, or that has had a `change`.
@@ -194,6 +198,7 @@ pub fn last_good_snapshot(
     let last = journals.and_then(|journals| history::read(journals, cluster).last_snapshot_file);
     // The last snapshot may be one of the empty cluster, so its whole directory counts.
     let directories = last.iter().filter_map(|file| file.parent()).chain([directory]);
+    let directories = directories.filter(|directory| mounts::is_responding(directory));
     let saved =
         directories.filter_map(|directory| list(directory).ok()).flat_map(|listing| listing.snapshots);
     newest_good_snapshot(&saved.collect::<Vec<_>>(), cluster, change).cloned()

@@ -1,0 +1,88 @@
+//! A mount that hangs, at each path that etcdtop reads by itself.
+
+use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
+use crate::host::{Host, downloaded};
+use crate::terminal::HostTerminal;
+use crate::{column, wait_for};
+
+/// The paths that etcd on the test hosts does not need.
+const SEARCHED_PATHS: &str = "/opt/tools /home /root/.cache /root/bin /var/tmp /var/backups /var/lib/etcd.old \
+    /var/lib/etcdtop /var/lib/rancher /var/lib/k0s /var/lib/docker /var/lib/containers /var/lib/kubelet \
+    /var/log/pods /var/log/containers /var/log/journal /var/log/etcd /etc/kubernetes /etc/rancher /etc/k0s /etc/ssl \
+    /etc/etcd.env /etc/sysconfig /etc/systemd/system/linked.service /etc/systemd/system/export.service.d";
+
+/// The upper bindfs has read each request, and waits for the lower one. So the kernel cannot even kill a caller.
+fn mount_and_hang(host: &Host) {
+    host.run(
+        "mkdir -p /export /lower /mnt/hung
+         /bindfs/bin/bindfs -f /export /lower >/dev/null 2>&1 & echo $! >/run/lower.pid",
+    );
+    wait_for("the lower mount", || host.try_run("grep ' /lower ' /proc/mounts").into_result());
+    host.run("/bindfs/bin/bindfs --multithreaded /lower /mnt/hung; kill -STOP $(cat /run/lower.pid)");
+}
+
+fn link_to_hung_mount(host: &Host, paths: &str) {
+    host.run(&format!(
+        "for path in {paths}; do
+           if [ -e $path ]; then mv $path /root/moved-$RANDOM$RANDOM; fi
+           mkdir -p $(dirname $path); ln -s /mnt/hung$path $path
+         done"
+    ));
+}
+
+#[test]
+fn jobs_and_screens_skip_a_mount_that_hangs() {
+    let cluster = EtcdHosts::start_on(|host| host.mount(downloaded("bindfs"), "/bindfs"), "", 1);
+    let m1 = &cluster.hosts[0];
+    m1.run(&format!("{}; etcdtop snapshot save /var/backups/", etcdctl(m1, "put key value")));
+    m1.write("/etc/systemd/system/export.service", "[Service]\nExecStart=/opt/tools/export\n");
+    m1.write("/etc/fstab", "server:/export /mnt/hung/below nfs defaults 0 0\n");
+    link_to_hung_mount(m1, SEARCHED_PATHS);
+    mount_and_hang(m1);
+
+    let etcdtop = "PATH=/root/bin:$PATH /usr/local/bin/etcdtop";
+    for job in ["snapshot save /root/a.db", "compact --keep 0 --yes", "defrag --yes", "keys", "status"] {
+        m1.try_run(&format!("{etcdtop} {job}")).expect_code(0).expect_text("/mnt/hung");
+    }
+    m1.run("etcdutl snapshot status /root/a.db");
+    let terminal = HostTerminal::start(m1, "etcdtop");
+    terminal.wait("HEALTHY");
+    terminal.wait("/mnt/hung");
+    terminal.type_text("q");
+    terminal.wait("exit code 0");
+
+    // The config file can select the cluster, so only named endpoints let etcdtop skip it.
+    link_to_hung_mount(m1, "/etc/etcdtop");
+    m1.try_run("etcdtop snapshot save /root/b.db").expect_code(2).expect_text("--config /dev/null");
+    m1.run("etcdtop --config /dev/null snapshot save /root/b.db");
+    m1.run(&etcdctl(m1, "snapshot save /root/c.db").replace("etcdctl", "etcdtop"));
+    m1.run("rm /etc/etcdtop");
+
+    // The search for copies of lost data reads the most paths.
+    m1.run("systemctl stop etcd; mv /var/lib/etcd/member /root/member");
+    let report = m1.try_run("etcdtop diagnose --for 0s -o json").expect_code(2).json();
+    assert!(column(&report["not_read"], "source").contains(&"files"), "{report}");
+}
+
+#[test]
+fn data_on_a_hung_mount_is_not_called_lost_and_is_read_when_the_mount_is_back() {
+    let cluster = EtcdHosts::start_on(|host| host.mount(downloaded("bindfs"), "/bindfs"), "", 3);
+    let m1 = &cluster.hosts[0];
+    m1.run("etcdtop status; systemctl stop etcd; mkdir /export; mv /var/lib/etcd /export/");
+    m1.run("ln -s /mnt/hung/etcd /var/lib/etcd");
+    mount_and_hang(m1);
+    wait_until_healthy(&cluster.hosts[1..]);
+
+    m1.run("etcdtop snapshot save /root/a.db");
+    let report = m1.try_run("etcdtop diagnose --for 0s -o json").expect_text("/mnt/hung").json();
+    let finding = &report["findings"][0];
+    assert_eq!((&finding["name"], &finding["member"]), (&"local_member_down".into(), &"m1".into()));
+    let commands = column(&finding["steps"], "command");
+    assert!(commands.iter().all(|command| *command == "null" || command.ends_with("diagnose")), "{finding}");
+
+    let terminal = HostTerminal::start(m1, "etcdtop");
+    terminal.wait("/mnt/hung");
+    m1.run("kill -CONT $(cat /run/lower.pid)");
+    let screen = terminal.wait("systemctl start etcd");
+    assert!(!screen.split("EVENTS").next().unwrap().contains("/mnt/hung"), "{screen}");
+}
