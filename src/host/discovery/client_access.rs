@@ -74,7 +74,7 @@ impl ClientAccess {
         let mut access = of_distribution.unwrap_or_else(|| {
             let mut access = installed_access(host, &running, warnings);
             let of_process = processes.iter().exactly_one().ok().map(HostProcess::installation_kind);
-            access.set_kind(setup.map(|setup| setup.kind).or(of_process));
+            access.set_kind(setup.as_ref().map(|setup| setup.kind).or(of_process));
             access
         });
         if let Some(endpoint) = access.values.get("endpoints") {
@@ -85,6 +85,12 @@ impl ClientAccess {
         } else if running.is_empty() {
             access.warnings.extend(untrusted_process_warning(host));
             access.add_containers(host);
+            if let Some(setup) = &setup
+                && access.values.is_empty()
+                && access.candidates.is_empty()
+            {
+                access.add_setup(host, setup);
+            }
         }
         access
     }
@@ -106,6 +112,19 @@ impl ClientAccess {
         }
         self.values.insert("endpoints", endpoints);
         self.set_kind(Some(setup.installation().kind));
+    }
+
+    /// Uses the settings of a distribution whose usual CA file is missing.
+    /// Its etcd does not start then, and only its endpoint leads to the evidence for that.
+    fn add_setup(&mut self, host: &HostFiles, setup: &EtcdSetup) {
+        let Some(url) = setup.settings.client_url().filter(|url| !has_variable(url)) else { return };
+        self.label = setup.kind.row().name.into();
+        self.path = setup.path("data-dir").unwrap_or_default();
+        if url.starts_with("https://") {
+            self.add_server_files(host, |name| setup.path(name));
+        }
+        self.values.insert("endpoints", url);
+        self.set_kind(Some(setup.kind));
     }
 
     fn add_candidate(&mut self, host: &HostFiles, candidate: &Candidate) {

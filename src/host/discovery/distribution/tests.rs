@@ -40,6 +40,18 @@ fn leftovers_do_not_hide_the_real_installation() {
 }
 
 #[test]
+fn settings_give_the_endpoint_if_the_authority_is_missing() {
+    let pod = "spec: {containers: [{command: [etcd, '--listen-client-urls=https://10.0.0.1:2379']}]}";
+    for (file, kind, endpoint) in [
+        (("/etc/kubernetes/manifests/etcd.yaml", pod), "kubeadm", "https://10.0.0.1:2379"),
+        (K3S, "k3s", "https://127.0.0.1:2379"),
+    ] {
+        let values = ClientAccess::find(&host(&[file]).1).values;
+        assert_eq!(values, [("installation", kind.into()), ("endpoints", endpoint.into())].into());
+    }
+}
+
+#[test]
 fn running_service_wins_over_an_old_manifest() {
     let (_root, host) = host(&[SERVICE, MOVED, ("/data/member/snap/db", "")]);
     assert_eq!(stored_setups(&host).next().unwrap().kind, InstallationKind::Kubeadm);
