@@ -10,6 +10,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::ids::{Bytes, MemberId};
@@ -50,7 +51,7 @@ pub struct LogReport {
     pub events: Vec<(Timestamp, LogEvent)>,
     /// The group with the newest line is first.
     pub warnings: Vec<WarningGroup>,
-    /// The newest lines, oldest first. Empty for a log that the user has named.
+    /// The newest lines, oldest first. Of a log that the user has named, only the errors.
     pub entries: Vec<Arc<LogEntry>>,
     /// Each covers up to a minute.
     pub slow_requests: Vec<SlowRequests>,
@@ -129,6 +130,16 @@ impl LogReport {
     /// Returns the times of an event, oldest first.
     pub fn times_of(&self, event: LogEvent) -> impl DoubleEndedIterator<Item = Timestamp> {
         self.events.iter().filter(move |(_, other)| *other == event).map(|(at, _)| *at)
+    }
+
+    /// Returns the newest different entries that pass `filter`, oldest first.
+    pub(crate) fn last_entries(&self, filter: impl Fn(&LogEntry) -> bool) -> Vec<&LogEntry> {
+        const MAX_ENTRIES: usize = 4;
+        let entries = self.entries.iter().map(AsRef::as_ref).filter(|entry: &&LogEntry| filter(entry));
+        let newest = entries.sorted_by_key(|entry| entry.last_at).rev().unique_by(|entry| entry.pattern_hash);
+        let mut entries = newest.take(MAX_ENTRIES).collect_vec();
+        entries.reverse();
+        entries
     }
 
     /// Returns why etcd has exited, or cannot join.

@@ -86,3 +86,25 @@ fn files_of_other_members_are_judged_but_not_rotated_ones() {
         assert!(output.code == code && output.out.contains("listens on its port"), "{}", output.all());
     }
 }
+
+#[test]
+fn last_errors_are_quoted_also_without_a_finding() {
+    const ERROR: &str = "etcdserver: too many learner members in cluster";
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("etcd.log").display().to_string();
+    let healthy = fs::read_to_string(sample("healthy-start")).unwrap();
+    let zap = |fields: &str| format!(r#"{{"level":"warn","ts":"2026-03-09T10:21:00.000Z",{fields}}}"#);
+    let older = (b'a'..=b'z').map(|c| zap(&format!(r#""msg":"odd {}""#, char::from(c)))).join("\n");
+    for line in [
+        zap(&format!(r#""msg":"failed to add a member","error":"{ERROR}""#)),
+        zap(&format!(r#""logger":"etcd-client","msg":"a new message","error":"{ERROR}""#)),
+        format!(r#"time="2026-03-09T10:21:00Z" level=error msg="a new message: {ERROR}""#),
+        format!("2026-03-09 10:21:00.000000 E | {ERROR}"),
+    ] {
+        fs::write(&path, format!("{healthy}{older}\n{line}\n{line}\n")).unwrap();
+        let report = json(&run(&["diagnose", "-o", "json", "--log", &path]));
+        let evidence = report["evidence"].as_array().unwrap();
+        let quotes = evidence.iter().positions(|text| text.as_str().unwrap().contains(ERROR)).collect_vec();
+        assert_eq!((quotes, evidence.len()), (vec![4], 5), "{line}: {report:#}");
+    }
+}

@@ -13,8 +13,6 @@ use crate::model::log::{Cause, LogEvent, LogReport};
 use crate::model::text::printable;
 use crate::model::{ClusterEvidence, Endpoint, MemberState, MemberView};
 
-const MAX_ERRORS: usize = 4;
-
 pub(super) fn describe_service(view: &ClusterEvidence, m: &MemberView, zone: &TimeZone) -> HostSection {
     let mut rows = Vec::new();
     if let Some(etcd) = local_etcd(view, m) {
@@ -150,15 +148,11 @@ fn last_errors(log: &LogReport) -> Vec<&LogEntry> {
     if let Some(stopped_at) = log.times_of(LogEvent::Stopped).next_back() {
         since = since.max(log.times_of(LogEvent::Started).find(|at| *at >= stopped_at));
     }
-    let errors = log.entries.iter().map(AsRef::as_ref).filter(|entry: &&LogEntry| match entry.level {
+    log.last_entries(|entry| match entry.level {
         _ if Some(entry.last_at) < since => false,
         EntryLevel::Fatal => true,
         // Each start has such warnings. The Log screen shows them.
         EntryLevel::Warning => entry.cause != Some(Cause::Noise),
         EntryLevel::Info | EntryLevel::Event => false,
-    });
-    let newest = errors.sorted_by_key(|entry| entry.last_at).rev().unique_by(|entry| entry.pattern_hash);
-    let mut errors = newest.take(MAX_ERRORS).collect_vec();
-    errors.reverse();
-    errors
+    })
 }

@@ -7,6 +7,7 @@ use std::path::Path;
 use flate2::read::MultiGzDecoder;
 use jiff::{SignedDuration, Timestamp};
 
+use super::entries::RecentEntries;
 use super::groups::safe_text;
 use super::meaning::{Change, Meanings};
 use super::member::{Entry, MemberSummary, runs_etcd};
@@ -43,6 +44,7 @@ struct Writer {
     program: String,
     is_etcd: bool,
     summary: MemberSummary,
+    errors: RecentEntries,
 }
 
 #[derive(Default)]
@@ -105,11 +107,18 @@ pub fn read_log(source: &str, mut input: impl Read) -> Result<Vec<LogReport>, Lo
 }
 
 impl Writer {
+    fn add(&mut self, entry: &Entry<'_>) {
+        self.summary.add(entry);
+        if is_error(entry) {
+            self.errors.add(entry, entry.at.or(self.summary.last_line_at()).unwrap_or_default());
+        }
+    }
+
     fn report(&self, source: &str) -> Option<LogReport> {
         if !self.is_etcd {
             return None;
         }
-        let mut report = self.summary.report(source)?;
+        let mut report = LogReport { entries: self.errors.to_vec(), ..self.summary.report(source)? };
         if !self.label.is_empty() && report.name.as_ref().is_none_or(|name| name.raw() == "default") {
             report.name = Some(safe_text(&self.label));
         }
@@ -155,7 +164,7 @@ impl Writers {
         let writer = self.list.iter_mut().rfind(|writer| writer.label == label && writer.program == program);
         if let Some(writer) = writer.filter(|writer| !writer.ends_before(entry)) {
             writer.is_etcd = writer.is_etcd || shows_etcd(prefix, entry);
-            return writer.summary.add(entry);
+            return writer.add(entry);
         }
         let is_etcd = shows_etcd(prefix, entry);
         if self.list.len() == MAX_MEMBERS {
@@ -167,8 +176,30 @@ impl Writers {
         }
         let mut writer =
             Writer { label: label.into(), program: program.into(), is_etcd, ..Writer::default() };
-        writer.summary.add(entry);
+        writer.add(entry);
         self.list.push(writer);
+    }
+}
+
+/// Returns whether a line reports a failure, with or without a known cause. A delay is no failure.
+fn is_error(entry: &Entry<'_>) -> bool {
+    let Entry { line, meaning, values, .. } = entry;
+    if entry.is_fatal() {
+        return true;
+    }
+    if entry.is_own_call || values.duration.is_some() {
+        return false;
+    }
+    let is_noise = meaning.cause == Some(Cause::Noise);
+    match line.logger {
+        // These lines have no usable level, and can be about other things than etcd.
+        Logger::Launcher | Logger::Plain => {
+            meaning.cause.is_some() && !is_noise || line.message.contains("etcdserver: ")
+        }
+        _ if line.level == LogLevel::Info => false,
+        // Each start has warnings without an error, and each check of a port ends with one.
+        _ if is_noise => !values.error.is_empty() && line.client_address().is_none(),
+        _ => true,
     }
 }
 

@@ -24,6 +24,7 @@ use crate::diagnose::{Diagnoser, Finding, Sources};
 use crate::host::{inspect_files, read_named_log};
 use crate::model::host::local_etcd::{DataReport, LocalEtcd};
 use crate::model::installation::InstallationKind;
+use crate::model::log::entry::LogEntry;
 use crate::model::log::{LogEvent, LogReport, Tally};
 use crate::model::units::{latency, quantity};
 use crate::model::{ClusterEvidence, Severity, UntrustedText};
@@ -57,6 +58,7 @@ pub(super) fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
             if is_newest(log, &logs) { judge(with_log(etcd.clone(), name, log.clone())) } else { Vec::new() };
         evidence.push(describe_extent(name, log));
         evidence.extend(describe_earlier(log, &found));
+        evidence.extend(log.last_entries(|_| true).into_iter().map(|error| describe_error(log, error)));
         findings.extend(found);
     }
     findings.sort_by_key(|f| Reverse(f.severity));
@@ -157,6 +159,14 @@ fn describe_earlier(log: &LogReport, findings: &[Finding]) -> Vec<String> {
         .iter()
         .map(|(cause, total)| format!("earlier: {} ({})", cause.row().text, describe_lines(log, *total)));
     lines.chain(failure.map(|error| format!("earlier: it has exited with: {}", error.quote))).collect()
+}
+
+fn describe_error(log: &LogReport, error: &LogEntry) -> String {
+    // A log can lack times.
+    let [first_at, last_at] =
+        [error.first_at, error.last_at].map(|at| (at != Timestamp::default()).then_some(at));
+    let lines = Tally { count: error.count, worst: None, first_at, last_at };
+    format!("logged error: {} ({})", error.text, describe_lines(log, lines))
 }
 
 fn describe_lines(log: &LogReport, lines: Tally) -> String {
