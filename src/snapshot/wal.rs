@@ -38,7 +38,7 @@ pub fn read_wal_ids(directory: &Path) -> Option<(ClusterId, MemberId)> {
 /// etcd replays the entries from there on when it starts.
 pub fn has_v2_entries_to_replay(directory: &Path) -> Result<bool, WalError> {
     let reader = read_files(directory)?.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
-    Ok(reader.last_v2_entry > reader.last_snapshot)
+    Ok(reader.last_v2_entry > reader.position.last_snapshot.0)
 }
 
 fn read_files(directory: &Path) -> Result<Option<WalReader>, WalError> {
@@ -53,8 +53,7 @@ fn read_files(directory: &Path) -> Result<Option<WalReader>, WalError> {
 struct WalReader {
     checksum: u32,
     position: WalPosition,
-    /// Raft index, or 0 without such a record. The same holds for `last_v2_entry`.
-    last_snapshot: u64,
+    /// Raft index, or 0 without such an entry.
     last_v2_entry: u64,
     stops_at_ids: bool,
 }
@@ -68,9 +67,10 @@ impl WalReader {
             last_index: RaftIndex(0),
             committed: RaftIndex(0),
             last_write: RaftIndex(0),
+            last_snapshot: RaftIndex(0),
             is_complete: true,
         };
-        Self { checksum: 0, position, last_snapshot: 0, last_v2_entry: 0, stops_at_ids: false }
+        Self { checksum: 0, position, last_v2_entry: 0, stops_at_ids: false }
     }
 
     fn read_file(&mut self, path: &Path, is_last: bool) -> Result<(), WalError> {
@@ -120,8 +120,8 @@ impl WalReader {
     /// A snapshot from the leader takes the place of the entries that the member has missed.
     fn add_snapshot(&mut self, snapshot: WalSnapshot) {
         let WalSnapshot { index, term } = snapshot;
-        self.last_snapshot = self.last_snapshot.max(index);
         let position = &mut self.position;
+        position.last_snapshot = position.last_snapshot.max(RaftIndex(index));
         position.is_complete &= index == 0;
         if index > position.last_index.0 {
             position.term = Term(term);

@@ -1,5 +1,7 @@
 //! The words and commands of a repair.
 
+use std::path::Path;
+
 use itertools::Itertools;
 
 use super::choice::{Repair, RepairChoice, RepairSource, best_source};
@@ -13,7 +15,8 @@ use crate::advice::installation::Procedure::{RecoverQuorum, Restore};
 use crate::advice::next_step::{Means, NextStep};
 use crate::model::UntrustedText;
 use crate::model::host::repair::{
-    CopyKind, DataCopy, DataOrigin, OwnData, OwnMember, OwnRole, Peer, RepairEvidence, UnusedData,
+    CopyKind, DataCopy, DataOrigin, OwnData, OwnMember, OwnRole, OwnSetup, Peer, PreviousDb, RepairEvidence,
+    UnusedData,
 };
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::keys::revisions::format_revision;
@@ -188,6 +191,7 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
             let command = format!("mv {} {}", quoted_path(&db), quoted_path(&db.with_extension("damaged")));
             NextStep::shell("move the db away, because its WAL has all writes", command).then(start)
         }
+        Repair::RevertDb(previous) => advise_revert(&own.setup, *previous),
         Repair::FindDataOrStart => search_files(evidence, None)
             .then(search_members(evidence))
             .then(start.after("continue only if this cluster has never run"))
@@ -270,6 +274,37 @@ fn must_stop(evidence: &RepairEvidence) -> bool {
 fn advise_start(own: &OwnMember) -> NextStep {
     let start = own.setup.installation.start_advice();
     if own.setup.has_force_new_cluster { start.after(REMOVE_FORCE_FLAG) } else { start }
+}
+
+/// Returns the steps that give etcd the state of its db before the newest transaction.
+/// bbolt's own tool makes the repair, on a copy.
+pub fn advise_revert(setup: &OwnSetup, previous: PreviousDb) -> NextStep {
+    /// Before 1.4, the command has other arguments.
+    const INSTALL_BBOLT: &str = "GOBIN=/usr/local/bin go install go.etcd.io/bbolt/cmd/bbolt@v1.4.3";
+    let db = quoted_path(&setup.data_dir.clone().unwrap_or_default().join("member/snap/db"));
+    // In the data directory, bbolt would follow a link of etcd's user.
+    let place = quoted_path(setup.copy_directory.as_deref().unwrap_or(Path::new("/var/tmp")));
+    let next =
+        NextStep::shell("install bbolt 1.4 or later, or copy it from a host that has Go", INSTALL_BBOLT)
+            .then(setup.installation.stop_advice())
+            .then(NextStep::shell("go to a new directory", format!("cd \"$(mktemp -d {place}/bbolt.XXXX)\"")))
+            .then(NextStep::shell(
+                "copy the db without its newest transaction",
+                format!("bbolt surgery revert-meta-page {db} --output db.reverted"),
+            ))
+            .then(NextStep::shell(
+                "give the copy to the owner of the db",
+                format!("chmod 600 db.reverted && chown --reference={db} db.reverted"),
+            ))
+            .then(NextStep::shell(
+                "put it in place, and keep the damaged db as a backup",
+                format!("mv -T --backup=numbered db.reverted {db}"),
+            ));
+    if !previous.can_catch_up {
+        return next.then(diagnose_again().only_if("because etcd cannot apply its WAL to that db"));
+    }
+    let start = setup.installation.stopped().start_advice().only_if("because its WAL has all later writes");
+    next.then(if setup.has_force_new_cluster { start.after(REMOVE_FORCE_FLAG) } else { start })
 }
 
 /// With its old WAL, etcd starts as the old member.

@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use super::sides::{
     RunningPeer, Side, is_awaited, is_member, may_list, running_peers, started_members, voter_count,
 };
-use crate::model::host::repair::{DataCopy, DataOrigin, OwnData, OwnRole, Peer, RepairEvidence, UnusedData};
+use crate::model::host::repair::{
+    DataCopy, DataOrigin, OwnData, OwnRole, Peer, PreviousDb, RepairEvidence, UnusedData,
+};
 use crate::model::keys::revisions::is_emptied;
 use crate::model::membership::MemberRecord;
 use crate::model::{Revision, UntrustedText};
@@ -37,6 +39,8 @@ pub enum Repair {
     Start,
     /// Start etcd without its damaged db. The WAL has all writes.
     RebuildDb,
+    /// Start etcd with the state of its db before the newest transaction, which is damaged.
+    RevertDb(PreviousDb),
     /// No trace of data exists. Only the user knows whether the cluster is new.
     FindDataOrStart,
     /// The quorum returns with these members. `last_resort` is for the case that they are gone for good.
@@ -280,6 +284,9 @@ fn repair_without_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
     if own.can_rebuild_db {
         return Repair::RebuildDb;
     }
+    if let Some(previous) = own.previous_db.filter(|db| db.can_catch_up) {
+        return Repair::RevertDb(previous);
+    }
     if has_no_trace_of_data(evidence, running) {
         return Repair::FindDataOrStart;
     }
@@ -308,6 +315,8 @@ fn repair_without_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
     let last_resort = best_source(evidence, running);
     if with_own_vote + members.len() >= quorum {
         Repair::StartOthers { members, last_resort }
+    } else if let Some(previous) = own.previous_db.filter(|db| Some(db.revision) > last_resort.revision()) {
+        Repair::RevertDb(previous)
     } else {
         Repair::NewCluster(last_resort)
     }

@@ -32,6 +32,9 @@ pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
     };
     let mut rows =
         vec![CopyRow::new("this host", own.data.revision(), state).written_at(own.written_at, now)];
+    if let Some(previous) = own.previous_db {
+        rows.push(CopyRow::new("its db, one transaction earlier", Some(previous.revision), "valid"));
+    }
     if own.unapplied_entries > 0 {
         rows.push(CopyRow::new("its WAL", None, format!("{} later entries", own.unapplied_entries)));
     }

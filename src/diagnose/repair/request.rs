@@ -147,7 +147,11 @@ fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
         }
         Repair::Disable if request.is_recovery => "this member was removed from its cluster".into(),
         Repair::Reconnect(_) if !of_own_side.is_empty() => format!("etcd runs on {of_own_side}"),
-        Repair::Start | Repair::FindDataOrStart | Repair::RebuildDb | Repair::DiagnoseOthers(_)
+        Repair::Start
+        | Repair::FindDataOrStart
+        | Repair::RebuildDb
+        | Repair::RevertDb(_)
+        | Repair::DiagnoseOthers(_)
             if !of_own_side.is_empty() =>
         {
             format!("etcd runs on {of_own_side}, so the quorum can return without a loss")

@@ -8,6 +8,7 @@ use itertools::Itertools;
 
 use crate::host::files::{entries, has_extension};
 use crate::model::host::local_etcd::{DataReport, DbPosition, WalPosition};
+use crate::model::host::repair::PreviousDb;
 use crate::model::membership::MemberRecord;
 use crate::model::{Revision, UntrustedText};
 use crate::snapshot::{
@@ -26,6 +27,7 @@ type Cache<T> = Option<(FileStates, Reading<T>)>;
 pub struct DataReader {
     wal: BTreeMap<PathBuf, Cache<WalPosition>>,
     db: BTreeMap<PathBuf, Cache<DbPosition>>,
+    previous_db: BTreeMap<PathBuf, Cache<DbPosition>>,
     archives: BTreeMap<PathBuf, Cache<Archive>>,
     contents: BTreeMap<PathBuf, Cache<FileContents>>,
 }
@@ -55,6 +57,11 @@ impl DataReader {
         read_unchanged(self.db.entry(file.into()).or_default(), || vec![file.into()], || read_db(file))
     }
 
+    fn read_previous_db(&mut self, file: &Path) -> Reading<DbPosition> {
+        let cache = self.previous_db.entry(file.into()).or_default();
+        read_unchanged(cache, || vec![file.into()], || read_previous_db(file))
+    }
+
     pub(super) fn read_wal(&mut self, directory: &Path) -> Reading<WalPosition> {
         let cache = self.wal.entry(directory.into()).or_default();
         read_unchanged(
@@ -68,7 +75,12 @@ impl DataReader {
     pub fn read(&mut self, db_file: &Path, wal_directory: &Path) -> DataReport {
         let wal = self.read_wal(wal_directory);
         let db = self.read_db(db_file);
+        let previous = if matches!(db, Err(Some(_))) { self.read_previous_db(db_file).ok() } else { None };
         DataReport {
+            previous_db: previous.map(|DbPosition { revision, applied }| PreviousDb {
+                revision,
+                can_catch_up: matches!((&wal, applied), (Ok(wal), Some(index)) if wal.can_replay_after(index)),
+            }),
             wal_damage: wal.clone().err().flatten(),
             wal: wal.ok(),
             db_damage: db.clone().err().flatten(),
@@ -107,8 +119,15 @@ fn read_contents(file: &Path) -> Option<FileContents> {
 }
 
 fn read_db(file: &Path) -> Reading<DbPosition> {
-    let db = Snapshot::open(file).map_err(to_damage)?;
-    let report = verify_file(&db, VerifyDepth::Full).map_err(to_damage)?;
+    verify_db(&Snapshot::open(file).map_err(to_damage)?)
+}
+
+fn read_previous_db(file: &Path) -> Reading<DbPosition> {
+    verify_db(&Snapshot::open(file).map_err(to_damage)?.into_previous_state().ok_or(None)?)
+}
+
+fn verify_db(db: &Snapshot) -> Reading<DbPosition> {
+    let report = verify_file(db, VerifyDepth::Full).map_err(to_damage)?;
     // bbolt needs only one of its two meta pages, and a power loss can damage the other.
     let damages = report.damages.iter().filter(|damage| damage.check != IntegrityCheck::Meta);
     if let Some(damage) = damages.min_by_key(|damage| damage.check) {
@@ -116,7 +135,7 @@ fn read_db(file: &Path) -> Reading<DbPosition> {
         let is_new = damage.check == IntegrityCheck::Buckets && report.status.revision.0 == 0;
         return Err((!is_new).then(|| damage.to_string().into()));
     }
-    Ok(DbPosition { revision: report.status.revision, applied: applied_index(&db) })
+    Ok(DbPosition { revision: report.status.revision, applied: applied_index(db) })
 }
 
 fn to_damage(error: SnapshotError) -> Option<UntrustedText> {

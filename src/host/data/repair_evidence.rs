@@ -311,6 +311,7 @@ fn read_own_member(files: MemberFiles<'_>, db: Option<&Snapshot>, members: &[Mem
         can_rebuild_db: files.report.is_some_and(|report| {
             (is_db_absent || report.db_damage.is_some()) && report.wal.is_some_and(|wal| wal.is_complete)
         }),
+        previous_db: if original.is_some() { None } else { files.report.and_then(|r| r.previous_db) },
         origin: match original {
             Some(member) => DataOrigin::CopyOf(member.name.clone()),
             None if restored_name.is_some() => DataOrigin::Restore,

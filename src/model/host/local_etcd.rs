@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use jiff::Timestamp;
 
 use super::ProcessState;
-use super::repair::RepairEvidence;
+use super::repair::{PreviousDb, RepairEvidence};
 use super::settings::SettingsReport;
 use crate::model::installation::{Installation, LocalContainer};
 use crate::model::log::{Cause, LogReport};
@@ -228,6 +228,8 @@ pub struct DataReport {
     pub wal_damage: Option<UntrustedText>,
     pub db: Option<DbPosition>,
     pub db_damage: Option<UntrustedText>,
+    /// Set if only the newest transaction of the db is damaged.
+    pub previous_db: Option<PreviousDb>,
 }
 
 /// Owner and end of a WAL.
@@ -241,12 +243,19 @@ pub struct WalPosition {
     pub committed: RaftIndex,
     /// No later entry changes keys, leases, users or roles.
     pub last_write: RaftIndex,
+    /// Index of the newest raft snapshot, or 0. etcd does not start with an older db.
+    pub last_snapshot: RaftIndex,
     /// Whether it has all entries since the first one, and no raft snapshot.
     /// etcd can then build the db from it.
     pub is_complete: bool,
 }
 
 impl WalPosition {
+    /// Returns whether etcd starts with a db that has applied this index, and applies the later entries.
+    pub fn can_replay_after(&self, applied: RaftIndex) -> bool {
+        (self.last_snapshot..=self.last_index).contains(&applied)
+    }
+
     /// Returns the number of committed entries after `applied`, up to the last possible write.
     pub fn unapplied_entries(&self, applied: RaftIndex) -> u64 {
         let has_all = self.committed <= self.last_index;
@@ -310,7 +319,8 @@ impl LocalEtcd {
 impl DataReport {
     /// The db comes first, because a good db can replace a damaged WAL.
     pub fn damage(&self) -> Option<String> {
-        let db = self.db_damage.as_ref().map(|damage| format!("its db is damaged ({damage})"));
+        let extent = if self.previous_db.is_some() { ", but only in its newest transaction" } else { "" };
+        let db = self.db_damage.as_ref().map(|damage| format!("its db is damaged ({damage}){extent}"));
         db.or_else(|| self.wal_damage.as_ref().map(|damage| format!("its WAL is damaged ({damage})")))
     }
 
@@ -331,6 +341,9 @@ impl DataReport {
             (None, Some(damage)) => format!("damaged: {damage}"),
             (None, None) => "missing or not readable".into(),
         };
-        [format!("WAL: {wal}"), format!("db: {db}")]
+        let previous = self.previous_db.map(|db| {
+            format!("; the state before its newest transaction is valid, with revision {}", db.revision.0)
+        });
+        [format!("WAL: {wal}"), format!("db: {db}{}", previous.unwrap_or_default())]
     }
 }

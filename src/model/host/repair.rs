@@ -82,11 +82,21 @@ pub struct OwnMember {
     pub unapplied_entries: u64,
     /// Whether the db is damaged or absent, and etcd can build it again from the WAL.
     pub can_rebuild_db: bool,
+    /// Set if only the newest transaction of the db is damaged.
+    pub previous_db: Option<PreviousDb>,
     pub is_db_absent: bool,
     pub origin: DataOrigin,
     /// Whether it runs as a voter and has a leader.
     pub has_quorum: bool,
     pub setup: OwnSetup,
+}
+
+/// The valid state of a damaged db before its newest transaction. bbolt's older meta page leads to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PreviousDb {
+    pub revision: Revision,
+    /// Whether etcd can apply all later writes from its WAL.
+    pub can_catch_up: bool,
 }
 
 /// How the data has come into the data directory.

@@ -109,6 +109,16 @@ impl Snapshot {
         Ok(Self { path: path.to_owned(), file, size, trailer, meta, other_meta, is_cancelled })
     }
 
+    /// Returns the state before the newest transaction, or `None` if the other meta page does not have it.
+    /// bbolt overwrites no page of that state until the next transaction.
+    pub(crate) fn into_previous_state(self) -> Option<Self> {
+        let meta = self.other_meta.ok()?;
+        let is_previous = meta.txid.checked_add(1) == Some(self.meta.txid)
+            && meta.page_size == self.meta.page_size
+            && meta.high_water <= self.meta.high_water;
+        is_previous.then_some(Self { meta, ..self })
+    }
+
     /// Later reads ignore the flag with which the file was opened.
     pub(crate) fn without_cancellation(self) -> Self {
         Self { is_cancelled: Arc::default(), ..self }

@@ -1,5 +1,7 @@
 //! States that a recovery without etcdtop leaves behind, and repairs that need only a command of the shell.
 
+use etcdtop::host::binaries::cache_directory;
+
 use super::{
     Diagnosis, UNDO_SETTING, WIPE, diagnose, expect_keys, expect_no_problem, join, join_with, make_cluster,
     put_keys, restart_after, run_on, save_snapshot, stopped_cluster, wait_for_crash_loop, wait_for_log,
@@ -82,6 +84,43 @@ fn damaged_db_is_built_again_from_a_complete_wal() {
     m1.run(&diagnose(m1).expect("its db is damaged", "").command_of("its WAL has all writes"));
     expect_keys(&cluster.hosts[..1], 5);
     expect_no_problem(m1);
+}
+
+/// Fills the root page of the newest transaction with zeros.
+const TEAR_TRANSACTION: &str = "db=/var/lib/etcd/member/snap/db size=$(getconf PAGESIZE)
+    field() { od -An -tu8 -N8 -j$1 $db; }
+    meta=$(($(field 64) > $(field $((size + 64))) ? 0 : size))
+    dd if=/dev/zero of=$db bs=$size seek=$(($(field $((meta + 32))))) count=1 conv=notrunc";
+
+#[test]
+fn torn_transaction_is_reverted_with_bbolt_and_no_key_is_lost() {
+    let bbolt = cache_directory().join("bbolt/bin/bbolt");
+    assert!(bbolt.exists(), "run tools/scripts/fetch-tools bbolt");
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    put_keys(m1, "key", 3);
+    let snapshot = save_snapshot(m1);
+    // After a restore, the WAL lacks the first writes.
+    m1.run(&format!(
+        "systemctl stop etcd; etcdtop snapshot restore {snapshot} --data-dir=/var/lib/etcd --confirm m1
+         systemctl start etcd"
+    ));
+    wait_until_healthy(&cluster.hosts[..1]);
+    put_keys(m1, "key-new", 3);
+    restart_after(m1, TEAR_TRANSACTION);
+    wait_for_crash_loop(m1);
+    let found = diagnose(m1).expect("only in its newest transaction", "its WAL has all later writes");
+    let command = found.command_of("copy the db");
+    m1.try_run("systemctl stop etcd; etcdtop diagnose --data-dir /var/lib/etcd").expect_text(&command);
+
+    m1.write("/usr/local/bin/bbolt", std::fs::read(bbolt).unwrap());
+    m1.run("chmod +x /usr/local/bin/bbolt; cp /var/lib/etcd/member/snap/db damaged");
+    // The first step installs bbolt.
+    let commands: Vec<_> = found.steps[1..].iter().map(|step| step["command"].as_str().unwrap()).collect();
+    m1.run(&commands.join("\n"));
+    expect_keys(&cluster.hosts[..1], 6);
+    expect_no_problem(m1);
+    m1.run("cmp damaged /var/lib/etcd/member/snap/db.~1~");
 }
 
 #[test]

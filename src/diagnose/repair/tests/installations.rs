@@ -9,7 +9,7 @@ use crate::advice::installation::word_check::assert_fit;
 use crate::advice::next_step::{NextStep, Reader};
 use crate::diagnose::repair::choice::RepairSource;
 use crate::diagnose::repair::{Repair, RepairChoice, advise, alternatives};
-use crate::model::host::repair::{CopyKind, DataCopy, OwnRole, RepairEvidence, UnusedData};
+use crate::model::host::repair::{CopyKind, DataCopy, OwnRole, PreviousDb, RepairEvidence, UnusedData};
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::{ConnectionFlags, Revision};
 
@@ -26,6 +26,8 @@ fn all_repairs(evidence: &RepairEvidence) -> Vec<Repair> {
         Repair::Reconnect(names()),
         Repair::Start,
         Repair::RebuildDb,
+        Repair::RevertDb(PreviousDb { revision, can_catch_up: true }),
+        Repair::RevertDb(PreviousDb { revision, can_catch_up: false }),
         Repair::FindDataOrStart,
         Repair::DiagnoseOthers(names()),
         replace.clone(),

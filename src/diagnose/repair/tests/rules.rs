@@ -11,7 +11,7 @@ use super::wrong_data::roll_back;
 use super::{all_worlds, objections, require, visible_hosts};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair};
-use crate::model::host::repair::{OwnData, PeerState, RepairEvidence, UnreadCopy, UnusedData};
+use crate::model::host::repair::{OwnData, PeerState, PreviousDb, RepairEvidence, UnreadCopy, UnusedData};
 use crate::model::{ConnectionFlags, MemberId, Revision, UntrustedText};
 
 const ARCHIVE: &str = "/backup/night.tgz";
@@ -30,6 +30,7 @@ enum Variant {
     DiskMissing,
     DataMoved,
     CompleteWal,
+    TornTransaction,
     /// The others list the first host as a new member.
     Added,
     /// A restore lists members that have not joined yet.
@@ -64,6 +65,9 @@ fn observe(world: &mut World, variant: Variant) -> RepairEvidence {
                 Some(UnusedData { path: "/old".into(), original_path: None, member_id, revision });
         }
         Variant::CompleteWal => own.can_rebuild_db = own.data == OwnData::Damaged,
+        Variant::TornTransaction if own.data == OwnData::Damaged => {
+            own.previous_db = Some(PreviousDb { revision: Revision(NEWEST - 1), can_catch_up: true });
+        }
         _ => {}
     }
     for peer in &mut evidence.peers {

@@ -15,8 +15,8 @@ use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::repair::{
     ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise,
-    advise_on_uncompared_member, advise_on_unknown_side, check_new_cluster, choose_repair, copy_first,
-    describe_cause, repair_evidence, started_members,
+    advise_on_uncompared_member, advise_on_unknown_side, advise_revert, check_new_cluster, choose_repair,
+    copy_first, describe_cause, repair_evidence, started_members,
 };
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::network::peer_ports::{has_certificate_cause, has_unknown_name};
@@ -29,7 +29,7 @@ use crate::model::host::local_etcd::{
     CertificateFile, CertificateRole, DataReport, LocalEtcd, SupervisorReport,
 };
 use crate::model::host::peer_probe::PortState;
-use crate::model::host::repair::{DataOrigin, OwnData, RepairEvidence};
+use crate::model::host::repair::{DataOrigin, OwnData, OwnSetup, RepairEvidence};
 use crate::model::log::{Cause, LogError};
 use crate::model::text::quoted_path;
 use crate::model::units::{age, time_between};
@@ -205,6 +205,11 @@ fn advise_on_lost_data(input: &Evidence<'_>, etcd: &LocalEtcd) -> NextStep {
         let first = NextStep::from("continue only if the other members have no quorum")
             .then("do the next steps for each member: etcdtop can compare only data in volumes");
         return first.then(advice).then(DIAGNOSE_AGAIN);
+    }
+    if let Some(previous) = etcd.data.as_ref().and_then(|data| data.previous_db) {
+        let (data_dir, installation) = (etcd.data_dir.clone(), etcd.installation.clone());
+        let revert = advise_revert(&OwnSetup { data_dir, installation, ..OwnSetup::default() }, previous);
+        return replace.then("continue only if they have none").then(revert);
     }
     let path = etcd.data_dir.as_deref().map(quoted_path);
     let command = format!("recover quorum --dry-run --data-dir={}", path.as_deref().unwrap_or("DIR"));
