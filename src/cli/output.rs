@@ -14,7 +14,7 @@ use color_eyre::Result;
 use serde::Serialize;
 
 use crate::config::OutputFormat;
-use crate::model::text::{printable, printable_json, printable_lines};
+use crate::model::text::{printable, printable_json, printable_lines, without_credentials};
 use crate::ops::plan::conditions::Refusal;
 use crate::os::mounts;
 use crate::snapshot::PruneResult;
@@ -34,8 +34,13 @@ pub fn print(text: &str) -> Result<()> {
     Ok(write_stdout(&printable_lines(text))?)
 }
 
+/// Prints one JSON document, without the credentials in URLs.
 pub fn print_json(value: &impl Serialize) -> Result<()> {
-    print(&format!("{}\n", printable_json(&serde_json::to_string(value)?)))
+    print_json_text(&without_credentials(&serde_json::to_string(value)?))
+}
+
+fn print_json_text(json: &str) -> Result<()> {
+    print(&format!("{}\n", printable_json(json)))
 }
 
 /// Prints the result of a command as text or as one JSON document.

@@ -1,6 +1,7 @@
 //! Text from outside: names, URLs and error messages of a cluster or a file.
 //! It must not control the terminal.
 //! An escape sequence in a member name could clear the screen, and a right-to-left mark could swap two names.
+//! It must not show the password in a URL either.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use textwrap::{Options, WordSplitter};
 
 /// Text from a cluster or a file. [`Display`](fmt::Display) escapes it.
-/// JSON contains it unchanged, because JSON has its own escapes.
+/// It is serialized unchanged, because JSON has its own escapes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct UntrustedText(String);
 
@@ -54,11 +55,44 @@ impl From<String> for UntrustedText {
 
 /// Escapes characters that can move the cursor, change colours or reorder text: C0 and C1 controls,
 /// bidirectional marks, zero-width and other invisible characters, line and paragraph separators.
+/// It also applies [`without_credentials`].
 pub fn printable(raw: &str) -> Cow<'_, str> {
-    escaped(raw, is_dangerous)
+    match without_credentials(raw) {
+        Cow::Borrowed(text) => escaped(text, is_dangerous),
+        Cow::Owned(text) => Cow::Owned(escaped(&text, is_dangerous).into_owned()),
+    }
 }
 
-/// Works like [`printable`], but line feeds stay.
+/// Replaces the user and the password of each URL in a text with `***`. A JSON document stays valid.
+/// etcd accepts them in peer URLs and client URLs, and repeats them in its errors.
+pub fn without_credentials(text: &str) -> Cow<'_, str> {
+    if !text.contains('@') || !text.contains("://") {
+        return Cow::Borrowed(text);
+    }
+    let mut parts = text.split("://");
+    let mut shown = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        shown += "://";
+        match credentials_length(part) {
+            Some(length) => shown.extend(["***", &part[length..]]),
+            None => shown += part,
+        }
+    }
+    Cow::Owned(shown)
+}
+
+/// `text` starts after the scheme of a URL.
+fn credentials_length(text: &str) -> Option<usize> {
+    let url = text.split(|c: char| c.is_whitespace() || c == '"').next()?;
+    let before = &url[..url.rfind('@')?];
+    // The `@` can be in a path, as in the name of an image. But a mistyped password can have a `/` too.
+    let is_in_path = before.split_once('/').is_some_and(|(address, _)| {
+        address.split_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_ok())
+    });
+    (!before.is_empty() && !is_in_path).then_some(before.len())
+}
+
+/// Escapes the same characters as [`printable`], but line feeds stay.
 /// The caller must have escaped each part from outside already.
 pub fn printable_lines(raw: &str) -> Cow<'_, str> {
     escaped(raw, |c| c != '\n' && is_dangerous(c))
@@ -115,8 +149,10 @@ pub fn wrap(text: &str, columns: impl Into<usize>) -> Vec<String> {
     lines.into_iter().filter(|line| !line.is_empty()).map(|line| line.replace(FIXED_SPACE, " ")).collect()
 }
 
-/// Returns one argument of a shell command, quoted if necessary. bash and zsh understand the escapes.
+/// Returns one argument of a printed command, quoted if necessary and [`without_credentials`].
+/// bash and zsh understand the escapes.
 pub fn shell_quoted(argument: &str) -> String {
+    let argument = &*without_credentials(argument);
     let is_plain = argument.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c));
     // zsh replaces `=name` with the path of a program.
     if !argument.is_empty() && !argument.starts_with('=') && is_plain {
@@ -194,6 +230,25 @@ mod tests {
         assert_eq!(printable("a\u{9b}2J"), "a\\x9b2J", "some terminals obey an 8-bit CSI");
         assert_eq!(printable("m1\u{1b}[2J"), "m1\\x1b[2J");
         assert_eq!(printable("\u{202e}1m"), "\\u{202e}1m");
+    }
+
+    #[test]
+    fn only_the_credentials_of_a_url_are_hidden() {
+        for (text, shown) in [
+            (
+                "a=http://a:1,b=https://me:pw@b:1,c=http://pw@c:1",
+                "a=http://a:1,b=https://***@b:1,c=http://***@c:1",
+            ),
+            (r#"Get "http://me:p@w@[::1]:1/a": me@b"#, r#"Get "http://***@[::1]:1/a": me@b"#),
+            ("parse http://me:p/w?@a:1", "parse http://***@a:1"),
+        ] {
+            assert_eq!(printable(text), shown);
+            assert_eq!(shell_quoted(text), shell_quoted(shown));
+        }
+        for text in [r#"["http://a:1","me@b"]"#, "docker://a:5000/etcd@sha256:1", "unix://@a", "unix:///a@b"]
+        {
+            assert_eq!(printable(text), text);
+        }
     }
 
     #[test]

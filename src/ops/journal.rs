@@ -27,7 +27,7 @@ use super::plan::StepAction;
 use super::table::StepKind;
 use crate::host::host_name;
 use crate::model::ClusterId;
-use crate::model::text::printable_json;
+use crate::model::text::{printable_json, without_credentials};
 use crate::os::{PathRule, files};
 use crate::poll::survey::remember_snapshot_directory;
 
@@ -112,7 +112,7 @@ impl JournalWriter for Journal {
 }
 
 async fn write_line(file: Arc<File>, line: JournalLine<'_>) -> io::Result<()> {
-    let line = format!("{}\n", printable_json(&serde_json::to_string(&line)?));
+    let line = format!("{}\n", printable_json(&without_credentials(&serde_json::to_string(&line)?)));
     // On a thread of its own: while the disk hangs, the members are still polled.
     let written = spawn_blocking(move || {
         // An incomplete line stays in the file: another process may have written after it.

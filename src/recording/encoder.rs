@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::delta::{diff, pack};
 use super::entry::RecordingEntry;
 use super::frame::{self, kind};
+use crate::model::text::without_credentials;
 use crate::model::units::time_between;
 use crate::model::{ClusterView, MetricsSample};
 
@@ -81,7 +82,7 @@ impl Encoder {
             kind::FULL_VIEW => self.view_or_delta(at, value, unchanged),
             _ => (kind, value),
         };
-        let json = serde_json::to_vec(&value)?;
+        let json = without_credentials(&serde_json::to_string(&value)?).into_owned().into_bytes();
         if frame::memory_of(&json) > frame::MAX_MEMORY {
             if matches!(kind, kind::FULL_VIEW | kind::DELTA) {
                 return Err(RecordError::ViewTooLarge(json.len()));
@@ -163,6 +164,16 @@ impl Encoder {
 mod tests {
     use super::*;
     use crate::testing::healthy;
+
+    #[test]
+    fn record_has_no_credentials() {
+        let [first, second] = ["me:a", "you:b"].map(|credentials| {
+            let mut view = healthy(1);
+            view.members[0].peer_urls = vec![format!("http://{credentials}@m1:2380").into()];
+            Encoder::default().encode(Timestamp::UNIX_EPOCH, &RecordingEntry::View(Arc::new(view))).unwrap()
+        });
+        assert_eq!(first, second);
+    }
 
     #[test]
     fn shared_metrics_give_the_same_records_as_copies() {

@@ -146,6 +146,29 @@ async fn hostile_cluster_controls_neither_terminal_nor_shell() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn credentials_in_the_urls_of_members_are_hidden() {
+    let mut replies = FakeReplies::single_member();
+    let members = &mut replies.members.as_mut().unwrap().as_mut().unwrap().members;
+    let url = |port| vec![format!("http://me:hunter2@127.0.0.1:{port}")];
+    members[0].peer_ur_ls = url(1);
+    // The first has never started. Members with one name are shown by their client URLs.
+    for (id, name) in [(72, ""), (73, "default"), (74, "default")] {
+        let client_ur_ls = if name.is_empty() { Vec::new() } else { url(id + 10) };
+        members.push(PbMember { id, name: name.into(), peer_ur_ls: url(id), client_ur_ls, is_learner: true });
+    }
+    let fake = FakeEtcd::start(replies).await;
+    let job = JobHost::new(&fake.address);
+    let mut outputs = String::new();
+    for command in ["status", "member list", "diagnose --for 0s --explain", "member replace 49 --dry-run"] {
+        for format in ["table", "json"] {
+            let args: Vec<_> = command.split(' ').chain(["-o", format]).collect();
+            outputs += &job.run(&args).await.all();
+        }
+    }
+    assert!(outputs.contains("http://***@127.0.0.1:1") && !outputs.contains("hunter2"), "{outputs}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn hostile_cluster_cannot_control_the_dashboard_terminal() {
     let fake = hostile_cluster().await;
     let address = fake.address.clone();

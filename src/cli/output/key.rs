@@ -10,7 +10,7 @@ use itertools::Itertools;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{print, print_json, write_raw_stdout};
+use super::{print, print_json_text, write_raw_stdout};
 use crate::cli::exit::Exit;
 use crate::config::OutputFormat;
 use crate::kubernetes::{DecodedObject, KeyDetails, decode_object, make_manifest, to_yaml};
@@ -100,7 +100,12 @@ impl KeyOutputArgs {
         };
         match value {
             _ if format != OutputFormat::Table => {
-                print_json(&KeyJson { details: &details, delete_revision, value })?;
+                // The user has asked for this value, so a URL in it keeps its credentials.
+                print_json_text(&serde_json::to_string(&KeyJson {
+                    details: &details,
+                    delete_revision,
+                    value,
+                })?)?;
             }
             None => {
                 print(&details.fields().iter().map(|(name, text)| format!("{name:<17}{text}\n")).join(""))?;

@@ -16,8 +16,9 @@ use crate::host::process::procfs::HostProcess;
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::sockets::{is_conflict, is_own_address, listening_sockets};
 use crate::model::UntrustedText;
+use crate::model::host::files::is_secret_setting;
 use crate::model::host::local_etcd::LocalEtcd;
-use crate::model::text::{quoted_path, shortened};
+use crate::model::text::{quoted_path, shortened, without_credentials};
 use crate::model::units::thousands;
 use crate::snapshot::DirectorySpace;
 
@@ -97,10 +98,10 @@ fn describe_address(host: &HostFiles, setup: &EtcdSetup, address: SocketAddr) ->
     Some(format!("{address}: process {} ({}) listens there", process.pid, process.name))
 }
 
-/// A token can be a secret.
 fn describe_setting(setup: &EtcdSetup, name: &str) -> Option<String> {
-    if name.contains("token") || name.contains("password") {
+    if is_secret_setting(name) {
         return None;
     }
-    Some(format!("--{name} is {}", shortened(setup.settings.get(name)?, MAX_VALUE_CHARS)))
+    let value = without_credentials(setup.settings.get(name)?);
+    Some(format!("--{name} is {}", shortened(&value, MAX_VALUE_CHARS)))
 }

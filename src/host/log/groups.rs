@@ -7,7 +7,7 @@ use super::meaning::Meaning;
 use super::parse::line::{LogLine, Logger, Values};
 use crate::model::UntrustedText;
 use crate::model::log::{Tally, WarningGroup};
-use crate::model::text::shortened;
+use crate::model::text::{shortened, without_credentials};
 
 pub(super) const MAX_GROUPS: usize = 64;
 const MAX_QUOTE_CHARS: usize = 200;
@@ -16,6 +16,25 @@ const MAX_MESSAGE_BYTES: usize = 100;
 /// After this many new groups within one period, further unknown messages share one group.
 const MAX_NEW_GROUPS: usize = 32;
 const OTHER_MESSAGES: &str = "(other messages)";
+/// A secret can follow these words.
+const SECRET_MARKS: [&str; 11] = [
+    // The path of a discovery URL is the token of the cluster. The errors of that service repeat it.
+    "discovery URL",
+    "discovery-url",
+    "-discovery=",
+    "-discovery http",
+    "discovery.etcd.io",
+    "/_etcd/registry",
+    "Key not found",
+    "Key already exists",
+    // Go takes the start of a password with a `/` for a port.
+    "invalid port",
+    // systemd quotes the part of a unit or of an environment file that it cannot parse.
+    "environment assignment",
+    ", ignoring:",
+];
+/// The fields in the name of a certificate, such as `CN`, are shorter.
+const MIN_VARIABLE_LENGTH: usize = 3;
 
 #[derive(Debug)]
 struct GroupState {
@@ -116,14 +135,16 @@ fn is_same_period(start: Option<Timestamp>, at: Option<Timestamp>) -> bool {
     })
 }
 
-/// Replaces each word that has a digit or is a path, and ends before a quote or a secret.
+/// Replaces each word that has a digit or is a path or a URL, and ends before a quote or a secret.
 pub(super) fn without_values<'a>(message: &str, buffer: &'a mut String) -> &'a str {
     buffer.clear();
     for word in message.split('"').next().unwrap_or_default().split_ascii_whitespace() {
         if buffer.len() + word.len() > MAX_MESSAGE_BYTES {
             break;
         }
-        let is_value = word.starts_with('/') || word.bytes().any(|b| b.is_ascii_digit() || b == b'=');
+        let is_value = word.starts_with('/')
+            || word.contains("://")
+            || word.bytes().any(|b| b.is_ascii_digit() || b == b'=');
         buffer.push_str(if is_value { "*" } else { word });
         buffer.push(' ');
     }
@@ -155,25 +176,58 @@ pub(super) fn safe_text(text: &str) -> UntrustedText {
 /// Returns the whole line, up to a secret, a command line, a variable or the value of a key.
 pub(super) fn raw_text(line: &LogLine<'_>) -> UntrustedText {
     const MARKS: [&str; 6] = ["\"args\"", "environment variable", "value:", "Val:", "\"value\"", "\"data\""];
-    let text = line.text;
-    let ends = MARKS.iter().filter_map(|mark| Some(text.find(mark)? + mark.len()));
-    shortened(&hidden_after(text, ends.chain(secret_start(text)).min()), MAX_RAW_CHARS).into()
+    let shown = hidden_after(line.text, |text| {
+        let ends = MARKS.iter().filter_map(|mark| Some(text.find(mark)? + mark.len()));
+        ends.chain(secret_start(text)).min()
+    });
+    shortened(&shown, MAX_RAW_CHARS).into()
 }
 
 fn without_secrets(text: &str) -> String {
-    hidden_after(text, secret_start(text))
+    hidden_after(text, secret_start)
 }
 
-fn hidden_after(text: &str, end: Option<usize>) -> String {
-    match end {
+fn hidden_after(text: &str, find_end: impl Fn(&str) -> Option<usize>) -> String {
+    // A cut in the middle of a password would leave its start.
+    let text = without_credentials(text);
+    match find_end(&text) {
         Some(end) if end < text.len() => format!("{} (the rest is hidden)", &text[..end]),
-        _ => text.to_owned(),
+        _ => text.into_owned(),
     }
 }
 
-/// Returns the end of the first word that can announce a secret.
-/// etcd logs the token of each slow authentication.
+/// Returns the first place at which a secret can start.
 fn secret_start(text: &str) -> Option<usize> {
+    let variable = variable_end(text);
+    let marks = SECRET_MARKS.iter().filter_map(|mark| {
+        let end = text.find(mark)? + mark.len();
+        // The name of the variable shows the user which line to correct.
+        let is_name_next = variable.is_some_and(|at| at > end && is_variable_start(&text[end..at - 1]));
+        (!is_name_next).then_some(end)
+    });
+    marks.chain(variable).chain(keyword_end(text)).min()
+}
+
+fn is_variable_char(c: char) -> bool {
+    c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_'
+}
+
+/// Returns whether the text has only the name of a variable, with or without a quote and `export`.
+fn is_variable_start(text: &str) -> bool {
+    text.trim_start_matches([' ', '\'', '"']).trim_start_matches("export ").chars().all(is_variable_char)
+}
+
+/// Returns the end of the first `NAME=`.
+fn variable_end(text: &str) -> Option<usize> {
+    text.match_indices('=').find_map(|(at, _)| {
+        let name = &text[text[..at].trim_end_matches(is_variable_char).len()..at];
+        let is_name = name.len() >= MIN_VARIABLE_LENGTH && name.starts_with(|c: char| c.is_ascii_uppercase());
+        is_name.then_some(at + 1)
+    })
+}
+
+/// Returns the end of the first `token` or `password`. etcd logs the token of each slow authentication.
+fn keyword_end(text: &str) -> Option<usize> {
     let bytes = text.as_bytes();
     // Each word is found by its rarest letter.
     bytes.iter().enumerate().find_map(|(at, byte)| {

@@ -88,11 +88,15 @@ pub enum ShownValue {
     Hidden,
 }
 
+/// Returns whether the value of this flag of etcd can be a secret. A discovery URL has a token in its path.
+pub(crate) fn is_secret_setting(name: &str) -> bool {
+    ["token", "password", "discovery"].iter().any(|word| name.contains(word))
+}
+
 impl ShownValue {
     pub(crate) fn new(name: &str, value: &str) -> Self {
-        let is_secret = ["token", "password", "discovery"].iter().any(|word| name.contains(word));
         // A URL can have credentials. After a space, the rest of a damaged line can follow.
-        if is_secret || value.contains(['@', '?']) || value.contains(char::is_whitespace) {
+        if is_secret_setting(name) || value.contains(['@', '?']) || value.contains(char::is_whitespace) {
             return Self::Hidden;
         }
         match value.parse::<u64>() {

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 
 use crate::model::cluster::hashes::most_frequent;
 use crate::model::status::Alarm;
+use crate::model::text::without_credentials;
 use crate::model::{
     ClusterId, ClusterView, Conflict, MemberId, MemberState, MemberStatus, MemberView, Role, UntrustedText,
 };
@@ -104,8 +105,8 @@ fn set_distinct_names(members: &mut [MemberView]) {
 }
 
 fn address(m: &MemberView) -> Option<String> {
-    let url = m.client_urls.first()?.raw();
-    Some(url.split_once("://").map_or(url, |(_, host)| host).trim_end_matches('/').to_owned())
+    let url = without_credentials(m.client_urls.first()?.raw());
+    Some(url.split_once("://").map_or(&*url, |(_, host)| host).trim_end_matches('/').to_owned())
 }
 
 /// A voter that does not respond has no role, unless the others report it as their leader.

@@ -7,7 +7,7 @@ use tui_input::{Input, InputRequest};
 
 use super::confirmation::{Confirmation, DialogResult, next_field};
 use crate::dashboard::state::key::{Key, KeyCode, MAX_PASTED_CHARS};
-use crate::model::text::printable;
+use crate::model::text::{printable, without_credentials};
 use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Role};
 use crate::ops::dispatch::dialog_names;
 use crate::ops::journal::history::PastOperation;
@@ -432,7 +432,8 @@ impl PlanDialog {
 fn text_fields(request: &PlanRequest) -> BTreeMap<PlanField, Input> {
     let fields = match request {
         PlanRequest::Member(MemberRequest::Add { new, .. } | MemberRequest::Replace { new, .. }) => {
-            vec![(PlanField::NewName, new.name.clone()), (PlanField::PeerUrls, new.peer_urls.join(","))]
+            let urls = without_credentials(&new.peer_urls.join(",")).into_owned();
+            vec![(PlanField::NewName, new.name.clone()), (PlanField::PeerUrls, urls)]
         }
         PlanRequest::Member(MemberRequest::Update { peer_urls, .. }) => {
             vec![(PlanField::PeerUrls, peer_urls.join(","))]

@@ -169,3 +169,28 @@ fn elections_that_fail_are_folded() {
     let entries = report_log("", &log).unwrap().entries;
     assert_eq!(entries.iter().map(|entry| entry.count).collect_vec(), [5, 5]);
 }
+
+#[test]
+fn variables_discovery_urls_and_credentials_in_urls_stay_out_of_the_report() {
+    let old = |text: &str| format!("2026-03-09 10:15:08.000000 W | {text}\n");
+    let systemd = |text| format!("Mar 09 10:15:09 m1 systemd[1]: etcd.service: {text}\n");
+    let long = format!("{} http://me:hunter{}@a", "a".repeat(80), "b".repeat(200));
+    for (secret, kept) in [
+        (systemd("Ignoring invalid environment assignment 'export S3_KEY=hunter': /a"), "S3_KEY="),
+        (systemd("Ignoring invalid environment assignment 'my-key=hunter': /a"), "assignment"),
+        (systemd("Invalid environment assignment, ignoring: hunter"), "assignment"),
+        (systemd("Invalid syntax, ignoring: key=hunter OTHER=b"), "syntax"),
+        (old("script: + S3_KEY=hunter"), "S3_KEY="),
+        (old("embed: discovery URL= https://example.org/hunter"), "discovery URL"),
+        (old("etcdmain: failed to join discovery cluster (100: Key not found (/hunter) [5])"), "not found"),
+        (warning(0, json!({"msg": "failed", "discovery-url": "http://a", "path": "/hunter"})), "failed"),
+        (old("rafthttp: odd peer http://me:hunter@peer is down"), "@peer is down"),
+        (old(r#"parse "http://me:hunter/b@a:1": invalid port ":hunter" after host"#), "@a:1"),
+        (warning(0, json!({"msg": "failed", "error": long})), "@a"),
+        (old("embed: rejected CN=m1,O=etcd"), "CN=m1,O=etcd"),
+    ] {
+        let report = report(&format!("{SLOW}\n{secret}"));
+        assert!(!format!("{report:?}").contains("hunter"), "{report:?}");
+        assert!(report.entries.iter().any(|entry| entry.text.raw().contains(kept)), "{report:?}");
+    }
+}

@@ -534,12 +534,12 @@ impl RestoreChecks {
     }
 }
 
-/// etcdutl has this rule (`types.NewURLs`).
+/// etcdutl has this rule (`types.NewURLs`). A printed command has `***` in the place of credentials.
 fn is_peer_url(url: &str) -> bool {
     match url.split_once("://") {
-        Some(("http" | "https", host)) => host
-            .rsplit_once(':')
-            .is_some_and(|(host, port)| !host.contains(['/', ' ']) && port.parse::<u16>().is_ok()),
+        Some(("http" | "https", host)) => host.rsplit_once(':').is_some_and(|(host, port)| {
+            !host.contains(['/', ' ']) && !host.starts_with("***@") && port.parse::<u16>().is_ok()
+        }),
         other => matches!(other, Some(("unix" | "unixs", _))),
     }
 }
