@@ -52,7 +52,7 @@ pub struct Placement {
     pub metadata: Option<SnapshotMetadata>,
     /// The files to hold, by their present names. It is empty without a drop.
     pub new_holds: Vec<(PathBuf, Hold)>,
-    /// The files whose hold ends, because the cluster has too many.
+    /// The files whose hold ends, because a later held file has about as many keys, or more.
     pub ended_holds: Vec<PathBuf>,
     pub old_file: OldFile,
     /// Whether the target has no earlier snapshot of the cluster.
@@ -94,8 +94,11 @@ impl NewSnapshot<'_> {
         let drop_count = if new_holds.is_empty() { earlier_drops } else { drop_number };
         let mut ended_holds = Vec::new();
         if !new_holds.is_empty() {
-            let old_holds = saved.iter().filter_map(|s| Some((&s.path, self.own_hold(s)?)));
-            ended_holds = surplus_holds(new_holds.iter().map(|(path, hold)| (path, hold)).chain(old_holds));
+            // A damaged file cannot stand in for another one.
+            let usable = saved.iter().filter(|s| !s.is_damaged);
+            let old_holds = usable.filter_map(|s| Some((&s.path, self.own_hold(s)?)));
+            let latest_first = new_holds.iter().rev().map(|(path, hold)| (path, hold));
+            ended_holds = surplus_holds(latest_first.chain(old_holds));
             let alternating = find_alternating(saved, open);
             ended_holds.retain(|path| !alternating.contains(path));
         }
@@ -296,13 +299,58 @@ fn count_keys(saved: &SavedSnapshot, file: Option<&Snapshot>) -> Option<u64> {
     report.damages.is_empty().then_some(report.keys_without_lease)
 }
 
-/// Returns the held files of a cluster, except that with the most keys and the latest others.
+/// Returns the held files of a cluster that a later one can stand in for, because it has at least nine tenths
+/// as many keys. The file with the most keys and the latest others always stay.
 fn surplus_holds<'a>(holds: impl Iterator<Item = (&'a PathBuf, &'a Hold)>) -> Vec<PathBuf> {
     // A file whose keys could not be counted may be the fullest.
-    let counted = holds.filter(|(_, hold)| hold.keys_without_lease.is_some());
-    let mut holds = counted.sorted_by_key(|(_, hold)| Reverse(hold.drop_number)).collect_vec();
-    if let Some(fullest) = holds.iter().position_max_by_key(|(_, hold)| hold.keys_without_lease) {
-        holds.remove(fullest);
+    let counted = holds.filter_map(|(path, hold)| Some((path, hold.drop_number, hold.keys_without_lease?)));
+    let latest_first = counted.sorted_by_key(|(_, number, _)| Reverse(*number)).collect_vec();
+    let fullest = latest_first.iter().position_max_by_key(|(_, _, keys)| *keys);
+    let latest = (0..latest_first.len()).filter(|at| Some(*at) != fullest).take(LATEST_HOLDS).collect_vec();
+    let mut surplus = Vec::new();
+    let mut most_later_keys = 0;
+    for (at, (path, _, keys)) in latest_first.into_iter().enumerate() {
+        if Some(at) == fullest || latest.contains(&at) || most_later_keys < keys - keys / 10 {
+            most_later_keys = most_later_keys.max(keys);
+        } else {
+            surplus.push(path.clone());
+        }
     }
-    holds.into_iter().skip(LATEST_HOLDS).map(|(path, _)| path.clone()).collect()
+    surplus
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Bytes;
+
+    #[test]
+    fn hold_ends_only_for_a_later_one_with_nine_tenths_of_its_keys() {
+        // The keys of each held file, the oldest first, and the numbers of the holds that end.
+        for (keys, ended) in [
+            (&[2_000, 800, 1, 1][..], &[][..]),
+            (&[2_000, 800, 1, 1, 1], &[2]),
+            (&[2_000, 800, 719, 1], &[]),
+            (&[2_000, 800, 720, 1], &[1]),
+            (&[2_000, 800, 720, 650, 1], &[2]),
+            (&[5, 6, 7, 8], &[0]),
+            (&[0, 0, 0, 0], &[1]),
+        ] {
+            let hold = |(drop_number, keys): (u32, &u64)| {
+                let hold = Hold {
+                    sha256: String::new(),
+                    size: Bytes(0),
+                    cluster_id: None,
+                    cluster_name: String::new(),
+                    drop_number,
+                    drop: DataDrop::Keys { before: *keys, after: 0 },
+                    keys_without_lease: Some(*keys),
+                };
+                (PathBuf::from(drop_number.to_string()), hold)
+            };
+            let holds = (0..).zip(keys).map(hold).collect_vec();
+            let expected = ended.iter().map(|at: &usize| holds[*at].0.clone()).collect_vec();
+            assert_eq!(surplus_holds(holds.iter().map(|(path, hold)| (path, hold))), expected, "{keys:?}");
+        }
+    }
 }

@@ -38,7 +38,8 @@ impl PlacementReport {
         for path in &placement.ended_holds {
             let effect = if OldFile::is_renamed_for_hold(path) { "is removed" } else { "is no longer held" };
             let path = path.display();
-            report.warnings.push(format!("{path} {effect}, because a cluster has at most three held files"));
+            let reason = "a later held file has at least nine tenths as many keys";
+            report.warnings.push(format!("{path} {effect}, because {reason}"));
         }
         report
     }
