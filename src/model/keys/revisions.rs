@@ -162,6 +162,11 @@ pub fn revisions_to_keep(count: u64) -> u64 {
     [1_000, 100, 10].into_iter().find(|keep| count / 2 >= *keep).unwrap_or(1)
 }
 
+/// Returns whether at least nine tenths of the keys are gone. Of fewer than ten keys, all must be gone.
+pub const fn has_lost_nine_tenths(keys: u64, before: u64) -> bool {
+    before > 0 && keys <= before / 10
+}
+
 /// Returns whether a cluster with `revision` has started without the data that had reached `before`.
 /// A recovery loses far less.
 pub const fn is_emptied(revision: Revision, before: Revision) -> bool {

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::model::Revision;
-use crate::model::keys::revisions::format_revision;
+use crate::model::keys::revisions::{format_revision, has_lost_nine_tenths};
 use crate::model::units::thousands;
 use crate::snapshot::bbolt::file::Snapshot;
 use crate::snapshot::bbolt::lookup::{last_entry, value};
@@ -34,7 +34,8 @@ impl DataDrop {
     pub(super) fn from_keys(before: Option<u64>, after: Option<u64>) -> Option<Self> {
         let (before, after) = before.zip(after)?;
         let lost = before.checked_sub(after)?;
-        (lost > after && (lost >= MIN_LOST_KEYS || after == 0)).then_some(Self::Keys { before, after })
+        let is_drop = lost > after && lost >= MIN_LOST_KEYS || has_lost_nine_tenths(after, before);
+        is_drop.then_some(Self::Keys { before, after })
     }
 }
 
@@ -116,11 +117,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drop_needs_more_than_half_of_the_keys_and_100_or_all() {
+    fn drop_needs_nine_tenths_of_the_keys_or_more_than_half_and_100() {
         for (before, after, is_drop) in [
             (Some(200), Some(100), false),
             (Some(199), Some(99), true),
-            (Some(100), Some(1), false),
+            (Some(100), Some(11), false),
+            (Some(100), Some(10), true),
+            (Some(21), Some(3), false),
+            (Some(21), Some(2), true),
+            (Some(10), Some(1), true),
+            (Some(9), Some(1), false),
             (Some(1), Some(0), true),
             (Some(0), Some(0), false),
             (Some(5), Some(900), false),
