@@ -29,8 +29,8 @@ pub use directory::data_drop::DataDrop;
 pub use directory::hold::{HeldSnapshot, Hold};
 pub use directory::identity::{is_of_cluster, mark_other_clusters, mark_shared_ids};
 pub use directory::listing::{
-    DirectoryListing, FileStamp, SavedSnapshot, held_before, last_drill, list, newest, read_snapshot,
-    regular_files,
+    DirectoryListing, FileStamp, SavedSnapshot, held_before, held_keys, last_drill, list, newest,
+    read_snapshot, regular_files,
 };
 pub use directory::metadata::{
     MetadataMember, SnapshotMetadata, Verification, check_trailer_and_metadata, cluster_in_name,

@@ -7,10 +7,15 @@ use crate::model::Revision;
 use crate::model::keys::revisions::format_revision;
 use crate::model::units::{age, thousands, time_between};
 
-/// The place and the state share these columns, so that the table fits into a dialog at 80 columns.
+/// The place, the keys, the age and the state share these columns, so that the table fits into a dialog at 80 columns.
 /// A longer place gets a line of its own.
-const TEXT_WIDTH: usize = 53;
-const MIN_PLACE_WIDTH: usize = 20;
+const TEXT_WIDTH: usize = 59;
+const MIN_PLACE_WIDTH: usize = 16;
+
+/// The state of the last snapshot before a drop.
+pub const HELD: &str = "held: later copies lack data";
+/// The state of a copy that lacks nine tenths of the keys of a held snapshot.
+pub const EMPTIED: &str = "emptied: most keys are gone";
 
 /// A copy of the data, or a place that may have one. Safe to print.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -18,7 +23,7 @@ pub struct CopyRow {
     /// A path, or the names of members.
     pub place: String,
     pub revision: Option<Revision>,
-    /// Known only for a member that runs.
+    /// All keys of a member that runs, or the keys without a lease in a file.
     pub keys: Option<u64>,
     pub age_seconds: Option<u64>,
     pub state: String,
@@ -45,28 +50,30 @@ pub fn format_copies(rows: &[CopyRow], shows_all: bool) -> Vec<String> {
         return Vec::new();
     }
     let (shown, folded): (Vec<_>, Vec<_>) = rows.iter().partition(|row| shows_all || !row.is_folded);
+    let keys_width = shown.iter().filter_map(|row| Some(thousands(row.keys?).len().max(4))).max();
+    let has_ages = keys_width.is_none() || shown.iter().any(|row| row.age_seconds.is_some());
+    let details = |keys: &str, age: &str| match keys_width {
+        Some(width) if has_ages => format!("{keys:>width$}  {age:6}"),
+        Some(_) => format!("{keys:>9}"),
+        None => format!("{age:6}"),
+    };
+    let titles = details("KEYS", "AGE");
     let state_width = shown.iter().map(|row| row.state.len()).max().unwrap_or(0);
-    let max_width = TEXT_WIDTH.saturating_sub(state_width).max(MIN_PLACE_WIDTH);
+    let max_width = TEXT_WIDTH.saturating_sub(titles.len() + state_width).max(MIN_PLACE_WIDTH);
     let width =
         shown.iter().map(|row| row.place.len()).filter(|width| *width <= max_width).fold(4, usize::max);
     let revision_width =
         shown.iter().filter_map(|row| Some(format_revision(row.revision?).len())).fold(9, usize::max);
-    // A file has an age, and a member that runs has a number of keys.
-    let has_keys = shown.iter().any(|row| row.keys.is_some());
-    let title = if has_keys { "     KEYS" } else { "AGE" };
-    let mut lines = vec![format!("{:width$}  {:>revision_width$}  {title:6}  STATE", "COPY", "REVISION")];
+    let mut lines = vec![format!("{:width$}  {:>revision_width$}  {titles}  STATE", "COPY", "REVISION")];
     for row in shown {
         let mut place = row.place.as_str();
         if place.len() > width {
             lines.push(std::mem::take(&mut place).into());
         }
         let revision = row.revision.map_or("?".into(), format_revision);
-        let detail = if has_keys {
-            format!("{:>9}", row.keys.map_or("?".into(), thousands))
-        } else {
-            row.age_seconds.map(std::time::Duration::from_secs).map(age).unwrap_or_default()
-        };
-        lines.push(format!("{place:width$}  {revision:>revision_width$}  {detail:6}  {}", row.state));
+        let age = row.age_seconds.map(std::time::Duration::from_secs).map(age).unwrap_or_default();
+        let details = details(&row.keys.map_or("?".into(), thousands), &age);
+        lines.push(format!("{place:width$}  {revision:>revision_width$}  {details}  {}", row.state));
     }
     if !folded.is_empty() {
         lines.push(format!("and {} more: use --explain", folded.len()));
@@ -77,6 +84,13 @@ pub fn format_copies(rows: &[CopyRow], shows_all: bool) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn file_has_its_keys_and_its_age() {
+        let row = CopyRow::new("a.db", Some(Revision(9)), "valid");
+        let lines = format_copies(&[CopyRow { keys: Some(20), age_seconds: Some(7_200), ..row }], true);
+        assert_eq!(lines, ["COPY   REVISION  KEYS  AGE     STATE", "a.db          9    20  2 h     valid"]);
+    }
 
     #[test]
     fn long_revision_keeps_the_columns_aligned() {

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::finding::MemberKey;
 use super::readings::Reading;
+use crate::advice::copy_table::CopyRow;
 use crate::diagnose::history::ClusterHistory;
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::keys::{KeySizes, SizeEstimate, WriteReport};
@@ -44,6 +45,8 @@ pub struct Sources<'a> {
     pub backup: LatestSnapshot,
     /// The file of that snapshot.
     pub backup_file: Option<&'a Path>,
+    /// That file and a newer one, if the newer one is emptied.
+    pub backup_copies: &'a [CopyRow],
     /// The revision of that snapshot, if it was verified.
     pub backup_revision: Option<Revision>,
     /// The last hash check, if there was one.

@@ -6,7 +6,7 @@ use itertools::Itertools;
 
 use super::choice::{Repair, written_revision};
 use super::sides::{RunningPeer, Side, running_peers, started_members};
-use crate::advice::copy_table::CopyRow;
+use crate::advice::copy_table::{CopyRow, EMPTIED, HELD};
 use crate::advice::next_step::{Means, NextStep};
 use crate::model::Revision;
 use crate::model::host::repair::{
@@ -41,8 +41,13 @@ pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
     let files = evidence.copies.iter().sorted_by_key(|copy| Reverse(copy.revision));
     for (rank, copy) in files.enumerate().chain(evidence.damaged_copies.iter().enumerate()) {
         let row = CopyRow::new(quoted_path(&copy.path), Some(copy.revision), file_state(evidence, copy));
-        let is_folded = rank >= MAX_FILES && !copy.is_held && evidence.best_copy() != Some(copy);
-        rows.push(CopyRow { is_folded, ..row.written_at(Some(copy.written_at), now) });
+        let is_choice = [evidence.best_copy(), evidence.newest_emptied_copy()].contains(&Some(copy));
+        let is_folded = rank >= MAX_FILES && !copy.is_held && !is_choice;
+        rows.push(CopyRow {
+            is_folded,
+            keys: copy.keys_without_lease,
+            ..row.written_at(Some(copy.written_at), now)
+        });
     }
     for (rank, copy) in evidence.unread_copies.iter().enumerate() {
         let row = CopyRow::new(quoted_path(&copy.path), None, &copy.reason);
@@ -69,7 +74,8 @@ pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
 fn file_state(evidence: &RepairEvidence, copy: &DataCopy) -> &'static str {
     match (copy.is_current, copy.is_verified) {
         _ if evidence.damaged_copies.contains(copy) => "damaged",
-        _ if copy.is_held => "held: later copies lack data",
+        _ if copy.is_held => HELD,
+        _ if copy.is_emptied() => EMPTIED,
         (false, _) => "maybe of another cluster",
         (true, true) => "valid",
         (true, false) => "not verified",
@@ -125,7 +131,16 @@ pub(super) fn search_files(evidence: &RepairEvidence, kept: Option<Revision>) ->
         let text = "see why a snapshot is held: it has data that later copies lack";
         next = next.then(NextStep::new(text, Means::Offline(command)));
     }
-    if let Some(newer) = describe_newer(evidence, kept) {
+    let mut compared = kept;
+    if let Some(best) = evidence.best_copy().filter(|best| Some(best.revision) == kept)
+        && let Some(emptied) = evidence.newest_emptied_copy()
+        && emptied.written_at > best.written_at
+    {
+        let path = quoted_path(&emptied.path);
+        next = next.then(format!("if most keys were deleted on purpose, use the newer {path} instead"));
+        compared = kept.max(Some(emptied.revision));
+    }
+    if let Some(newer) = describe_newer(evidence, compared) {
         next = next.then(format!("look for a better copy, because {newer}"));
     }
     next

@@ -35,7 +35,7 @@ pub(super) fn with_local(mut view: ClusterEvidence, etcd: LocalEtcd) -> ClusterE
 
 /// The db is valid, and has `member_count` members.
 pub(super) fn damaged_wal(member_count: usize) -> LocalEtcd {
-    let db = Some(DbPosition { revision: Revision(9), applied: None });
+    let db = Some(DbPosition { revision: Revision(9), applied: None, keys_without_lease: 8 });
     let data = DataReport { db, wal_damage: Some("wrong checksum".into()), ..DataReport::default() };
     let repair = Some(evidence(OwnData::DbOnly(Revision(9)), member_count));
     LocalEtcd { data: Some(data), repair, ..LocalEtcd::default() }

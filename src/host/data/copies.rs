@@ -17,7 +17,7 @@ use crate::model::{Bytes, ClusterId, Revision, UntrustedText};
 use crate::os::files::with_suffix;
 use crate::os::{Directory, mounts};
 use crate::snapshot::{
-    HistoryComparison, SavedSnapshot, Snapshot, check_directory, compare_history, is_compressed,
+    HistoryComparison, SavedSnapshot, Snapshot, check_directory, compare_history, held_keys, is_compressed,
     is_in_memory, list, newest_revision, read_wal_ids, regular_files, stored_members, unpacked_size,
 };
 
@@ -80,7 +80,7 @@ impl ClusterIdentity<'_> {
         }
         saved.sort_by_key(|snapshot| Reverse(snapshot.taken_at));
         let mut unpacked = 0_u64;
-        for snapshot in saved.iter().filter(|snapshot| !snapshot.is_emptied(&saved)) {
+        for snapshot in &saved {
             let mut contents = None;
             if snapshot.metadata.is_none() {
                 let size = unpacked_size(&snapshot.path).unwrap_or_default().0;
@@ -98,6 +98,11 @@ impl ClusterIdentity<'_> {
         found.usable.extend(replaced.iter().filter_map(|db| read_old_data(db)));
         found.usable.extend(unused.iter().filter_map(|db| self.database_copy(db)));
         found.usable.retain(|copy| copy.revision.0 > 1);
+        let own = saved.iter().filter(|s| found.usable.iter().any(|copy| copy.path == s.path)).collect_vec();
+        for copy in &mut found.usable {
+            let metadata = own.iter().find(|s| s.path == copy.path).and_then(|s| s.metadata.as_ref());
+            copy.held_keys = held_keys(own.iter().copied(), copy.written_at, metadata);
+        }
         let doubtful = saved.iter().filter(|s| !self.is_accepted(s)).map(|s| &s.path).collect_vec();
         found.usable.sort_by_key(|copy| (doubtful.contains(&&copy.path), Reverse(copy.written_at)));
         found.unread.extend(unread.into_iter().map(|path| unread_copy(path, reader)));
@@ -173,6 +178,8 @@ impl ClusterIdentity<'_> {
             is_current,
             is_verified: saved.warning().is_none(),
             is_held: saved.hold.is_some(),
+            keys_without_lease: saved.keys_without_lease(),
+            held_keys: 0,
         })
     }
 }
@@ -219,11 +226,13 @@ fn read_old_data(db: &Path) -> Option<DataCopy> {
         is_current: false,
         is_verified: false,
         is_held: false,
+        keys_without_lease: None,
+        held_keys: 0,
     })
 }
 
 /// Verifies the copies in the order in which a repair chooses them, up to the first valid one.
-/// A restore would refuse the others.
+/// A restore would refuse the others. The verification also counts the keys, so it can find a copy emptied.
 pub(super) fn remove_damaged_copies(
     evidence: &mut RepairEvidence,
     own_revision: Option<Revision>,
@@ -238,9 +247,16 @@ pub(super) fn remove_damaged_copies(
         let Some(at) = evidence.copies.iter().position(|copy| copy == best) else { return };
         match reader.read_db(&best.path) {
             Err(Some(_)) => evidence.damaged_copies.push(evidence.copies.remove(at)),
-            reading => {
-                evidence.copies[at].is_verified = reading.is_ok();
+            Err(None) => {
+                evidence.copies[at].is_verified = false;
                 return;
+            }
+            Ok(db) => {
+                evidence.copies[at].is_verified = true;
+                evidence.copies[at].keys_without_lease = Some(db.keys_without_lease);
+                if evidence.best_copy() == evidence.copies.get(at) {
+                    return;
+                }
             }
         }
     }

@@ -77,7 +77,7 @@ impl DataReader {
         let db = self.read_db(db_file);
         let previous = if matches!(db, Err(Some(_))) { self.read_previous_db(db_file).ok() } else { None };
         DataReport {
-            previous_db: previous.map(|DbPosition { revision, applied }| PreviousDb {
+            previous_db: previous.map(|DbPosition { revision, applied, .. }| PreviousDb {
                 revision,
                 can_catch_up: matches!((&wal, applied), (Ok(wal), Some(index)) if wal.can_replay_after(index)),
             }),
@@ -135,7 +135,11 @@ fn verify_db(db: &Snapshot) -> Reading<DbPosition> {
         let is_new = damage.check == IntegrityCheck::Buckets && report.status.revision.0 == 0;
         return Err((!is_new).then(|| damage.to_string().into()));
     }
-    Ok(DbPosition { revision: report.status.revision, applied: applied_index(db) })
+    Ok(DbPosition {
+        revision: report.status.revision,
+        applied: applied_index(db),
+        keys_without_lease: report.keys_without_lease,
+    })
 }
 
 fn to_damage(error: SnapshotError) -> Option<UntrustedText> {

@@ -215,7 +215,9 @@ fn entries_after_best_copy(evidence: &RepairEvidence, report: Option<&DataReport
 fn newest_writes(evidence: &RepairEvidence, own_db: Option<&Snapshot>) -> Vec<WriteSample> {
     let own_revision = own_db.and(evidence.own.data.revision());
     let newer = evidence.copies.iter().filter(|copy| copy.is_current && Some(copy.revision) > own_revision);
-    let newest = newer.filter(|copy| !is_compressed(&copy.path)).max_by_key(|copy| copy.revision);
+    let newest = newer
+        .filter(|copy| !copy.is_emptied() && !is_compressed(&copy.path))
+        .max_by_key(|copy| copy.revision);
     // An older file can be of an earlier cluster with the same ids.
     let newest = newest
         .filter(|copy| evidence.has_cluster_changed || Some(copy.revision) >= evidence.remembered_revision);

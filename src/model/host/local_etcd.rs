@@ -269,6 +269,7 @@ pub struct DbPosition {
     pub revision: Revision,
     /// The db contains the entries of the WAL up to this one.
     pub applied: Option<RaftIndex>,
+    pub keys_without_lease: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

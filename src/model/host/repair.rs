@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use jiff::Timestamp;
 
 use crate::model::installation::{Installation, LocalContainer};
-use crate::model::keys::revisions::is_emptied;
+use crate::model::keys::revisions::{has_lost_nine_tenths, is_emptied};
 use crate::model::membership::MemberRecord;
 use crate::model::text::quoted_path;
 use crate::model::{ClusterId, MemberId, Revision, UntrustedText, WriteSample};
@@ -256,6 +256,17 @@ pub struct DataCopy {
     pub is_verified: bool,
     /// Whether it is the last snapshot before a drop. Later copies lack some of its data.
     pub is_held: bool,
+    /// `None` until a verification has counted them.
+    pub keys_without_lease: Option<u64>,
+    /// The most keys without a lease that an earlier, held snapshot of its cluster has, or 0.
+    pub held_keys: u64,
+}
+
+impl DataCopy {
+    /// Returns whether it lacks nine tenths of the keys of a held snapshot. Its revision can still be higher.
+    pub fn is_emptied(&self) -> bool {
+        self.keys_without_lease.is_some_and(|keys| has_lost_nine_tenths(keys, self.held_keys))
+    }
 }
 
 /// A file or a snapshot directory whose revision is unknown. It may have the newest data.
@@ -324,14 +335,25 @@ impl RepairEvidence {
         (self.is_alone() && !self.own.is_running && Some(lowest) < self.remembered_revision).then_some(lowest)
     }
 
-    /// Returns the copy with the highest revision that has the history of the present cluster.
+    /// Returns [`Self::best_copy`] if it has the history of the present cluster.
     pub fn best_current_copy(&self) -> Option<&DataCopy> {
-        self.copies.iter().rev().filter(|copy| copy.is_current).max_by_key(|copy| copy.revision)
+        self.best_copy().filter(|copy| copy.is_current)
     }
 
-    /// Returns the current copy with the highest revision, or else the newest file.
+    /// Returns the current copy with the highest revision, or else the newest file. Emptied copies come last.
     pub fn best_copy(&self) -> Option<&DataCopy> {
-        self.best_current_copy().or_else(|| self.copies.iter().find(|copy| !self.is_nearly_empty(copy)))
+        let mut full = self.copies.iter().filter(|copy| !copy.is_emptied());
+        // The revisions of an emptied cluster can have started again, so they say nothing about older files.
+        let is_emptied = self.copies.iter().find(|copy| copy.is_current).is_some_and(DataCopy::is_emptied);
+        let current = full.clone().rev().filter(|copy| copy.is_current).max_by_key(|copy| copy.revision);
+        if current.is_some() && !is_emptied {
+            return current;
+        }
+        full.find(|copy| !self.is_nearly_empty(copy)).or_else(|| self.newest_emptied_copy())
+    }
+
+    pub fn newest_emptied_copy(&self) -> Option<&DataCopy> {
+        self.copies.iter().filter(|copy| copy.is_emptied()).max_by_key(|copy| copy.written_at)
     }
 
     /// Old data is often that of a member that had started empty.

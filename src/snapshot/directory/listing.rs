@@ -85,12 +85,10 @@ impl SavedSnapshot {
         self.hold.as_ref().filter(|hold| other.is_of_cluster(hold.cluster_id, &hold.cluster_name))
     }
 
-    /// Returns whether all keys without a lease are gone, and a held snapshot among `saved` still has them.
-    /// Such a file is of no use for a restore, although it has the higher revision.
-    pub(crate) fn is_emptied(&self, saved: &[Self]) -> bool {
-        let Some(metadata) = &self.metadata else { return false };
-        let mut holds = saved.iter().filter_map(|other| other.hold_in_cluster_of(metadata));
-        metadata.keys_without_lease == Some(0) && holds.any(|hold| hold.keys_without_lease > Some(0))
+    /// Returns `None` if neither a verification nor a hold has counted them.
+    pub(crate) fn keys_without_lease(&self) -> Option<u64> {
+        let of_hold = self.hold.as_ref().and_then(|hold| hold.keys_without_lease);
+        of_hold.or(self.metadata.as_ref().and_then(|metadata| metadata.keys_without_lease))
     }
 
     fn known_cluster_id(&self) -> Option<ClusterId> {
@@ -261,6 +259,26 @@ pub fn held_before(file: &Path, metadata: &SnapshotMetadata) -> Vec<HeldSnapshot
         }
     }
     held
+}
+
+/// Returns the most keys without a lease that a held snapshot has from before a copy of the data, or 0.
+/// For a copy without `metadata`, all of `saved` must be of its cluster.
+pub fn held_keys<'a>(
+    saved: impl IntoIterator<Item = &'a SavedSnapshot>,
+    copied_at: Timestamp,
+    metadata: Option<&SnapshotMetadata>,
+) -> u64 {
+    let mut most = 0;
+    for held in saved.into_iter().filter(|s| !s.is_damaged) {
+        let Some(hold) = &held.hold else { continue };
+        // A clock can be set back, and each directory has its own drop count.
+        let is_earlier =
+            held.taken_at < copied_at || metadata.is_some_and(|m| hold.drop_number <= m.drop_count);
+        if is_earlier && metadata.is_none_or(|m| m.is_of_cluster(hold.cluster_id, &hold.cluster_name)) {
+            most = most.max(hold.keys_without_lease.unwrap_or_default());
+        }
+    }
+    most
 }
 
 /// Returns the newest snapshot of a cluster that is not known to be damaged.

@@ -1,8 +1,8 @@
 //! A cluster that has lost its quorum or its data, or has split.
 
 use super::{
-    damage_wal, diagnose, expect_keys, expect_no_problem, join_with, put_keys, restart_after, save_snapshot,
-    wait_for_crash_loop, wait_for_dashboard, wait_until_leaderless,
+    damage_wal, diagnose, expect_keys, expect_no_problem, join_with, make_cluster, put_keys, restart_after,
+    save_snapshot, wait_for_crash_loop, wait_for_dashboard, wait_until_leaderless,
 };
 use crate::column;
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
@@ -21,6 +21,36 @@ fn only_member_with_a_damaged_wal_is_rebuilt_from_its_db() {
     m1.run(&format!("systemctl stop etcd; {} --confirm m1; systemctl start etcd", found.command));
     expect_keys(&cluster.hosts[..1], 30);
     expect_no_problem(m1);
+}
+
+#[test]
+fn emptied_cluster_that_is_lost_again_is_restored_from_the_held_snapshot() {
+    let cluster = EtcdHosts::start_members(1);
+    let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
+    put_keys(m1, "key", 10);
+    // Its revision is below that of the emptied cluster, and that of the held file is above.
+    save_snapshot(m1);
+    put_keys(m1, "key", 20);
+    let held = save_snapshot(m1);
+    restart_after(m1, "rm -r /var/lib/etcd/member");
+    wait_until_healthy(hosts);
+    m1.run(&format!("for i in $(seq 15); do {}; done", etcdctl(m1, "put agent $i")));
+    m1.try_run("etcdtop snapshot save /var/backups/emptied.db").expect_code(1);
+    m1.run(
+        "etcdtop diagnose --for 0s --accept-change || true; etcdtop snapshot save /var/backups/emptied.db",
+    );
+    m1.run(&format!(
+        "{}; {}",
+        etcdctl(m1, "put agent last"),
+        etcdctl(m1, "snapshot save /var/backups/etcdctl.db")
+    ));
+    m1.run("systemctl stop etcd; rm -r /var/lib/etcd/member");
+
+    let found = diagnose(m1);
+    assert!(found.command.contains(&held), "{:#}", found.report);
+    assert_eq!([&held, "emptied.db", "etcdctl.db"].map(|file| &found.copy(file)["keys"]), [20, 1, 1]);
+    make_cluster(m1, &found);
+    expect_keys(hosts, 20);
 }
 
 #[test]

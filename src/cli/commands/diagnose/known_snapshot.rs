@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::advice::copy_table::CopyRow;
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
 use crate::config::{Settings, snapshot_dir, state_directory};
 use crate::diagnose::{LatestSnapshot, Sources};
@@ -21,6 +22,7 @@ use crate::snapshot::last_drill;
 pub struct KnownSnapshot {
     latest: LatestSnapshot,
     pub(super) file: Option<PathBuf>,
+    copies: Vec<CopyRow>,
     verified_revision: Option<Revision>,
 }
 
@@ -29,6 +31,7 @@ impl KnownSnapshot {
         Sources {
             backup: self.latest,
             backup_file: self.file.as_deref(),
+            backup_copies: &self.copies,
             backup_revision: self.verified_revision,
             ..Sources::default()
         }
@@ -44,11 +47,14 @@ pub async fn latest_snapshot(
     if let Some(cluster) = view.lost_cluster() {
         let directory = snapshot_dir(settings);
         let change = view.alarming_change().cloned();
+        let now = view.at;
         let search = spawn_blocking(move || {
-            last_good_snapshot(state_directory().as_deref(), &directory, cluster, change.as_ref())
+            last_good_snapshot(state_directory().as_deref(), &directory, cluster, change.as_ref(), now)
         });
-        let found = timeout(DIRECTORY_TIMEOUT, search).await.ok().and_then(Result::ok).flatten();
-        return KnownSnapshot { file: found.map(|saved| saved.path), ..KnownSnapshot::default() };
+        let Ok(Ok(Some(good))) = timeout(DIRECTORY_TIMEOUT, search).await else {
+            return KnownSnapshot::default();
+        };
+        return KnownSnapshot { file: Some(good.file), copies: good.copies, ..KnownSnapshot::default() };
     }
     let Some(cluster) = view.cluster_id else { return KnownSnapshot::default() };
     let search = find_newest(settings, view, lister, cluster);
@@ -69,7 +75,7 @@ async fn find_newest(
     };
     let Some(metadata) = &newest.metadata else {
         let latest = LatestSnapshot::OfOtherTool { age: time_between(newest.taken_at, view.at) };
-        return Some(KnownSnapshot { latest, file: Some(newest.path), verified_revision: None });
+        return Some(KnownSnapshot { latest, file: Some(newest.path), ..KnownSnapshot::default() });
     };
     let mut drilled_at = None;
     for directory in BTreeSet::from([directory, directory_of(&newest.path).to_owned()]) {
@@ -82,5 +88,5 @@ async fn find_newest(
         drill_age: drilled_at.map(|at| time_between(at, view.at)),
     };
     let verified_revision = newest.is_verified().then_some(metadata.revision);
-    Some(KnownSnapshot { latest, file: Some(newest.path), verified_revision })
+    Some(KnownSnapshot { latest, file: Some(newest.path), copies: Vec::new(), verified_revision })
 }

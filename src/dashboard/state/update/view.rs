@@ -128,11 +128,13 @@ fn diagnose_view(state: &mut State, view: &ClusterEvidence) -> Diagnosis {
     let last_file = state.shown.operations.history.last_snapshot_file.as_deref();
     let is_complete = last_file.is_none_or(|file| file.parent() == Some(&state.session.snapshot_path));
     let lost = view.lost_cluster().filter(|lost| is_complete && view.cluster_id.is_none_or(|id| id == *lost));
-    let good = lost.and_then(|lost| newest_good_snapshot(snapshots.saved(), lost, view.alarming_change()));
+    let good =
+        lost.and_then(|lost| newest_good_snapshot(snapshots.saved(), lost, view.alarming_change(), view.at));
     let intact = if view.lost_cluster().is_none() { view.cluster_id } else { None };
     let sources = Sources {
         backup: snapshots.backup(intact, view.at),
-        backup_file: good.map(|saved| saved.path.as_path()),
+        backup_file: good.as_ref().map(|good| good.file.as_path()),
+        backup_copies: good.as_ref().map_or(&[], |good| &good.copies),
         backup_revision: view.cluster_id.and_then(|cluster| snapshots.verified_revision(cluster)),
         hashes: state.shown.hashes.as_ref(),
         key_sizes: state.shown.keys.sizes.as_deref(),

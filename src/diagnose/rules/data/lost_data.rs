@@ -107,7 +107,8 @@ fn changed(input: &Evidence<'_>, found: &mut FindingCollector) {
         }
         _ if !down.is_empty() => diagnose_on(&down, "check the data")
             .after(format!("keep etcd stopped on {down}: that data may have the lost writes")),
-        _ if is_still_empty && !is_local => advise_remote_restore(input.view, input.sources.backup_file),
+        _ if is_still_empty && !is_local => advise_remote_restore(input.view, input.sources.backup_file)
+            .with_copies(input.sources.backup_copies.to_vec()),
         _ => advice_on_keys,
     };
     let accept =
@@ -130,7 +131,7 @@ fn advise_on_keys(
     let copies = evidence
         .iter()
         .flat_map(|evidence| &evidence.copies)
-        .filter(|copy| copy.written_at < change.after.at);
+        .filter(|copy| copy.written_at < change.after.at && !copy.is_emptied());
     let files = copies
         .map(|copy| (copy.revision, copy.path.as_path()))
         .chain(input.sources.backup_revision.zip(input.sources.backup_file));

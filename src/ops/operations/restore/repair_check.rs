@@ -92,8 +92,9 @@ impl MemberRestore {
                 .map(|metadata| metadata.taken_at)
                 .or_else(|| self.file.metadata().ok()?.modified().ok()?.try_into().ok());
             let chosen = CopyRow::new(quoted_path(&self.file), Some(request.revision), "chosen");
+            let keys = copies.iter().find(|row| row.place == chosen.place).and_then(|row| row.keys);
             copies.retain(|row| row.place != chosen.place);
-            copies.insert(0, chosen.written_at(taken_at, evidence.read_at));
+            copies.insert(0, CopyRow { keys, ..chosen.written_at(taken_at, evidence.read_at) });
         }
         RepairCheck { objections, copies }
     }

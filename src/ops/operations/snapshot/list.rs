@@ -10,14 +10,19 @@ use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::other_tools::OtherToolSearch;
+use crate::advice::copy_table::{CopyRow, EMPTIED, HELD};
 use crate::host::HostFiles;
 use crate::model::cluster::change::ClusterChange;
 use crate::model::keys::KUBERNETES_ROOTS;
+use crate::model::keys::revisions::has_lost_nine_tenths;
+use crate::model::text::quoted_path;
 use crate::model::{Bytes, ClusterEvidence, ClusterId, ClusterView, KeyRecord, MemberView, RecordMark};
 use crate::ops::journal::history::{self, OperationHistory};
 use crate::os::mounts;
 use crate::poll::PollHandle;
-use crate::snapshot::{DirectoryListing, SavedSnapshot, list, mark_other_clusters, newest, read_snapshot};
+use crate::snapshot::{
+    DirectoryListing, SavedSnapshot, held_keys, list, mark_other_clusters, newest, read_snapshot,
+};
 
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 /// A search for a record in so many keys delays the writes of a member for about 0.2 s.
@@ -188,29 +193,55 @@ fn read_elsewhere(file: PathBuf) -> Option<SavedSnapshot> {
     read_snapshot(file).ok()
 }
 
+/// The snapshot that a restore should use.
+#[derive(Debug)]
+pub struct GoodSnapshot {
+    pub file: PathBuf,
+    /// That file and a newer one, if the newer one is emptied.
+    pub copies: Vec<CopyRow>,
+}
+
 /// Returns the newest verified snapshot of a cluster that does not respond, or that has had a `change`.
+/// Skips the snapshots that lack nine tenths of the keys of a held one.
 pub fn last_good_snapshot(
     journals: Option<&Path>,
     directory: &Path,
     cluster: ClusterId,
     change: Option<&ClusterChange>,
-) -> Option<SavedSnapshot> {
+    now: Timestamp,
+) -> Option<GoodSnapshot> {
     let last = journals.and_then(|journals| history::read(journals, cluster).last_snapshot_file);
     // The last snapshot may be one of the empty cluster, so its whole directory counts.
     let directories = last.iter().filter_map(|file| file.parent()).chain([directory]);
     let directories = directories.filter(|directory| mounts::is_responding(directory));
     let saved =
         directories.filter_map(|directory| list(directory).ok()).flat_map(|listing| listing.snapshots);
-    newest_good_snapshot(&saved.collect::<Vec<_>>(), cluster, change).cloned()
+    newest_good_snapshot(&saved.collect::<Vec<_>>(), cluster, change, now)
 }
 
 /// Makes the choice of [`last_good_snapshot`] among snapshots that are already listed.
-pub fn newest_good_snapshot<'a>(
-    saved: &'a [SavedSnapshot],
+pub fn newest_good_snapshot(
+    saved: &[SavedSnapshot],
     cluster: ClusterId,
     change: Option<&ClusterChange>,
-) -> Option<&'a SavedSnapshot> {
-    saved.iter().filter(|s| is_good(s, cluster, change) && !s.is_emptied(saved)).max_by_key(|s| s.taken_at)
+    now: Timestamp,
+) -> Option<GoodSnapshot> {
+    let good = saved.iter().filter(|s| is_good(s, cluster, change));
+    let newest = good.clone().max_by_key(|s| s.taken_at)?;
+    let best = good.filter(|s| !is_emptied(s, saved)).max_by_key(|s| s.taken_at)?;
+    let mut copies = Vec::new();
+    if best != newest {
+        for (s, state) in [(newest, EMPTIED), (best, if best.hold.is_some() { HELD } else { "valid" })] {
+            let row = CopyRow::new(quoted_path(&s.path), s.metadata.as_ref().map(|m| m.revision), state);
+            copies.push(CopyRow { keys: s.keys_without_lease(), ..row.written_at(Some(s.taken_at), now) });
+        }
+    }
+    Some(GoodSnapshot { file: best.path.clone(), copies })
+}
+
+fn is_emptied(s: &SavedSnapshot, saved: &[SavedSnapshot]) -> bool {
+    let Some(keys) = s.keys_without_lease() else { return false };
+    has_lost_nine_tenths(keys, held_keys(saved, s.taken_at, s.metadata.as_ref()))
 }
 
 fn is_good(s: &SavedSnapshot, cluster: ClusterId, change: Option<&ClusterChange>) -> bool {
@@ -252,6 +283,7 @@ pub fn last_snapshot<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::snapshot::{DataDrop, Hold};
     use crate::testing::{healthy, listing, test_time};
 
     #[test]
@@ -285,6 +317,26 @@ mod tests {
         let (cluster, saved) = (healthy(3).cluster_id, listing().snapshots);
         assert_eq!(last_snapshot(&journal, directory, &saved, cluster).unwrap().0, saved[0].taken_at);
         assert_eq!(last_snapshot(&journal, directory, &[], cluster), None);
+    }
+
+    #[test]
+    fn emptied_snapshot_is_shown_and_not_chosen() {
+        for (keys, chosen, shown) in [(0, 1, &[0, 20][..]), (2, 1, &[2, 20]), (3, 0, &[])] {
+            let (cluster, mut saved) = (healthy(3).cluster_id.unwrap(), listing().snapshots);
+            saved[0].metadata.as_mut().unwrap().keys_without_lease = Some(keys);
+            saved[1].hold = Some(Hold {
+                sha256: String::new(),
+                size: Bytes(0),
+                cluster_id: Some(cluster),
+                cluster_name: cluster.short_name(),
+                drop_number: 1,
+                drop: DataDrop::Keys { before: 20, after: 0 },
+                keys_without_lease: Some(20),
+            });
+            let good = newest_good_snapshot(&saved, cluster, None, test_time()).unwrap();
+            assert_eq!(good.file, saved[chosen].path);
+            assert_eq!(good.copies.iter().filter_map(|row| row.keys).collect::<Vec<_>>(), shown);
+        }
     }
 
     #[test]
