@@ -2,9 +2,9 @@
 
 #![allow(clippy::disallowed_methods)] // the checked replacements are built here
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{File, Metadata};
-use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt;
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, openat, renameat, statat, unlinkat};
 use rustix::io::Errno;
 
-use super::paths::{PathRule, is_planted, is_shared};
+use super::paths::{PathRule, is_planted, is_shared, random_name};
 use super::system::{PIN_FLAGS, open_pinned};
 
 /// With these flags, a named pipe does not block, and a terminal does not become that of the process.
@@ -57,15 +57,18 @@ impl Directory {
     /// Returns the path of each entry, in no order.
     /// Skips the entries that another user has put into a shared directory such as `/tmp`.
     pub fn entries(&self) -> io::Result<Vec<PathBuf>> {
-        let directory = self.handle.metadata()?;
-        let mut paths = Vec::new();
+        let mut paths_by_owner = BTreeMap::<u32, Vec<PathBuf>>::new();
         for entry in Dir::new(self.reopen()?)? {
             let entry = entry?;
             let name = Path::new(OsStr::from_bytes(entry.file_name().to_bytes()));
             // This fails for `.` and `..`, and for a file that was just removed.
             let Ok(stat) = self.link_stat(name) else { continue };
-            if !is_planted(stat.st_uid, &self.handle, &directory) {
-                paths.push(self.path.join(name));
+            paths_by_owner.entry(stat.st_uid).or_default().push(self.path.join(name));
+        }
+        let mut paths = Vec::new();
+        for (owner, owned) in paths_by_owner {
+            if !is_planted(owner, &self.handle, &self.handle)? {
+                paths.extend(owned);
             }
         }
         Ok(paths)
@@ -123,7 +126,7 @@ impl Directory {
         };
         // NFS can give a new file another owner.
         if !flags.contains(OFlags::EXCL) {
-            self.rule.check_entry(file, &opened, &self.handle.metadata()?)?;
+            self.rule.check_entry(file, &opened, &self.handle)?;
         }
         Ok(opened)
     }
@@ -216,10 +219,6 @@ fn file_name(path: &Path) -> io::Result<&OsStr> {
         Some(name) if !is_directory => Ok(name),
         _ => Err(Errno::ISDIR.into()),
     }
-}
-
-fn random_name() -> PathBuf {
-    format!(".etcdtop-{:x}", RandomState::new().hash_one(())).into()
 }
 
 #[cfg(test)]

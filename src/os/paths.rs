@@ -7,13 +7,14 @@
 
 use std::ffi::OsStr;
 use std::fs::{File, Metadata};
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, mkdirat, openat, statat};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, mkdirat, openat, statat, unlinkat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
@@ -22,7 +23,7 @@ use super::system::{PIN_FLAGS, is_on_remote_file_system, is_private_group, read_
 
 /// Only root can give this directory away: to the user of the image, or by a volume that changes owners.
 const STATE_DIRECTORY: &str = "/var/lib/etcdtop";
-/// `root_squash` and `all_squash` of NFS give files to this user (`exports(5)`).
+/// By default, `root_squash` and `all_squash` of NFS give files to this user (`exports(5)`).
 const NOBODY: u32 = 65_534;
 const GROUP_WRITE: u32 = 0o020;
 const OTHERS_WRITE: u32 = 0o002;
@@ -38,7 +39,8 @@ pub enum PathRule {
     Data { etcd_user: u32 },
     /// Only root and this user. For files that etcdtop reads back and believes.
     Own,
-    /// Like `Own`, but NFS may have changed the owner. For `TMPDIR`, which the user names.
+    /// Like `Own`, but the volume may have changed the owner, unless the new one is a user of this host.
+    /// For `TMPDIR`, which the user names.
     Temporary,
     /// Only root and this user, and no other user may have the right to write. For programs.
     Program,
@@ -82,6 +84,12 @@ fn is_etcd_account(uid: u32) -> bool {
     std::fs::read_to_string("/etc/passwd").is_ok_and(|passwd| account_id(&passwd, "etcd") == Some(uid))
 }
 
+/// Returns whether an account of this host, other than `nobody`, has this id.
+fn has_account(uid: u32) -> bool {
+    let passwd = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    uid != NOBODY && passwd.lines().any(|line| line.split(':').nth(2) == Some(&uid.to_string()))
+}
+
 fn is_owner_of_state(uid: u32) -> bool {
     Path::new(STATE_DIRECTORY).metadata().is_ok_and(|state| state.uid() == uid)
 }
@@ -90,18 +98,43 @@ pub(super) fn is_shared(directory: &Metadata) -> bool {
     directory.mode() & STICKY != 0 && directory.mode() & OTHERS_WRITE != 0
 }
 
-/// Returns whether the file system of `file` may have given a file of this user to `owner`.
-pub fn is_squashed(owner: u32, file: &File) -> bool {
-    owner == NOBODY && is_on_remote_file_system(file)
+/// Returns whether the file system of `file`, which is in `directory`, gives the files of this user to `owner`.
+///
+/// `anonuid` of NFS and `uid` of CIFS can name any owner, and only a new file shows which one.
+pub fn is_squashed(owner: u32, file: &File, directory: &File) -> bool {
+    if !is_on_remote_file_system(file) {
+        return false;
+    }
+    if owner == NOBODY {
+        return true;
+    }
+    // `directory` comes first, because `file` may be of another user. It does not count for a mount point.
+    let device = |file: &File| file.metadata().ok().map(|stat| stat.dev());
+    let mut places = [directory, file].into_iter().filter(|place| device(place) == device(file));
+    places.find_map(|place| owner_of_new_file(place).ok()) == Some(owner)
+}
+
+/// Creates an empty file, and removes it.
+fn owner_of_new_file(directory: &File) -> io::Result<u32> {
+    let name = random_name();
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+    let stat = File::from(openat(directory, &name, flags, Mode::RUSR | Mode::WUSR)?).metadata();
+    unlinkat(directory, &name, AtFlags::empty())?;
+    Ok(stat?.uid())
+}
+
+pub(super) fn random_name() -> PathBuf {
+    format!(".etcdtop-{:x}", RandomState::new().hash_one(())).into()
 }
 
 /// Returns whether another user has put an entry into a shared directory such as `/tmp`.
 /// `file` is any file on the file system of that entry.
-pub(super) fn is_planted(owner: u32, file: &File, directory: &Metadata) -> bool {
-    if !is_shared(directory) || owner == directory.uid() {
-        return false;
+pub(super) fn is_planted(owner: u32, file: &File, directory: &File) -> io::Result<bool> {
+    let stat = directory.metadata()?;
+    if !is_shared(&stat) || owner == stat.uid() {
+        return Ok(false);
     }
-    !is_caller(owner) && !is_etcd_account(owner) && !is_squashed(owner, file)
+    Ok(!is_caller(owner) && !is_etcd_account(owner) && !is_squashed(owner, file, directory))
 }
 
 impl PathRule {
@@ -149,17 +182,18 @@ impl PathRule {
         if self == Self::Program { is_own_user(uid) } else { is_caller(uid) }
     }
 
-    pub(super) fn check_entry(self, path: &Path, file: &File, directory: &Metadata) -> io::Result<()> {
+    pub(super) fn check_entry(self, path: &Path, file: &File, directory: &File) -> io::Result<()> {
         let entry = &file.metadata()?;
         let owner = entry.uid();
         let has_wrong_owner = match self {
-            Self::Named => is_planted(owner, file, directory),
-            Self::Data { etcd_user } => is_planted(owner, file, directory) && owner != etcd_user,
-            Self::Own | Self::Temporary if path.starts_with(STATE_DIRECTORY) && is_owner_of_state(owner) => {
-                false
+            Self::Named => is_planted(owner, file, directory)?,
+            Self::Data { etcd_user } => owner != etcd_user && is_planted(owner, file, directory)?,
+            _ if self.is_trusted_user(owner) => false,
+            Self::Own | Self::Temporary if path.starts_with(STATE_DIRECTORY) => {
+                !is_owner_of_state(owner) && !is_squashed(owner, file, directory)
             }
-            Self::Temporary if is_squashed(owner, file) => false,
-            Self::Own | Self::Temporary | Self::Program => !self.is_trusted_user(owner),
+            Self::Temporary => has_account(owner) || !is_squashed(owner, file, directory),
+            Self::Own | Self::Program => true,
         };
         if has_wrong_owner {
             return Err(UntrustedPath::Owner(path.into(), owner).into());
@@ -169,7 +203,7 @@ impl PathRule {
         }
         // In a shared directory, another user can add a hard link to a program, but cannot replace a
         // directory.
-        if !entry.is_dir() && can_others_write(directory) {
+        if !entry.is_dir() && can_others_write(&directory.metadata()?) {
             return Err(UntrustedPath::Writable(path.parent().unwrap_or(path).into()).into());
         }
         if can_others_write(entry) && !(entry.is_dir() && entry.mode() & STICKY != 0) {
@@ -225,7 +259,7 @@ impl PathWalk {
         };
         let next = File::from(openat(&self.current, name, PIN_FLAGS | flags, Mode::empty())?);
         self.path.push(name);
-        self.rule.check_entry(&self.path, &next, &self.current.metadata()?)?;
+        self.rule.check_entry(&self.path, &next, &self.current)?;
         self.current = next;
         Ok(())
     }

@@ -108,8 +108,8 @@ impl Sandbox {
             Some(binaries) => binaries.clone(),
             None => Binaries::find(options.version.as_deref())?,
         };
-        let directory = ScratchDirectory::create(options.launcher.as_deref())
-            .map_err(SandboxError::host("cannot make a scratch directory"))?;
+        let directory =
+            ScratchDirectory::create(options.launcher.as_deref()).map_err(SandboxError::Scratch)?;
         let needs_authority = options.is_private || options.has_member_certs;
         let authority = if needs_authority {
             let authority = CertAuthority::new(directory.path().join("certs"));

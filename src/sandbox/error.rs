@@ -14,6 +14,8 @@ pub enum SandboxError {
     /// A program is missing, or another user can change it.
     #[error("{0}")]
     Program(std::io::Error),
+    #[error("cannot make a scratch directory: {0}. Set TMPDIR to a directory on a local disk")]
+    Scratch(std::io::Error),
     /// A problem with a directory, a port or a process.
     #[error("lab: {what}: {reason}")]
     Host { what: String, reason: Box<dyn Error + Send + Sync> },

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use crate::host::LAB_DIRECTORY_PREFIX as PREFIX;
 use crate::host::child::without_settings;
 use crate::host::data::restore::path_of;
-use crate::os::{PathRule, files, is_squashed, programs};
+use crate::os::{Directory, PathRule, files, is_squashed, programs};
 use crate::snapshot::is_in_memory;
 
 /// Hidden first argument that starts the process that removes the directory.
@@ -50,6 +50,8 @@ impl ScratchDirectory {
         let below = temp_dir();
         remove_stale(&below);
         let dir = files::create_temporary_directory(&below, PREFIX, PathRule::Temporary)?;
+        // A volume can give the new directory to a user of this host. That user could read the data.
+        PathRule::Temporary.check_existing(dir.path())?;
         let pid = std::process::id();
         files::write(dir.path().join(OWNER), format!("{pid} {}", start_time(pid).unwrap_or_default()))?;
         let cleanup = launcher.map(|launcher| CleanupProcess::spawn(dir.path(), launcher)).transpose()?;
@@ -77,7 +79,10 @@ fn is_sandbox_directory(directory: &Path) -> bool {
     }
     let Ok(opened) = files::open_directory(directory) else { return false };
     let Ok(stat) = opened.metadata() else { return false };
-    stat.uid() == rustix::process::getuid().as_raw() || is_squashed(stat.uid(), &opened)
+    if stat.uid() == rustix::process::getuid().as_raw() {
+        return true;
+    }
+    files::open_directory(&directory.join("..")).is_ok_and(|parent| is_squashed(stat.uid(), &opened, &parent))
 }
 
 /// Returns whether the directory has a mark and is in the right place. Only such directories are removed.
@@ -124,7 +129,10 @@ impl SandboxOwner {
     /// The mark contains a process id and its start time. Links, pipes, long files and files of other users
     /// are ignored, because any user can write to the temporary directory.
     fn read_mark(directory: &Path) -> Option<Self> {
-        let file = files::open_own(&directory.join(OWNER)).ok()?;
+        let file = Directory::with_rule(directory, PathRule::Temporary)
+            .ok()?
+            .open_writable(&directory.join(OWNER))
+            .ok()?;
         if file.metadata().ok()?.len() > MAX_MARK_SIZE {
             return None;
         }

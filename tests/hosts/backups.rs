@@ -26,14 +26,15 @@ fn space_is_reserved_only_on_the_disks_of_etcd() {
 
 /// bindfs shows the owners as NFS does with `root_squash` or `all_squash`.
 #[test]
-fn all_jobs_work_in_an_export_that_belongs_to_nobody() {
+fn all_jobs_work_in_an_export_that_changes_the_owner() {
     let cluster = EtcdHosts::start_on(|host| host.mount(downloaded("bindfs"), "/bindfs"), "", 1);
     let m1 = &cluster.hosts[0];
     m1.run(&etcdctl(m1, "put key value"));
-    for (number, (owner, mode, capabilities)) in [
-        (0, 1777, "+dac_override,+fowner"),
-        (65_534, 1777, "+dac_override,+fowner"),
-        (65_534, 777, "+dac_override"),
+    for (number, (owner, mode, squashed, capabilities)) in [
+        (0, 1777, 65_534, "+dac_override,+fowner"),
+        (65_534, 1777, 65_534, "+dac_override,+fowner"),
+        (65_534, 777, 65_534, "+dac_override"),
+        (0, 1777, 50_001, "+dac_override,+fowner"),
     ]
     .into_iter()
     .enumerate()
@@ -41,7 +42,7 @@ fn all_jobs_work_in_an_export_that_belongs_to_nobody() {
         let nfs = format!("/tmp/nfs-{number}");
         m1.run(&format!(
             "install -d -o {owner} -m {mode} /export-{number}; mkdir {nfs}
-             /bindfs/bin/bindfs --create-for-user=65534 /export-{number} {nfs}"
+             /bindfs/bin/bindfs --create-for-user={squashed} /export-{number} {nfs}"
         ));
         for directory in [format!("{nfs}/etcd/"), format!("{nfs}/")] {
             let save = format!(
@@ -58,6 +59,33 @@ fn all_jobs_work_in_an_export_that_belongs_to_nobody() {
             assert_eq!(m1.run(&format!("find {nfs} -name '*etcdtop-*'")), "", "temporary files");
         }
     }
+}
+
+/// The volume belongs to root, and `anonuid` names the owner of new files.
+#[test]
+fn cron_jobs_work_on_a_volume_that_changes_the_owner() {
+    let cluster = EtcdHosts::start_on(|host| host.mount(downloaded("bindfs"), "/bindfs"), "", 1);
+    let m1 = &cluster.hosts[0];
+    m1.run(&etcdctl(m1, "put key value"));
+    m1.run(
+        "echo user:x:1234:1234::/:/bin/sh >>/etc/passwd; mkdir -p /var/lib/etcdtop /nfs; mkdir -m 777 /export /other
+         /bindfs/bin/bindfs --create-for-user=1234 /export /var/lib/etcdtop
+         /bindfs/bin/bindfs --create-for-user=1234 /other /nfs
+         install -d -o 1234 /export/etcdtop-lab-killed; echo '1 killed' >/var/lib/etcdtop/etcdtop-lab-killed/owner",
+    );
+    for job in ["snapshot save --verify=drill", "compact --keep 0 --yes"] {
+        let run = m1.try_run(&format!("TMPDIR=/var/lib/etcdtop etcdtop {job}")).expect_code(0);
+        assert!(!run.err.contains("warning"), "{run}");
+    }
+    assert_eq!(m1.run("find /export -name '*etcdtop-*'"), "", "temporary files");
+
+    // That user could read the data in another directory, and a third user in any.
+    m1.run("install -d -o 33 /export/theirs");
+    for (directory, owner) in [("/nfs", "uid 1234"), ("/var/lib/etcdtop/theirs", "uid 33")] {
+        m1.try_run(&format!("TMPDIR={directory} etcdtop snapshot drill")).expect_code(1).expect_text(owner);
+    }
+    assert_eq!(m1.run("find /other /export/theirs -mindepth 1"), "");
+    m1.run("TMPDIR=/tmp etcdtop snapshot drill");
 }
 
 #[test]
