@@ -13,7 +13,7 @@ use crate::diagnose::history::Period;
 use crate::diagnose::history::series::{increase, window};
 use crate::model::Severity;
 use crate::model::metrics::quantity::Quantity;
-use crate::model::metrics::{NOW, RECENT};
+use crate::model::metrics::{NOW, RECENT, SAME_START};
 use crate::model::units::time_between;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -98,7 +98,10 @@ fn find_unexplained<'a>(
     for start in excuses.planned_starts.iter().sorted() {
         let mut left = per_restart;
         for event in events.iter_mut().rev() {
-            if event.period.from <= *start && time_between(event.period.to, *start) <= MAX_RESTART_TIME {
+            // The start time that a process reports can be some seconds too early.
+            if time_between(*start, event.period.from) <= SAME_START
+                && time_between(event.period.to, *start) <= MAX_RESTART_TIME
+            {
                 let explained = event.count.min(left);
                 event.count -= explained;
                 left -= explained;

@@ -18,8 +18,10 @@ use crate::model::{ClusterView, MemberId, MemberView};
 pub const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// etcd smooths its round trips, so an outage stays in them for this long.
 const ROUND_TRIP_MEMORY: Duration = Duration::from_secs(600);
-/// A member that starts again within less time was probably not restarted on purpose.
+/// A member that starts again within less time may be in a restart loop.
 const MIN_PLANNED_UPTIME: Duration = Duration::from_secs(120);
+/// An operator who tries settings restarts a member this often in a row. More restarts are a loop.
+pub const MAX_MANUAL_STOPS: usize = 3;
 
 #[derive(Default)]
 pub(super) struct Excuses {
@@ -49,12 +51,9 @@ impl Excuses {
                     }
                 }
             }
-            let mut previous = None;
-            for &start in history.starts(id) {
-                if previous.is_none_or(|at| time_between(at, start) >= MIN_PLANNED_UPTIME) {
-                    excuses.planned_starts.push(start);
-                }
-                previous = Some(start);
+            for starts in history.starts(id).chunk_by(|a, b| time_between(*a, *b) < MIN_PLANNED_UPTIME) {
+                let is_loop = starts.len() - 1 > MAX_MANUAL_STOPS;
+                excuses.planned_starts.extend(if is_loop { &starts[..1] } else { starts });
             }
             let mut elections = within(history.periods(id, names::LEADER_CHANGES), RECENT, view.at).iter();
             let last = elections.rfind(|period| period.sum > 0.0);

@@ -260,6 +260,35 @@ fn rolling_restart_is_named_and_is_no_finding() {
     assert!(events.len() == 3 && events.iter().all(|e| e.text.contains("planned")), "{events:?}");
 }
 
+/// The members of a new cluster restart in turn, one every 20 s. Each restart comes with `elections`.
+/// `clock_error` is added to the start times that they report.
+fn restarted_in_turn(rounds: i64, elections: u64, clock_error: i64) -> Cluster {
+    let restarts = (0..3 * rounds).map(|turn| (turn % 3, 30 + 20 * turn)).collect_vec();
+    history_of(40 + 60 * rounds, 5, |s, view| {
+        let past = restarts.iter().filter(|(_, time)| *time < s).collect_vec();
+        for (index, m) in (0..).zip(&mut view.members) {
+            let start = past.iter().rfind(|(member, _)| *member == index).map_or(-10, |(_, time)| *time);
+            let later = past.iter().filter(|(_, time)| *time > start).count() as u64;
+            m.metrics_mut().started_at = Some(at(start + clock_error));
+            m.metrics_mut().leader_changes = Some(1 + elections * later);
+        }
+    })
+}
+
+#[test]
+fn quick_restarts_explain_one_election_each_unless_they_are_a_loop() {
+    for (rounds, elections, clock_error, expected) in [
+        (2, 1, 0, vec![]),
+        (3, 1, 0, vec![]),
+        (2, 1, -1, vec![]),
+        (2, 3, 0, vec![Warning]),
+        (5, 1, 0, vec![Warning]),
+    ] {
+        let found = found(&restarted_in_turn(rounds, elections, clock_error));
+        assert_eq!(severities(&found, "leader_changes"), expected, "{rounds}, {elections}, {clock_error}");
+    }
+}
+
 #[test]
 fn symptom_counts_only_outside_of_an_operation_or_a_defragmentation() {
     type Symptom = fn(&mut ClusterEvidence, u64);

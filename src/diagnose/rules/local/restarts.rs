@@ -12,6 +12,7 @@ use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::log::{JudgedLog, is_lost_peer};
+use crate::diagnose::readings::MAX_MANUAL_STOPS;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::pods::PodReport;
 use crate::model::log::{Cause, LogEvent, LogReport};
@@ -29,7 +30,6 @@ pub const RULES: &[Rule] = &[Rule {
 }];
 
 const MIN_RUNS: u64 = 3;
-const MAX_MANUAL_STOPS: usize = 3;
 const MAX_STOPPED_RUN: Duration = Duration::from_secs(600);
 const MAX_CRASHED_RUN: Duration = Duration::from_secs(3_600);
 /// From the third restart in a row on, the kubelet waits 20 s or more.
