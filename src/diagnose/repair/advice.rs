@@ -9,7 +9,7 @@ use super::copies::{
     copy_first, diagnose_again, diagnose_members, diagnose_on, labels, list_copies, search_files,
     search_members,
 };
-use super::sides::{Side, running_peers, started_members};
+use super::sides::{Side, may_have_removed, running_peers, started_members};
 use crate::advice::installation::Procedure;
 use crate::advice::installation::Procedure::{RecoverQuorum, Restore};
 use crate::advice::next_step::{Means, NextStep};
@@ -72,7 +72,11 @@ pub fn describe_cause(evidence: &RepairEvidence, repair: &Repair) -> Option<Stri
         (_, DataOrigin::NewWal) => "has started without its WAL, and only its db is valid".into(),
         (_, DataOrigin::EmptyStart) => "has started without its data".into(),
         (Repair::Replace(peer), _) if has_good_data => {
-            format!("has data of a different cluster than {}", peer.label())
+            if may_have_removed(peer.running()?, &evidence.own) {
+                format!("has the data of a member that {} does not list", peer.label())
+            } else {
+                format!("has data of a different cluster than {}", peer.label())
+            }
         }
         (Repair::StartAsNew(_), _) if has_good_data => {
             "was added as a new member, and still has old data".into()

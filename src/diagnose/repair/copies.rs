@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use itertools::Itertools;
 
 use super::choice::{Repair, written_revision};
-use super::sides::{RunningPeer, Side, running_peers, started_members};
+use super::sides::{RunningPeer, Side, may_have_removed, running_peers, started_members};
 use crate::advice::copy_table::{CopyRow, EMPTIED, HELD};
 use crate::advice::next_step::{Means, NextStep};
 use crate::model::Revision;
@@ -54,7 +54,7 @@ pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
         rows.push(CopyRow { is_folded: rank >= MAX_FILES, ..row.written_at(copy.written_at, now) });
     }
     for p in running_peers(evidence) {
-        rows.push(CopyRow::new(p.name().to_string(), p.etcd.revision, member_state(&p)));
+        rows.push(CopyRow::new(p.name().to_string(), p.etcd.revision, member_state(evidence, &p)));
     }
     for (state, text) in [(PeerState::Stopped, "stopped"), (PeerState::Unreachable, "no response")] {
         let names = labels(started_members(evidence).filter(|peer| peer.state == state));
@@ -76,16 +76,17 @@ fn file_state(evidence: &RepairEvidence, copy: &DataCopy) -> &'static str {
         _ if evidence.damaged_copies.contains(copy) => "damaged",
         _ if copy.is_held => HELD,
         _ if copy.is_emptied() => EMPTIED,
-        (false, _) => "maybe of another cluster",
+        (false, _) => "not matched to this cluster",
         (true, true) => "valid",
         (true, false) => "not verified",
     }
 }
 
-const fn member_state(p: &RunningPeer<'_>) -> &'static str {
+fn member_state(evidence: &RepairEvidence, p: &RunningPeer<'_>) -> &'static str {
     match (p.side, p.etcd.has_lost_writes) {
         (Side::Own, None) => "runs: not compared",
         (Side::Own, Some(_)) => "runs",
+        (Side::Other, _) if may_have_removed(p.etcd, &evidence.own) => "runs without this member",
         (Side::Other, _) => "runs another cluster",
         (Side::Emptied, _) => "started empty",
         (Side::Diverged, _) => "lacks writes of this host",

@@ -1,6 +1,6 @@
 //! Sorts the members that run into the cluster of this host and other clusters.
 
-use crate::model::host::repair::{OwnRole, Peer, RepairEvidence, RunningEtcd};
+use crate::model::host::repair::{OwnMember, OwnRole, Peer, RepairEvidence, RunningEtcd};
 use crate::model::keys::revisions::is_emptied;
 use crate::model::membership::MemberRecord;
 use crate::model::{MemberId, Revision, UntrustedText};
@@ -40,6 +40,19 @@ impl RunningPeer<'_> {
     }
 }
 
+/// Returns whether `etcd` only lacks the member of this host, and its cluster id is not known to differ.
+/// A removal and a second cluster with the same id look alike.
+pub(super) fn may_have_removed(etcd: &RunningEtcd, own: &OwnMember) -> bool {
+    let has_other_id = etcd.cluster_id.zip(own.cluster_id).is_some_and(|(a, b)| a != b);
+    !has_other_id && !lists_member(etcd, own)
+}
+
+/// Returns whether the member list of `etcd` has the member of this host, or is unknown.
+fn lists_member(etcd: &RunningEtcd, own: &OwnMember) -> bool {
+    let entry = own.entry_in(&etcd.members);
+    etcd.members.is_empty() || entry.is_some_and(|m| own.id.is_none_or(|id| id == m.id))
+}
+
 /// Returns the members that run. An unrelated cluster that now has the address of a member is not among them.
 pub(super) fn running_peers(evidence: &RepairEvidence) -> Vec<RunningPeer<'_>> {
     let running = evidence.peers.iter().filter_map(|peer| Some((peer, peer.running()?)));
@@ -59,7 +72,6 @@ fn classify<'a>(evidence: &RepairEvidence, peer: &'a Peer, etcd: &'a RunningEtcd
     if is_unrelated(peer, etcd, entry, has_same_id) {
         return None;
     }
-    let lists_own = etcd.members.is_empty() || entry.is_some_and(|m| own.id.is_none_or(|id| id == m.id));
     // A member that starts alone with its old settings gets its old ids again.
     let is_former_peer = !peer.is_listed && evidence.is_alone();
     // After such a start, the ids of this host say nothing about its real cluster.
@@ -67,7 +79,8 @@ fn classify<'a>(evidence: &RepairEvidence, peer: &'a Peer, etcd: &'a RunningEtcd
         && is_member(evidence, peer)
         && entry.is_some()
         && !(is_restored_for_own && has_same_id == Some(false));
-    let has_own_ids = is_real_cluster || has_same_id != Some(false) && lists_own && !is_former_peer;
+    let has_own_ids =
+        is_real_cluster || has_same_id != Some(false) && lists_member(etcd, own) && !is_former_peer;
     let is_new_cluster = entry.is_some_and(is_awaited)
         && (is_first_start(evidence, etcd) || etcd.revision == Some(Revision(1)));
     let side = if (has_own_ids || is_new_cluster) && has_diverged(evidence, etcd, entry) {

@@ -6,7 +6,7 @@ use super::{
     visible_hosts, world,
 };
 use crate::diagnose::repair::choice::RepairSource;
-use crate::diagnose::repair::{Repair, alternatives, choose_repair};
+use crate::diagnose::repair::{Repair, alternatives, choose_repair, describe_cause};
 use crate::model::host::repair::{DataOrigin, OwnData, UnusedData};
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::{ClusterId, MemberId, Revision};
@@ -151,4 +151,24 @@ fn replacement_names_a_file_that_former_members_were_not_compared_with() {
     assert!(!print_advice(&evidence).contains("/backup/last.db"));
     evidence.peers.iter_mut().for_each(|peer| peer.is_listed = false);
     assert!(print_advice(&evidence).contains("/backup/last.db"));
+}
+
+#[test]
+fn only_another_cluster_id_proves_another_cluster_to_a_removed_member() {
+    for (has_other_id, is_added_again) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut evidence = world(&[STOPPED, RUNNING, RUNNING]).observe(0);
+        let own = evidence.own.id;
+        for peer in 0..2 {
+            let etcd = running_etcd(&mut evidence, peer);
+            if has_other_id {
+                etcd.cluster_id = Some(ClusterId(999));
+            }
+            etcd.members.retain(|m| is_added_again || Some(m.id) != own);
+            etcd.members.iter_mut().filter(|m| Some(m.id) == own).for_each(|m| m.id = MemberId(999));
+        }
+        let cause = describe_cause(&evidence, &choose_repair(&evidence).repair).unwrap();
+        let advice = print_advice(&evidence);
+        assert_eq!(advice.contains("another cluster"), has_other_id, "{advice}");
+        assert_eq!(cause.contains("different cluster"), has_other_id && is_added_again, "{cause}");
+    }
 }
