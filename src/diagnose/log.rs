@@ -182,8 +182,6 @@ impl<'a> JudgedLog<'a> {
     fn recent_part(&self, group: &'a WarningGroup) -> Option<RecentGroup<'a>> {
         let cause = match group.cause.unwrap_or(Cause::Internal) {
             Cause::ClusterIdMismatch if self.has_leader() => Cause::ForeignPeer,
-            // A probe or a scanner at the peer port.
-            Cause::PeerScheme if self.has_leader() && group.peer.is_none() => Cause::ClientScheme,
             cause => cause,
         };
         if !group.total.last_at.is_none_or(|at| self.is_recent(at)) || self.has_ended(cause, group) {

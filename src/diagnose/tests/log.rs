@@ -113,7 +113,7 @@ fn daily_lines_of_a_busy_cluster_are_no_warnings() {
     }
     assert_eq!(severity(slow, &[]), None);
     assert_eq!(severity(group(Cause::SlowRequests, GOES_ON, 2_000), &[]), Some(Warning));
-    assert_eq!(severity(group(Cause::PeerScheme, &times, 0), &[]), Some(Note));
+    assert_eq!(severity(group(Cause::ClientScheme, &times, 0), &[]), Some(Note));
     assert_eq!(severity(group(Cause::VersionChange, &[5], 0), &[]), None);
 }
 

@@ -1,6 +1,6 @@
 //! What a message says about the member.
 
-use super::messages::{classify, ends_etcd, pattern_of};
+use super::messages::{cause_of_peer, classify, ends_etcd, pattern_of};
 use super::parse::line::{LogLine, Logger};
 use crate::model::log::{Cause, LogEvent};
 
@@ -29,6 +29,8 @@ pub(super) enum Change {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Meaning {
     pub(super) cause: Option<Cause>,
+    /// The cause if the caller of a rejected connection is a member.
+    pub(super) cause_of_peer: Option<Cause>,
     pub(super) pattern: Option<&'static str>,
     pub(super) ends_etcd: bool,
     pub(super) change: Option<Change>,
@@ -67,6 +69,7 @@ impl Meanings {
         let cause = classify(message, error);
         let meaning = Meaning {
             cause,
+            cause_of_peer: cause.and_then(|cause| cause_of_peer(message, cause)),
             pattern: if cause.is_some() { pattern_of(message) } else { None },
             ends_etcd: cause.is_some() && line.logger != Logger::Client && ends_etcd(message),
             change: change(line),

@@ -20,6 +20,9 @@ use crate::model::log::{Cause, LogError, LogEvent, LogReport};
 /// etcd repeats its warnings about a peer every few seconds.
 /// An older error is about a problem that has ended.
 const MAX_ERROR_AGE: SignedDuration = SignedDuration::from_secs(60);
+/// A member calls its peer ten times a second until it gets through.
+const MIN_PEER_CALLS: u32 = 10;
+const MAX_PEER_CALL_INTERVAL: SignedDuration = SignedDuration::from_secs(2);
 const MAX_EVENTS_OF_KIND: usize = 32;
 const PROGRAMS: [&str; 4] = ["etcd", "k3s", "rke2", "k0s"];
 
@@ -103,6 +106,9 @@ pub(super) struct MemberSummary {
     stopped_at: Option<Timestamp>,
     /// For each cause since the last start: its newest time, and an example.
     join_errors: BTreeMap<Cause, (Option<Timestamp>, LogError)>,
+    /// The connections that the peer port has rejected without a pause.
+    rejected_calls: u32,
+    rejected_at: Option<Timestamp>,
     /// etcd 3.4 under systemd writes no level, so only the next line of systemd shows that this one was
     /// fatal.
     last_plain_line: String,
@@ -204,7 +210,17 @@ impl MemberSummary {
     }
 
     fn count_warning(&mut self, entry: &Entry<'_>) {
-        let Entry { line, meaning, ref values, .. } = *entry;
+        let Entry { line, mut meaning, ref values, .. } = *entry;
+        // Scanners and probes connect to the peer port too, so such a line needs a second sign.
+        if let Some(cause) = meaning.cause_of_peer {
+            let of_peer = Meaning { cause: Some(cause), ..meaning };
+            if self.count_rejected_call() >= MIN_PEER_CALLS && self.waits_for_leader() {
+                meaning = of_peer;
+            } else if self.join_errors.get(&cause).is_some_and(|(at, _)| !self.is_old(*at)) {
+                self.groups.add(line, values, of_peer, self.now);
+                return;
+            }
+        }
         match meaning.cause.map(|cause| (cause, cause.row().kind)) {
             None if line.level == LogLevel::Info || line.message.is_empty() => return,
             Some((_, CauseKind::Noise)) => return,
@@ -222,6 +238,24 @@ impl MemberSummary {
             _ => {}
         }
         self.groups.add(line, values, meaning, self.now);
+    }
+
+    /// Returns the number of connections that the peer port has rejected without a pause.
+    fn count_rejected_call(&mut self) -> u32 {
+        let times = self.rejected_at.zip(self.now);
+        if times.is_some_and(|(at, now)| now.duration_since(at) > MAX_PEER_CALL_INTERVAL) {
+            self.rejected_calls = 0;
+        }
+        self.rejected_at = self.now;
+        self.rejected_calls = self.rejected_calls.saturating_add(1);
+        self.rejected_calls
+    }
+
+    const fn waits_for_leader(&self) -> bool {
+        match self.report.has_leader {
+            Some(has_leader) => !has_leader,
+            None => self.stage.is_some(),
+        }
     }
 
     fn apply(&mut self, change: Change, entry: &Entry<'_>) {

@@ -27,7 +27,7 @@ pub fn classify(message: &str, error: &str) -> Option<Cause> {
         Role::Exit => classify_exit(message, error),
         Role::Host | Role::Peer | Role::Client => TABLE.search_error(entry.role, whole),
         Role::Caller | Role::Request => TABLE.match_error(entry.role, last_value),
-        Role::PeerCaller => TABLE.match_error(Role::Caller, error).map(on_peer_port),
+        Role::PeerCaller => TABLE.match_error(Role::Caller, error),
     };
     Some(by_error.unwrap_or(entry.cause))
 }
@@ -61,13 +61,16 @@ pub fn texts_of(cause: Cause) -> impl Iterator<Item = &'static str> {
     entries().filter(move |entry| entry.cause == cause).map(|entry| entry.text)
 }
 
-fn on_peer_port(cause: Cause) -> Cause {
-    match cause {
+/// Returns what a rejected connection at the peer port means if its caller is a member.
+/// `cause` is the result of [`classify`].
+pub(super) fn cause_of_peer(message: &str, cause: Cause) -> Option<Cause> {
+    let of_peer = match cause {
         Cause::ClientCertificate => Cause::PeerCertificateInvalid,
         Cause::ClientDistrusts | Cause::ClientOfOtherCa => Cause::PeerDistrust,
-        Cause::ClientScheme | Cause::ClientProtocol => Cause::PeerScheme,
-        _ => cause,
-    }
+        Cause::ClientScheme => Cause::PeerScheme,
+        _ => return None,
+    };
+    (TABLE.find(message)?.entry.role == Role::PeerCaller).then_some(of_peer)
 }
 
 /// What a message is about. Each role has its own list of errors.

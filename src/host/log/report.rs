@@ -194,6 +194,41 @@ mod tests {
         );
     }
 
+    #[test]
+    fn rejected_caller_at_the_peer_port_is_a_peer_only_with_a_second_sign() {
+        use crate::model::log::Cause::{
+            ClientCertificate, ClientDistrusts, ClientScheme, PeerCertificateInvalid, PeerDistrust,
+            PeerScheme,
+        };
+        let leader = json(1, "info", "raft.node: 3fa1 elected leader 3fa1 at term 2", "");
+        let election = json(1, "info", "3fa1 became pre-candidate at term 2", "");
+        for (error, of_caller, of_peer) in [
+            ("tls: first record does not look like a TLS handshake", ClientScheme, PeerScheme),
+            ("remote error: tls: bad certificate", ClientDistrusts, PeerDistrust),
+            ("x509: certificate has expired", ClientCertificate, PeerCertificateInvalid),
+        ] {
+            let own_call = json(1, "warn", "prober detected unhealthy status", error);
+            let other = json(1, "info", "election", "");
+            // Each case has the first line, the number of callers, and the seconds between them.
+            for (first, count, gap, expected) in [
+                (&other, 30, 0, of_caller),
+                (&leader, 30, 0, of_caller),
+                (&election, 3, 0, of_caller),
+                (&election, 30, 10, of_caller),
+                (&election, 30, 0, of_peer),
+                (&start(), 30, 0, of_peer),
+                (&own_call, 1, 0, of_peer),
+            ] {
+                let mut lines = vec![first.clone()];
+                let message = "rejected connection on peer endpoint";
+                lines.extend((0..count).map(|n| json(2 + n * gap, "warn", message, error)));
+                let report = report(&lines);
+                assert_eq!(report.warnings[0].cause, Some(expected), "{first}, {count}, {gap}");
+                assert_eq!(report.cause(), (expected == of_peer).then_some(of_peer));
+            }
+        }
+    }
+
     proptest! {
         #[test]
         fn no_text_causes_a_panic(message in any::<String>(), error in any::<String>()) {

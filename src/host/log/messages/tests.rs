@@ -28,7 +28,7 @@ fn cause_of_an_error_depends_on_who_speaks() {
     let error = "tls: failed to verify certificate: x509: certificate has expired or is not yet valid";
     for (message, cause) in [
         ("prober detected unhealthy status", Cause::PeerCertificateInvalid),
-        ("rejected connection on peer endpoint", Cause::PeerCertificateInvalid),
+        ("rejected connection on peer endpoint", Cause::ClientCertificate),
         ("rejected connection on client endpoint", Cause::ClientCertificate),
         ("retrying of unary invoker failed", Cause::OwnCertificateInvalid),
     ] {
