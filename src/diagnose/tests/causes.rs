@@ -2,6 +2,7 @@
 
 use jiff::SignedDuration;
 
+use super::incidents::with_local;
 use super::{changed, clean, diagnosed, findings_after, quota, size};
 use crate::advice::next_step::Action;
 use crate::diagnose::history::ClusterHistory;
@@ -9,10 +10,11 @@ use crate::diagnose::incident::merge;
 use crate::diagnose::{Diagnoser, Finding, Layer, MemberKey, RuleId, Sources};
 use crate::model::MemberState::{Hung, NoLeader, Refused};
 use crate::model::Severity::{Critical, Note, Warning};
+use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::peer_probe::PortState::{Open, Unreachable};
 use crate::model::host::peer_probe::{CertificateState, PeerProbe, PortState};
 use crate::model::keys::{KeyGroup, SizeEstimate};
-use crate::model::log::Cause;
+use crate::model::log::{Cause, LogError, LogReport};
 use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterEvidence, Endpoint, MemberId, MemberState, Revision, Severity,
 };
@@ -84,6 +86,26 @@ fn each_failure_of_a_probe_has_its_own_cause() {
         assert_eq!(rules(&found), [RuleId::PeerPortClosed]);
         assert!(found[0].line().contains(line) && found[0].next.to_string().contains(next), "{found:#?}");
     }
+}
+
+#[test]
+fn open_client_port_does_not_prove_that_etcd_runs() {
+    let ports = [PortState::Refused, Open, Open];
+    for (state, is_proven) in [(NoLeader, true), (Hung, false)] {
+        let found = diagnosed(&probed([state, HEALTHY, HEALTHY], ports, Some(2)));
+        assert_eq!(rules(&found), [RuleId::PeerPortClosed]);
+        assert_eq!(found[0].line().contains("etcd runs"), is_proven, "{found:#?}");
+        assert_eq!(found[0].next.to_string().starts_with("open the peer port"), is_proven, "{found:#?}");
+    }
+}
+
+#[test]
+fn closed_peer_port_of_a_member_that_has_exited_is_no_cause() {
+    let exit_error = Some(LogError { known: Some(Cause::PortInUse), quote: "".into() });
+    let log = Some(LogReport { exit_error, ..LogReport::default() });
+    let view = probed([HEALTHY, HEALTHY, Hung], [Open, Open, PortState::Refused], Some(2));
+    let etcd = LocalEtcd { log, listens_at_peer_url: true, ..LocalEtcd::default() };
+    assert_eq!(rules(&diagnosed(&with_local(view, etcd))), [RuleId::LocalMemberDown]);
 }
 
 #[test]

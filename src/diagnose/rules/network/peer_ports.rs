@@ -8,7 +8,7 @@ use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::{MemberGroup, NamedMember, Part, Statement, statement};
 use crate::diagnose::finding::{Finding, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
-use crate::model::host::local_etcd::CertificateRole;
+use crate::model::host::local_etcd::{CertificateRole, LocalEtcd};
 use crate::model::host::peer_probe::{CertificateState, PeerProbe, PortState};
 use crate::model::log::Cause;
 use crate::model::text::printable;
@@ -104,12 +104,13 @@ fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
     let view = input.view;
     let all = probed(view);
     let is_on_member = all.iter().any(|(_, probe)| probe.is_own);
-    let is_listening = view.local_etcd.as_ref().is_none_or(|etcd| etcd.listens_at_peer_url);
+    let is_listening =
+        view.local_etcd.as_ref().is_none_or(|etcd| etcd.listens_at_peer_url && !has_exited(etcd));
     let mut closed = all.clone();
     closed.retain(|(m, probe)| match probe.state {
         PortState::Open => false,
         // A host behind NAT may not reach its own public address.
-        // The rule `local_member_down` reports wrong settings.
+        // The rule `local_member_down` reports wrong settings, and an exit.
         state if probe.is_own => state == PortState::Refused && is_listening,
         _ => is_on_member || m.may_wait_for_peers(),
     });
@@ -130,6 +131,18 @@ fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
         f.key.subject = (group.len() < closed.len()).then(|| state.to_string());
         f.cause = (state == PortState::UnknownName).then_some(Cause::PeerNameUnknown);
     }
+}
+
+fn has_exited(etcd: &LocalEtcd) -> bool {
+    etcd.blocker.is_some()
+        || !etcd.has_process && etcd.log.as_ref().is_some_and(|log| log.exit_error.is_some())
+}
+
+/// Another program or a proxy can accept connections at the client port too.
+fn is_known_to_run(view: &ClusterEvidence, (m, probe): &Probed<'_>) -> bool {
+    m.state.is_responding()
+        || m.has_peers == Some(true)
+        || probe.is_own && view.local_etcd.as_ref().is_some_and(|etcd| etcd.has_process)
 }
 
 fn broken_links(view: &ClusterEvidence, found: &mut FindingCollector) {
@@ -174,14 +187,19 @@ fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_
         PortState::Refused => installation.by_owner("check --listen-peer-urls".into(), NextStep::default()),
         PortState::Unreachable | PortState::Timeout | PortState::Open => NextStep::default(),
     };
-    let open = check.after(open_port_advice(&ports));
+    let mut open = check.after(open_port_advice(&ports));
+    let is_running = group.iter().all(|member| is_known_to_run(view, member));
+    let seen = if is_running { "etcd runs on " } else { "the client port is open on " };
+    if !is_running && state == PortState::Refused {
+        open = open.after("check that etcd runs there, and that no other program has its ports");
+    }
     if probed(view).iter().any(|(_, probe)| probe.is_own) && group.iter().all(|(_, probe)| !probe.is_guessed)
     {
         let problem = format!(", but the peer port is closed to this host ({state}): {addresses}");
-        (statement!["etcd runs on ", names, problem], open)
+        (statement![seen, names, problem], open)
     } else {
         let problem = format!(", but the peer port seems closed ({state}): {addresses}");
-        let line = statement!["etcd runs on ", names, problem];
+        let line = statement![seen, names, problem];
         (line, open.then(installation.diagnose_advice("a member").only_if("to be sure")))
     }
 }
