@@ -13,7 +13,7 @@ use crate::model::host::local_etcd::{
     LocalRestore, OomKills, SettingPlace, SupervisorReport, UnitState,
 };
 use crate::model::host::repair::{OwnData, OwnMember, PeerState, RepairEvidence};
-use crate::model::log::{Cause, LogError, LogReport};
+use crate::model::log::{Cause, LogError, LogEvent, LogReport};
 use crate::model::member::SeparateCluster;
 use crate::model::{
     Bytes, ClusterEvidence, ClusterId, Conflict, MemberState, MemberView, Revision, Severity, VerdictKind,
@@ -207,6 +207,23 @@ fn kill_for_lack_of_memory_counts_only_if_the_log_ends_at_that_time() {
     };
     assert!(line(1).contains("too little memory"));
     assert!(line(60).contains("its log has no error"));
+}
+
+#[test]
+fn member_was_stopped_only_if_its_last_run_has_not_failed() {
+    for (end, is_stop) in [(LogEvent::Stopped, true), (LogEvent::Failed, false)] {
+        // The inspection has found the error out of date.
+        let log = LogReport {
+            is_stopped: true,
+            last_failure: Some(LogError { known: Some(Cause::AlreadyBootstrapped), quote: "why".into() }),
+            events: [LogEvent::Failed, LogEvent::Started, end].map(|event| (test_time(), event)).into(),
+            ..LogReport::default()
+        };
+        let view = with_state(clean(), 2, MemberState::Refused, "");
+        let etcd = LocalEtcd { log: Some(log), ..LocalEtcd::default() };
+        let line = first(&with_local(view, etcd), RuleId::LocalMemberDown).line();
+        assert_eq!((line.contains("was stopped"), line.contains("why")), (is_stop, !is_stop), "{line}");
+    }
 }
 
 #[test]

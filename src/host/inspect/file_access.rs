@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
 
+use crate::host::data::directory::wal_files;
 use crate::host::files::{HostFiles, entries, file_name, is_absent, resolve};
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::unit::{unit_user, unit_values};
-use crate::model::host::local_etcd::{DeniedFile, FileRepair, UnmountedFile};
+use crate::model::host::local_etcd::{DeniedFile, FileRepair, LocalEtcd, UnmountedFile};
 use crate::model::installation::InstallationKind;
+use crate::model::log::Cause;
 use crate::model::text::{quoted_path, shell_quoted};
 
 const READ: u32 = 4;
@@ -25,8 +27,8 @@ struct ServiceAccount {
 }
 
 impl ServiceAccount {
-    fn read(host: &HostFiles, passwd: &str) -> Option<Self> {
-        let user = unit_user(host)?;
+    /// `user` is a name or an id. Returns `None` for root.
+    fn read(host: &HostFiles, passwd: &str, user: &str) -> Option<Self> {
         let (name, _, uid, gid) = rows(passwd).find(|(name, _, uid, _)| *name == user || *uid == user)?;
         let of_unit = ["Group", "SupplementaryGroups"].map(|key| unit_values(host, key)).concat().join(" ");
         let groups = host.read("/etc/group").unwrap_or_default();
@@ -142,7 +144,7 @@ pub(super) fn denied_file(host: &HostFiles, setup: &EtcdSetup) -> Option<DeniedF
         return None;
     }
     let passwd = host.read("/etc/passwd").ok()?;
-    let account = ServiceAccount::read(host, &passwd)?;
+    let account = ServiceAccount::read(host, &passwd, &unit_user(host)?)?;
     // The data directory can also have files of other programs.
     let data = [
         (setup.path("data-dir"), READ | WRITE, false),
@@ -154,13 +156,47 @@ pub(super) fn denied_file(host: &HostFiles, setup: &EtcdSetup) -> Option<DeniedF
     let found = needs
         .filter_map(|(path, access, is_tree)| Some(account.check(&host.path(path?), access, is_tree)))
         .concat();
+    first_denied(account, &passwd, &found)
+}
+
+/// etcd treats a WAL directory that it may not read as empty, and logs an error of a member without data.
+/// This gives that error its real cause.
+pub(super) fn explain_unseen_wal(host: &HostFiles, db: &Path, wal: &Path, etcd: &mut LocalEtcd) {
+    use Cause::{AlreadyBootstrapped, MemberListDiffers, NoPeerToJoin, NotInInitialCluster};
+    let Some(error) = etcd.log.as_mut().and_then(|log| log.exit_error.as_mut()) else { return };
+    if matches!(
+        error.known,
+        Some(AlreadyBootstrapped | MemberListDiffers | NoPeerToJoin | NotInInitialCluster)
+    ) && let Some(denied) = denied_wal(host, db, wal)
+    {
+        error.known = Some(Cause::NoPermission);
+        etcd.denied_file.get_or_insert(denied);
+    }
+}
+
+/// etcd opens its db before it looks for its WAL, so the owner of the db stands for its user.
+fn denied_wal(host: &HostFiles, db: &Path, wal: &Path) -> Option<DeniedFile> {
+    let passwd = host.read("/etc/passwd").ok()?;
+    let account = ServiceAccount::read(host, &passwd, &db.metadata().ok()?.uid().to_string())?;
+    if account.can_use(&wal.metadata().ok()?, READ) || wal_files(wal).ok()?.is_empty() {
+        return None;
+    }
+    let found = account.check(wal, READ | WRITE, true);
+    first_denied(account, &passwd, &found)
+}
+
+fn first_denied(
+    account: ServiceAccount,
+    passwd: &str,
+    found: &[(PathBuf, Vec<FileRepair>)],
+) -> Option<DeniedFile> {
     let (file, _) = found.first()?;
     let stat = file.metadata().ok()?;
     let uid = stat.uid().to_string();
     Some(DeniedFile {
         user: account.name.into(),
         path: quoted_path(file).into(),
-        owner: rows(&passwd).find(|row| row.2 == uid).map_or(uid.as_str(), |row| row.0).into(),
+        owner: rows(passwd).find(|row| row.2 == uid).map_or(uid.as_str(), |row| row.0).into(),
         mode: stat.mode() & 0o777,
         repair: found.iter().map(|(_, steps)| steps.clone()).unique().concat(),
     })

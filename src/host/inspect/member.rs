@@ -14,7 +14,7 @@ use super::exit_error::{
     DataFileTimes, apply_exit_error, exit_cause, forget_error_of_former_files, forget_old_error,
     forget_removal,
 };
-use super::file_access::{denied_file, unmounted_files};
+use super::file_access::{denied_file, explain_unseen_wal, unmounted_files};
 use super::file_times::find_baseline;
 use super::selection::{HostMember, MemberSearch, is_down};
 use super::settings::settings_report;
@@ -152,6 +152,7 @@ fn inspect_member(
         return Some(with_error_context(host, &setup, etcd));
     };
     let wal = wal_directory(host, &setup, &data);
+    explain_unseen_wal(host, &data.database(), &wal, &mut etcd);
     let created = data.member().metadata().and_then(|directory| directory.created());
     etcd.data_created_at = created.ok().and_then(|at| at.try_into().ok());
     etcd.disk_free = [&data.path, &wal].into_iter().filter_map(|path| free_space(path)).min();

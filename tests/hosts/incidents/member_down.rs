@@ -8,13 +8,20 @@ use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::{column, wait_for};
 
 /// Each case has its report, the change, a part of the finding, a part of its next step, and the repair that this step describes.
-const HOST_ERRORS: [[&str; 5]; 14] = [
+const HOST_ERRORS: [[&str; 5]; 15] = [
     [
         "etcd#4637",
         "chown -R root: /var/lib/etcd/member",
         "may not use one of its files. Its log says: ",
         "chown -R",
         "chown -R etcd: /var/lib/etcd/member",
+    ],
+    [
+        "etcd does not see a WAL that it may not read",
+        "chown -R root: /var/lib/etcd/member/wal",
+        "its user etcd may not use /var/lib/etcd/member/wal (owner root",
+        "chown -R etcd: /var/lib/etcd/member/wal",
+        "chown -R etcd: /var/lib/etcd/member/wal",
     ],
     ["etcd#12930", "chown root: /etc/etcd/peer.key", "peer.key: permission denied", "chown -R", "chown etcd: /etc/etcd/peer.key"],
     [

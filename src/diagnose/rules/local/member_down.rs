@@ -30,7 +30,7 @@ use crate::model::host::local_etcd::{
 };
 use crate::model::host::peer_probe::PortState;
 use crate::model::host::repair::{DataOrigin, OwnData, OwnSetup, RepairEvidence};
-use crate::model::log::{Cause, LogError};
+use crate::model::log::{Cause, LogError, LogEvent, LogReport};
 use crate::model::text::quoted_path;
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterEvidence, MemberState, MemberView, Revision, Severity};
@@ -400,12 +400,13 @@ fn absence(input: &Evidence<'_>, etcd: &LocalEtcd) -> LocalCause {
         Some(unit) if !etcd.installation.is_manifest_moved => unit.advice(),
         _ => etcd.installation.start_advice(),
     };
+    let stopped = etcd.log.as_ref().map(describe_stop).unwrap_or_default();
     let (text, next) = match &etcd.log {
         _ if etcd.installation.is_manifest_moved => ("was stopped", start),
         log if has_errors || unit.is_some() && log.as_ref().is_none_or(|log| log.is_stopped) => {
             (&*of_unit, start)
         }
-        Some(log) if log.is_stopped => ("was stopped", start),
+        Some(log) if log.is_stopped => (&*stopped, start),
         // etcd logs a signal only after it has become ready.
         Some(log) if log.has_leader != Some(true) && missing_voters::find(input.view).is_some() => {
             ("does not run: it was probably stopped while it waited for a quorum", start)
@@ -423,6 +424,18 @@ fn absence(input: &Evidence<'_>, etcd: &LocalEtcd) -> LocalCause {
     LocalCause { text: text.into(), next }
 }
 
+/// A member also counts as stopped if its files have changed since its last error.
+fn describe_stop(log: &LogReport) -> String {
+    let last_end =
+        log.events.iter().rfind(|(_, event)| matches!(event, LogEvent::Stopped | LogEvent::Failed));
+    match (last_end, &log.last_failure) {
+        (Some((_, LogEvent::Failed)), Some(error)) => {
+            format!("does not run. Its last error may be out of date: {}", error.quote)
+        }
+        _ => "was stopped".into(),
+    }
+}
+
 fn join_cause(input: &Evidence<'_>, etcd: &LocalEtcd, state: Option<MemberState>) -> Option<LocalCause> {
     if input.view.row_of(etcd).is_some_and(|m| has_certificate_cause(input.view, m)) {
         return None;
@@ -437,11 +450,23 @@ fn join_cause(input: &Evidence<'_>, etcd: &LocalEtcd, state: Option<MemberState>
     // If the credentials of etcdtop are wrong, the member may be healthy, and the warning may be about one
     // dead peer.
     let is_unknown = matches!(state, Some(MemberState::Auth | MemberState::Tls));
-    if !is_unknown && let Some(error) = etcd.log.as_ref().and_then(|log| log.join_error.as_ref()) {
+    if !is_unknown
+        && let Some(log) = &etcd.log
+        && let Some(error) = &log.join_error
+    {
         // The finding of the probes says which names fail.
         let is_of_name = matches!(error.known, Some(Cause::PeerNameUnknown | Cause::PeerCertificateAddress));
         if !is_of_name || !has_unknown_name(input.view) {
-            return Some(from_log(input, etcd, "cannot join", error));
+            // A part of a log can be of a member that has joined long ago.
+            let is_waiting = state.is_some()
+                || log.has_leader == Some(false)
+                || log.times_of(LogEvent::Started).next().is_some();
+            return Some(from_log(
+                input,
+                etcd,
+                if is_waiting { "cannot join" } else { "logs a problem" },
+                error,
+            ));
         }
     }
     closed_peer_port(input, etcd)
