@@ -35,6 +35,8 @@ pub enum SocketPhase {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SocketPath {
     pub phase: SocketPhase,
+    /// Whether the other end has closed it. It stays open until the program at this end notices that.
+    pub is_closed_by_remote: bool,
     /// The time since the last acknowledgement.
     pub silence: Duration,
     /// How often in a row the kernel has waited in vain for an acknowledgement.
@@ -46,7 +48,7 @@ pub struct SocketPath {
     pub mtu: u32,
 }
 
-/// Returns the connections that have one of `ports` at either end.
+/// Returns the connections that have one of `ports` at either end, and that neither end has closed.
 ///
 /// `network` is a file such as `/proc/7/ns/net`. Without it, the network namespace of etcdtop is read.
 ///
@@ -54,7 +56,7 @@ pub struct SocketPath {
 /// Another namespace needs `CAP_SYS_ADMIN`. The counters need Linux 4.1 with the module `tcp_diag`.
 pub fn read_traffic(network: Option<&Path>, ports: &[u16]) -> io::Result<Vec<SocketTraffic>> {
     let mut sockets = read_traffic_in_any_phase(network, ports)?;
-    sockets.retain(|socket| socket.path.phase == SocketPhase::Open);
+    sockets.retain(|socket| socket.path.phase == SocketPhase::Open && !socket.path.is_closed_by_remote);
     Ok(sockets)
 }
 
@@ -84,7 +86,7 @@ mod sock_diag {
     use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
     use netlink_packet_sock_diag::SockDiagMessage;
     use netlink_packet_sock_diag::constants::{
-        AF_INET, AF_INET6, IPPROTO_TCP, TCP_FIN_WAIT1, TCP_LAST_ACK, TCP_SYN_SENT,
+        AF_INET, AF_INET6, IPPROTO_TCP, TCP_CLOSE_WAIT, TCP_FIN_WAIT1, TCP_LAST_ACK, TCP_SYN_SENT,
     };
     use netlink_packet_sock_diag::inet::nlas::Nla;
     use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, InetResponse, SocketId, StateFlags};
@@ -210,6 +212,7 @@ mod sock_diag {
                 TCP_FIN_WAIT1 | TCP_LAST_ACK => SocketPhase::Closing,
                 _ => SocketPhase::Open,
             },
+            is_closed_by_remote: response.header.state == TCP_CLOSE_WAIT,
             silence: Duration::from_millis(u32::from_ne_bytes(field(info, LAST_ACK_RECV)?).into()),
             timeouts: failed_probes.max(*info.get(RETRANSMITS)?),
             transmitted,
@@ -221,5 +224,30 @@ mod sock_diag {
 
     fn field<const N: usize>(info: &[u8], offset: usize) -> Option<[u8; N]> {
         info.get(offset..)?.first_chunk().copied()
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::io::Read;
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    /// A hung etcd closes no connection, and etcdtop connects again after each timeout.
+    #[test]
+    fn connection_ends_when_its_client_closes_it() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let count = || {
+            let sockets = read_traffic(None, &[address.port()]).unwrap();
+            sockets.iter().filter(|socket| socket.local == address).count()
+        };
+        let client = TcpStream::connect(address).unwrap();
+        let (mut server, _) = listener.accept().unwrap();
+        assert_eq!(count(), 1);
+        drop(client);
+        assert_eq!(server.read(&mut [0]).unwrap(), 0);
+        assert_eq!(count(), 0);
     }
 }
