@@ -27,7 +27,7 @@ fn each_sample_names_its_cause_first_and_once() {
         ("cri-sigterm", 1, "stopped by a signal again and again"),
         ("cri-tocommit", 2, "older than the cluster remembers"),
         ("db-freepages-34", 2, "db is damaged"),
-        ("docker-json-port", 2, "listens on its port"),
+        ("docker-json-port", 2, "ports is in use"),
         ("journal-34-address", 2, "does not have its address"),
         ("journal-cut-by-pager", 2, "WAL is damaged"),
         ("k3s-nospace", 2, "quota"),
@@ -83,7 +83,7 @@ fn files_of_other_members_are_judged_but_not_rotated_ones() {
     for (name, code) in [("m1.log.1", 0), ("m2.log", 2)] {
         fs::copy(sample("docker-json-port"), path(name)).unwrap();
         let output = run(&["diagnose", "--log", &path("m1.log"), &path(name)]);
-        assert!(output.code == code && output.out.contains("listens on its port"), "{}", output.all());
+        assert!(output.code == code && output.out.contains("ports is in use"), "{}", output.all());
     }
 }
 

@@ -57,19 +57,22 @@ fn shared_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
     let has_metrics_url = view.connection.etcdtop.iter().any(|flag| flag.name == "metrics_url");
     for m in view.responding() {
         let Some(endpoint) = &m.endpoint else { continue };
+        let is_balancer = m.has_shared_endpoint && !has_metrics_url;
         // If the members advertise the load balancer, no client can reach one member.
         // Otherwise it is only the route of this host.
         let (severity, next) = if is_advertised_by_several(view, endpoint) {
             (Severity::Warning, "give each member an address of its own in --advertise-client-urls")
-        } else if m.has_shared_endpoint && !has_metrics_url {
+        } else if is_balancer {
             (Severity::Note, next)
         } else {
             continue;
         };
-        let line = statement![
-            format!("several members answer at {endpoint}, so it is a load balancer: it hides "),
-            Part::members(hidden.iter().copied())
-        ];
+        let seen = if is_balancer {
+            format!("several members answer at {endpoint}, so it is a load balancer: it hides ")
+        } else {
+            format!("several members advertise {endpoint}, so this host cannot reach ")
+        };
+        let line = statement![seen, Part::members(hidden.iter().copied())];
         found.add(severity, None, line, next).key.subject = Some(endpoint.to_string());
     }
 }
