@@ -1,15 +1,20 @@
-//! Plays 60 nights of saves with retention on a real member, with random losses of data between them.
+//! Plays 60 nights of saves with retention on a real member, with losses of data between them.
+//! The first nights are fixed, and the others are random.
 //! `NIGHT_SEEDS=30` plays more sequences.
 
 use std::fs;
+use std::path::Path;
 
 use etcd_client::{CompactionOptions, DeleteOptions, GetOptions};
+use etcdtop::ops::newest_good_snapshot;
+use etcdtop::snapshot::list;
 use fastrand::Rng;
 
 use crate::support::saving_host::SavingHost;
 
 const NIGHTS: u32 = 60;
-/// Two for `--keep-last`, the new one, and three held ones.
+const FIXED_NIGHTS: u32 = 8;
+/// Two for `--keep-last`, the new one, and the three held ones that always stay.
 const MAX_OWN_FILES: usize = 6;
 
 /// A snapshot as the test has seen it.
@@ -17,6 +22,63 @@ const MAX_OWN_FILES: usize = 6;
 struct Night {
     bytes: Vec<u8>,
     keys_without_lease: usize,
+}
+
+impl Night {
+    const fn can_stand_in_for(&self, earlier: &Self) -> bool {
+        self.keys_without_lease * 10 >= earlier.keys_without_lease * 9
+    }
+}
+
+/// 2,000 junk keys are deleted, 800 real keys follow, and then three wipes. Each even night is a drop.
+async fn play_fixed_night(host: &mut SavingHost, night: u32) {
+    match night {
+        1 => {
+            host.put(&["agent"]);
+            host.put_many("junk", 2_000, 0).await;
+        }
+        2 => drop(host.cluster.etcdctl(&["del", "junk/", "--prefix"])),
+        3 => host.put_many("real", 800, 0).await,
+        5 | 7 => host.put_many("few", 20, 0).await,
+        _ => {
+            // The key of the agent has its old create revision, so only the number of keys shows this wipe.
+            let before = host.client().await.status().await.unwrap().header().unwrap().revision();
+            host.wipe().await;
+            let mut client = host.client().await;
+            for _ in 0..before {
+                client.put("key", night.to_string(), None).await.unwrap();
+            }
+            client.compact(before + 1, Some(CompactionOptions::new().with_physical())).await.unwrap();
+        }
+    }
+}
+
+/// Returns the keys without a lease of the snapshot that the advice for a restore names.
+fn advised_keys(directory: &Path) -> Option<u64> {
+    let saved = list(directory).unwrap().snapshots;
+    let cluster = saved.iter().find_map(|s| s.metadata.as_ref()?.cluster_id)?;
+    let good = newest_good_snapshot(&saved, cluster, None, jiff::Timestamp::now())?;
+    saved.into_iter().find(|s| s.path == good.file)?.metadata?.keys_without_lease
+}
+
+/// Checks that the right snapshots from before the drops are among `files`.
+/// Returns how many files the directory may have.
+fn check_files(files: &[Vec<u8>], before_drops: &[Night], place: &str) -> usize {
+    let is_present = |night: &Night| files.contains(&night.bytes);
+    let present = before_drops.iter().filter(|night| is_present(night));
+    let most_keys = before_drops.iter().map(|night| night.keys_without_lease).max();
+    assert_eq!(present.map(|night| night.keys_without_lease).max(), most_keys, "{place}");
+    assert!(before_drops.iter().rev().take(2).all(is_present), "{place}");
+    let mut max_files = MAX_OWN_FILES;
+    for (at, night) in before_drops.iter().enumerate() {
+        let mut stand_ins = before_drops[at + 1..].iter().filter(|later| later.can_stand_in_for(night));
+        if !is_present(night) {
+            assert!(stand_ins.next().is_some(), "{} keys are lost: {place}", night.keys_without_lease);
+        } else if at + 2 < before_drops.len() && !stand_ins.any(is_present) {
+            max_files += usize::from(Some(night.keys_without_lease) != most_keys);
+        }
+    }
+    max_files
 }
 
 /// Writes and deletes keys, and compacts. Most keys can have a lease, and be gone the next day.
@@ -58,6 +120,10 @@ async fn count_keys(host: &SavingHost) -> usize {
     all.kvs().iter().filter(|kv| kv.lease() == 0).count()
 }
 
+fn count_holds(names: &[String]) -> usize {
+    names.iter().filter(|name| Path::new(name).extension().is_some_and(|e| e == "hold")).count()
+}
+
 async fn play(seed: u64) {
     let mut rng = Rng::with_seed(seed);
     let mut host = SavingHost::new().await;
@@ -66,13 +132,21 @@ async fn play(seed: u64) {
     let mut since_drop: Vec<Night> = Vec::new();
     let mut before_drops: Vec<Night> = Vec::new();
     let mut was_drop = false;
+    let mut last_max_files = 0;
     for night in 1..=NIGHTS {
-        let is_drop = since_drop.len() > 1 && rng.u8(..5) == 0;
+        let is_fixed = night <= FIXED_NIGHTS;
+        let is_drop =
+            if is_fixed { night.is_multiple_of(2) } else { since_drop.len() > 1 && rng.u8(..5) == 0 };
         // As the guide advises, the operator restores the held file. A second such restore would make
         // two histories alternate, and retention keeps those: see `same_id.rs`.
-        let is_repair = was_drop && rng.u8(..3) == 0;
+        let is_repair = !is_fixed && was_drop && rng.u8(..3) == 0;
         was_drop = is_drop;
-        if is_repair {
+        if is_fixed {
+            if is_drop {
+                before_drops.extend(std::mem::take(&mut since_drop).pop());
+            }
+            play_fixed_night(&mut host, night).await;
+        } else if is_repair {
             restore(&mut host, before_drops.last().unwrap()).await;
             host.put(&[&format!("repaired in night {night}")]);
         } else if is_drop {
@@ -112,14 +186,19 @@ async fn play(seed: u64) {
         let place = format!("seed {seed}, night {night}: {names:?}");
         let own = names.iter().filter(|name| !name.starts_with('.') && *name != "etcdctl.db");
         let files: Vec<_> = own.map(|name| fs::read(directory.join(name)).unwrap()).collect();
-        assert!(files.len() <= MAX_OWN_FILES && names.len() <= 2 * files.len() + 4, "{place}");
-        let present = before_drops.iter().filter(|night| files.contains(&night.bytes));
-        let most_keys = before_drops.iter().map(|night| night.keys_without_lease).max();
-        assert_eq!(present.map(|night| night.keys_without_lease).max(), most_keys, "{place}");
-        assert!(before_drops.iter().rev().take(2).all(|night| files.contains(&night.bytes)), "{place}");
+        let max_files = check_files(&files, &before_drops, &place);
+        // Retention runs before the save, so it removes a file only in the night after its hold has ended.
+        assert!(files.len() <= max_files.max(last_max_files), "{place}");
+        last_max_files = max_files;
+        // Each file has a metadata file, and a held one also a hold file.
+        assert!(names.len() <= 2 * files.len() + count_holds(&names) + 1, "{place}");
+        if (3..=FIXED_NIGHTS).contains(&night) {
+            assert_eq!(advised_keys(&directory), Some(801), "{place}");
+        }
     }
-    assert!(before_drops.len() > 3, "seed {seed} does not reach the limit of held files");
-    assert_eq!(host.held("b").len(), 3, "seed {seed}");
+    let held_count = host.held("b").len();
+    assert_eq!(held_count, count_holds(&host.names("b")), "seed {seed}");
+    assert!(held_count < before_drops.len(), "seed {seed} ends no hold");
 }
 
 #[tokio::test(flavor = "multi_thread")]
