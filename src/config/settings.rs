@@ -230,6 +230,13 @@ impl Settings {
         matches!(self.target_origin(), Origin::Host { .. } | Origin::Default)
     }
 
+    /// Returns whether a flag or a variable selects the cluster, and not a default of the config file or the host.
+    pub(crate) fn is_cluster_named(&self) -> bool {
+        let is_named =
+            |origin: &Origin| matches!(origin, Origin::Flag(_) | Origin::Env(_) | Origin::Kubernetes);
+        is_named(self.target_origin()) || self.context.as_ref().is_some_and(|name| is_named(&name.origin))
+    }
+
     /// Returns whether the user has chosen plain http to other hosts. Loopback can be a tunnel to them.
     pub(crate) fn is_clear_text_allowed(&self) -> bool {
         let has_flag = self.insecure_transport.value && self.insecure_transport.origin != Origin::Default;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::config::{ConfigError, Origin, Secret, Settings, Sourced};
+use crate::host::lab::current_lab;
 use crate::model::Endpoint;
 use crate::model::endpoint::Transport;
 use crate::model::host::pods::KubeContext;
@@ -83,6 +84,9 @@ impl Default for ConnectionOptions {
 const GUESSED_ENDPOINT: &str = "the password was not sent, because no endpoint was given or found, and any \
     user can listen on the default port. If ss -ltp shows your etcd there, use --endpoints 127.0.0.1:2379";
 
+const NO_ENDPOINT_IN_LAB: &str = "ETCDCTL_ENDPOINTS is not set, and a lab has no default endpoint, because \
+    that could be a real cluster. To set it again, run: coach";
+
 const ENDPOINT_OF_CALLER: &str = "a process of the caller of sudo has named the endpoint, and must not get \
     this password. If it is your etcd, use a --password-file that you own";
 
@@ -104,6 +108,9 @@ impl ConnectionOptions {
         settings: &Settings,
         prompt: impl FnOnce(&Sourced<String>) -> Result<String, E>,
     ) -> Result<Self, E> {
+        if current_lab().is_some() && !settings.is_cluster_named() {
+            return Err(ConfigError::Invalid(NO_ENDPOINT_IN_LAB.into()).into());
+        }
         if !settings.host_candidates.is_empty() {
             return Err(ConfigError::SeveralEtcds(settings.host_candidates.clone()).into());
         }

@@ -7,6 +7,9 @@ use std::sync::LazyLock;
 pub const ENV_FILE: &str = "env";
 /// The directory in a lab that takes the place of `XDG_STATE_HOME`.
 pub const STATE_HOME: &str = "state";
+/// The lab's own shell and its jobs have the directory of the lab in this variable.
+/// A second terminal lacks it, because its programs belong to the user.
+pub const SHELL_VARIABLE: &str = "lab_shell";
 
 /// Returns the directory of the lab, if etcdtop runs in its shell.
 pub fn current_lab() -> Option<&'static Path> {

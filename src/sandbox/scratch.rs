@@ -1,4 +1,4 @@
-//! The directory of a sandbox. It is removed at the end.
+//! The directory of a sandbox. It is removed at the end, and the jobs of a lab's shell are killed.
 //! If etcdtop is killed, a separate process removes it, or the next sandbox.
 
 use std::ffi::OsString;
@@ -12,11 +12,13 @@ use std::time::Duration;
 
 use procfs_core::FromRead;
 use procfs_core::process::Stat;
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::host::LAB_DIRECTORY_PREFIX as PREFIX;
 use crate::host::child::without_settings;
 use crate::host::data::restore::path_of;
+use crate::host::lab::{ENV_FILE, SHELL_VARIABLE};
 use crate::os::{Directory, PathRule, files, is_squashed, programs};
 use crate::snapshot::is_in_memory;
 
@@ -94,6 +96,9 @@ fn is_removable(directory: &Path) -> bool {
 
 /// The mark is removed last, so that another process can finish an interrupted removal.
 fn remove(directory: &Path) -> io::Result<()> {
+    if directory.join(ENV_FILE).exists() {
+        kill_jobs(directory);
+    }
     let opened = files::open_directory(directory)?;
     for entry in fs::read_dir(path_of(&opened))?.flatten().filter(|e| e.file_name() != OWNER) {
         if entry.file_type()?.is_dir() {
@@ -103,6 +108,30 @@ fn remove(directory: &Path) -> io::Result<()> {
         }
     }
     fs::remove_dir_all(directory)
+}
+
+/// Kills the processes that were started in the shell of the lab in `directory`.
+/// After `nohup`, `disown` or `setsid`, only their environment shows that.
+fn kill_jobs(directory: &Path) {
+    let mark = [SHELL_VARIABLE.as_bytes(), b"=", directory.as_os_str().as_encoded_bytes()].concat();
+    let is_job = |pid: &Pid| {
+        let file = PathBuf::from(format!("/proc/{}/environ", pid.as_raw_nonzero()));
+        files::read_from_kernel(&file)
+            .is_ok_and(|all| all.split(|byte| *byte == 0).any(|entry| entry == mark))
+    };
+    // A job can start another process before it is killed.
+    for _ in 0..REMOVAL_TRIES {
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
+        let mut has_jobs = false;
+        for job in pids.filter(is_job) {
+            has_jobs |= kill_process(job, Signal::KILL).is_ok();
+        }
+        if !has_jobs {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
 }
 
 /// Removes the directories of sandboxes that were killed.

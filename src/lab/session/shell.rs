@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use super::host_observer::list_snapshots;
 use crate::host::binaries::cache_directory;
 use crate::host::child::child_command;
-use crate::host::lab::ENV_FILE;
+use crate::host::lab::{ENV_FILE, SHELL_VARIABLE};
 use crate::lab::actions::SlotAssignment;
 use crate::lab::controller::LabController;
 use crate::lab::course::format_paragraphs;
@@ -59,6 +59,7 @@ pub(crate) fn shell_command(directory: &Path) -> io::Result<Command> {
     command.env("HISTFILE", directory.join("history"));
     // If Ctrl-C interrupts the startup file, the programs must not fall back to port 2379.
     command.env("ETCDTOP_LAB", directory).env("ETCDCTL_ENDPOINTS", "127.0.0.1:0");
+    command.env(SHELL_VARIABLE, directory);
     Ok(command)
 }
 

@@ -7,6 +7,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use super::directories;
+use crate::cli::run_with;
 use crate::support::capacity::reserve_blocking;
 use crate::support::cluster::{NEWEST, TestCluster, binaries};
 use crate::support::host::{HostCommand, TestHost};
@@ -64,6 +65,8 @@ fn check_programs(p: &mut Pty, value: &str) {
     assert_prints(p, "echo from/lab | xargs etcdctl get", value);
     assert_prints(p, "etcdtop get from/lab --value", value);
     assert_prints(p, "(unset ETCDCTL_ENDPOINTS; etcdctl get from/lab)", value);
+    assert_prints(p, "(unset ETCDCTL_ENDPOINTS; env etcdtop defrag --dry-run; echo code $?)", "code 2");
+    assert_prints(p, "(unset ETCDCTL_ENDPOINTS; coach; env etcdtop get from/lab --value)", value);
     assert_prints(p, "etcdutl version", "etcdutl version: 3");
     assert_prints(p, "etcdtop --context real status; echo code $?", "code 2");
     assert_prints(p, "sudo etcdtop", "sudo would drop");
@@ -159,6 +162,53 @@ fn lab_survives_a_killed_shell_and_sigterm_ends_both() {
     assert_eq!(p.exit().exit_code(), 143);
     assert!(p.is_restored() && !directory.exists());
     wait_for("all processes to exit", || (!processes.into_iter().any(is_alive)).then_some(()));
+}
+
+#[test]
+fn background_jobs_end_with_the_lab() {
+    let _reservation = reserve_blocking(1);
+    let etcd = WrappedEtcd::stable();
+    for signal in [None, Some(Signal::TERM), Some(Signal::KILL)] {
+        let mut p = etcd.pty(120, 40, &LAB, &[("SHELL", "/bin/bash")]);
+        open_shell(&mut p);
+        for line in [
+            "sleep 1000 & echo $! >>jobs",
+            "nohup sleep 1000 & echo $! >>jobs; disown",
+            "(trap '' HUP TERM; while :; do sleep 1; done) & echo $! >>jobs",
+            "setsid --wait sh -c 'sleep 1000 & echo $! >>jobs'",
+        ] {
+            run(&mut p, line);
+        }
+        let list = fs::read_to_string(directories(p.pid()).remove(0).join("jobs")).unwrap();
+        let jobs: Vec<i32> = list.lines().map(|pid| pid.parse().unwrap()).collect();
+        p.send("exit\r");
+        p.wait(DASHBOARD);
+        assert_eq!(jobs.iter().filter(|job| is_alive(**job)).count(), 4, "a load goes on in the dashboard");
+        match signal {
+            Some(signal) => send(p.pid(), signal),
+            None => p.keys("q"),
+        }
+        p.exit();
+        wait_for("all jobs to exit", || (!jobs.iter().copied().any(is_alive)).then_some(()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn etcdtop_in_a_lab_connects_only_to_a_named_cluster() {
+    let real = TestCluster::shared_single().await;
+    let lab = tempfile::tempdir().unwrap();
+    fs::write(lab.path().join("env"), "").unwrap();
+    let endpoints = format!("endpoints = [\"{}\"]\n", real.endpoints_text());
+    let current = format!("current_context = \"real\"\n[contexts.real]\n{endpoints}");
+    let config = lab.path().join("config.toml");
+    let env = [("ETCDTOP_LAB", lab.path().to_str().unwrap()), ("ETCDTOP_CONFIG", config.to_str().unwrap())];
+    for (text, flags, code) in
+        [("", &[][..], 2), (&endpoints, &[], 2), (&current, &[], 2), (&current, &["--context", "real"], 0)]
+    {
+        fs::write(&config, text).unwrap();
+        let ran = run_with(&[&["member", "list"], flags].concat(), &env);
+        assert_eq!(ran.code, code, "{text}: {}", ran.all());
+    }
 }
 
 #[test]
