@@ -55,10 +55,11 @@ pub trait ClusterApi: Send {
         action: &StepAction,
     ) -> impl Future<Output = Result<Self::Target, EtcdError>> + Send;
     /// Prepares a move from the leader behind `target`, for the time of its defragmentation.
+    /// `follower` is asked whether authentication is on.
     fn prepare_late_move(
         &mut self,
         target: &Self::Target,
-        to: MemberId,
+        follower: MemberId,
     ) -> impl Future<Output = Result<LateMove, LateMoveObstacle>> + Send;
 
     /// Sends an action and waits for the response. `stop` ends an action of many calls between two of them.

@@ -10,8 +10,9 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::etcd::{Connection, EtcdError, LeaseId, Permit};
 use crate::model::cluster::defragmentation::LONG_STALL;
 use crate::model::units::latency;
-use crate::model::{ClusterView, MemberId};
-use crate::ops::operations::defrag::leader::{LateMoveObstacle, is_late_move_safe, late_move_delay};
+use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState};
+use crate::ops::operations::defrag::leader::{LateMoveObstacle, choose_late_target, late_move_delay};
+use crate::ops::plan::Plan;
 use crate::poll::PollHandle;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,6 +20,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const ASSUMED_LEASE: Duration = Duration::from_secs(5);
 /// The journal can be on the disk that the defragmentation keeps busy.
 const JOURNAL_TIMEOUT: Duration = Duration::from_millis(100);
+/// The time that a target gets beyond its last round trip. Leases expire while the move waits.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(250);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A move that is sent at most once, if the defragmentation takes too long.
@@ -27,7 +30,6 @@ pub struct LateMove {
     connection: Connection,
     poll: PollHandle,
     from: MemberId,
-    pub(super) to: MemberId,
     delay: Duration,
 }
 
@@ -51,7 +53,7 @@ impl LateMove {
         connection: Connection,
         poll: PollHandle,
         from: MemberId,
-        to: MemberId,
+        follower: MemberId,
         own_lease: Option<LeaseId>,
     ) -> Result<Self, LateMoveObstacle> {
         let lease = match connection.shortest_lease(own_lease, READ_TIMEOUT).await {
@@ -59,29 +61,49 @@ impl LateMove {
             Err(_) => ASSUMED_LEASE,
         };
         // The response waits until the member has applied the call, and the leader may be slow.
-        let endpoint = poll.view().member(to).and_then(|m| m.endpoint.clone());
+        let endpoint = poll.view().member(follower).and_then(|m| m.endpoint.clone());
         let follower = endpoint.and_then(|endpoint| poll.connection(&endpoint));
         match follower.as_ref().unwrap_or(&connection).may_have_authentication(READ_TIMEOUT).await {
-            Ok(false) => Ok(Self { connection, poll, from, to, delay: late_move_delay(lease) }),
+            Ok(false) => Ok(Self { connection, poll, from, delay: late_move_delay(lease) }),
             Ok(true) => Err(LateMoveObstacle::Authentication),
             Err(_) => Err(LateMoveObstacle::NoResponse),
         }
     }
 
-    /// Waits until the move is due and safe. Returns the time of that wait.
-    pub(super) async fn wait(&self) -> Duration {
+    /// Waits until the move is due and safe. Returns its target, and the time of that wait.
+    pub(super) async fn wait(&self, plan: &Plan, avoided: &[MemberId]) -> (MemberId, Duration) {
         let started_at = Instant::now();
         sleep(self.delay).await;
-        while !is_late_move_safe(&self.poll.view(), self.from, self.to) {
+        loop {
+            if let Some(to) = self.find_target(plan, avoided).await {
+                return (to, started_at.elapsed());
+            }
             sleep(CHECK_INTERVAL).await;
         }
-        started_at.elapsed()
+    }
+
+    /// A move to a member that has failed would block all writes for an election timeout.
+    /// The last poll may not show the failure yet, so the target must respond once more.
+    async fn find_target(&self, plan: &Plan, avoided: &[MemberId]) -> Option<MemberId> {
+        let mut view = ClusterEvidence::clone(&self.poll.view());
+        while self.poll.view().leader == Some(self.from) {
+            let to = choose_late_target(plan, &view, self.from, avoided).ok()?;
+            let target = view.members.iter_mut().find(|m| m.id == Some(to))?;
+            let limit = STATUS_TIMEOUT + target.latency.unwrap_or_default();
+            if let Some(connection) = target.endpoint.as_ref().and_then(|url| self.poll.connection(url))
+                && connection.status(limit).await.is_ok()
+            {
+                return Some(to);
+            }
+            target.state = MemberState::Hung;
+        }
+        None
     }
 
     /// Returns the line for the log of the operation.
-    pub(super) fn title(&self, after: Duration) -> String {
+    pub(super) fn title(&self, to: MemberId, after: Duration) -> String {
         let view = self.poll.view();
-        let [from, to] = [self.from, self.to].map(|id| view.name_of(id));
+        let [from, to] = [self.from, to].map(|id| view.name_of(id));
         format!("move leader to {to}: {from} has stalled for {}", latency(after))
     }
 
@@ -89,10 +111,11 @@ impl LateMove {
     pub(super) async fn send<T>(
         self,
         permit: &Permit,
+        to: MemberId,
         journaling: impl Future<Output = T>,
     ) -> (T, Result<(), EtcdError>) {
         let mut journaling = pin!(journaling);
-        let call = Box::pin(self.connection.move_leader(permit, self.to));
+        let call = Box::pin(self.connection.move_leader(permit, to));
         if let Ok(written) = timeout(JOURNAL_TIMEOUT, &mut journaling).await {
             return (written, call.await);
         }

@@ -270,15 +270,21 @@ impl ClusterApi for LiveCluster {
     async fn prepare_late_move(
         &mut self,
         target: &CallTarget,
-        to: MemberId,
+        follower: MemberId,
     ) -> Result<LateMove, LateMoveObstacle> {
         let CallTarget::Member(from, connection) = target else { return Err(LateMoveObstacle::NoResponse) };
         let own_lease = match &self.lock {
             Some(lock) => lock.lease().await,
             None => None,
         };
-        Box::pin(LateMove::prepare(Connection::clone(connection), self.poll.clone(), *from, to, own_lease))
-            .await
+        Box::pin(LateMove::prepare(
+            Connection::clone(connection),
+            self.poll.clone(),
+            *from,
+            follower,
+            own_lease,
+        ))
+        .await
     }
 
     async fn execute(

@@ -13,7 +13,7 @@ use crate::model::{ClusterEvidence, ClusterView};
 use crate::ops::dispatch;
 use crate::ops::lock::announcement::AnnouncedState;
 use crate::ops::operations::defrag::checks::{find_full_disk, snapshot_of};
-use crate::ops::operations::defrag::leader::{LateMoveObstacle, check_late_move};
+use crate::ops::operations::defrag::leader::choose_late_target;
 use crate::ops::operations::delete::plan::has_keys_to_delete;
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::member::checks::{check_learner, member_at};
@@ -133,16 +133,11 @@ impl<C: ClusterApi> Engine<'_, C> {
         let Some(LeaderChoice::MoveIfLate(leader)) = self.choose_for_leader(view) else {
             return LateMoveState::Unused;
         };
-        if let Err(obstacle) = check_late_move(view, leader) {
-            return LateMoveState::Impossible(obstacle);
-        }
-        let step = self
-            .move_to_best_voter(view, leader)
-            .filter(|step| hazards::check_before(&self.plan, &step.action, view) == Condition::Met);
-        let Some(to) = step.and_then(|step| step.action.member()) else {
-            return LateMoveState::Impossible(LateMoveObstacle::TooFewVoters);
+        let follower = match choose_late_target(&self.plan, view, leader, &self.avoided_leaders()) {
+            Ok(follower) => follower,
+            Err(obstacle) => return LateMoveState::Impossible(obstacle),
         };
-        match self.cluster.prepare_late_move(target, to).await {
+        match self.cluster.prepare_late_move(target, follower).await {
             Ok(late_move) => LateMoveState::Ready(Box::new(late_move)),
             Err(obstacle) => LateMoveState::Impossible(obstacle),
         }

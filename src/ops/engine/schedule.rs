@@ -226,7 +226,8 @@ impl<C: ClusterApi> Engine<'_, C> {
             }
             None => format!("expected stall: {}", forecast.describe_time()),
         };
-        let Some(step) = self.move_to_best_voter(view, leader).filter(|_| can_move_leader(view)) else {
+        let step = move_to_best_voter(view, leader, &self.plan.different_data, &self.avoided_leaders());
+        let Some(step) = step.filter(|_| can_move_leader(view)) else {
             return Some(LeaderChoice::Stay("too few voters respond to this host"));
         };
         let note = Some(format!("leader moved first ({reason})"));
@@ -238,16 +239,6 @@ impl<C: ClusterApi> Engine<'_, C> {
         let planned = self.step().forecast?;
         let finished: Vec<_> = self.stalls.iter().map(|(_, stall)| *stall).collect();
         Some(planned.update(in_use, &finished))
-    }
-
-    pub(super) fn move_to_best_voter(&self, view: &ClusterEvidence, leader: MemberId) -> Option<Step> {
-        // The user may have excluded a member for its full disk. A slow disk is the next worst.
-        let slowest = self.stalls.iter().max_by_key(|(_, stall)| stall.time).map(|(member, _)| *member);
-        let avoided = match &self.plan.request {
-            PlanRequest::Defragment(options) if !options.excluded.is_empty() => &options.excluded,
-            _ => slowest.as_slice(),
-        };
-        move_to_best_voter(view, leader, &self.plan.different_data, avoided)
     }
 
     /// Returns a new order of the remaining steps, if the current one defragments the leader too early:

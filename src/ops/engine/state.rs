@@ -19,7 +19,7 @@ use crate::ops::operations::defrag::forecast::StallForecast;
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats, StopReason};
 use crate::ops::plan::conditions::{Condition, MAX_LAG, lag};
 use crate::ops::plan::guard::ConfirmedPlan;
-use crate::ops::plan::{Plan, Step};
+use crate::ops::plan::{Plan, PlanRequest, Step};
 use crate::ops::table::StepKind;
 
 /// A cluster whose leader changes more often before one step is not fit for it.
@@ -127,6 +127,16 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
         &self.steps[self.current + 1..]
     }
 
+    /// Returns the members that should not become the leader.
+    pub(super) fn avoided_leaders(&self) -> Vec<MemberId> {
+        // The user may have excluded a member for its full disk. A slow disk is the next worst.
+        let slowest = self.stalls.iter().max_by_key(|(_, stall)| stall.time).map(|(member, _)| *member);
+        match &self.plan.request {
+            PlanRequest::Defragment(options) if !options.excluded.is_empty() => options.excluded.clone(),
+            _ => Vec::from_iter(slowest),
+        }
+    }
+
     /// Replaces the current step and those after it.
     pub(super) fn reorder(&mut self, order: Vec<Step>) {
         self.steps.splice(self.current.., order);
@@ -179,25 +189,23 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
 
     /// Sends the call of the step, and its late move if that becomes due. Waits for both responses.
     async fn execute(&mut self, target: C::Target) -> CallResult {
+        let avoided = self.avoided_leaders();
         let (called, written) = {
             let action = &self.steps[self.current].action;
             let timeout = self.timeouts.call_timeout;
             let mut call =
                 pin!(self.cluster.execute(target, &self.permit, action, timeout, &self.progress, &self.stop));
             let Some(late_move) = self.late_move.take_ready() else { return call.await };
-            let after = tokio::select! {
+            let (to, after) = tokio::select! {
                 biased;
                 called = &mut call => return called,
-                after = late_move.wait() => after,
+                due = Box::pin(late_move.wait(&self.plan, &avoided)) => due,
             };
-            let event = OperationEvent::LeaderMoveSent {
-                step: self.current,
-                to: late_move.to,
-                title: late_move.title(after),
-            };
+            let event =
+                OperationEvent::LeaderMoveSent { step: self.current, to, title: late_move.title(to, after) };
             (self.report)(event.clone());
             let line = JournalLine::from_event(jiff::Timestamp::now(), &self.plan.id, &self.steps, &event);
-            let sending = late_move.send(&self.permit, self.journal.append(line));
+            let sending = late_move.send(&self.permit, to, self.journal.append(line));
             let (called, (written, moved)) = tokio::join!(call, sending);
             self.late_move = LateMoveState::Sent { after, error: moved.err() };
             (called, written)

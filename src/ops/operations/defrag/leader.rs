@@ -11,8 +11,10 @@ use crate::model::cluster::defragmentation::LONG_STALL;
 use crate::model::cluster::upgrade::release_of;
 use crate::model::version::known_defects::FORMER_LEADER_REVOKES_LEASES;
 use crate::model::{ClusterEvidence, ClusterView, MemberId};
+use crate::ops::operations::move_leader::move_to_best_voter;
 use crate::ops::plan::builder::PlanBuilder;
 use crate::ops::plan::conditions::{Condition, check_member};
+use crate::ops::plan::{Plan, hazards};
 use crate::ops::table::StepKind;
 
 /// Why the leader is not moved during its defragmentation.
@@ -62,7 +64,7 @@ pub fn should_move_first(forecast: StallForecast) -> bool {
 }
 
 /// Checks the conditions of a late move that the view shows.
-pub fn check_late_move(view: &ClusterEvidence, leader: MemberId) -> Result<(), LateMoveObstacle> {
+fn check_late_move(view: &ClusterEvidence, leader: MemberId) -> Result<(), LateMoveObstacle> {
     let release = view.member(leader).and_then(release_of);
     if release.is_none_or(|release| FORMER_LEADER_REVOKES_LEASES.affects(release)) {
         return Err(LateMoveObstacle::OldRelease);
@@ -75,11 +77,17 @@ pub fn check_late_move(view: &ClusterEvidence, leader: MemberId) -> Result<(), L
     Ok(())
 }
 
-/// A move to a member that has failed since the start of the call would block all writes for an election timeout.
-pub fn is_late_move_safe(view: &ClusterEvidence, from: MemberId, to: MemberId) -> bool {
-    view.leader == Some(from)
-        && view.member(to).is_some_and(|m| m.state.is_healthy())
-        && check_late_move(view, from).is_ok()
+/// Returns the voter that a late move from `leader` goes to. It prefers members that are not `avoided`.
+pub fn choose_late_target(
+    plan: &Plan,
+    view: &ClusterEvidence,
+    leader: MemberId,
+    avoided: &[MemberId],
+) -> Result<MemberId, LateMoveObstacle> {
+    check_late_move(view, leader)?;
+    let step = move_to_best_voter(view, leader, &plan.different_data, avoided)
+        .filter(|step| hazards::check_before(plan, &step.action, view) == Condition::Met);
+    step.and_then(|step| step.action.member()).ok_or(LateMoveObstacle::TooFewVoters)
 }
 
 /// Returns for how long the leader may stall before it is moved.
@@ -94,7 +102,8 @@ pub fn late_move_delay(shortest_lease: Duration) -> Duration {
 mod tests {
     use super::*;
     use crate::model::MemberState;
-    use crate::testing::{healthy, with_state};
+    use crate::ops::plan::{DefragOptions, PlanRequest};
+    use crate::testing::{defrag_plan, healthy, with_state};
 
     #[test]
     fn delay_follows_the_shortest_lease() {
@@ -103,12 +112,15 @@ mod tests {
     }
 
     #[test]
-    fn late_move_is_not_sent_after_an_election_or_to_a_failed_member() {
+    fn late_move_goes_to_another_voter_if_the_best_one_has_failed() {
+        let plan = defrag_plan(&healthy(5), &PlanRequest::Defragment(DefragOptions::default()));
         let view = with_state(healthy(5), 0, MemberState::Defragmenting, "");
-        let [from, to, other] = [0, 1, 2].map(|i| view.members[i].id.unwrap());
-        assert!(is_late_move_safe(&view, from, to));
-        assert!(!is_late_move_safe(&view, other, to));
-        assert!(!is_late_move_safe(&with_state(view, 1, MemberState::Refused, ""), from, to));
+        let ids = [0, 1, 2, 3, 4].map(|i| view.members[i].id.unwrap());
+        let choose = |view: &ClusterEvidence| choose_late_target(&plan, view, ids[0], &ids[2..]);
+        assert_eq!(choose(&view), Ok(ids[1]));
+        let view = with_state(view.clone(), 1, MemberState::Refused, "");
+        assert!(ids[2..].contains(&choose(&view).unwrap()));
+        assert_eq!(choose(&with_state(view, 2, MemberState::Hung, "")), Err(LateMoveObstacle::TooFewVoters));
     }
 
     #[test]
