@@ -124,21 +124,19 @@ impl<C: ClusterApi> Engine<'_, C> {
         }
     }
 
-    /// Fails with [`WaitError::TooLate`] outside the window of the plan, and if the step would take longer
-    /// than `--timeout` allows.
+    /// Fails with [`WaitError::TooLate`] if the step does not fit into the window of the plan, or into the rest
+    /// of `--timeout`.
     pub(super) fn check_time(&self) -> Result<(), WaitError> {
         if !self.step().action.blocks_clients() {
             return Ok(());
         }
-        if let Some(window) = self.plan.options.window.filter(|w| !w.is_open(self.cluster.now())) {
-            return Err(WaitError::TooLate(format!("outside the window {window}")));
-        }
+        self.check_window()?;
         let spent = self.cluster.clock().saturating_sub(self.started_at);
         let left = self.timeouts.total_timeout.map(|total| total.saturating_sub(spent));
-        let estimate = match self.forecast(None) {
-            // A guess, or a size from before the compaction, must not keep a job from its work.
-            Some(_) if self.after_compaction.is_some() && self.stalls.is_empty() => None,
-            Some(forecast) => forecast.is_measured().then_some(forecast.time),
+        // Only the stalls of this run count. A skipped member is not measured again, so an older stall would
+        // skip it in every run.
+        let estimate = match self.step().forecast {
+            Some(_) => self.stalls.iter().map(|(_, stall)| stall.time).max(),
             None => self.step().fixed_estimate,
         };
         let Some((estimate, left)) = estimate.zip(left) else { return Ok(()) };
@@ -147,6 +145,28 @@ impl<C: ClusterApi> Engine<'_, C> {
         }
         let (estimate, left) = (short_duration(estimate), short_duration(left));
         Err(WaitError::TooLate(format!("it takes about {estimate}, and only {left} of --timeout are left")))
+    }
+
+    /// The window protects clients, so the stall of an earlier run counts too.
+    fn check_window(&self) -> Result<(), WaitError> {
+        let Some(window) = self.plan.options.window else { return Ok(()) };
+        let now = self.cluster.now();
+        if !window.is_open(now) {
+            return Err(WaitError::TooLate(format!("outside the window {window}")));
+        }
+        // A guess, or a size from before the compaction, must not keep a job from its work.
+        let is_size_old = self.after_compaction.is_some() && self.stalls.is_empty();
+        if let Some(forecast) = self.forecast(None)
+            && forecast.is_measured()
+            && !is_size_old
+            && now.checked_add(forecast.time).is_ok_and(|end| !window.is_open(end))
+        {
+            let time = short_duration(forecast.time);
+            return Err(WaitError::TooLate(format!(
+                "it takes about {time}, and the window {window} ends sooner"
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the error if the current step made its member unavailable for longer than the plan allows.

@@ -92,6 +92,44 @@ fn step_that_exceeds_the_timeout_is_not_started() {
     assert_eq!(log.calls, [2]);
 }
 
+/// The journal of the simulation says that the member needs 100 s. Its next call takes 2 s.
+fn cluster_with_old_stall(member: usize) -> ClusterEvidence {
+    let mut view = healthy(3);
+    let status = view.members[member].status.as_mut().unwrap();
+    status.db_size = Some(Bytes(101 << 30));
+    status.db_size_in_use = Some(Bytes(100 << 30));
+    view
+}
+
+/// A member that is skipped is not measured again, so the next night would be the same.
+#[test]
+fn old_stall_above_the_timeout_skips_no_member() {
+    for member in 0..3 {
+        let view = cluster_with_old_stall(member);
+        for (members, count) in [(Vec::new(), 3), (Vec::from_iter(view.members[member].id), 1)] {
+            let request = PlanRequest::Defragment(DefragOptions { members, ..DefragOptions::default() });
+            let timeout = Some(Duration::from_secs(60));
+            let (end, log, _) =
+                run_plan_with(&RunOptions::default(), timeout, &request, view.clone(), Vec::new());
+            assert_eq!((end, log.defragmented.len()), (OperationOutcome::Done, count), "{member}");
+        }
+    }
+}
+
+#[test]
+fn old_stall_skips_a_member_that_would_stall_after_the_window() {
+    let view = cluster_with_old_stall(1);
+    let members = Vec::from_iter(view.members[1].id);
+    let request = PlanRequest::Defragment(DefragOptions { members, ..DefragOptions::default() });
+    // The operation starts at 08:00.
+    for (window, calls) in [("07:59-08:01Z", 0), ("07:59-08:02Z", 1)] {
+        let options =
+            RunOptions { window: Some(TimeWindow::parse(window).unwrap()), ..RunOptions::default() };
+        let (end, log, _) = run_plan_with(&options, None, &request, view.clone(), Vec::new());
+        assert_eq!((log.calls.len(), end == OperationOutcome::Done), (calls, calls == 1), "{window}: {end}");
+    }
+}
+
 #[test]
 fn member_is_not_waited_for_after_the_window() {
     // The operation starts at 08:00, and the backup of m3 takes an hour.
