@@ -56,6 +56,24 @@ fn lag_is_unknown_without_status_of_the_same_time() {
 }
 
 #[test]
+fn later_status_of_the_leader_proves_only_that_a_slow_follower_has_caught_up() {
+    for (state, entries, expected) in
+        [(MemberState::Slow, 7, Some(7)), (MemberState::Slow, 5_000, None), (MemberState::Hung, 7, None)]
+    {
+        let mut view = healthy(3);
+        let committed = view.members[0].status.as_ref().unwrap().raft_index;
+        let earlier = view.members[0].status_time().unwrap() - jiff::SignedDuration::from_millis(600);
+        let slow = &mut view.members[2];
+        slow.state = state;
+        slow.lag = None;
+        slow.status_requested_at = Some(earlier);
+        slow.status_at = Some(earlier);
+        slow.status.as_mut().unwrap().raft_applied_index.0 = committed.0 - entries;
+        assert_eq!(lag(&view, &view.members[2]), expected, "{state:?}, {entries}");
+    }
+}
+
+#[test]
 fn one_voter_of_five_may_be_down_but_not_two() {
     let action = |view: &ClusterEvidence| StepAction::Defragment { member: id(view, 1) };
     let check = |view: &ClusterEvidence| check_before(cluster(), &action(view), view);

@@ -190,8 +190,14 @@ pub fn lag(view: &ClusterEvidence, m: &MemberView) -> Option<u64> {
         .responding()
         .filter(|o| o.id != m.id || m.id == view.leader || hears_leader)
         .filter(|o| o.status_time().is_some_and(|t| t.duration_since(at).unsigned_abs() <= SAME_MOMENT));
-    let committed = comparable.filter_map(|o| Some(o.status.as_ref()?.raft_index)).max()?;
-    Some(applied.behind(committed))
+    if let Some(committed) = comparable.filter_map(|o| Some(o.status.as_ref()?.raft_index)).max() {
+        return Some(applied.behind(committed));
+    }
+    // The `Status` of a slow follower is older than all others. The leader's then gives an upper limit, which
+    // can only prove that the follower has caught up.
+    let leader = view.responding().find(|o| o.id == view.leader)?;
+    let limit = applied.behind(leader.status.as_ref()?.raft_index);
+    (m.state.is_healthy() && leader.status_time()? > at && limit <= MAX_LAG).then_some(limit)
 }
 
 /// An unknown lag does not count as caught up.
