@@ -13,12 +13,12 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::plan::PlanId;
-use super::plan::conditions::{MAX_LAG, Refusal, WAIT, lag};
+use super::plan::conditions::{MAX_LAG, Refusal, WAIT, has_caught_up, lag};
 use super::plan::guard::ConfirmedPlan;
 use crate::advice::next_step::NextStep;
 use crate::etcd::lease::LOCK_TIMEOUT;
 use crate::etcd::{Connection, Dialer, EtcdError, LeaseId, LockResult, Permit};
-use crate::model::{ClusterEvidence, ClusterView, ConnectionFlags, MemberView, Revision};
+use crate::model::{ClusterEvidence, ConnectionFlags, MemberState, MemberView, Revision};
 use crate::os::time_since_boot;
 use crate::poll::PollHandle;
 use announcement::Announcement;
@@ -84,16 +84,22 @@ pub(in crate::ops) async fn read_value(
 }
 
 /// Returns the healthy voters that this host can reach, the leader first.
-pub(in crate::ops) fn reachable_voters(view: &ClusterView) -> Vec<&MemberView> {
+/// A slow leader comes after the followers that have caught up and are not slow.
+pub(in crate::ops) fn reachable_voters(view: &ClusterEvidence) -> Vec<&MemberView> {
     let mut voters: Vec<_> = view.voters().filter(|m| m.state.is_healthy() && m.endpoint.is_some()).collect();
-    voters.sort_by_key(|m| m.id != view.leader);
+    voters.sort_by_key(|m| {
+        let is_follower = m.id != view.leader;
+        (is_follower && !has_caught_up(view, m), m.state == MemberState::Slow, is_follower)
+    });
     voters
 }
 
-/// Returns a healthy follower, or else the leader.
+/// Returns a healthy follower that is not slow, or else the leader.
 /// A voter with a lag is the last choice: its reads wait until it has caught up.
 pub(crate) fn voter_for_reads(view: &ClusterEvidence) -> Option<&MemberView> {
-    reachable_voters(view).into_iter().max_by_key(|m| lag(view, m).is_none_or(|lag| lag <= MAX_LAG))
+    reachable_voters(view)
+        .into_iter()
+        .max_by_key(|m| (lag(view, m).is_none_or(|lag| lag <= MAX_LAG), m.state != MemberState::Slow))
 }
 
 /// The lock of one operation. It is renewed until this value is dropped.
@@ -257,7 +263,7 @@ impl ClusterLock {
 }
 
 impl LockState {
-    /// Connects to the leader if it is reachable, or else to another healthy voter.
+    /// Connects to the first of the [`reachable_voters`] that responds.
     async fn connect(&self) -> Result<Connection, EtcdError> {
         let mut error = EtcdError::NoLeader;
         for m in reachable_voters(&self.poll.view()) {
@@ -378,4 +384,25 @@ impl LockState {
 
 async fn with_timeout<T>(call: impl Future<Output = Result<T, EtcdError>>) -> Result<T, EtcdError> {
     timeout(LOCK_TIMEOUT, Box::pin(call)).await.unwrap_or(Err(EtcdError::Timeout { after: LOCK_TIMEOUT }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::healthy;
+
+    #[test]
+    fn slow_member_gets_no_call_that_another_voter_can_take() {
+        // m1 is the leader.
+        for (slow, lag, for_writes, for_reads) in
+            [(0, 0, "m2", "m3"), (1, 0, "m1", "m3"), (2, 0, "m1", "m2"), (0, 9_999, "m1", "m1")]
+        {
+            let mut view = healthy(3);
+            view.members[slow].state = MemberState::Slow;
+            view.members[1].lag = Some(lag);
+            view.members[2].lag = Some(lag);
+            assert_eq!(reachable_voters(&view)[0].label(), for_writes, "{slow}, {lag}");
+            assert_eq!(voter_for_reads(&view).unwrap().label(), for_reads, "{slow}, {lag}");
+        }
+    }
 }

@@ -163,6 +163,11 @@ impl PlanRequest {
         matches!(self.properties().scope, Scope::Members)
     }
 
+    /// Returns whether its plan can warn that the cluster has no new snapshot.
+    pub(crate) const fn checks_last_snapshot(&self) -> bool {
+        self.is_member_operation() || !matches!(self.properties().snapshot_first, SnapshotFirst::Never)
+    }
+
     /// Returns [`DefragOptions::move_leader`] of a request that defragments.
     pub(crate) const fn leader_move(&self) -> Option<bool> {
         match self {
@@ -201,6 +206,7 @@ impl StepKind {
                 lost_response: LostResponse::Resend,
                 safe_point: SafePoint::AfterStep,
                 needs_metrics: true,
+                needs_all_members: false,
             },
             Self::Defragment => StepProperties {
                 label: "defragment",
@@ -209,6 +215,7 @@ impl StepKind {
                 lost_response: LostResponse::Poll,
                 safe_point: SafePoint::AfterStep,
                 needs_metrics: true,
+                needs_all_members: true,
             },
             Self::MoveLeader => StepProperties {
                 label: "make leader",
@@ -217,6 +224,7 @@ impl StepKind {
                 lost_response: LostResponse::Poll,
                 safe_point: SafePoint::AfterStep,
                 needs_metrics: false,
+                needs_all_members: false,
             },
             Self::Disarm => StepProperties {
                 label: "disarm",
@@ -225,6 +233,7 @@ impl StepKind {
                 lost_response: LostResponse::Poll,
                 safe_point: SafePoint::AfterStep,
                 needs_metrics: false,
+                needs_all_members: false,
             },
             Self::Snapshot => StepProperties {
                 label: "save snapshot",
@@ -233,6 +242,7 @@ impl StepKind {
                 lost_response: LostResponse::Fail,
                 safe_point: SafePoint::NowWithoutFile,
                 needs_metrics: false,
+                needs_all_members: false,
             },
             Self::HashCheck => StepProperties {
                 label: "hash check",
@@ -241,6 +251,7 @@ impl StepKind {
                 lost_response: LostResponse::Fail,
                 safe_point: SafePoint::Now,
                 needs_metrics: false,
+                needs_all_members: true,
             },
             Self::TestWrite => StepProperties {
                 label: "test write",
@@ -249,6 +260,7 @@ impl StepKind {
                 lost_response: LostResponse::Resend,
                 safe_point: SafePoint::AfterStep,
                 needs_metrics: false,
+                needs_all_members: true,
             },
             Self::Delete => StepProperties {
                 label: "delete keys",
@@ -257,6 +269,7 @@ impl StepKind {
                 lost_response: LostResponse::CheckAndResend,
                 safe_point: SafePoint::AfterBatch,
                 needs_metrics: false,
+                needs_all_members: true,
             },
             Self::Member => StepProperties {
                 label: "change members",
@@ -265,6 +278,7 @@ impl StepKind {
                 lost_response: LostResponse::Poll,
                 safe_point: SafePoint::AfterStep,
                 needs_metrics: false,
+                needs_all_members: true,
             },
             Self::CheckPerf => StepProperties {
                 label: "test write",
@@ -273,6 +287,7 @@ impl StepKind {
                 lost_response: LostResponse::Fail,
                 safe_point: SafePoint::AfterCleanup,
                 needs_metrics: false,
+                needs_all_members: true,
             },
         }
     }

@@ -58,6 +58,18 @@ async fn slow_leader_can_be_moved() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn compaction_does_not_search_the_keys_of_a_slow_follower() {
+    let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
+    fill(&cluster, 1, 4, 1);
+    let slow = usize::from(cluster.leader() == 0);
+    proxies[slow].set(ProxyFault::Delay(Duration::from_millis(300)));
+    // The search for a key that identifies the cluster starts with this prefix.
+    let search = HeldCall::with_text(&proxies[slow..=slow], "Range", "apiregistration");
+    JobHost::new(endpoints_of(&proxies)).expect_exit(0, &["compact", "--keep", "1", "--yes"]).await;
+    assert!(!search.has_arrived());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn recovery_runs_with_one_of_five_voters_down() {
     let spec = SandboxOptions { members: 5, quota: Some(QUOTA), ..SandboxOptions::default() };
     let mut cluster = TestCluster::start(spec).await;

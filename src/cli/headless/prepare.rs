@@ -270,30 +270,46 @@ async fn plan(
     lister: &SnapshotLister,
     request: &PlanRequest,
 ) -> Result<(Plan, OperationHistory, OldSnapshots), PlanError> {
-    let mut history = match view.cluster_id {
-        Some(cluster) => read_history(cluster).await,
-        None => OperationHistory::default(),
+    let journal = async {
+        let Some(cluster) = view.cluster_id else { return OperationHistory::default() };
+        let mut history = read_history(cluster).await;
+        lister.check_journal(&mut history).await;
+        history
     };
-    lister.check_journal(&mut history).await;
-    let mut old_snapshots = OldSnapshots::default();
-    if let (PlanRequest::Snapshot { directory, .. }, Some(policy)) = (request, command.args.retention) {
-        old_snapshots = OldSnapshots::find(settings, view, directory, policy).await;
-    }
-    let mut space = None;
-    if let Some(directory) = request.snapshot_directory().map(ToOwned::to_owned) {
+    let retention = async {
+        let (PlanRequest::Snapshot { directory, .. }, Some(policy)) = (request, command.args.retention)
+        else {
+            return OldSnapshots::default();
+        };
+        OldSnapshots::find(settings, view, directory, policy).await
+    };
+    let space = async {
+        let directory = request.snapshot_directory()?.to_owned();
         let timed_out = snapshot::DirectoryError::Timeout(directory.clone());
         let checking = spawn_blocking(move || snapshot_space(&directory));
-        space = timeout(DIRECTORY_TIMEOUT, checking).await.map_or(Some(Err(timed_out)), Result::ok);
-    }
+        timeout(DIRECTORY_TIMEOUT, checking).await.map_or(Some(Err(timed_out)), Result::ok)
+    };
+    let lock = async {
+        if request.properties().needs_lock {
+            read_lock(poll).await.unwrap_or_default()
+        } else {
+            LockStatus::Unknown
+        }
+    };
+    let snapshot_directory = snapshot_dir(settings);
+    let snapshots = async {
+        if !request.checks_last_snapshot() {
+            return Vec::new();
+        }
+        // Only a warning needs this directory, so a hung one must not block the plan.
+        let listing = timeout(DIRECTORY_TIMEOUT, lister.list_known(snapshot_directory.clone())).await;
+        listing.ok().and_then(Result::ok).unwrap_or_default().snapshots
+    };
+    let (history, old_snapshots, mut space, lock, snapshots) =
+        tokio::join!(Box::pin(journal), Box::pin(retention), space, Box::pin(lock), Box::pin(snapshots));
     if let Some(Ok(space)) = &mut space {
         space.free.0 = space.free.0.saturating_add(old_snapshots.size().0);
     }
-    let needs_lock = request.properties().needs_lock;
-    let lock = if needs_lock { read_lock(poll).await.unwrap_or_default() } else { LockStatus::Unknown };
-    // Only a warning needs this directory, so a hung one must not block the plan.
-    let snapshot_directory = snapshot_dir(settings);
-    let listing = timeout(DIRECTORY_TIMEOUT, lister.list_known(snapshot_directory.clone())).await;
-    let snapshots = listing.ok().and_then(Result::ok).unwrap_or_default().snapshots;
     let input = PlanInput {
         view: Arc::clone(view),
         findings: Diagnoser::findings_for_plan(view),

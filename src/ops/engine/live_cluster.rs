@@ -47,6 +47,8 @@ pub struct LiveCluster {
     defragments: bool,
     is_recovery: bool,
     responding_peers: Vec<MemberId>,
+    /// The result of [`unneeded_members`] at the start. A member that a step makes slow is still waited for.
+    unneeded: Vec<MemberId>,
 }
 
 impl LiveCluster {
@@ -56,6 +58,7 @@ impl LiveCluster {
             dialer,
             cluster: plan.cluster,
             new_members: plan.has_step(StepKind::Member).then(|| poll.follow_new_members()),
+            unneeded: unneeded_members(plan, &poll.view()),
             poll,
             save: SaveHandle::default(),
             lock,
@@ -128,7 +131,9 @@ impl LiveCluster {
             Route::CurrentLeader => view.leader.ok_or(EtcdError::NoLeader),
             Route::AnyVoter => voters.next().ok_or(EtcdError::NoLeader),
             Route::OtherVoter => {
-                voters.min_by_key(|id| Some(*id) == action.member()).ok_or(EtcdError::NoLeader)
+                // Only the leader can promote a learner, even if it is slow.
+                let best = voters.min_by_key(|id| (Some(*id) == action.member(), Some(*id) != view.leader));
+                best.ok_or(EtcdError::NoLeader)
             }
             Route::RespondingVoter => {
                 let mut voters = view.voters().filter(|m| m.state.is_responding());
@@ -146,13 +151,27 @@ fn unreachable(reason: &str) -> EtcdError {
     EtcdError::Unreachable { reason: reason.into() }
 }
 
+/// Returns the slow members that no poll of the plan has to wait for.
+fn unneeded_members(plan: &Plan, view: &ClusterView) -> Vec<MemberId> {
+    let fast = view.voters().filter(|m| m.state == MemberState::Ok).count();
+    let has_fast_quorum = view.quorum().is_some_and(|quorum| fast >= quorum);
+    if !has_fast_quorum || plan.steps.iter().any(|step| step.action.properties().needs_all_members) {
+        return Vec::new();
+    }
+    let slow = view.members.iter().filter(|m| m.state == MemberState::Slow).filter_map(|m| m.id);
+    slow.filter(|id| plan.steps.iter().all(|step| step.action.member() != Some(*id))).collect()
+}
+
 /// Returns the view with only what members reported to requests after `since`.
 /// Members that did not respond count as hung: neither a condition nor an outcome may depend on old data.
-fn without_old_data(view: &ClusterEvidence, since: Timestamp) -> ClusterEvidence {
+/// An `unneeded` member keeps its last `Status`, and has no metrics.
+fn without_old_data(view: &ClusterEvidence, since: Timestamp, unneeded: &[MemberId]) -> ClusterEvidence {
     let mut view = view.clone();
     let now = view.at;
     for m in &mut view.members {
-        if m.state.is_responding() && !is_between(m.status_requested_at, since, now) {
+        if m.id.is_some_and(|id| unneeded.contains(&id)) {
+            m.metrics = None;
+        } else if m.state.is_responding() && !is_between(m.status_requested_at, since, now) {
             m.state = MemberState::Hung;
             m.detail = Some("it does not respond any more".into());
         }
@@ -171,10 +190,12 @@ fn is_between(at: Option<Timestamp>, since: Timestamp, now: Timestamp) -> bool {
     at.is_some_and(|at| at >= since && at <= now)
 }
 
-/// Returns whether all responding members have been polled after `since`. A failed scrape counts too.
-fn is_poll_complete(view: &ClusterView, since: Timestamp, scope: PollScope) -> bool {
+/// Returns whether all responding members have been polled after `since`, except the `unneeded` ones.
+/// A failed scrape counts too.
+fn is_poll_complete(view: &ClusterView, since: Timestamp, scope: PollScope, unneeded: &[MemberId]) -> bool {
+    let mut needed = view.responding().filter(|m| m.id.is_none_or(|id| !unneeded.contains(&id)));
     view.at >= since
-        && view.responding().all(|m| {
+        && needed.all(|m| {
             // A member that never returned `/metrics` is not waited for.
             let needs_scrape = scope != PollScope::Status && m.metrics.is_some();
             is_between(m.status_requested_at, since, view.at)
@@ -204,11 +225,13 @@ impl ClusterApi for LiveCluster {
         }
         let scope = if counts_hidden { PollScope::StatusAndMetrics } else { scope };
         let since = Timestamp::now();
-        let polled = self.poll.refresh(scope, POLL_TIMEOUT, |view| is_poll_complete(view, since, scope));
+        let unneeded = &self.unneeded;
+        let polled =
+            self.poll.refresh(scope, POLL_TIMEOUT, |view| is_poll_complete(view, since, scope, unneeded));
         let mut view = match polled.await {
             Some(view) if scope == PollScope::Status => view,
-            Some(view) => Arc::new(without_old_data(&view, since)),
-            None => Arc::new(without_old_data(&self.poll.view(), since)),
+            Some(view) => Arc::new(without_old_data(&view, since, unneeded)),
+            None => Arc::new(without_old_data(&self.poll.view(), since, unneeded)),
         };
         if counts_hidden {
             confirm_hidden(Arc::make_mut(&mut view), &self.responding_peers, Timestamp::now());
@@ -350,7 +373,7 @@ mod tests {
         let since = view.at.checked_add(Duration::from_secs(5)).unwrap();
         view.members[0].status_requested_at = Some(since);
         view.at = since;
-        let fresh = without_old_data(&view, since);
+        let fresh = without_old_data(&view, since, &[]);
         assert_eq!(
             fresh.members.iter().map(|m| m.state.is_responding()).collect::<Vec<_>>(),
             [true, false, false]
@@ -371,24 +394,67 @@ mod tests {
             // The response is newer than the poll, but the request is older.
             m.status_at = Some(now);
         }
-        assert!(!is_poll_complete(&view, since, PollScope::Status));
+        assert!(!is_poll_complete(&view, since, PollScope::Status, &[]));
         for m in &mut view.members {
             m.status_requested_at = Some(since);
             m.metrics = Some(std::sync::Arc::default());
         }
-        assert!(is_poll_complete(&view, since, PollScope::Status));
-        assert!(!is_poll_complete(&view, since, PollScope::StatusAndMetrics), "their metrics are older");
+        assert!(is_poll_complete(&view, since, PollScope::Status, &[]));
+        assert!(!is_poll_complete(&view, since, PollScope::StatusAndMetrics, &[]), "their metrics are older");
         for m in &mut view.members {
             m.scrape_requested_at = Some(since);
             m.metrics_requested_at = Some(test_time());
         }
-        assert!(is_poll_complete(&view, since, PollScope::StatusAndMetrics), "a failed scrape counts");
-        let fresh = without_old_data(&view, since);
+        assert!(is_poll_complete(&view, since, PollScope::StatusAndMetrics, &[]), "a failed scrape counts");
+        let fresh = without_old_data(&view, since, &[]);
         assert!(fresh.members.iter().all(|m| m.metrics_requested_at.is_none()), "and shows no outcome");
         // The clock was set back since: a time in the future is old.
         let earlier = test_time().checked_sub(Duration::from_secs(3_600)).unwrap();
         view.at = earlier;
-        assert!(!is_poll_complete(&view, earlier, PollScope::Status));
+        assert!(!is_poll_complete(&view, earlier, PollScope::Status, &[]));
+    }
+
+    #[test]
+    fn poll_waits_for_a_slow_member_only_if_the_plan_needs_it() {
+        use crate::ops::plan::{DefragOptions, KeepRevisions, VerifyLevel};
+        let [m2, m3] = [1, 2].map(|i| healthy(3).members[i].id.unwrap());
+        let compact = PlanRequest::Compact(KeepRevisions::Last(10));
+        let save = |member| PlanRequest::Snapshot {
+            member,
+            directory: "/x".into(),
+            name: None,
+            verify: VerifyLevel::Full,
+        };
+        for (request, slow, is_waited_for) in [
+            (compact.clone(), &[2][..], false),
+            (compact.clone(), &[0], false),
+            (compact, &[1, 2], true),
+            (save(Some(m2)), &[2], false),
+            (save(Some(m3)), &[2], true),
+            (PlanRequest::MoveLeader { to: m2 }, &[2], false),
+            (PlanRequest::MoveLeader { to: m3 }, &[2], true),
+            (
+                PlanRequest::Defragment(DefragOptions { members: vec![m2], ..DefragOptions::default() }),
+                &[2],
+                true,
+            ),
+        ] {
+            let mut view = healthy(3);
+            let plan = crate::testing::defrag_plan(&view, &request);
+            let since = view.at + Duration::from_secs(1);
+            view.at = since;
+            for (i, m) in view.members.iter_mut().enumerate() {
+                if slow.contains(&i) {
+                    m.state = MemberState::Slow;
+                } else {
+                    m.status_requested_at = Some(since);
+                }
+            }
+            let unneeded = unneeded_members(&plan, &view);
+            let is_complete = is_poll_complete(&view, since, PollScope::Status, &unneeded);
+            let responding = without_old_data(&view, since, &unneeded).responding().count();
+            assert_eq!([is_complete, responding == 3], [!is_waited_for; 2], "{request:?}, {slow:?}");
+        }
     }
 
     /// Nothing is sent to a member that accepts TCP and does not respond, so no outcome has to be found out.

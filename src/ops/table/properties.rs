@@ -41,6 +41,9 @@ pub struct StepProperties {
     pub safe_point: SafePoint,
     /// Whether counters of `/metrics` show its outcome, so that the engine must read them before the call.
     pub needs_metrics: bool,
+    /// Whether the engine waits for a slow member in each poll. Otherwise it waits only for a quorum, and for
+    /// the member of the step.
+    pub needs_all_members: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

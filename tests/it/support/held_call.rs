@@ -36,6 +36,10 @@ impl HeldCall {
         Self { method, has_arrived }
     }
 
+    pub fn has_arrived(&self) -> bool {
+        *self.has_arrived.borrow()
+    }
+
     /// Waits until the client has sent the call.
     pub async fn wait(&mut self) {
         let result = tokio::time::timeout(wait_timeout(), self.has_arrived.wait_for(|has| *has)).await;

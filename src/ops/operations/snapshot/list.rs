@@ -16,7 +16,9 @@ use crate::model::cluster::change::ClusterChange;
 use crate::model::keys::KUBERNETES_ROOTS;
 use crate::model::keys::revisions::has_lost_nine_tenths;
 use crate::model::text::quoted_path;
-use crate::model::{Bytes, ClusterEvidence, ClusterId, ClusterView, KeyRecord, MemberView, RecordMark};
+use crate::model::{
+    Bytes, ClusterEvidence, ClusterId, ClusterView, KeyRecord, MemberState, MemberView, RecordMark,
+};
 use crate::ops::journal::history::{self, OperationHistory};
 use crate::os::mounts;
 use crate::poll::PollHandle;
@@ -142,8 +144,8 @@ impl SnapshotLister {
         let view = self.poll.view();
         let prefixes = record_prefixes(&view);
         let mut members: Vec<_> = view.responding().collect();
-        // The leader last, because it has the most load.
-        members.sort_by_key(|m| m.id == view.leader);
+        // The search takes several round trips, and the leader has the most load.
+        members.sort_by_key(|m| (m.state == MemberState::Slow, m.id == view.leader, m.latency));
         for endpoint in members.iter().filter_map(|m| m.endpoint.as_ref()) {
             let Some(connection) = self.poll.connection(endpoint) else { continue };
             if let Ok(record) = connection.find_record(known.as_ref(), &prefixes, RECORD_TIMEOUT).await {
