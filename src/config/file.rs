@@ -25,6 +25,8 @@ pub(super) struct ConfigFile {
     pub(super) top: FileValues,
     pub(super) contexts: BTreeMap<String, FileValues>,
     pub(super) keys: Vec<Rebinding>,
+    /// Whether its mount hangs. It then only forbids changes.
+    pub(super) is_unread: bool,
 }
 
 /// Returns `$XDG_CONFIG_HOME/etcdtop/config.toml`, or the same below `$HOME/.config`.
@@ -37,6 +39,11 @@ pub(super) fn default_path(env: &dyn Fn(&str) -> Option<String>) -> Option<PathB
 }
 
 impl ConfigFile {
+    pub(super) fn unread(path: PathBuf) -> Self {
+        let safe = Self::parse(&path, "read_only = true").unwrap_or_default();
+        Self { path, is_unread: true, ..safe }
+    }
+
     pub(super) fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
         let reader = ConfigReader { path, text };
         let root = DeTable::parse(text).map_err(|e| {

@@ -112,9 +112,10 @@ pub(super) fn read_file(inputs: &Inputs<'_>) -> Result<Option<ConfigFile>, Confi
     let Some(path) = config_path(named, inputs.env) else { return Ok(None) };
     let is_default = named_file(named, inputs.env).is_none();
     if is_default && let Err(hung) = mounts::check(&path) {
-        // Without endpoints, the file may select another cluster than the default.
-        if inputs.has_endpoints() && inputs.context.is_none() {
-            return Ok(None);
+        // The file may select another cluster than the default, and it may forbid changes.
+        if inputs.has_endpoints() && inputs.context.is_none() && inputs.variable("ETCDTOP_CONTEXT").is_none()
+        {
+            return Ok(Some(ConfigFile::unread(path)));
         }
         return Err(ConfigError::Invalid(format!(
             "config file {}: {hung}; to run without that file, use --config /dev/null",
@@ -374,6 +375,10 @@ impl SettingsReader<'_> {
     }
 
     fn read_all(mut self) -> Result<Settings, ConfigError> {
+        if let Some(ConfigFile { is_unread: true, path, .. }) = self.layers.file {
+            self.warnings
+                .push(format!("{} cannot be read, so it counts as read_only = true", path.display()));
+        }
         if let (None, Some(path)) = (self.layers.file, default_path(self.layers.inputs.env))
             && mounts::is_responding(&path)
             && path.try_exists().unwrap_or_else(|e| e.kind() == ErrorKind::PermissionDenied)

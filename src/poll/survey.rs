@@ -53,8 +53,9 @@ impl SurveyOptions {
             client: ConnectionOptions { tls, insecure_skip_verify, ..ConnectionOptions::default() },
             known_members: known_members::recall(settings).into_iter().map(Into::into).collect(),
             // The default directory exists only after the first snapshot.
-            snapshot_directory: Some(snapshot_dir(settings))
-                .filter(|path| settings.snapshot_dir.is_some() || mounts::exists(path)),
+            snapshot_directory: Some(snapshot_dir(settings)).filter(|path| {
+                settings.snapshot_dir.is_some() || !mounts::is_responding(path) || path.exists()
+            }),
         }
     }
 

@@ -48,6 +48,8 @@ fn jobs_and_screens_skip_a_mount_that_hangs() {
     let terminal = HostTerminal::start(m1, "etcdtop");
     terminal.wait("HEALTHY");
     terminal.wait("/mnt/hung");
+    terminal.type_text("6");
+    terminal.wait("/var/lib/etcdtop/snapshots");
     terminal.type_text("q");
     terminal.wait("exit code 0");
 
@@ -56,12 +58,17 @@ fn jobs_and_screens_skip_a_mount_that_hangs() {
     m1.try_run("etcdtop snapshot save /root/b.db").expect_code(2).expect_text("--config /dev/null");
     m1.run("etcdtop --config /dev/null snapshot save /root/b.db");
     m1.run(&etcdctl(m1, "snapshot save /root/c.db").replace("etcdctl", "etcdtop"));
+    let defrag = etcdctl(m1, "defrag --yes").replace("etcdctl", "etcdtop");
+    m1.try_run(&defrag).expect_code(3).expect_text("--read-only=false");
+    m1.run(&format!("{defrag} --read-only=false"));
     m1.run("rm /etc/etcdtop");
 
     // The search for copies of lost data reads the most paths.
     m1.run("systemctl stop etcd; mv /var/lib/etcd/member /root/member");
     let report = m1.try_run("etcdtop diagnose --for 0s -o json").expect_code(2).json();
     assert!(column(&report["not_read"], "source").contains(&"files"), "{report}");
+    let places = column(&report["findings"][0]["copies"], "place");
+    assert!(places.contains(&"/var/lib/etcdtop/snapshots"), "{report}");
 }
 
 #[test]

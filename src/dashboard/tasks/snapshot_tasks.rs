@@ -11,6 +11,7 @@ use crate::dashboard::state::Message;
 use crate::dashboard::state::message::SnapshotTask;
 use crate::ops::SnapshotLister;
 use crate::ops::operations::snapshot::save::snapshot_space;
+use crate::os::mounts;
 use crate::recording::RecordingEntry;
 use crate::snapshot::{
     Snapshot, SnapshotError, check_trailer_and_metadata, inspect, list, mark_shared_ids, prune,
@@ -85,6 +86,10 @@ impl SnapshotTasks {
 fn run_task(directory: &Path, cluster: Option<&SnapshotLister>, work: SnapshotTask) -> Message {
     match work {
         SnapshotTask::List => {
+            if let Err(hung) = mounts::check(directory) {
+                let space = Err(crate::snapshot::DirectoryError::Timeout(directory.to_owned()));
+                return Message::Recorded(RecordingEntry::Listed(Err(hung.to_string()), space));
+            }
             let listed = match cluster {
                 Some(cluster) => Runtime::current().block_on(cluster.list_known(directory.to_owned())),
                 None => list(directory),

@@ -31,11 +31,11 @@ use crate::ops::plan::planner::PlanError;
 use crate::ops::plan::run_options::RunOptions;
 use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
 use crate::os::files::directory_of;
+use crate::os::require_linux;
 use crate::os::signals::Signals;
-use crate::os::{mounts, require_linux};
 use crate::snapshot::{
-    HeldSnapshot, RetentionPolicy, SavedSnapshot, SnapshotMetadata, list, mark_other_clusters,
-    mark_shared_ids, newest,
+    DirectoryError, HeldSnapshot, RetentionPolicy, SavedSnapshot, SnapshotMetadata, list,
+    mark_other_clusters, mark_shared_ids, newest,
 };
 
 #[derive(Args, Debug)]
@@ -85,9 +85,10 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     args.check_later_steps()?;
     args.run.start_output();
     warn(settings);
+    let start = Instant::now();
+    wait_for_target(settings, args)?;
     let (directory, name) = target(settings, args.path.as_deref())?;
     check_target(settings, args, &directory, name.as_deref())?;
-    let start = Instant::now();
     let verify = if args.verify == VerifyChoice::Fast { VerifyLevel::Fast } else { VerifyLevel::Full };
     let request = |view: &ClusterEvidence| {
         let member = args.member.as_ref().map(|m| find_member(view, m)).transpose()?;
@@ -247,9 +248,17 @@ pub fn is_missing(directory: &Path) -> bool {
 
 /// A path with a / at its end can be a new directory.
 pub fn is_directory(path: &Path) -> bool {
-    let path = path.to_owned();
-    path.as_os_str().as_encoded_bytes().ends_with(b"/")
-        || call_with_timeout(DIRECTORY_TIMEOUT, move || path.is_dir()) == Some(true)
+    path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/")
+}
+
+/// An automount can take long, so only `--timeout` ends the wait for it.
+fn wait_for_target(settings: &Settings, args: &SaveArgs) -> Result<(), PlanError> {
+    let path = args.path.clone().unwrap_or_else(|| snapshot_dir(settings));
+    let timed_out = PlanError::Impossible(DirectoryError::Timeout(path.clone()).to_string().into());
+    match args.run.timeout.map(|limit| limit.max(DIRECTORY_TIMEOUT)) {
+        Some(limit) if call_with_timeout(limit, move || path.exists()).is_none() => Err(timed_out),
+        _ => Ok(()),
+    }
 }
 
 /// The directory, and the file name if the user gave one.
@@ -275,7 +284,7 @@ fn check_target(settings: &Settings, args: &SaveArgs, directory: &Path, name: Op
     }
     // The rename would replace /dev/null, or the link /dev/stdout, for the whole host.
     if let Some(file) = name.map(|name| directory.join(name))
-        && (directory == Path::new("/dev") || mounts::exists(&file) && !file.is_file())
+        && (directory == Path::new("/dev") || file.exists() && !file.is_file())
     {
         let reason = format!("{} is not a regular file: for a pipe, use snapshot save -", file.display());
         return Err(PlanError::Impossible(reason.into()).into());

@@ -215,7 +215,10 @@ pub fn last_good_snapshot(
     let last = journals.and_then(|journals| history::read(journals, cluster).last_snapshot_file);
     // The last snapshot may be one of the empty cluster, so its whole directory counts.
     let directories = last.iter().filter_map(|file| file.parent()).chain([directory]);
-    let directories = directories.filter(|directory| mounts::is_responding(directory));
+    // The newest snapshot may be on the mount that hangs.
+    if !directories.clone().all(mounts::is_responding) {
+        return None;
+    }
     let saved =
         directories.filter_map(|directory| list(directory).ok()).flat_map(|listing| listing.snapshots);
     newest_good_snapshot(&saved.collect::<Vec<_>>(), cluster, change, now)
