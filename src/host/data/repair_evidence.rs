@@ -123,6 +123,9 @@ pub fn read_repair_evidence(
     evidence.copies = found.usable;
     evidence.damaged_copies = found.damaged;
     evidence.unread_copies = found.unread;
+    if let Some(db) = files.report.and_then(|report| report.db) {
+        evidence.compare_holds_with_own_db(db.keys_without_lease);
+    }
     evidence.own.setup.copy_directory =
         directory_with_space(&[&files.data.member().join("snap"), files.wal], &places);
     if files.is_copy_needed {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use jiff::Timestamp;
 
 use crate::model::installation::{Installation, LocalContainer};
-use crate::model::keys::revisions::{has_lost_nine_tenths, is_emptied};
+use crate::model::keys::revisions::{has_lost_nine_tenths, is_emptied, is_emptied_copy};
 use crate::model::membership::MemberRecord;
 use crate::model::text::quoted_path;
 use crate::model::{ClusterId, MemberId, Revision, UntrustedText, WriteSample};
@@ -265,7 +265,7 @@ pub struct DataCopy {
 impl DataCopy {
     /// Returns whether it lacks nine tenths of the keys of a held snapshot. Its revision can still be higher.
     pub fn is_emptied(&self) -> bool {
-        self.keys_without_lease.is_some_and(|keys| has_lost_nine_tenths(keys, self.held_keys))
+        self.keys_without_lease.is_some_and(|keys| is_emptied_copy(keys, self.is_held, self.held_keys))
     }
 }
 
@@ -350,6 +350,19 @@ impl RepairEvidence {
             return current;
         }
         full.find(|copy| !self.is_nearly_empty(copy)).or_else(|| self.newest_emptied_copy())
+    }
+
+    /// Takes the number of keys in the db of this host. If that db lacks the keys of a hold too, the hold says
+    /// nothing about which of the two is better, and the revisions decide.
+    pub fn compare_holds_with_own_db(&mut self, own_keys: u64) {
+        if self.has_lost_data() {
+            return;
+        }
+        for copy in &mut self.copies {
+            if has_lost_nine_tenths(own_keys, copy.held_keys) {
+                copy.held_keys = own_keys;
+            }
+        }
     }
 
     pub fn newest_emptied_copy(&self) -> Option<&DataCopy> {

@@ -172,3 +172,33 @@ fn only_another_cluster_id_proves_another_cluster_to_a_removed_member() {
         assert_eq!(cause.contains("different cluster"), has_other_id && is_added_again, "{cause}");
     }
 }
+
+/// Each file has its revision, its keys, whether it is held, and the keys of the largest earlier hold.
+fn with_files(files: &[(i64, u64, bool, u64)]) -> crate::model::host::repair::RepairEvidence {
+    use crate::model::host::repair::{CopyKind, DataCopy, RepairEvidence};
+    let copies = files.iter().rev().map(|&(revision, keys, is_held, held_keys)| DataCopy {
+        path: format!("/backup/{revision}.db").into(),
+        revision: crate::model::Revision(revision),
+        written_at: crate::testing::test_time() + jiff::SignedDuration::from_secs(revision),
+        kind: CopyKind::Snapshot,
+        is_current: true,
+        is_verified: true,
+        is_held,
+        keys_without_lease: Some(keys),
+        held_keys,
+    });
+    RepairEvidence { copies: copies.collect(), ..RepairEvidence::default() }
+}
+
+#[test]
+fn held_junk_hides_neither_a_later_hold_nor_a_newer_copy_of_the_own_data() {
+    let junk = (100, 10_000, true, 0);
+    let wiped = with_files(&[junk, (200, 800, true, 10_000), (300, 1, false, 10_000)]);
+    assert_eq!(wiped.best_copy().unwrap().revision.0, 200);
+
+    for (own_keys, best) in [(790, 200), (9_000, 100)] {
+        let mut evidence = with_files(&[junk, (200, 800, false, 10_000), (300, 1, false, 10_000)]);
+        evidence.compare_holds_with_own_db(own_keys);
+        assert_eq!(evidence.best_current_copy().unwrap().revision.0, best, "{own_keys}");
+    }
+}

@@ -14,7 +14,7 @@ use crate::advice::copy_table::{CopyRow, EMPTIED, HELD};
 use crate::host::HostFiles;
 use crate::model::cluster::change::ClusterChange;
 use crate::model::keys::KUBERNETES_ROOTS;
-use crate::model::keys::revisions::has_lost_nine_tenths;
+use crate::model::keys::revisions::is_emptied_copy;
 use crate::model::text::quoted_path;
 use crate::model::{
     Bytes, ClusterEvidence, ClusterId, ClusterView, KeyRecord, MemberState, MemberView, RecordMark,
@@ -246,7 +246,7 @@ pub fn newest_good_snapshot(
 
 fn is_emptied(s: &SavedSnapshot, saved: &[SavedSnapshot]) -> bool {
     let Some(keys) = s.keys_without_lease() else { return false };
-    has_lost_nine_tenths(keys, held_keys(saved, s.taken_at, s.metadata.as_ref()))
+    is_emptied_copy(keys, s.hold.is_some(), held_keys(saved, s.taken_at, s.metadata.as_ref()))
 }
 
 fn is_good(s: &SavedSnapshot, cluster: ClusterId, change: Option<&ClusterChange>) -> bool {
