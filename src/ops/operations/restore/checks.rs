@@ -70,7 +70,7 @@ impl RestoreChecks {
         let source = if is_db { "db" } else { "snapshot" };
         if let Some(damage) = &restore.damage {
             let remedy = match damage.check {
-                _ if is_db => "Use another member, or restore a snapshot".into(),
+                _ if is_db => NextStep::shell("find the repair that loses least", "etcdtop diagnose"),
                 IntegrityCheck::Metadata => NextStep::from(format!(
                     "If the snapshot is the right one, move {} away, and name the members with \
                      --initial-cluster",
@@ -106,7 +106,11 @@ impl RestoreChecks {
         if let Some(url) = urls.clone().find(|url| !is_peer_url(url)) {
             self.block(
                 format!("{url} is not a peer URL"),
-                "write it in --initial-cluster like https://10.0.0.1:2380",
+                if url.contains("://***@") {
+                    "replace *** with the user and the password of that URL"
+                } else {
+                    "write it in --initial-cluster like https://10.0.0.1:2380"
+                },
             );
         } else if let Some(url) = urls.duplicates().next() {
             self.block(
