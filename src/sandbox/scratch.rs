@@ -110,6 +110,14 @@ fn remove(directory: &Path) -> io::Result<()> {
     fs::remove_dir_all(directory)
 }
 
+/// Only a shared volume changes the owner. The process id in the mark can be of another host then.
+fn may_be_used_by_other_host(directory: &Path) -> bool {
+    const MAX_RUN_TIME: Duration = Duration::from_secs(24 * 3600);
+    let Ok(mark) = directory.join(OWNER).symlink_metadata() else { return true };
+    let age = mark.modified().ok().and_then(|at| at.elapsed().ok()).unwrap_or_default();
+    mark.uid() != rustix::process::getuid().as_raw() && age < MAX_RUN_TIME
+}
+
 /// Kills the processes that were started in the shell of the lab in `directory`.
 /// After `nohup`, `disown` or `setsid`, only their environment shows that.
 fn kill_jobs(directory: &Path) {
@@ -139,7 +147,9 @@ fn remove_stale(below: &Path) {
     let Ok(entries) = fs::read_dir(below) else { return };
     for directory in entries.flatten().map(|entry| entry.path()).filter(|path| is_sandbox_directory(path)) {
         // No mark: the directory is being created.
-        if SandboxOwner::read_mark(&directory).is_some_and(|owner| !owner.is_running()) {
+        if SandboxOwner::read_mark(&directory).is_some_and(|owner| !owner.is_running())
+            && !may_be_used_by_other_host(&directory)
+        {
             // The next sandbox tries again.
             let _ = remove(&directory);
         }

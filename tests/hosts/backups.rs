@@ -71,13 +71,15 @@ fn cron_jobs_work_on_a_volume_that_changes_the_owner() {
         "echo user:x:1234:1234::/:/bin/sh >>/etc/passwd; mkdir -p /var/lib/etcdtop /nfs; mkdir -m 777 /export /other
          /bindfs/bin/bindfs --create-for-user=1234 /export /var/lib/etcdtop
          /bindfs/bin/bindfs --create-for-user=1234 /other /nfs
-         install -d -o 1234 /export/etcdtop-lab-killed; echo '1 killed' >/var/lib/etcdtop/etcdtop-lab-killed/owner",
+         cd /var/lib/etcdtop; mkdir etcdtop-lab-killed etcdtop-lab-other-host
+         echo '1 1' | tee etcdtop-lab-killed/owner >etcdtop-lab-other-host/owner
+         touch -d '2 days ago' /export/etcdtop-lab-killed/owner etcdtop-lab-killed/owner",
     );
     for job in ["snapshot save --verify=drill", "compact --keep 0 --yes"] {
         let run = m1.try_run(&format!("TMPDIR=/var/lib/etcdtop etcdtop {job}")).expect_code(0);
         assert!(!run.err.contains("warning"), "{run}");
     }
-    assert_eq!(m1.run("find /export -name '*etcdtop-*'"), "", "temporary files");
+    assert_eq!(m1.run("find /export -name '*etcdtop-*'"), "/export/etcdtop-lab-other-host");
 
     // That user could read the data in another directory, and a third user in any.
     m1.run("install -d -o 33 /export/theirs");
