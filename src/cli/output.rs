@@ -39,7 +39,8 @@ pub fn print_json(value: &impl Serialize) -> Result<()> {
     print_json_text(&without_credentials(&serde_json::to_string(value)?))
 }
 
-fn print_json_text(json: &str) -> Result<()> {
+/// Prints JSON with keys or values that the user has asked for. A URL in them keeps its credentials.
+pub fn print_json_text(json: &str) -> Result<()> {
     print(&format!("{}\n", printable_json(json)))
 }
 

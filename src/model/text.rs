@@ -63,6 +63,11 @@ pub fn printable(raw: &str) -> Cow<'_, str> {
     }
 }
 
+/// Like [`printable`], for the name of a key. A URL in it stays as it is, because the user needs the exact name.
+pub fn printable_key(raw: &str) -> Cow<'_, str> {
+    escaped(raw, is_dangerous)
+}
+
 /// Replaces the user and the password of each URL in a text with `***`. A JSON document stays valid.
 /// etcd accepts them in peer URLs and client URLs, and repeats them in its errors.
 pub fn without_credentials(text: &str) -> Cow<'_, str> {

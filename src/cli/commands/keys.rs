@@ -17,7 +17,7 @@ use crate::cli::connect::{first_verdict, output_format, poll_cluster, settings_a
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::key_groups::GroupRows;
-use crate::cli::output::{format_revision, print, print_json, print_result, section};
+use crate::cli::output::{format_revision, print, print_json_text, print_result, section};
 use crate::cli::runtime::run_async;
 use crate::config::{OutputFormat, Settings};
 use crate::diagnose::{Diagnoser, Finding, Sources};
@@ -223,7 +223,7 @@ async fn print_names(member: &MemberReader, args: &KeysArgs, format: OutputForma
         report_no_match(args);
     }
     if format != OutputFormat::Table {
-        return print_json(&NamesJson { keys, more });
+        return print_json_text(&serde_json::to_string(&NamesJson { keys, more })?);
     }
     if more {
         stderr_line!(

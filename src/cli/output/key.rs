@@ -100,7 +100,6 @@ impl KeyOutputArgs {
         };
         match value {
             _ if format != OutputFormat::Table => {
-                // The user has asked for this value, so a URL in it keeps its credentials.
                 print_json_text(&serde_json::to_string(&KeyJson {
                     details: &details,
                     delete_revision,

@@ -222,7 +222,10 @@ fn variable_end(text: &str) -> Option<usize> {
     text.match_indices('=').find_map(|(at, _)| {
         let name = &text[text[..at].trim_end_matches(is_variable_char).len()..at];
         let is_name = name.len() >= MIN_VARIABLE_LENGTH && name.starts_with(|c: char| c.is_ascii_uppercase());
-        is_name.then_some(at + 1)
+        // `--initial-cluster` has the names of members before their URLs.
+        let is_member = ["=http://", "=https://"].iter().any(|url| text[at..].starts_with(url))
+            && text[..at - name.len()].ends_with(['=', ',', '-']);
+        (is_name && !is_member).then_some(at + 1)
     })
 }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use itertools::Itertools;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::model::text::{printable, shell_quoted};
+use crate::model::text::{printable_key, shell_quoted};
 
 /// Values of `--etcd-prefix` of the API server: the default, which k3s and RKE2 also use, and those of
 /// OpenShift.
@@ -150,7 +150,7 @@ pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
 /// Bytes that are not UTF-8 become `\xNN`.
 fn escape(key: &[u8]) -> String {
     key.utf8_chunks()
-        .map(|chunk| format!("{}{}", printable(chunk.valid()), chunk.invalid().escape_ascii()))
+        .map(|chunk| format!("{}{}", printable_key(chunk.valid()), chunk.invalid().escape_ascii()))
         .join("")
 }
 

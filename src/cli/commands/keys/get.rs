@@ -14,7 +14,7 @@ use crate::cli::connect::{
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::key::{KeyForm, KeyOutputArgs};
-use crate::cli::output::{format_revision, or_dash, print_result, table};
+use crate::cli::output::{format_revision, or_dash, print, print_json_text, table};
 use crate::cli::runtime::run_async;
 use crate::config::{OutputFormat, journal_directory};
 use crate::etcd::{Connection, Dialer, EtcdError};
@@ -141,7 +141,11 @@ fn print_history(
     let current = format_revision(history.current_revision);
     let hint = if has_values { "" } else { " To see short values, add --value." };
     let text = format!("{rows}\nThe current revision is {current}.{hint}\n{}\n", limits.join("\n"));
-    print_result(format, &text, &history)?;
+    if format == OutputFormat::Table {
+        print(&text)?;
+    } else {
+        print_json_text(&serde_json::to_string(&history)?)?;
+    }
     Ok(Exit::Done)
 }
 
