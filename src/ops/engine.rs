@@ -95,6 +95,11 @@ impl<C: ClusterApi> Engine<'_, C> {
                 rolling.finish(OperationOutcome::CheckFailed(format!("{reason}, before {title}")));
                 return None;
             }
+            Err(WaitError::TooLong(reason)) => {
+                self.skip(&reason).await;
+                rolling.worst.get_or_insert(OperationOutcome::CheckFailed(format!("{title}: {reason}")));
+                return None;
+            }
             Err(WaitError::Stopped(reason)) => return Some(self.stopped(reason, "before")),
             Err(WaitError::Ended(end)) => return Some(end),
         };
@@ -237,7 +242,7 @@ impl<C: ClusterApi> Engine<'_, C> {
         let stopped = match settled {
             Ok(_) | Err(WaitError::Skipped(_)) => return Ok((end, unavailable)),
             Err(WaitError::Stopped(reason)) => self.stopped(reason, "after"),
-            Err(WaitError::NotMet(reason) | WaitError::TooLate(reason)) => {
+            Err(WaitError::NotMet(reason) | WaitError::TooLate(reason) | WaitError::TooLong(reason)) => {
                 OperationOutcome::CheckFailed(format!("after {}: {reason}", self.step().title))
             }
             Err(WaitError::Ended(end)) => end,

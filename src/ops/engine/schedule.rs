@@ -124,7 +124,7 @@ impl<C: ClusterApi> Engine<'_, C> {
         }
     }
 
-    /// Fails with [`WaitError::TooLate`] if the step does not fit into the window of the plan, or into the rest
+    /// Fails if the step does not fit into the window of the plan, or into the rest
     /// of `--timeout`.
     pub(super) fn check_time(&self) -> Result<(), WaitError> {
         if !self.step().action.blocks_clients() {
@@ -144,7 +144,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             return Ok(());
         }
         let (estimate, left) = (short_duration(estimate), short_duration(left));
-        Err(WaitError::TooLate(format!("it takes about {estimate}, and only {left} of --timeout are left")))
+        Err(WaitError::TooLate(format!("it may take {estimate}, and only {left} of --timeout are left")))
     }
 
     /// The window protects clients, so the stall of an earlier run counts too.
@@ -162,8 +162,8 @@ impl<C: ClusterApi> Engine<'_, C> {
             && now.checked_add(forecast.time).is_ok_and(|end| !window.is_open(end))
         {
             let time = short_duration(forecast.time);
-            return Err(WaitError::TooLate(format!(
-                "it takes about {time}, and the window {window} ends sooner"
+            return Err(WaitError::TooLong(format!(
+                "it takes about {time}, so it would end outside the window {window}"
             )));
         }
         Ok(())

@@ -62,6 +62,8 @@ pub(super) enum WaitError {
     NotMet(String),
     /// Neither this step nor any other that blocks clients may start any more.
     TooLate(String),
+    /// This step would end after the window. A shorter one may still start.
+    TooLong(String),
     /// The step ends without a call, see [`Engine::reason_to_skip`].
     Skipped(StepOutcome),
     Stopped(StopReason),

@@ -92,12 +92,12 @@ fn step_that_exceeds_the_timeout_is_not_started() {
     assert_eq!(log.calls, [2]);
 }
 
-/// The journal of the simulation says that the member needs 100 s. Its next call takes 2 s.
+/// The journal of the simulation says that the member needs 8 s. Its next call takes 2 s.
 fn cluster_with_old_stall(member: usize) -> ClusterEvidence {
     let mut view = healthy(3);
     let status = view.members[member].status.as_mut().unwrap();
-    status.db_size = Some(Bytes(101 << 30));
-    status.db_size_in_use = Some(Bytes(100 << 30));
+    status.db_size = Some(Bytes(9 << 30));
+    status.db_size_in_use = Some(Bytes(8 << 30));
     view
 }
 
@@ -106,9 +106,11 @@ fn cluster_with_old_stall(member: usize) -> ClusterEvidence {
 fn old_stall_above_the_timeout_skips_no_member() {
     for member in 0..3 {
         let view = cluster_with_old_stall(member);
-        for (members, count) in [(Vec::new(), 3), (Vec::from_iter(view.members[member].id), 1)] {
-            let request = PlanRequest::Defragment(DefragOptions { members, ..DefragOptions::default() });
-            let timeout = Some(Duration::from_secs(60));
+        for (members, seconds, count) in [(Vec::new(), 9, 3), (Vec::from_iter(view.members[member].id), 5, 1)]
+        {
+            let options = DefragOptions { members, move_leader: Some(false), ..DefragOptions::default() };
+            let request = PlanRequest::Defragment(options);
+            let timeout = Some(Duration::from_secs(seconds));
             let (end, log, _) =
                 run_plan_with(&RunOptions::default(), timeout, &request, view.clone(), Vec::new());
             assert_eq!((end, log.defragmented.len()), (OperationOutcome::Done, count), "{member}");
@@ -121,11 +123,12 @@ fn old_stall_skips_a_member_that_would_stall_after_the_window() {
     let view = cluster_with_old_stall(1);
     let members = Vec::from_iter(view.members[1].id);
     let request = PlanRequest::Defragment(DefragOptions { members, ..DefragOptions::default() });
-    // The operation starts at 08:00.
+    // The operation starts at 08:00, and waits for 55 s.
+    let faults = vec![(1, SimFault::OtherClientSaves(1, 55))];
     for (window, calls) in [("07:59-08:01Z", 0), ("07:59-08:02Z", 1)] {
         let options =
             RunOptions { window: Some(TimeWindow::parse(window).unwrap()), ..RunOptions::default() };
-        let (end, log, _) = run_plan_with(&options, None, &request, view.clone(), Vec::new());
+        let (end, log, _) = run_plan_with(&options, None, &request, view.clone(), faults.clone());
         assert_eq!((log.calls.len(), end == OperationOutcome::Done), (calls, calls == 1), "{window}: {end}");
     }
 }
@@ -177,4 +180,17 @@ fn call_that_etcd_always_refuses_fails() {
     let request = PlanRequest::Compact(KeepRevisions::Last(10));
     let (end, ..) = run_plan(&request, healthy(3), (1..2_000).map(|at| (at, NO_LEADER)).collect());
     assert!(matches!(&end, OperationOutcome::Failed(reason) if reason.contains("no leader")), "{end:?}");
+}
+
+#[test]
+fn member_that_does_not_fit_into_the_window_stops_no_other() {
+    let window = Some(TimeWindow::parse("07:59-08:01Z").unwrap());
+    let request =
+        PlanRequest::Defragment(DefragOptions { move_leader: Some(false), ..DefragOptions::default() });
+    let options = RunOptions { window, ..RunOptions::default() };
+    // The operation starts at 08:00, and the first member waits for 54 s.
+    let faults = vec![(1, SimFault::OtherClientSaves(1, 54))];
+    let (end, log, _) = run_plan_with(&options, None, &request, cluster_with_old_stall(1), faults);
+    assert!(matches!(end, OperationOutcome::CheckFailed(_)), "{end}");
+    assert_eq!(log.defragmented.len(), 2);
 }
