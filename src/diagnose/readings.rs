@@ -14,7 +14,7 @@ mod reading;
 
 pub(super) use cache::ReadingCache;
 pub use calls::{MethodCalls, calls_by_method};
-pub(super) use excuses::{MAX_MANUAL_STOPS, SETTLE_TIME};
+pub(super) use excuses::{MAX_QUICK_RESTARTS, SETTLE_TIME};
 pub use meter::read_signals;
 pub use reading::{Aggregate, Reading, explain_values};
 pub(super) use reading::{Judgement, SignalProblem};

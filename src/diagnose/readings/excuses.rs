@@ -21,7 +21,7 @@ const ROUND_TRIP_MEMORY: Duration = Duration::from_secs(600);
 /// A member that starts again within less time may be in a restart loop.
 const MIN_PLANNED_UPTIME: Duration = Duration::from_secs(120);
 /// An operator who tries settings restarts a member this often in a row. More restarts are a loop.
-pub const MAX_MANUAL_STOPS: usize = 3;
+pub const MAX_QUICK_RESTARTS: usize = 3;
 
 #[derive(Default)]
 pub(super) struct Excuses {
@@ -52,7 +52,7 @@ impl Excuses {
                 }
             }
             for starts in history.starts(id).chunk_by(|a, b| time_between(*a, *b) < MIN_PLANNED_UPTIME) {
-                let is_loop = starts.len() - 1 > MAX_MANUAL_STOPS;
+                let is_loop = starts.len() - 1 > MAX_QUICK_RESTARTS;
                 excuses.planned_starts.extend(if is_loop { &starts[..1] } else { starts });
             }
             let mut elections = within(history.periods(id, names::LEADER_CHANGES), RECENT, view.at).iter();

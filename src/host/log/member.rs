@@ -22,6 +22,8 @@ use crate::model::log::{Cause, LogError, LogEvent, LogReport};
 const MAX_ERROR_AGE: SignedDuration = SignedDuration::from_secs(60);
 /// A member calls its peer ten times a second until it gets through.
 const MIN_PEER_CALLS: u32 = 10;
+/// A port scan makes as many calls, but it ends sooner.
+const MIN_PEER_CALL_TIME: SignedDuration = SignedDuration::from_secs(5);
 const MAX_PEER_CALL_INTERVAL: SignedDuration = SignedDuration::from_secs(2);
 const MAX_EVENTS_OF_KIND: usize = 32;
 const PROGRAMS: [&str; 4] = ["etcd", "k3s", "rke2", "k0s"];
@@ -108,6 +110,7 @@ pub(super) struct MemberSummary {
     join_errors: BTreeMap<Cause, (Option<Timestamp>, LogError)>,
     /// The connections that the peer port has rejected without a pause.
     rejected_calls: u32,
+    first_rejected_at: Option<Timestamp>,
     rejected_at: Option<Timestamp>,
     /// etcd 3.4 under systemd writes no level, so only the next line of systemd shows that this one was
     /// fatal.
@@ -214,7 +217,8 @@ impl MemberSummary {
         // Scanners and probes connect to the peer port too, so such a line needs a second sign.
         if let Some(cause) = meaning.cause_of_peer {
             let of_peer = Meaning { cause: Some(cause), ..meaning };
-            if self.count_rejected_call() >= MIN_PEER_CALLS && self.waits_for_leader() {
+            self.count_rejected_call();
+            if self.has_persistent_caller() && self.waits_for_leader() {
                 meaning = of_peer;
             } else if self.join_errors.get(&cause).is_some_and(|(at, _)| !self.is_old(*at)) {
                 self.groups.add(line, values, of_peer, self.now);
@@ -240,15 +244,22 @@ impl MemberSummary {
         self.groups.add(line, values, meaning, self.now);
     }
 
-    /// Returns the number of connections that the peer port has rejected without a pause.
-    fn count_rejected_call(&mut self) -> u32 {
+    fn count_rejected_call(&mut self) {
         let times = self.rejected_at.zip(self.now);
         if times.is_some_and(|(at, now)| now.duration_since(at) > MAX_PEER_CALL_INTERVAL) {
             self.rejected_calls = 0;
         }
+        if self.rejected_calls == 0 {
+            self.first_rejected_at = self.now;
+        }
         self.rejected_at = self.now;
         self.rejected_calls = self.rejected_calls.saturating_add(1);
-        self.rejected_calls
+    }
+
+    fn has_persistent_caller(&self) -> bool {
+        let times = self.first_rejected_at.zip(self.rejected_at);
+        self.rejected_calls >= MIN_PEER_CALLS
+            && times.is_none_or(|(first, last)| last.duration_since(first) >= MIN_PEER_CALL_TIME)
     }
 
     const fn waits_for_leader(&self) -> bool {

@@ -211,12 +211,13 @@ mod tests {
             let other = json(1, "info", "election", "");
             // Each case has the first line, the number of callers, and the seconds between them.
             for (first, count, gap, expected) in [
-                (&other, 30, 0, of_caller),
-                (&leader, 30, 0, of_caller),
+                (&other, 30, 1, of_caller),
+                (&leader, 30, 1, of_caller),
                 (&election, 3, 0, of_caller),
                 (&election, 30, 10, of_caller),
-                (&election, 30, 0, of_peer),
-                (&start(), 30, 0, of_peer),
+                (&election, 30, 0, of_caller),
+                (&election, 30, 1, of_peer),
+                (&start(), 30, 1, of_peer),
                 (&own_call, 1, 0, of_peer),
             ] {
                 let mut lines = vec![first.clone()];

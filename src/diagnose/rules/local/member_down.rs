@@ -430,7 +430,7 @@ fn describe_stop(log: &LogReport) -> String {
         log.events.iter().rfind(|(_, event)| matches!(event, LogEvent::Stopped | LogEvent::Failed));
     match (last_end, &log.last_failure) {
         (Some((_, LogEvent::Failed)), Some(error)) => {
-            format!("does not run. Its last error may be out of date: {}", error.quote)
+            format!("does not run. Its last error, which may no longer apply: {}", error.quote)
         }
         _ => "was stopped".into(),
     }

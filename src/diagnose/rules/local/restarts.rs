@@ -12,7 +12,7 @@ use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::log::{JudgedLog, is_lost_peer};
-use crate::diagnose::readings::MAX_MANUAL_STOPS;
+use crate::diagnose::readings::MAX_QUICK_RESTARTS;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::pods::PodReport;
 use crate::model::log::{Cause, LogEvent, LogReport};
@@ -153,7 +153,7 @@ impl JudgedLog<'_> {
 
     /// A log does not say who has sent a signal. It may be an operator who tries settings, or a restore.
     fn may_be_manual(&self, runs: &[EtcdRun]) -> bool {
-        runs.len() <= MAX_MANUAL_STOPS
+        runs.len() <= MAX_QUICK_RESTARTS
             && runs.iter().all(|run| run.is_ready && run.end == Some(RunEnd::Stopped))
             && self.report.restarts < Some(MIN_RUNS)
             && (self.member.is_some() || !self.report.is_stopped)
