@@ -19,6 +19,8 @@ fn mount_and_hang(host: &Host) {
     );
     wait_for("the lower mount", || host.try_run("grep ' /lower ' /proc/mounts").into_result());
     host.run("/bindfs/bin/bindfs --multithreaded /lower /mnt/hung; kill -STOP $(cat /run/lower.pid)");
+    // Otherwise a program that enters the mount would block the test for ever.
+    host.run("(sleep 500; kill -KILL $(cat /run/lower.pid)) >/dev/null 2>&1 &");
 }
 
 fn link_to_hung_mount(host: &Host, paths: &str) {
@@ -69,6 +71,7 @@ fn jobs_and_screens_skip_a_mount_that_hangs() {
     assert!(column(&report["not_read"], "source").contains(&"files"), "{report}");
     let places = column(&report["findings"][0]["copies"], "place");
     assert!(places.contains(&"/var/lib/etcdtop/snapshots"), "{report}");
+    m1.run("grep stopped /proc/$(cat /run/lower.pid)/status");
 }
 
 #[test]
