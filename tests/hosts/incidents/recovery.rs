@@ -336,7 +336,7 @@ fn hidden_data_and_old_errors_need_no_restore() {
         "/var/log/etcd.log",
         r#"{"level":"fatal","ts":"2026-01-02T03:04:05.1Z","msg":"walpb: crc mismatch"}"#,
     );
-    diagnose(m1).expect("m1 was stopped", "start it");
+    diagnose(m1).expect("may no longer apply: walpb: crc mismatch", "start it");
 }
 
 #[test]

@@ -128,7 +128,7 @@ fn wrong_data_directory_on_one_host_or_on_all_is_set_back() {
     let plan = m1.run("etcdtop member replace m1 --dry-run 2>&1");
     assert!(plan.contains("m1 has valid files") && !plan.contains("Static pod"), "{plan}");
     m1.run(&format!("systemctl stop etcd; {UNDO_SETTING}"));
-    diagnose(m1).expect("m1 was stopped", "start it");
+    diagnose(m1).expect("may no longer apply: member", "start it");
 
     run_on(&cluster.hosts, &format!("systemctl stop etcd; {OTHER_DIRECTORY}"));
     run_on(&cluster.hosts, "systemctl start etcd");
