@@ -290,6 +290,20 @@ fn removed_member_is_disabled_and_not_recovered() {
 }
 
 #[test]
+fn removed_member_with_old_data_sees_its_own_cluster_and_snapshot() {
+    let cluster = EtcdHosts::start();
+    let [m1, m2, _] = &cluster.hosts;
+    put_keys(m1, "key", 5);
+    let file = save_snapshot(m1);
+    m1.run("systemctl stop etcd");
+    wait_for("the removal", || m2.try_run("etcdtop member remove m1 --confirm m1").into_result());
+    put_keys(m2, "later", 5);
+    m1.run(": >/var/log/etcd.exits; systemctl start etcd");
+    wait_for_crash_loop(m1);
+    diagnose(m1).expect_state("m2", "runs without this member").expect_state(&file, "valid");
+}
+
+#[test]
 fn member_whose_db_lacks_its_removal_is_not_recovered() {
     let cluster = EtcdHosts::start_members(2);
     let [m1, m2, _] = &cluster.hosts;
