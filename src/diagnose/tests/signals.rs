@@ -282,7 +282,7 @@ fn quick_restarts_explain_one_election_each_unless_they_are_a_loop() {
         (3, 1, 0, vec![]),
         (2, 1, -1, vec![]),
         (2, 3, 0, vec![Warning]),
-        (4, 1, 0, vec![]),
+        (4, 1, 0, vec![Warning]),
         (5, 1, 0, vec![Warning]),
     ] {
         let found = found(&restarted_in_turn(rounds, elections, clock_error));
