@@ -145,7 +145,7 @@ async fn play(seed: u64) {
             if is_drop {
                 before_drops.extend(std::mem::take(&mut since_drop).pop());
             }
-            play_fixed_night(&mut host, night).await;
+            Box::pin(play_fixed_night(&mut host, night)).await;
         } else if is_repair {
             restore(&mut host, before_drops.last().unwrap()).await;
             host.put(&[&format!("repaired in night {night}")]);
