@@ -205,7 +205,16 @@ fn secret_start(text: &str) -> Option<usize> {
         let is_name_next = variable.is_some_and(|at| at > end && is_variable_start(&text[end..at - 1]));
         (!is_name_next).then_some(end)
     });
-    marks.chain(variable).chain(keyword_end(text)).min()
+    marks.chain(variable).chain(keyword_end(text)).chain(password_start(text)).min()
+}
+
+/// Returns the start of the password in `user:password@host`. etcd quotes a URL that lacks its scheme.
+fn password_start(text: &str) -> Option<usize> {
+    text.match_indices('@').find_map(|(at, _)| {
+        let before = text[..at].rsplit([' ', '"', '\'', '/']).next()?;
+        let (_, password) = before.split_once(':')?;
+        (!password.is_empty()).then_some(at - password.len())
+    })
 }
 
 fn is_variable_char(c: char) -> bool {

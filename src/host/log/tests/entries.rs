@@ -181,6 +181,7 @@ fn variables_discovery_urls_and_credentials_in_urls_stay_out_of_the_report() {
         (systemd("Invalid environment assignment, ignoring: hunter"), "assignment"),
         (systemd("Invalid syntax, ignoring: key=hunter OTHER=b"), "syntax"),
         (old("etcdmain: --initial-cluster=ETCD1=http://me:hunter@a:1,SRV-DB2=http://b:1"), "http://b:1"),
+        (old("etcdmain: URL scheme must be http: me:hunter@a:1"), "must be http: me:"),
         (old("script: + S3_KEY=hunter"), "S3_KEY="),
         (old("embed: discovery URL= https://example.org/hunter"), "discovery URL"),
         (old("etcdmain: failed to join discovery cluster (100: Key not found (/hunter) [5])"), "not found"),
