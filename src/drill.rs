@@ -16,7 +16,7 @@ use crate::model::text::printable;
 use crate::model::version::minor_release;
 use crate::model::{Bytes, Revision};
 use crate::os::activity::Activity;
-use crate::os::programs;
+use crate::os::{mounts, programs};
 use crate::sandbox::{self, Sandbox, SandboxError, SandboxMember, SandboxOptions};
 use crate::snapshot::{
     Damage, DirectoryError, KvDigest, RESTORE_WAL_SIZE, Snapshot, SnapshotStatus, check_directory,
@@ -46,6 +46,7 @@ pub async fn drill(
     launcher: Option<PathBuf>,
     warn: impl Fn(&str),
 ) -> Result<DrillReport, DrillError> {
+    mounts::check(&std::env::temp_dir()).map_err(DrillError::HungDirectory)?;
     let DrillPrograms { binaries, etcdutl, copies: _copies } =
         DrillPrograms::find(needed_release(&snapshot), warn).await?;
     let version = binaries.version.clone();
@@ -200,7 +201,7 @@ fn check_space(directory: &Path, size: Bytes) -> Result<(), DrillError> {
     let needed = Bytes(size.0.saturating_add(RESTORE_WAL_SIZE.0));
     let Err(reason) = check_free_space(directory, needed) else { return Ok(()) };
     for other in ["/var/tmp", "/tmp", "/dev/shm"] {
-        if Path::new(other).is_dir() && check_free_space(Path::new(other), needed).is_ok() {
+        if mounts::exists(Path::new(other)) && check_free_space(Path::new(other), needed).is_ok() {
             return Err(DrillError::SpaceElsewhere(reason, other));
         }
     }
@@ -232,6 +233,8 @@ pub enum DrillError {
     SpaceElsewhere(DirectoryError, &'static str),
     #[error("{0}: set TMPDIR to a directory with more free space, or run the drill on another host")]
     NoSpace(DirectoryError),
+    #[error("{0}: set TMPDIR to a directory on another mount")]
+    HungDirectory(io::Error),
     #[error("{0}")]
     Unreadable(Damage),
     #[error("internal error: {0}")]

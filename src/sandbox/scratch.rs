@@ -19,7 +19,7 @@ use crate::host::LAB_DIRECTORY_PREFIX as PREFIX;
 use crate::host::child::without_settings;
 use crate::host::data::restore::path_of;
 use crate::host::lab::{ENV_FILE, SHELL_VARIABLE};
-use crate::os::{Directory, PathRule, files, is_squashed, programs};
+use crate::os::{Directory, PathRule, files, is_squashed, mounts, programs};
 use crate::snapshot::is_in_memory;
 
 /// Hidden first argument that starts the process that removes the directory.
@@ -34,7 +34,11 @@ pub fn temp_dir() -> PathBuf {
     let on_disk = Path::new("/var/tmp");
     let is_default = std::env::var_os("TMPDIR").is_none();
     let directory = std::env::temp_dir();
-    if is_default && is_in_memory(&directory) && on_disk.is_dir() { on_disk.to_owned() } else { directory }
+    if is_default && is_in_memory(&directory) && mounts::exists(on_disk) {
+        on_disk.to_owned()
+    } else {
+        directory
+    }
 }
 
 #[derive(Debug)]

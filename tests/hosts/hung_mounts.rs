@@ -20,7 +20,7 @@ fn mount_and_hang(host: &Host) {
     wait_for("the lower mount", || host.try_run("grep ' /lower ' /proc/mounts").into_result());
     host.run("/bindfs/bin/bindfs --multithreaded /lower /mnt/hung; kill -STOP $(cat /run/lower.pid)");
     // Otherwise a program that enters the mount would block the test for ever.
-    host.run("(sleep 500; kill -KILL $(cat /run/lower.pid)) >/dev/null 2>&1 &");
+    host.run("(sleep 360; kill -KILL $(cat /run/lower.pid)) >/dev/null 2>&1 &");
 }
 
 fn link_to_hung_mount(host: &Host, paths: &str) {
@@ -47,6 +47,8 @@ fn jobs_and_screens_skip_a_mount_that_hangs() {
         m1.try_run(&format!("{etcdtop} {job}")).expect_code(0).expect_text("/mnt/hung");
     }
     m1.run("etcdutl snapshot status /root/a.db");
+    m1.run("etcdtop snapshot save /root/a.db --metrics-file /mnt/hung/a.prom");
+    m1.try_run("TMPDIR=/mnt/hung/tmp etcdtop snapshot drill /root/a.db").expect_code(1).expect_text("TMPDIR");
     let terminal = HostTerminal::start(m1, "etcdtop");
     terminal.wait("HEALTHY");
     terminal.wait("/mnt/hung");

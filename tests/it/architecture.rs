@@ -30,7 +30,7 @@ const MODULES: &[(&str, &str)] = &[
     ("lab::view", "model snapshot"),
     ("lab", "advice etcd host kubernetes lab::view model os sandbox snapshot"),
     ("ops", "advice config diagnose etcd glossary host model os poll snapshot"),
-    ("keys", "config etcd host kubernetes model ops poll snapshot"),
+    ("keys", "config etcd host kubernetes model ops os poll snapshot"),
     ("recording", "lab::view model ops os snapshot"),
     ("prometheus", "advice config diagnose etcd host model os poll recording resolver"),
     ("dashboard::state", "advice config diagnose kubernetes lab::view model ops poll recording snapshot"),

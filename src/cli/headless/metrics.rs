@@ -9,7 +9,7 @@ use std::path::Path;
 use super::report::{RunReport, RunResult, StepJson};
 use crate::cli::exit::Exit;
 use crate::model::text::printable;
-use crate::os::files;
+use crate::os::{files, mounts};
 use crate::snapshot::SavedSnapshot;
 
 /// etcdtop reads at most this many bytes of an existing file.
@@ -68,8 +68,10 @@ fn format_result(command: &str, cluster: Option<String>, exit: Exit, before: &st
 /// Replaces the file atomically, readable for the collector.
 /// A problem is only a warning, because the run is over.
 fn update(file: &Path, text: impl FnOnce(&str) -> String) {
-    // The new file would destroy a device, a pipe or a link.
-    let written = if file.symlink_metadata().is_ok_and(|old| !old.is_file()) {
+    let written = if let Err(hung) = mounts::check(file) {
+        Err(hung)
+    } else if file.symlink_metadata().is_ok_and(|old| !old.is_file()) {
+        // The new file would destroy a device, a pipe or a link.
         Err(io::Error::other("it is not a regular file"))
     } else {
         files::write_public(file, text(&read(file).unwrap_or_default()).as_bytes())

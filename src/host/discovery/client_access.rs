@@ -160,7 +160,8 @@ impl ClientAccess {
             return true;
         };
         let reason = match error.kind() {
-            ErrorKind::NotFound | ErrorKind::NotADirectory => return false,
+            // A mount that hangs is no sign of an installation, and it has its own warning.
+            ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::TimedOut => return false,
             ErrorKind::PermissionDenied => "permission denied; run as root, or copy the files".into(),
             _ => error.to_string(),
         };
