@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, openat, renameat, statat, unlinkat};
 use rustix::io::Errno;
 
+use super::mounts;
 use super::paths::{PathRule, is_planted, is_shared, random_name};
 use super::system::{PIN_FLAGS, open_pinned};
 
@@ -55,12 +56,16 @@ impl Directory {
     }
 
     /// Returns the path of each entry, in no order.
-    /// Skips the entries that another user has put into a shared directory such as `/tmp`.
+    /// Skips the entries that another user has put into a shared directory such as `/tmp`, and those
+    /// that lead to another mount that hangs.
     pub fn entries(&self) -> io::Result<Vec<PathBuf>> {
         let mut paths_by_owner = BTreeMap::<u32, Vec<PathBuf>>::new();
         for entry in Dir::new(self.reopen()?)? {
             let entry = entry?;
             let name = Path::new(OsStr::from_bytes(entry.file_name().to_bytes()));
+            if !entry.file_type().is_file() && self.leads_to_hung_mount(name) {
+                continue;
+            }
             // This fails for `.` and `..`, and for a file that was just removed.
             let Ok(stat) = self.link_stat(name) else { continue };
             paths_by_owner.entry(stat.st_uid).or_default().push(self.path.join(name));
@@ -72,6 +77,11 @@ impl Directory {
             }
         }
         Ok(paths)
+    }
+
+    /// A slow mount of the directory itself must not hide an entry.
+    fn leads_to_hung_mount(&self, name: &Path) -> bool {
+        !mounts::is_responding(&self.path.join(name)) && mounts::is_responding(&self.path)
     }
 
     /// Follows a link.
