@@ -205,10 +205,14 @@ pub fn cleanup_main(mut args: impl Iterator<Item = OsString>) -> io::Result<()> 
         args.next().map(PathBuf::from).ok_or_else(|| io::Error::other("the directory is missing"))?;
     // The pipe closes when its last holder exits, for any reason.
     let _ = io::stdin().read_to_end(&mut Vec::new());
+    // The directory was removed already, or does not belong to a sandbox.
+    if !is_removable(&directory) {
+        return Ok(());
+    }
     let mut outcome = Ok(());
     for _ in 0..REMOVAL_TRIES {
-        // The directory was removed already, or does not belong to a sandbox.
-        if !is_removable(&directory) {
+        // A member that has just started can create its data directory after the mark is gone.
+        if !is_sandbox_directory(&directory) {
             return Ok(());
         }
         outcome = remove(&directory);
