@@ -113,7 +113,7 @@ pub struct MetricsSample {
 
 /// etcd computes the start time from the host's clock, which may be adjusted.
 /// Start times with a smaller difference belong to the same process.
-pub(crate) const SAME_START: Duration = Duration::from_secs(5);
+pub const SAME_START: Duration = Duration::from_secs(5);
 
 impl MetricsSample {
     /// Returns the round trip times to a peer since the start of the process.

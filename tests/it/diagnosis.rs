@@ -271,6 +271,14 @@ async fn frequent_leader_changes_are_found() {
     let counted = |view: &etcdtop::model::ClusterEvidence| {
         view.members.iter().filter_map(|m| m.metrics.as_ref()?.leader_changes).min().unwrap()
     };
+    // The start of a member explains an election in its first seconds.
+    let is_settled = |m: &etcdtop::model::MemberView| {
+        let times = m.metrics.as_ref().and_then(|metrics| metrics.started_at).zip(m.metrics_at);
+        times.is_some_and(|(start, scrape)| scrape > start + etcdtop::model::metrics::SAME_START * 2)
+    };
+    while view.leader.is_none() || !view.members.iter().all(is_settled) {
+        view = diagnosis_watch.next_view().await;
+    }
     let before = counted(&view);
     for _ in 0..4 {
         let leader = view.leader_view().unwrap();
