@@ -140,7 +140,9 @@ mod tests {
         {
             assert!(grammar.get_arguments().any(|arg| arg.get_long() == Some(flag)), "{flag}");
         }
-        for example in help.lines().filter(|line| line.starts_with("  etcdtop ")) {
+        let examples = help.lines().filter(|line| line.starts_with("  etcdtop ")).collect_vec();
+        assert_eq!(examples.len(), 2, "{help}");
+        for example in examples {
             grammar.clone().try_get_matches_from(example.split_whitespace()).unwrap();
         }
     }

@@ -194,7 +194,8 @@ fn contents_of_a_full_db_are_inferred_from_the_metrics() {
     assert_eq!(live[0].next.action(), Some(&Action::ShowSizes), "{live:#?}");
     assert_eq!(rules(&live), [RuleId::AlarmNospace]);
 
-    assert!(diagnosed(&filled(100, 10)).iter().all(|f| !f.next.to_string().contains("API server")));
+    let old = diagnosed(&filled(100, 10));
+    assert_eq!(old[0].next.action(), Some(&Action::Recover), "{old:#?}");
 }
 
 #[test]

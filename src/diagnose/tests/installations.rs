@@ -30,6 +30,7 @@ fn with_local_etcd(mut view: ClusterEvidence, etcd: LocalEtcd) -> ClusterEvidenc
 #[test]
 fn each_member_state_has_the_words_of_its_kind_and_host() {
     let mut texts = Vec::new();
+    let mut about_member = 0;
     let clusters = [clean(), leaderless(1), leaderless(0)];
     for (kind, state, cluster, is_learner) in
         iproduct!(InstallationKind::iter(), MemberState::iter(), clusters, [false, true])
@@ -49,6 +50,7 @@ fn each_member_state_has_the_words_of_its_kind_and_host() {
             for finding in diagnosed(&with_kind(view, kind)) {
                 let text = print(&finding);
                 if finding.key.member == id {
+                    about_member += 1;
                     let sends_away =
                         ["that host", "its host", "on 10.0.0.3"].iter().any(|word| text.contains(word));
                     assert!(!(is_local && sends_away), "{kind}, {state:?}: {text}");
@@ -59,6 +61,7 @@ fn each_member_state_has_the_words_of_its_kind_and_host() {
             }
         }
     }
+    assert!(about_member > 0);
     assert_fit(texts);
 }
 

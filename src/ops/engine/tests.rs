@@ -207,6 +207,9 @@ fn slow_members_are_defragmented() {
     for slow in [SimFault::SlowMetrics(3_000), SimFault::SlowStatus(2_000)] {
         let (end, log, _) = defragment_all(3, false, vec![(1, slow)]);
         assert_eq!((end, log.defragmented.len()), (OperationOutcome::Done, 3), "{slow:?}: {:?}", log.journal);
+        // The tests with random faults look for these words.
+        let done = log.journal.iter().filter(|l| l.contains("Defragment") && l.ends_with(" Done"));
+        assert_eq!(done.count(), 3, "{slow:?}: {:?}", log.journal);
     }
 }
 

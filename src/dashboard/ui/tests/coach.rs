@@ -136,7 +136,9 @@ fn coach_window_and_lab_menu_match_stored_screens() {
 /// The task and the missing goal are visible at every size from 80x24 on.
 #[test]
 fn task_and_missing_condition_are_always_visible() {
-    for (name, coach) in cases().into_iter().filter(|(_, c)| c.state == ScenarioState::Running) {
+    let running: Vec<_> = cases().into_iter().filter(|(_, c)| c.state == ScenarioState::Running).collect();
+    assert_eq!(running.len(), 5);
+    for (name, coach) in running {
         let mut s = with(coach.clone());
         for (width, height) in [(80, 24), (100, 30), (110, 24), (120, 40), (200, 50)] {
             let shown = text(&mut s, width, height);

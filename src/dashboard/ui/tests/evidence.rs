@@ -217,6 +217,7 @@ fn endpoint_has_one_place() {
 
 #[test]
 fn selected_event_is_whole_below_the_log_at_80_columns() {
+    let mut rows = 0;
     for (_, views) in FIXTURES {
         let mut s = state(&views());
         press(&mut s, "4");
@@ -224,8 +225,10 @@ fn selected_event_is_whole_below_the_log_at_80_columns() {
             let shown = text(&mut s, 80, 24);
             assert!(shown.split_whitespace().join(" ").contains(&row.text), "{shown}");
             press(&mut s, "k");
+            rows += 1;
         }
     }
+    assert!(rows > 0);
 }
 
 #[test]

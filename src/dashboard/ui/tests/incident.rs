@@ -220,7 +220,9 @@ fn no_step_names_a_plan_that_is_blocked() {
 
 #[test]
 fn nospace_has_no_second_finding_about_space() {
-    for view in incidents().into_iter().filter(|view| view.has_no_space()) {
+    let views: Vec<_> = incidents().into_iter().filter(|view| view.has_no_space()).collect();
+    assert_eq!(views.len(), 24);
+    for view in views {
         let s = state(&[view]);
         let about_space = s.shown.findings.iter().filter(|f| matches!(f.pane, Pane::Sizes(_)));
         assert_eq!(about_space.map(|f| f.key.rule).collect::<Vec<_>>(), [RuleId::AlarmNospace]);

@@ -131,7 +131,10 @@ fn narrow_overview_has_no_cut_value_and_no_empty_events() {
     let screens: Vec<_> = (16..60).map(|rows| text(&mut s, 80, rows)).collect();
     let notes: Vec<_> = screens.iter().flat_map(|s| s.lines()).filter(|l| l.starts_with(" fsync ")).collect();
     assert!(!notes.is_empty() && notes.iter().all(|l| !l.ends_with('…')), "{notes:#?}");
-    assert_eq!(screens.iter().find(|s| s.contains("EVENTS\n 1 Overview")), None);
+    let below_heading: Vec<_> =
+        screens.iter().filter_map(|s| s.lines().skip_while(|l| !l.starts_with(" EVENTS")).nth(1)).collect();
+    assert!(!below_heading.is_empty());
+    assert!(below_heading.iter().all(|l| !l.contains("1 Overview")), "{below_heading:#?}");
 }
 
 fn name_of(finding: &Finding) -> &str {

@@ -92,6 +92,7 @@ fn member_that_stays_silent_is_hung_and_is_not_to_be_restarted() {
         view.members[1].metrics_at = has_recent_scrape.then_some(view.at);
         assert_eq!(verdict_after(&mut s, view), expected, "{second} s");
         let mut critical = s.shown.findings.iter().filter(|f| f.severity == Severity::Critical);
+        assert_eq!(critical.clone().count() > 0, expected == VerdictKind::Degraded, "{second} s");
         assert!(critical.all(|f| f.next.to_string().contains("do not restart")), "{:#?}", s.shown.findings);
     }
 }
