@@ -257,14 +257,9 @@ async fn health_has_exit_codes_of_monitoring_plugins() {
     let output = run(&["health", "--endpoints", &endpoints, "-o", "json"]);
     assert_eq!(output.code, 0, "{}", output.all());
     let report = json(&output);
-    assert!(
-        report["members"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .all(|m| m["healthy"] == true && m["latency_ms"].is_number()),
-        "{report}"
-    );
+    let members = report["members"].as_array().unwrap();
+    assert_eq!(members.len(), 3, "{report}");
+    assert!(members.iter().all(|m| m["healthy"] == true && m["latency_ms"].is_number()), "{report}");
     // The leader keeps running, so there is no election. A warning is 1, and a lost quorum is 2.
     let leader = cluster.leader();
     for (follower, code) in (0..3).filter(|member| *member != leader).zip([1, 2]) {

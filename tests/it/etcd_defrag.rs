@@ -247,7 +247,9 @@ fn table_of_flags_names_only_flags_that_exist() {
     let mut grammar = Cli::grammar();
     grammar.build();
     let defrag = grammar.find_subcommand("defrag").unwrap();
-    for row in page.lines().filter(|line| line.starts_with("| `--")) {
+    let rows: Vec<_> = page.lines().filter(|line| line.starts_with("| `--")).collect();
+    assert!(rows.len() > 10, "{rows:?}");
+    for row in rows {
         let cell = row.split('|').nth(2).unwrap();
         for name in cell.split('`').filter_map(|word| word.strip_prefix("--")) {
             assert!(defrag.get_arguments().any(|flag| flag.get_long() == Some(name)), "{row}");

@@ -467,6 +467,7 @@ async fn commands_of_the_fleet_page_run() {
         assert_eq!(output.code, expected, "{line}: {}", output.all());
         assert!(!output.out.is_empty(), "{line}: {}", output.all());
     }
+    assert_eq!((blocks("json").len(), blocks("toml").len()), (1, 1));
     for document in blocks("json") {
         let report: Value = serde_json::from_str(document).unwrap();
         assert_eq!(exit_codes(&report).len(), 2);

@@ -235,7 +235,8 @@ fn scenario_can_be_restarted() {
     let etcd = WrappedEtcd::without_fsync();
     let mut p = etcd.pty(120, 40, &["lab", "tour"], &[]);
     p.wait("2 hints left");
-    let (first, before) = (members(p.pid()), directories(p.pid()));
+    let first = p.wait_for("three members", || Some(members(p.pid())).filter(|m| m.len() == 3));
+    let before = directories(p.pid());
     p.keys("A");
     p.wait("restart the scenario");
     // Select the last entry of the menu.

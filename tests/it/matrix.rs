@@ -30,7 +30,9 @@ async fn compare_status_with_etcdctl(version: &str) {
         (&reported["members_total"], &reported["members_ok"], &reported["can_lose"]),
         (&3.into(), &3.into(), &1.into())
     );
-    for member in reported["members"].as_array().unwrap() {
+    let members = reported["members"].as_array().unwrap();
+    assert_eq!(members.len(), 3, "{reported}");
+    for member in members {
         let endpoint = &member["endpoint"];
         let expected = expected.as_array().unwrap().iter().find(|t| &t["Endpoint"] == endpoint).unwrap();
         let s = &expected["Status"];

@@ -315,7 +315,7 @@ async fn replacement_that_ends_after_the_removal_prints_the_command_that_finishe
 
     follow_instructions(&mut cluster, index, &waiting);
     let done = job.expect_exit(0, &last_command(&waiting, &old)).await;
-    assert!(!done.err.contains("Finish the replacement"), "{}", done.err);
+    assert!(!done.err.to_lowercase().contains("finish the replacement"), "{}", done.err);
     let (new, is_learner) = listed(&cluster, index).unwrap();
     assert!(new != old && !is_learner);
 }

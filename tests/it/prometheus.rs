@@ -86,6 +86,7 @@ fn commands_of_a_lab_with_prometheus_work() {
     run("# a replay").wait(" REPLAY ");
     run("# the past on a second dashboard").wait("of history from Prometheus (lab)");
     let processes = children(lab.pid());
+    assert!(processes.len() > 3, "the members and Prometheus: {processes:?}");
     lab.send("\x03");
     assert!(lab.exit().success());
     wait_for("all processes to end", || {

@@ -81,7 +81,9 @@ fn prune_with_the_same_id(version: &str) {
     assert_eq!(cluster_id(&files[0]), cluster_id(&files[1]), "the ids should be equal");
     let prune = ["snapshot", "prune", "--keep-last", "1"];
     let plan = host.run(&[&prune[..], &["--dry-run", "-o", "json"]].concat());
-    for row in json(&plan).as_array().unwrap() {
+    let rows = json(&plan);
+    assert_eq!(rows.as_array().unwrap().len(), files.len(), "{rows}");
+    for row in rows.as_array().unwrap() {
         assert!(row["decision"].as_str().unwrap().contains("two clusters have its id"), "{row}");
     }
     let refused = host.run(&[&prune[..], &["--yes"]].concat());

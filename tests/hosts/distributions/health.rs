@@ -62,7 +62,7 @@ fn k0s_leader_is_maintained_alone_and_hosts_that_are_off_are_noticed() {
     let cluster = DistributionHosts::start(Distribution::K0s);
     let [leader, follower, other] = leader_first(&cluster);
     let healthy = follower.try_run("etcdtop diagnose --for 0s").expect_text("not checked: m");
-    assert!(!healthy.out.contains("running, but"), "{}", healthy.out);
+    assert!(!healthy.out.contains("although etcd runs there"), "{}", healthy.out);
     follower.run("ctl put a 1; ctl put a 2; etcdtop snapshot save; etcdtop compact --keep 0 --yes");
     defragment_own_member(leader, Distribution::K0s);
 

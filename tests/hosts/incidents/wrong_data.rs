@@ -126,7 +126,7 @@ fn wrong_data_directory_on_one_host_or_on_all_is_set_back() {
     diagnose(m1).expect("does not use its data", "--data-dir to /var/lib/etcd");
 
     let plan = m1.run("etcdtop member replace m1 --dry-run 2>&1");
-    assert!(plan.contains("m1 has valid files") && !plan.contains("Static pod"), "{plan}");
+    assert!(plan.contains("m1 has valid files") && !plan.contains("/etc/kubernetes/manifests"), "{plan}");
     m1.run(&format!("systemctl stop etcd; {UNDO_SETTING}"));
     diagnose(m1).expect("may no longer apply: member", "start it");
 

@@ -63,6 +63,7 @@ fn shift_back(file: &str, seconds: i64) -> String {
 /// Checks that `output` has a series for each selector in `text`, with all its labels and their values.
 #[track_caller]
 fn assert_selectors_match(text: &str, output: &str) {
+    assert!(text.contains("etcdtop_"), "no selector in {text}");
     for (at, _) in text.match_indices("etcdtop_").filter(|(at, _)| !text[..*at].ends_with(':')) {
         let (name, rest) =
             text[at..].split_at(text[at..].find(|c: char| c != '_' && !c.is_alphanumeric()).unwrap());
