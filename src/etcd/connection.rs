@@ -1,6 +1,7 @@
 //! A gRPC connection to one member, and the calls that only read.
 
 mod channel;
+mod client;
 mod token;
 
 use std::error::Error;
@@ -11,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Endpoint as TonicEndpoint;
 
 use self::channel::StreamChannel;
+use self::client::ReadOnly;
 use self::token::TokenRenewal;
 use super::connection_options::MIN_KEEPALIVE;
 use super::error::EtcdError;
@@ -39,7 +41,7 @@ pub struct KvHash {
 /// Each call has its own timeout. Dropping the future cancels the call.
 #[derive(Clone)]
 pub struct Connection {
-    client: Client,
+    pub(super) client: ReadOnly<Client>,
     renewal: TokenRenewal,
     last_error: LastError,
     certificate: Option<PeerCertificate>,
@@ -109,7 +111,7 @@ impl Dialer {
             login = login.with_user(user.name.clone(), user.password.expose()).with_auto_token_refresh(true);
         }
         let renewal = TokenRenewal::default();
-        let connecting = Client::from_channel(renewal.observe(channel), Some(login));
+        let connecting = ReadOnly::connect(renewal.observe(channel), login);
         let client = match timeout(options.command_timeout, connecting).await {
             Ok(Ok(client)) => client,
             Ok(Err(e)) => return Err(convert_error(e, &last_error)),
@@ -127,7 +129,7 @@ impl Connection {
 
     /// Calls `Maintenance.Status`, which the member answers without Raft.
     pub async fn status(&self, limit: Duration) -> Result<MemberStatus, EtcdError> {
-        let reply = self.call(limit, self.maintenance().status()).await?;
+        let reply = self.call(limit, self.client.maintenance().status()).await?;
         let header = reply
             .header()
             .ok_or_else(|| EtcdError::NotEtcd { reason: "a Status response without a header".into() })?;
@@ -154,7 +156,7 @@ impl Connection {
     /// Reads `Cluster.MemberList` from this member's own copy (not linearizable), so it works without a
     /// quorum.
     pub async fn members(&self, limit: Duration) -> Result<Vec<ListedMember>, EtcdError> {
-        let reply = self.call(limit, self.cluster_client().member_list()).await?;
+        let reply = self.call(limit, self.client.cluster().member_list()).await?;
         let members = reply.members().iter().map(|m| ListedMember {
             id: MemberId(m.id()),
             name: UntrustedText::from(m.name()),
@@ -173,7 +175,7 @@ impl Connection {
         let started = Instant::now();
         loop {
             let left = limit.saturating_sub(started.elapsed());
-            match self.call(left, self.kv().get("health", Some(options.clone()))).await {
+            match self.call(left, self.client.kv().get("health", Some(options.clone()))).await {
                 Ok(_) | Err(EtcdError::PermissionDenied) => return Ok(started.elapsed()),
                 // An election is running. The read can be repeated.
                 Err(EtcdError::Rpc { message, .. })
@@ -191,7 +193,7 @@ impl Connection {
     /// Fails with [`EtcdError::WrongMember`] behind a proxy that sends each call to another member.
     pub(crate) async fn status_after_read(&self, limit: Duration) -> Result<MemberStatus, EtcdError> {
         let options = marked_read().with_keys_only();
-        let read = self.call(limit, self.kv().get("health", Some(options))).await?;
+        let read = self.call(limit, self.client.kv().get("health", Some(options))).await?;
         let status = self.status(limit).await?;
         if read.header().is_none_or(|h| h.member_id() != status.member_id.0) {
             return Err(EtcdError::WrongMember { found: status.member_id, cluster: status.cluster_id });
@@ -202,7 +204,7 @@ impl Connection {
     /// Returns the number of keys at a revision, by a linearizable count.
     pub(crate) async fn count_keys(&self, at: Revision, limit: Duration) -> Result<u64, EtcdError> {
         let options = marked_read().with_all_keys().with_count_only().with_revision(at.0);
-        let reply = self.call(limit, self.kv().get([0_u8], Some(options))).await?;
+        let reply = self.call(limit, self.client.kv().get([0_u8], Some(options))).await?;
         Ok(u64::try_from(reply.count()).unwrap_or_default())
     }
 
@@ -216,7 +218,7 @@ impl Connection {
     ) -> Result<Option<KeyRecord>, EtcdError> {
         if let Some(known) = known {
             let options = marked_read().with_keys_only().with_serializable();
-            let reply = self.call(limit, self.kv().get(known.key.as_slice(), Some(options))).await?;
+            let reply = self.call(limit, self.client.kv().get(known.key.as_slice(), Some(options))).await?;
             let is_same = reply.header().is_some_and(|h| ClusterId(h.cluster_id()) == known.cluster)
                 && reply.kvs().first().is_some_and(|kv| kv.mod_revision() == known.revision.0);
             if is_same {
@@ -239,13 +241,13 @@ impl Connection {
             .with_keys_only()
             .with_limit(RECORDS_PAGE.into())
             .with_serializable();
-        let keys = self.call(limit, self.kv().get(prefix, Some(first))).await?;
+        let keys = self.call(limit, self.client.kv().get(prefix, Some(first))).await?;
         let cluster = keys.header().map_or(ClusterId(0), |h| ClusterId(h.cluster_id()));
         let mut oldest_first: Vec<_> = keys.kvs().iter().filter(|kv| kv.lease() == 0).collect();
         oldest_first.sort_by_key(|kv| kv.mod_revision());
         for key in oldest_first {
             let options = marked_read().with_serializable();
-            let found = self.call(limit, self.kv().get(key.key(), Some(options))).await?;
+            let found = self.call(limit, self.client.kv().get(key.key(), Some(options))).await?;
             // From 3.7 on, only a read with the value returns the lease.
             if let Some(kv) = found.kvs().first().filter(|kv| kv.lease() == 0) {
                 return Ok(Some(KeyRecord {
@@ -261,7 +263,7 @@ impl Connection {
 
     /// Reads from this member's own copy (serializable), so it works without a quorum.
     pub(crate) async fn get_key(&self, key: &[u8], limit: Duration) -> Result<Option<StoredKey>, EtcdError> {
-        let mut client = self.kv().max_decoding_message_size(MAX_VALUE_RESPONSE);
+        let mut client = self.client.kv().max_decoding_message_size(MAX_VALUE_RESPONSE);
         let reply = self.call(limit, client.get(key, Some(marked_read().with_serializable()))).await?;
         Ok(reply.kvs().first().map(|kv| StoredKey {
             key: kv.key().to_vec(),
@@ -281,18 +283,18 @@ impl Connection {
 
     /// Calls `Auth.UserList`, which needs a quorum and the role root.
     pub(crate) async fn users(&self, limit: Duration) -> Result<Vec<UntrustedText>, EtcdError> {
-        let reply = self.call(limit, self.client.auth_client().user_list()).await?;
+        let reply = self.call(limit, self.client.auth().user_list()).await?;
         Ok(reply.users().iter().map(UntrustedText::new).collect())
     }
 
     /// Calls `Auth.UserGet` and `Auth.RoleGet`. They need a quorum, and for another user the role root.
     pub(crate) async fn user_roles(&self, user: &str, limit: Duration) -> Result<Vec<UserRole>, EtcdError> {
         let mut roles = Vec::new();
-        for name in self.call(limit, self.client.auth_client().user_get(user)).await?.roles() {
+        for name in self.call(limit, self.client.auth().user_get(user)).await?.roles() {
             let mut role = UserRole { name: UntrustedText::new(name), permissions: Vec::new() };
             // A user can have the role root although no such role was added.
             if name != "root" {
-                let reply = self.call(limit, self.client.auth_client().role_get(name)).await?;
+                let reply = self.call(limit, self.client.auth().role_get(name)).await?;
                 role.permissions.extend(reply.permissions().iter().map(|permission| KeyPermission {
                     can_read: permission.get_type() != PermissionType::Write as i32,
                     can_write: permission.get_type() != PermissionType::Read as i32,
@@ -308,7 +310,7 @@ impl Connection {
     /// Calls `Maintenance.HashKV` up to `revision`, where 0 means the newest.
     /// The member reads all of its keys.
     pub async fn hash_kv(&self, revision: Revision, limit: Duration) -> Result<KvHash, EtcdError> {
-        let reply = self.call(limit, self.maintenance().hash_kv(revision.0)).await?;
+        let reply = self.call(limit, self.client.maintenance().hash_kv(revision.0)).await?;
         let header = reply.header();
         Ok(KvHash {
             member: header.map_or(MemberId(0), |h| MemberId(h.member_id())),
@@ -336,38 +338,9 @@ impl Connection {
         Ok(self)
     }
 
-    /// Runs a call if the permit belongs to the cluster that responds here.
-    pub(super) async fn call_with_permit<T>(
-        &self,
-        permit: &Permit,
-        limit: Duration,
-        call: impl Future<Output = Result<T, etcd_client::Error>>,
-    ) -> Result<T, EtcdError> {
-        if !permit.covers(self.cluster) {
-            let reason = "the confirmed plan is for another cluster".to_owned();
-            return Err(EtcdError::Unreachable { reason }.not_sent());
-        }
-        self.call(limit, call).await
-    }
-
-    pub(super) fn kv(&self) -> etcd_client::KvClient {
-        self.client.kv_client()
-    }
-
-    pub(super) fn cluster_client(&self) -> etcd_client::ClusterClient {
-        self.client.cluster_client()
-    }
-
-    pub(super) fn leases(&self) -> etcd_client::LeaseClient {
-        self.client.lease_client()
-    }
-
-    pub(super) fn watch(&self) -> etcd_client::WatchClient {
-        self.client.watch_client()
-    }
-
-    pub(super) fn maintenance(&self) -> etcd_client::MaintenanceClient {
-        self.client.maintenance_client()
+    /// Returns the client that can change the cluster, if the permit belongs to the cluster that responds here.
+    pub(super) fn unlock(&self, permit: &Permit) -> Result<&Client, EtcdError> {
+        self.client.unlock(permit, self.cluster)
     }
 
     pub(super) async fn call<T>(

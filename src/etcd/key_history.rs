@@ -102,14 +102,14 @@ struct PastReader<'a> {
 
 impl PastReader<'_> {
     async fn read(&self, revision: i64) -> Result<Option<KeyValue>, EtcdError> {
-        let mut kv = self.connection.kv().max_decoding_message_size(MAX_MESSAGE);
+        let mut kv = self.connection.client.kv().max_decoding_message_size(MAX_MESSAGE);
         let options = marked_read().with_serializable().with_revision(revision);
         Ok(self.connection.call(self.limit, kv.get(self.key, Some(options))).await?.take_kvs().pop())
     }
 
     /// The member answers from its index in memory.
     async fn has_key_at(&self, revision: i64) -> Result<bool, EtcdError> {
-        let mut kv = self.connection.kv();
+        let mut kv = self.connection.client.kv();
         let options = marked_read().with_serializable().with_count_only().with_revision(revision);
         Ok(self.connection.call(self.limit, kv.get(self.key, Some(options))).await?.count() > 0)
     }

@@ -27,7 +27,7 @@ pub(crate) enum Consistency {
 impl Connection {
     /// Returns the new revision.
     pub(crate) async fn put(&self, permit: &Permit, key: &str, value: &[u8]) -> Result<Revision, EtcdError> {
-        let reply = self.call_with_permit(permit, LIMIT, self.kv().put(key, value, None)).await?;
+        let reply = self.call(LIMIT, self.unlock(permit)?.kv_client().put(key, value, None)).await?;
         Ok(Revision(reply.header().map_or(0, ResponseHeader::revision)))
     }
 
@@ -38,7 +38,7 @@ impl Connection {
         key: &str,
         value: &str,
     ) -> Result<(), EtcdError> {
-        self.call_with_permit(permit, Duration::from_secs(30), self.kv().put(key, value, None))
+        self.call(Duration::from_secs(30), self.unlock(permit)?.kv_client().put(key, value, None))
             .await
             .map(drop)
     }
@@ -53,7 +53,7 @@ impl Connection {
     ) -> Result<bool, EtcdError> {
         let is_unchanged = Compare::mod_revision(key, CompareOp::Equal, mod_revision.0);
         let txn = Txn::new().when([is_unchanged]).and_then([TxnOp::put(key, value, None)]);
-        Ok(self.call_with_permit(permit, Duration::from_secs(30), self.kv().txn(txn)).await?.succeeded())
+        Ok(self.call(Duration::from_secs(30), self.unlock(permit)?.kv_client().txn(txn)).await?.succeeded())
     }
 
     /// Returns the value and the revision of its put, or `None` if the key does not exist.
@@ -64,18 +64,18 @@ impl Connection {
     ) -> Result<Option<(UntrustedText, Revision)>, EtcdError> {
         let options =
             (consistency == Consistency::Serializable).then(|| GetOptions::new().with_serializable());
-        Ok(self.call(LIMIT, self.kv().get(key, options)).await?.kvs().first().map(text_and_revision))
+        Ok(self.call(LIMIT, self.client.kv().get(key, options)).await?.kvs().first().map(text_and_revision))
     }
 
     /// Returns the new revision.
     pub(crate) async fn delete(&self, permit: &Permit, key: &str) -> Result<Revision, EtcdError> {
-        let reply = self.call_with_permit(permit, LIMIT, self.kv().delete(key, None)).await?;
+        let reply = self.call(LIMIT, self.unlock(permit)?.kv_client().delete(key, None)).await?;
         Ok(Revision(reply.header().map_or(0, ResponseHeader::revision)))
     }
 
     /// Reads all keys with this prefix and their values in one call, only to cause load.
     pub(crate) async fn read_and_discard(&self, prefix: &str) -> Result<(), EtcdError> {
-        self.call(LIMIT, self.kv().get(prefix, Some(GetOptions::new().with_prefix()))).await.map(drop)
+        self.call(LIMIT, self.client.kv().get(prefix, Some(GetOptions::new().with_prefix()))).await.map(drop)
     }
 }
 
@@ -110,7 +110,7 @@ impl LabWatch {
         revision: i64,
     ) -> Result<Self, EtcdError> {
         let connection = dialer.connect(endpoint).await?;
-        let mut client = connection.watch();
+        let mut client = connection.client.watch();
         let options = WatchOptions::new().with_prefix().with_start_revision(revision);
         let stream = connection.call(LIMIT, client.watch(prefix, Some(options))).await?;
         Ok(Self { _client: client, stream })

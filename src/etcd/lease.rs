@@ -60,7 +60,8 @@ impl Connection {
     /// Calls `Lease.LeaseGrant`. `ttl` is rounded down to whole seconds.
     pub(crate) async fn grant_lease(&self, permit: &Permit, ttl: Duration) -> Result<LeaseId, EtcdError> {
         let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
-        let granted = self.call_with_permit(permit, LOCK_TIMEOUT, self.leases().grant(seconds, None)).await?;
+        let granted =
+            self.call(LOCK_TIMEOUT, self.unlock(permit)?.lease_client().grant(seconds, None)).await?;
         Ok(LeaseId(granted.id()))
     }
 
@@ -73,7 +74,9 @@ impl Connection {
         lease: LeaseId,
     ) -> Result<(), EtcdError> {
         let options = PutOptions::new().with_lease(lease.0);
-        self.call_with_permit(permit, PUT_TIMEOUT, self.kv().put(key, value, Some(options))).await.map(drop)
+        self.call(PUT_TIMEOUT, self.unlock(permit)?.kv_client().put(key, value, Some(options)))
+            .await
+            .map(drop)
     }
 
     /// Puts the key with a new lease, if the key does not exist or if `may_replace` accepts its value.
@@ -92,7 +95,7 @@ impl Connection {
                 .when([condition])
                 .and_then([TxnOp::put(KEY, value, Some(PutOptions::new().with_lease(lease.0)))])
                 .or_else([TxnOp::get(KEY, None)]);
-            let reply = match self.call_with_permit(permit, LOCK_TIMEOUT, self.kv().txn(put)).await {
+            let reply = match self.call(LOCK_TIMEOUT, self.unlock(permit)?.kv_client().txn(put)).await {
                 Ok(reply) if reply.succeeded() => {
                     let revision = reply.header().map_or(0, etcd_client::ResponseHeader::revision);
                     return Ok(LockResult::Ours(lease, Revision(revision)));
@@ -132,12 +135,12 @@ impl Connection {
     ) -> Result<(), EtcdError> {
         let put = TxnOp::put(KEY, value, Some(PutOptions::new().with_lease(lease.0)));
         let txn = Txn::new().when([Compare::lease(KEY, CompareOp::Equal, lease.0)]).and_then([put]);
-        self.call_with_permit(permit, LOCK_TIMEOUT, self.kv().txn(txn)).await.map(drop)
+        self.call(LOCK_TIMEOUT, self.unlock(permit)?.kv_client().txn(txn)).await.map(drop)
     }
 
     /// Returns the value of [`KEY`], if it exists. The read needs a quorum.
     pub async fn lock_value(&self, limit: Duration) -> Result<Option<String>, EtcdError> {
-        let reply = self.call(limit, self.kv().get(KEY, None)).await?;
+        let reply = self.call(limit, self.client.kv().get(KEY, None)).await?;
         Ok(reply.kvs().first().map(|kv| String::from_utf8_lossy(kv.value()).into_owned()))
     }
 
@@ -145,7 +148,7 @@ impl Connection {
     /// It is also true if etcd has compacted that revision.
     pub async fn had_lock(&self, value: &str, revision: Revision) -> Result<bool, EtcdError> {
         let then = GetOptions::new().with_revision(revision.0);
-        match self.call(LOCK_TIMEOUT, self.kv().get(KEY, Some(then))).await {
+        match self.call(LOCK_TIMEOUT, self.client.kv().get(KEY, Some(then))).await {
             Ok(reply) => Ok(reply.kvs().first().is_some_and(|kv| kv.value() == value.as_bytes())),
             Err(error) if error.is_compacted() => Ok(true),
             Err(error) if error.is_future_revision() => Ok(false),
@@ -162,29 +165,30 @@ impl Connection {
     /// Returns the time until the lock expires, or `None` if the cluster is not locked.
     pub(crate) async fn lock_seconds_left(&self) -> Result<Option<i64>, EtcdError> {
         let seconds_left = async {
-            let reply = self.kv().get(KEY, None).await?;
+            let reply = self.client.kv().get(KEY, None).await?;
             let Some(lease) = reply.kvs().first().map(etcd_client::KeyValue::lease) else { return Ok(None) };
-            self.leases().time_to_live(lease, None).await.map(|reply| Some(reply.ttl()))
+            self.client.leases().time_to_live(lease, None).await.map(|reply| Some(reply.ttl()))
         };
         self.call(LOCK_TIMEOUT, seconds_left).await
     }
 
     /// Returns whether the lease still existed.
     pub(crate) async fn renew_lock(&self, permit: &Permit, lease: LeaseId) -> Result<bool, EtcdError> {
+        let client = self.unlock(permit)?;
         let renewed = async {
             // This call already waits for the first response.
-            match self.leases().keep_alive(lease.0).await {
+            match client.lease_client().keep_alive(lease.0).await {
                 Ok(_) => Ok(true),
                 Err(Error::LeaseKeepAliveError(reason)) if reason.contains("lease not found") => Ok(false),
                 Err(e) => Err(e),
             }
         };
-        self.call_with_permit(permit, LOCK_TIMEOUT, renewed).await
+        self.call(LOCK_TIMEOUT, renewed).await
     }
 
     /// Deletes the keys of the lease. A lease that is gone already is no error.
     pub(crate) async fn revoke_lease(&self, permit: &Permit, lease: LeaseId) -> Result<(), EtcdError> {
-        match self.call_with_permit(permit, LOCK_TIMEOUT, self.leases().revoke(lease.0)).await {
+        match self.call(LOCK_TIMEOUT, self.unlock(permit)?.lease_client().revoke(lease.0)).await {
             Ok(_) | Err(EtcdError::Rpc { code: tonic::Code::NotFound, .. }) => Ok(()),
             Err(error) => Err(error),
         }
@@ -193,7 +197,7 @@ impl Connection {
     /// The member must be the leader: no other member counts down, so only the leader knows which leases
     /// expire first. `limit` applies to each call.
     pub(crate) async fn lease_list(&self, limit: Duration) -> Result<LeaseList, EtcdError> {
-        let all = self.call(limit, self.leases().leases()).await?;
+        let all = self.call(limit, self.client.leases().leases()).await?;
         let at = Timestamp::now();
         let first = all.leases().iter().take(MAX_LEASES).map(|lease| self.lease_view(lease.id(), limit));
         let first = try_join_all(first).await?.into_iter().flatten().collect();
@@ -207,12 +211,12 @@ impl Connection {
         except: Option<LeaseId>,
         limit: Duration,
     ) -> Result<Option<Duration>, EtcdError> {
-        let all = self.call(limit, self.leases().leases()).await?;
+        let all = self.call(limit, self.client.leases().leases()).await?;
         let ids =
             all.leases().iter().map(etcd_client::LeaseStatus::id).filter(|id| Some(LeaseId(*id)) != except);
         let calls: Vec<_> = ids
             .take(MAX_SEARCHED_LEASES)
-            .map(|id| async move { self.call(limit, self.leases().time_to_live(id, None)).await })
+            .map(|id| async move { self.call(limit, self.client.leases().time_to_live(id, None)).await })
             .collect();
         let replies = try_join_all(calls).await?;
         // A lease that has expired since has the time 0.
@@ -222,7 +226,7 @@ impl Connection {
 
     /// Returns `None` if the lease does not exist any more.
     async fn lease_view(&self, lease: i64, limit: Duration) -> Result<Option<LeaseView>, EtcdError> {
-        let mut leases = self.leases();
+        let mut leases = self.client.leases();
         let with_keys = Some(LeaseTimeToLiveOptions::new().with_keys());
         let (reply, has_keys) = match self.call(limit, leases.time_to_live(lease, with_keys)).await {
             Err(error) if error.is_too_large() => {

@@ -62,10 +62,9 @@ fn has_test_value(response: &TxnOpResponse) -> bool {
 impl Connection {
     async fn change<T>(
         &self,
-        permit: &Permit,
         call: impl Future<Output = Result<T, etcd_client::Error>>,
     ) -> Result<(), EtcdError> {
-        self.call_with_permit(permit, CALL_TIMEOUT, call).await.map(drop)
+        self.call(CALL_TIMEOUT, call).await.map(drop)
     }
 
     /// Calls `KV.Compact` with `physical`, which returns when the old revisions are removed from this
@@ -78,18 +77,18 @@ impl Connection {
         limit: Duration,
     ) -> Result<(), EtcdError> {
         let options = CompactionOptions::new().with_physical();
-        self.call_with_permit(permit, limit, self.kv().compact(revision.0, Some(options))).await.map(drop)
+        self.call(limit, self.unlock(permit)?.kv_client().compact(revision.0, Some(options))).await.map(drop)
     }
 
     /// Calls `Maintenance.Defragment`. The member answers no other call until it is done.
     /// After [`EtcdError::Timeout`] and [`EtcdError::ConnectionLost`] the member goes on.
     pub async fn defragment(&self, permit: &Permit, limit: Duration) -> Result<(), EtcdError> {
-        self.call_with_permit(permit, limit, self.maintenance().defragment()).await.map(drop)
+        self.call(limit, self.unlock(permit)?.maintenance_client().defragment()).await.map(drop)
     }
 
     /// Calls `Maintenance.MoveLeader`. This member must be the leader. etcd has no timeout of its own for it.
     pub async fn move_leader(&self, permit: &Permit, to: MemberId) -> Result<(), EtcdError> {
-        self.change(permit, self.maintenance().move_leader(to.0)).await
+        self.change(self.unlock(permit)?.maintenance_client().move_leader(to.0)).await
     }
 
     /// Calls `Cluster.MemberAdd`. A voter counts for the quorum before it has started. A learner does not, so
@@ -101,12 +100,12 @@ impl Connection {
         is_learner: bool,
     ) -> Result<(), EtcdError> {
         let options = is_learner.then(|| MemberAddOptions::new().with_is_learner());
-        self.change(permit, self.cluster_client().member_add(peer_urls, options)).await
+        self.change(self.unlock(permit)?.cluster_client().member_add(peer_urls, options)).await
     }
 
     /// Calls `Cluster.MemberPromote`. A follower forwards it to the leader.
     pub(crate) async fn promote_learner(&self, permit: &Permit, id: MemberId) -> Result<(), EtcdError> {
-        self.change(permit, self.cluster_client().member_promote(id.0)).await
+        self.change(self.unlock(permit)?.cluster_client().member_promote(id.0)).await
     }
 
     /// Calls `Cluster.MemberUpdate`. etcd does not check whether the quorum survives it.
@@ -116,12 +115,12 @@ impl Connection {
         id: MemberId,
         peer_urls: &[String],
     ) -> Result<(), EtcdError> {
-        self.change(permit, self.cluster_client().member_update(id.0, peer_urls)).await
+        self.change(self.unlock(permit)?.cluster_client().member_update(id.0, peer_urls)).await
     }
 
     /// Calls `Cluster.MemberRemove`. etcd never accepts this id again.
     pub(crate) async fn remove_member(&self, permit: &Permit, id: MemberId) -> Result<(), EtcdError> {
-        self.change(permit, self.cluster_client().member_remove(id.0)).await
+        self.change(self.unlock(permit)?.cluster_client().member_remove(id.0)).await
     }
 
     /// Calls `Maintenance.Alarm DEACTIVATE` for one alarm of one member. It needs a quorum.
@@ -133,9 +132,9 @@ impl Connection {
         limit: Duration,
     ) -> Result<(), EtcdError> {
         let (kind, options) = alarm_arguments(of, kind);
-        let mut maintenance = self.maintenance();
+        let mut maintenance = self.unlock(permit)?.maintenance_client();
         let call = maintenance.alarm(AlarmAction::Deactivate, kind, Some(options));
-        self.call_with_permit(permit, limit, call).await.map(drop)
+        self.call(limit, call).await.map(drop)
     }
 
     /// Puts a test key and deletes it, which proves that writes work.
@@ -148,7 +147,7 @@ impl Connection {
             .when([absent])
             .and_then([TxnOp::put(key, TEST_VALUE, None)])
             .or_else([TxnOp::get(key, None)]);
-        let reply = self.call_with_permit(permit, CALL_TIMEOUT, self.kv().txn(put)).await;
+        let reply = self.call(CALL_TIMEOUT, self.unlock(permit)?.kv_client().txn(put)).await;
         let reply = reply.map_err(|error| match error {
             EtcdError::Rpc { code, .. } if error.is_no_space() => {
                 let message =
@@ -164,10 +163,10 @@ impl Connection {
             }
             // An earlier test left the key. That is not a proof, so the test runs again.
             let put = Txn::new().when([has_our_value.clone()]).and_then([TxnOp::put(key, TEST_VALUE, None)]);
-            self.change(permit, self.kv().txn(put)).await?;
+            self.change(self.unlock(permit)?.kv_client().txn(put)).await?;
         }
         let delete = Txn::new().when([has_our_value]).and_then([TxnOp::delete(key, None)]);
-        self.change(permit, self.kv().txn(delete)).await.map_err(|error| match error {
+        self.change(self.unlock(permit)?.kv_client().txn(delete)).await.map_err(|error| match error {
             EtcdError::Rpc { code, message } => {
                 EtcdError::Rpc { code, message: format!("{message}; the key {key} is left behind") }
             }
@@ -203,7 +202,7 @@ impl Connection {
     }
 
     async fn read_to_delete(&self, start: &[u8], options: GetOptions) -> Result<StoredKeys, EtcdError> {
-        let mut kv = self.kv().max_decoding_message_size(MAX_VALUE_RESPONSE);
+        let mut kv = self.client.kv().max_decoding_message_size(MAX_VALUE_RESPONSE);
         let reply = self.call(DELETE_TIMEOUT, Box::pin(kv.get(start, Some(options)))).await?;
         let keys = reply.kvs().iter().map(|kv| ListedKey {
             name: kv.key().to_vec(),
@@ -233,7 +232,7 @@ impl Connection {
         let is_unchanged =
             Compare::mod_revision(start, CompareOp::Less, since.0.saturating_add(1)).with_range(end);
         let txn = Txn::new().when([is_unchanged]).and_then([TxnOp::delete(start, range)]);
-        let reply = self.call_with_permit(permit, DELETE_TIMEOUT, self.kv().txn(txn)).await?;
+        let reply = self.call(DELETE_TIMEOUT, self.unlock(permit)?.kv_client().txn(txn)).await?;
         Ok(match reply.op_responses().pop() {
             Some(TxnOpResponse::Delete(reply)) => Some(u64::try_from(reply.deleted()).unwrap_or_default()),
             _ => None,
@@ -242,7 +241,7 @@ impl Connection {
 
     /// Calls `Maintenance.Snapshot`. It changes nothing, so it needs no permit.
     pub async fn snapshot(&self, limit: Duration) -> Result<SnapshotStream, EtcdError> {
-        let stream = self.call(limit, self.maintenance().snapshot()).await?;
+        let stream = self.call(limit, self.client.maintenance().snapshot()).await?;
         Ok(SnapshotStream { stream, from: self.clone() })
     }
 }

@@ -1,6 +1,6 @@
 //! The right to change a cluster. Every changing call needs a [`Permit`]. Only two places create one: the
 //! confirmation of a plan (`ops::plan::guard`) and the lab for its own cluster.
-//! `tests/it/architecture.rs` checks that.
+//! `clippy.toml` forbids it elsewhere.
 
 use crate::model::ClusterId;
 

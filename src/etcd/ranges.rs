@@ -42,7 +42,7 @@ impl Connection {
             0 => options.with_count_only(),
             _ => options.with_keys_only().with_limit(max_keys.into()),
         };
-        let mut kv = self.kv().max_decoding_message_size(MAX_MESSAGE);
+        let mut kv = self.client.kv().max_decoding_message_size(MAX_MESSAGE);
         let reply = self.call(limit, kv.get(range.start, Some(options))).await?;
         let first_keys = reply.kvs().iter().map(|kv| kv.key().to_vec()).collect();
         Ok(KeyPage { count: u64::try_from(reply.count()).unwrap_or_default(), first_keys })
@@ -57,7 +57,7 @@ impl Connection {
         limit: Duration,
     ) -> Result<Vec<Bytes>, EtcdError> {
         let options = GetOptions::new().with_range(range.end).with_serializable().with_limit(max_keys.into());
-        let mut kv = self.kv().max_decoding_message_size(MAX_MESSAGE);
+        let mut kv = self.client.kv().max_decoding_message_size(MAX_MESSAGE);
         let reply = self.call(limit, kv.get(range.start, Some(options))).await?;
         Ok(reply.kvs().iter().map(|kv| Bytes((kv.key().len() + kv.value().len()) as u64)).collect())
     }
@@ -73,7 +73,7 @@ impl Connection {
     ) -> Result<(WriteStream, Revision), EtcdError> {
         // Without fragments, the delete of a large prefix is one message with all its keys.
         let options = WatchOptions::new().with_prefix().with_fragment();
-        let mut client = self.watch().max_decoding_message_size(MAX_MESSAGE);
+        let mut client = self.client.watch().max_decoding_message_size(MAX_MESSAGE);
         let sent_at = jiff::Timestamp::now();
         let stream = self.call(limit, client.watch(prefix, Some(options))).await?;
         let mut stream = WriteStream { stream, id: 0, from: Box::new(self.clone()) };
@@ -90,7 +90,7 @@ impl Connection {
         limit: Duration,
     ) -> Result<Option<Vec<u8>>, EtcdError> {
         let options = marked_read().with_serializable().with_revision(write.revision.0.saturating_sub(1));
-        let mut kv = self.kv().max_decoding_message_size(MAX_MESSAGE);
+        let mut kv = self.client.kv().max_decoding_message_size(MAX_MESSAGE);
         match self.call(limit, kv.get(&*write.key, Some(options))).await {
             Ok(reply) => Ok(reply.kvs().first().map(|kv| kv.value().to_vec())),
             Err(error) if error.is_compacted() => Ok(None),

@@ -1,5 +1,5 @@
-//! Rules for the code that the compiler does not check: which module can use which,  that each call
-//! that changes a cluster needs a permit, and that generated pages are up to date.
+//! Rules that no type or lint can check: which module can use which, how tests start etcdtop, and that
+//! generated pages are up to date.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -281,66 +281,5 @@ fn each_screen_is_in_the_table_of_screens() {
         let ActionId::Show(screen) = action.id else { continue };
         let row = format!("| `{}` | {screen:?} |", action.keys[0]);
         assert!(page.contains(&row), "docs/reference/screens.md needs a row that starts with {row}");
-    }
-}
-
-/// Permits to change a cluster are created in two places: by the guard for a confirmed plan, and by the lab for its cluster.
-#[test]
-fn only_guard_and_lab_create_permits() {
-    for (constructor, files) in [
-        ("Permit::granted(", &["src/ops/plan/guard.rs"][..]),
-        ("Permit::for_lab(", &["src/lab/clients/load.rs"]),
-    ] {
-        let users: Vec<_> = sources(&root().join("src"))
-            .into_iter()
-            .filter(|f| fs::read_to_string(f).unwrap().contains(constructor))
-            .map(|f| f.strip_prefix(root()).unwrap().display().to_string())
-            .collect();
-        assert_eq!(users, files, "{constructor}");
-    }
-    // Each function that calls a changing method of etcd needs a permit.
-    let callers = ["mutate.rs", "lease.rs", "lab_client.rs", "ranges.rs", "key_history.rs"];
-    for file in callers {
-        let text = fs::read_to_string(root().join("src/etcd").join(file)).unwrap();
-        for call in [
-            ".put(",
-            ".delete(",
-            ".txn(",
-            ".compact(",
-            ".defragment(",
-            ".move_leader(",
-            ".member_add(",
-            ".member_promote(",
-            ".member_update(",
-            ".member_remove(",
-            ".alarm(",
-            ".grant(",
-            ".revoke(",
-        ] {
-            for (at, _) in text.match_indices(call) {
-                let function = &text[text[..at].rfind("async fn ").unwrap()..at];
-                assert!(function.contains("&Permit"), "{file}: {call} without a permit in {function}");
-            }
-        }
-    }
-    for file in sources(&root().join("src"))
-        .iter()
-        .filter(|f| !callers.iter().any(|n| f.ends_with(format!("etcd/{n}"))))
-    {
-        let text = fs::read_to_string(file).unwrap();
-        let uses = |call: &str| text.contains(call) && !file.ends_with("etcd/connection.rs");
-        assert!(
-            !text.contains("AlarmAction")
-                && !uses("maintenance_client()")
-                && !uses(".kv()")
-                && !uses(".maintenance()")
-                && !uses("cluster_client()")
-                && !uses("lease_client()")
-                && !uses(".leases()")
-                && !uses("auth_client()")
-                && !uses("kv_client()"),
-            "{}: calls that change a cluster belong in etcd/mutate.rs",
-            file.display()
-        );
     }
 }

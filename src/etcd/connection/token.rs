@@ -16,6 +16,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, service_fn};
 
 use super::channel::StreamChannel;
+use super::client::ReadOnly;
 use crate::host::log::own_calls::{PendingCall, record_refusal};
 use crate::model::units::time_between;
 
@@ -72,7 +73,7 @@ impl TokenRenewal {
 
     /// Waits only if the old token is of no use, because a login needs a quorum.
     /// If the login fails, etcd-client repeats it when the member refuses the token.
-    pub(super) async fn renew_if_due(&self, client: &Client, limit: Duration) {
+    pub(super) async fn renew_if_due(&self, client: &ReadOnly<Client>, limit: Duration) {
         let now = Timestamp::now();
         let Some(lifetime) = self.state().lifetime.take_if(|lifetime| lifetime.renew_at <= now) else {
             return;

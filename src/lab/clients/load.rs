@@ -114,6 +114,7 @@ pub(crate) fn is_load_key(key: &str) -> bool {
 }
 
 /// Returns the right to change the cluster of the lab. It cannot reach a configured cluster.
+#[expect(clippy::disallowed_methods, reason = "the lab has started this cluster")]
 pub(in crate::lab) const fn permit() -> Permit {
     Permit::for_lab()
 }

@@ -37,6 +37,7 @@ impl ConfirmedPlan {
         &self.0
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the user has confirmed the plan")]
     pub(in crate::ops) const fn permit(&self) -> Permit {
         Permit::granted(self.0.cluster)
     }
