@@ -4,7 +4,8 @@
 //! Findings print the choice. A restore and `recover quorum` compare their request with it.
 //! `member replace` does that if it runs on the host of the member, because only that host has the evidence.
 //!
-//! No other module chooses between copies of the data. `tests/it/sides.rs` checks that.
+//! No other module chooses between copies of the data. So `replace_step` is private, and `clippy.toml` forbids
+//! `stop_advice` where no reason is given.
 
 mod advice;
 mod choice;

@@ -73,7 +73,6 @@ mod routine_jobs;
 mod same_id;
 mod scrape;
 mod second_save;
-mod sides;
 mod snapshot;
 mod snapshot_directory;
 mod states;

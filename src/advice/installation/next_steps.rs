@@ -47,6 +47,7 @@ impl Installation {
 
     /// Returns the next step if NOSPACE ends the program that has etcd built in.
     /// No member then runs long enough for a repair.
+    #[expect(clippy::disallowed_methods, reason = "all members stop, and all data stays")]
     pub fn no_space_exit_advice(&self) -> Option<NextStep> {
         let row = self.row();
         let run_alone = self.stop_advice().then(self.steps(row.run_alone?, &[])).on("each server");

@@ -27,7 +27,7 @@ pub struct InstallationRow {
     /// The next step if something stops etcd again and again.
     pub find_stopper: Steps,
     /// etcd must stay stopped after this step.
-    pub stop: Steps,
+    pub(super) stop: Steps,
     /// Undoes `stop`.
     pub start: Steps,
     /// Replaces `start` for a static pod whose manifest is in place.

@@ -9,6 +9,7 @@ use super::copies::{
     copy_first, diagnose_again, diagnose_members, diagnose_on, labels, list_copies, search_files,
     search_members,
 };
+use super::members::stop_etcd_step;
 use super::sides::{Side, may_have_removed, running_peers, started_members};
 use crate::advice::installation::Procedure;
 use crate::advice::installation::Procedure::{RecoverQuorum, Restore};
@@ -165,7 +166,7 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
 fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep {
     let own = &evidence.own;
     let installation = &own.setup.installation;
-    let stop = installation.stop_advice();
+    let stop = stop_etcd_step(installation);
     let disable = stop.clone().then(installation.by_owner("disable it", "keep it stopped"));
     let start = advise_start(own);
     let first_stop = if must_stop(evidence) { stop.clone() } else { NextStep::default() };
@@ -242,7 +243,7 @@ fn advise_managed_member(evidence: &RepairEvidence, repair: &Repair, loss: &str)
     let own = &evidence.own;
     let installation = &own.setup.installation;
     let replace = installation.manual(Procedure::Replace)?;
-    let stop = installation.stop_advice();
+    let stop = stop_etcd_step(installation);
     let next = match repair {
         Repair::Replace(peer) => stop.then(format!("replace it with the data of {}{loss}", peer.label())),
         Repair::Join(peer) => stop.then(format!("let it join the cluster of {}{loss}", peer.label())),
@@ -290,7 +291,7 @@ pub fn advise_revert(setup: &OwnSetup, previous: PreviousDb) -> NextStep {
     let place = quoted_path(setup.copy_directory.as_deref().unwrap_or(Path::new("/var/tmp")));
     let next =
         NextStep::shell("install bbolt 1.4 or later, or copy it from a host that has Go", INSTALL_BBOLT)
-            .then(setup.installation.stop_advice())
+            .then(stop_etcd_step(&setup.installation))
             .then(NextStep::shell("go to a new directory", format!("cd \"$(mktemp -d {place}/bbolt.XXXX)\"")))
             .then(NextStep::shell(
                 "copy the db without its newest transaction",
@@ -453,9 +454,10 @@ fn stop_on(evidence: &RepairEvidence, names: &str) -> NextStep {
     match installation.container {
         _ if names.is_empty() => NextStep::default(),
         Some(_) => NextStep::from("stop etcd").on(names),
-        None => Installation { unit: installation.shared_unit(), ..installation.kind.into() }
-            .stop_advice()
-            .on(names),
+        None => {
+            stop_etcd_step(&Installation { unit: installation.shared_unit(), ..installation.kind.into() })
+                .on(names)
+        }
     }
 }
 
@@ -477,7 +479,7 @@ fn stop_steps(evidence: &RepairEvidence, source: &RepairSource) -> NextStep {
         running.partition(|p| p.side == Side::Own && p.etcd.revision.is_some());
     let [first, last] = [first, last].map(|group| stop_on(evidence, &labels(group.iter().map(|p| p.peer))));
     let others = first.then(last);
-    let own = installation.stop_advice().on("this host");
+    let own = stop_etcd_step(installation).on("this host");
     stop_silent_members(evidence).then(match source {
         None if is_static_pod => others,
         None if evidence.own.data.may_start() && !evidence.has_lost_data() => others.then(own),

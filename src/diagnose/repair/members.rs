@@ -7,6 +7,7 @@ use super::copies::diagnose_on;
 use crate::advice::copy_table::CopyRow;
 use crate::advice::installation::Procedure;
 use crate::advice::next_step::{Means, NextStep};
+use crate::model::installation::Installation;
 use crate::model::text::quoted_path;
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterEvidence, MemberView};
@@ -33,6 +34,11 @@ fn member_row(view: &ClusterEvidence, m: &MemberView) -> CopyRow {
 
 pub(super) fn key_count(m: &MemberView) -> Option<u64> {
     m.metrics.as_ref()?.keys
+}
+
+#[expect(clippy::disallowed_methods, reason = "this module chooses between the copies")]
+pub(super) fn stop_etcd_step(installation: &Installation) -> NextStep {
+    installation.stop_advice()
 }
 
 /// Returns the step that gives a member the data of the others. `text` is such as `replace it`.

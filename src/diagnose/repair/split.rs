@@ -1,7 +1,7 @@
 //! Members that run in different clusters, as the polls and the log show them.
 
 use super::copies::diagnose_on;
-use super::members::{list_members, replace_step};
+use super::members::{list_members, replace_step, stop_etcd_step};
 use crate::advice::copy_table::CopyRow;
 use crate::advice::installation::Procedure;
 use crate::advice::next_step::{Means, NextStep};
@@ -70,7 +70,7 @@ pub fn advise_on_lone_member(
     let mut rows = list_members(view);
     rows.push(CopyRow::new("former members", Some(change.before.revision), "seen earlier: not checked"));
     NextStep::from("continue only if its former members still run with your data")
-        .then(installation.stop_advice().on(name))
+        .then(stop_etcd_step(&installation).on(name))
         .then(installation.repair_step(Procedure::Replace, "replace it", replace))
         .with_copies(rows)
 }

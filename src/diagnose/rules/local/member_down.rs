@@ -179,6 +179,7 @@ pub fn needs_repair(input: &Evidence<'_>) -> bool {
     })
 }
 
+#[expect(clippy::disallowed_methods, reason = "the data stays, and diagnose::repair gives the next step")]
 fn advise_on_lost_data(input: &Evidence<'_>, etcd: &LocalEtcd) -> NextStep {
     if let Some((evidence, choice)) = choose(input) {
         return advise(&evidence, &choice);

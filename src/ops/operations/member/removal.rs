@@ -49,6 +49,7 @@ impl PlanBuilder<'_> {
     /// A member without data crashes while the leader talks to it. After its removal it starts as an empty
     /// cluster that accepts writes, if its `--initial-cluster` names only itself. That is so for the first
     /// member of kubeadm.
+    #[expect(clippy::disallowed_methods, reason = "the user has asked to remove this member")]
     pub(super) fn stop_check(&mut self, m: &MemberView) {
         if !has_started(m) {
             return;

@@ -283,6 +283,7 @@ impl RestoreChecks {
         }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the user has asked to restore this member")]
     fn check_etcd_is_stopped(&mut self, restore: &MemberRestore) {
         let process = restore.data.process_id().map(|pid| format!(" (process {pid})")).unwrap_or_default();
         let problem = format!("etcd runs on this data directory{process}");
