@@ -26,3 +26,4 @@ pub use error::PrometheusError;
 pub use fleet::{FleetDiagnosis, PARALLEL_QUERIES, ScrapedFleet, fleet_queries};
 pub use past::{PAST_SPANS, PastReader, PastRecording};
 pub use search::{find_cluster, find_only_cluster};
+pub use targets::METRICS;

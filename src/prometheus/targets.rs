@@ -18,8 +18,8 @@ use crate::model::text::shortened;
 use crate::model::units::time_between;
 use crate::model::{MemberId, Revision};
 
-/// Names that [`metrics::parse`] and [`read_sample`] know.
-const METRICS: &str = "up|grpc_server_handled_total|process_(start_time_seconds|resident_memory_bytes|open_fds|max_fds|cpu_seconds_total)\
+/// Names that [`metrics::parse`] and `read_sample` know.
+pub const METRICS: &str = "up|grpc_server_handled_total|process_(start_time_seconds|resident_memory_bytes|open_fds|max_fds|cpu_seconds_total)\
     |go_goroutines|etcd_debugging_lease_(granted|revoked)_total|etcd_server_(health_failures|slow_read_indexes_total)\
     |etcd_cluster_version|etcd_server_(has_leader|is_leader|is_learner|id|version|quota_backend_bytes\
     |leader_changes_seen_total|proposals_(committed_total|applied_total|pending|failed_total)|slow_apply_total|heartbeat_send_failures_total)\

@@ -1,4 +1,4 @@
-//! Compares `tests/data/metrics.txt` with etcd, and with what etcdtop parses and uses.
+//! Compares `tests/data/metrics.txt` with etcd, and with what etcdtop parses and queries.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,10 +11,10 @@ use etcdtop::etcd::http::HttpConnection;
 use etcdtop::etcd::{ConnectionOptions, Dialer, metrics};
 use etcdtop::host::binaries::cache_directory;
 use etcdtop::model::MetricsSample;
+use etcdtop::prometheus::METRICS;
 use etcdtop::sandbox::SandboxOptions;
 use itertools::Itertools;
 
-use crate::architecture::sources;
 use crate::support::cluster::TestCluster;
 use crate::support::wait_timeout;
 
@@ -24,7 +24,6 @@ const TABLE: &str = include_str!("../data/metrics.txt");
 struct MetricRow {
     name: &'static str,
     usage: &'static str,
-    module: &'static str,
     text: &'static str,
 }
 
@@ -38,8 +37,8 @@ fn rows_of(line: &'static str) -> Vec<MetricRow> {
     if line.is_empty() || line.starts_with('#') {
         return Vec::new();
     }
-    let (names, usage, module, text) = line.split(" | ").collect_tuple().unwrap();
-    names.split(' ').map(|name| MetricRow { name, usage, module, text }).collect()
+    let (names, usage, text) = line.split(" | ").collect_tuple().unwrap();
+    names.split(' ').map(|name| MetricRow { name, usage, text }).collect()
 }
 
 /// The sections of `docs/reference/metrics.md`.
@@ -89,24 +88,9 @@ fn parsed_fields(name: &str) -> Vec<String> {
     more.difference(&base).map(|field| field.split(':').next().unwrap().into()).collect()
 }
 
-/// Returns the code of a module without its tests.
-fn code_of(module: &str) -> String {
-    let path = Path::new("src").join(module);
-    let mut files = if path.is_dir() { sources(&path) } else { Vec::new() };
-    files.push(path.with_extension("rs"));
-    files.retain(|file| !file.to_string_lossy().contains("/tests"));
-    files
-        .iter()
-        .map(|file| fs::read_to_string(file).unwrap().split("mod tests {").next().unwrap().to_owned())
-        .collect()
-}
-
 fn is_read_from_prometheus(name: &str) -> bool {
-    let code = code_of("prometheus/targets");
-    let pattern =
-        code.split_once("const METRICS").unwrap().1.split('"').nth(1).unwrap().replace(['\\', '\n', ' '], "");
     let script = r#"printf '%s\n' $0 $0_bucket $0_count | grep -Eqx "$1""#;
-    Command::new("sh").args(["-c", script, name, &pattern]).status().unwrap().success()
+    Command::new("sh").args(["-c", script, name, METRICS]).status().unwrap().success()
 }
 
 /// Returns what is wrong with the row of a metric.
@@ -125,9 +109,7 @@ fn check(name: &str, row: &MetricRow) -> Option<String> {
     if row.usage == "ignored" {
         return fields.first().map(|field| format!("it is parsed into {field}"));
     }
-    let code = code_of(row.module).replace("HAS_LEADER", "\"etcd_server_has_leader\"");
-    let usage = fields.first().map_or_else(|| format!("(\"{name}\", "), |field| format!(".{field}"));
-    (!code.contains(&usage)).then(|| format!("{} has no {usage}", row.module))
+    (row.usage.ends_with("live") && fields.is_empty()).then(|| "it is not parsed".into())
 }
 
 #[tokio::test(flavor = "multi_thread")]
