@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "make test-rest: slow"]
+    #[ignore = "make test-all: slow"]
     fn last_hour_is_kept_with_what_was_known_at_its_start() {
         let mut recent = RecentRecording::default();
         assert!(recent.open().is_err(), "no view yet");
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "make test-rest: slow"]
+    #[ignore = "make test-all: slow"]
     fn memory_is_limited_and_oldest_views_are_dropped() {
         let mut recent = RecentRecording::default();
         for second in 0..1_500 {

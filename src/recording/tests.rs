@@ -93,7 +93,7 @@ proptest! {
     #![proptest_config(crate::testing::stored_cases(400))]
     /// Each entry that can be read must be one that was written.
     #[test]
-    #[ignore = "make test-rest: slow"]
+    #[ignore = "make test-all: slow"]
     fn damage_creates_no_false_entries(at in any::<prop::sample::Index>(), bit in 0..8_u8, more in prop::option::of(any::<prop::sample::Index>())) {
         let entries: Vec<_> = sample_recording().into_iter().skip(60).step_by(7).collect();
         let mut bytes = encode(&entries).to_vec();

@@ -63,7 +63,7 @@ async fn paused_reader_gets_the_whole_output() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn blocked_output_delays_neither_timeout_nor_signal() {
     let cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 100);

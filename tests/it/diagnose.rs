@@ -13,7 +13,7 @@ use crate::support::cluster::{TestCluster, program};
 use crate::support::pty::Pty;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn diagnose_prints_table_and_json() {
     let cluster = TestCluster::start(SandboxOptions {
         members: 1,

@@ -119,7 +119,7 @@ async fn full_quota_and_failed_requests_are_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn watchers_of_a_client_that_does_not_read_are_found() {
     let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
@@ -128,7 +128,8 @@ async fn watchers_of_a_client_that_does_not_read_are_found() {
         stream.message().await.unwrap();
         stream.watch("fill/0", None).await.unwrap();
     }
-    puts(&client(&cluster).await, 20, 1, 10 << 10).await;
+    // After a second put, etcd would count the slow watchers again. That count can miss most of them, and then stays.
+    puts(&client(&cluster).await, 1, 1, 200 << 10).await;
     diagnosis_watch.wait_for_finding("slow_watchers", |_| true).await;
     drop(stream);
     diagnosis_watch.wait_resolved("slow_watchers").await;
@@ -235,7 +236,7 @@ async fn member_with_different_data_is_found_by_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn fragmented_and_skipped_members_are_found() {
     let cluster = TestCluster::new().await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
@@ -326,7 +327,7 @@ impl Drop for StopOnDrop {
 
 /// Simulates a slow disk: the test suspends the member during an fsync, and etcd measures a long fsync.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn slow_disk_is_found_before_its_member_fails() {
     let spec = SandboxOptions {
         // With this flag etcd measures requests.
@@ -377,7 +378,7 @@ async fn slow_disk_is_found_before_its_member_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn cut_peer_connection_is_found() {
     let (proxies, peers) = peer_proxies().await;
     let cluster = TestCluster::start(SandboxOptions { peers, ..SandboxOptions::default() }).await;
@@ -401,7 +402,7 @@ async fn cut_peer_connection_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn learner_and_mixed_versions_are_found() {
     let mut cluster = TestCluster::with_version("3.5").await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
@@ -453,7 +454,7 @@ async fn expiring_certificate_is_found_until_it_is_renewed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn many_revisions_are_found_until_a_compaction() {
     let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);

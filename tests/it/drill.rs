@@ -94,7 +94,7 @@ async fn drill_that_finds_damage_marks_the_snapshot() {
 }
 
 #[test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 fn drill_error_names_old_etcd_and_full_disk() {
     let cache = tempfile::tempdir().unwrap();
     std::fs::create_dir(cache.path().join("etcd")).unwrap();

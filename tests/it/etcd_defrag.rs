@@ -181,7 +181,7 @@ const EXAMPLES: &[(&str, &str, ExpectedMembers)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn examples_of_etcd_defrag_have_the_documented_effect() {
     let mut test = ComparedCluster::start().await;
     let job = JobHost::new("");

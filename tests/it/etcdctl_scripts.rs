@@ -16,7 +16,7 @@ fn words(text: &str) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: etcd 3.5"]
+#[ignore = "make test-all: etcd 3.5"]
 async fn endpoint_status_prints_the_values_of_etcdctl() {
     let cluster = TestCluster::new().await;
     cluster.etcdctl(&["put", "a", "b"]);

@@ -233,7 +233,7 @@ fn follower(view: &ClusterEvidence) -> MemberId {
 
 /// Causes each fault on the defragmented member, on the leader, and on another follower.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn faults_during_a_defragmentation_give_a_known_outcome() {
     let mut test = ProxiedCluster::start(SandboxOptions::default()).await;
     fill(&test.cluster, 16, 1, 512);
@@ -277,7 +277,7 @@ fn write_revisions(cluster: &TestCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn faults_during_a_compaction_give_a_known_outcome() {
     // With ten revisions in a batch and ten milliseconds between batches, the compaction takes some seconds.
     let extra_args = vec!["--compaction-batch-limit=10".into()];
@@ -332,7 +332,7 @@ async fn check_leader_move(test: &mut ProxiedCluster, role: usize, fault: Member
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn faults_during_a_leader_move_give_a_known_outcome() {
     let mut test = ProxiedCluster::start(SandboxOptions::default()).await;
     for fault in ALL_FAULTS {
@@ -346,7 +346,7 @@ async fn faults_during_a_leader_move_give_a_known_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn faults_during_a_snapshot_leave_no_invalid_file() {
     let mut test = ProxiedCluster::start(SandboxOptions::default()).await;
     fill(&test.cluster, 24, 1, 512);
@@ -403,7 +403,7 @@ async fn faults_during_a_snapshot_leave_no_invalid_file() {
 
 /// The leader gets a fault when the recovery from NOSPACE disarms the alarm, and when it tests a write.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn faults_during_a_recovery_give_a_known_outcome() {
     let quota = Some(Bytes(16 << 20));
     let mut test = ProxiedCluster::start(SandboxOptions { quota, ..SandboxOptions::default() }).await;

@@ -105,7 +105,7 @@ fn raw_bytes_are_refused_on_a_terminal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 async fn printed_secret_equals_the_object_of_the_api_server() {
     let (cluster, secret) = (start(1).await, real_object("Secret"));
     put(&cluster, &secret.key, &secret.value).await;
@@ -114,7 +114,7 @@ async fn printed_secret_equals_the_object_of_the_api_server() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 async fn snapshot_has_a_deleted_object_until_the_compaction() {
     let cluster = start(1).await;
     let etcdctl = |args: &[&str]| wait_for("etcdctl", || cluster.try_etcdctl(args).ok());

@@ -461,7 +461,7 @@ async fn terminal_run_asks_for_confirmation_and_shows_progress() {
 
 /// When the terminal is closed, for example after a lost SSH connection, the current step still finishes.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: script"]
+#[ignore = "make test-all: script"]
 async fn closed_terminal_stops_rolling_defragmentation_after_the_step() {
     let cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 100);

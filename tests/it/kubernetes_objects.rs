@@ -89,7 +89,7 @@ fn metadata_and_manager_match_the_api_server() {
 }
 
 #[test]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 fn yaml_matches_the_api_server() {
     let objects = readable_objects();
     let mut documents = objects.iter().map(|real| {
@@ -110,7 +110,7 @@ fn yaml_matches_the_api_server() {
 }
 
 #[test]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 fn kubectl_reads_each_text_unchanged() {
     let characters = "an1 \n\t:#-\"\\=\u{a0}\u{85}".chars();
     let short = (1..=3).flat_map(|n| vec![characters.clone(); n].into_iter().multi_cartesian_product());

@@ -213,7 +213,7 @@ fn scenario_can_be_solved_in_the_dashboard() {
 
 /// With seed 0, m2 has the slow network. m1 and m3 measure the long round trips.
 #[test]
-#[ignore = "make test-rest: etcd measures a round trip only every 30 s"]
+#[ignore = "make test-all: etcd measures a round trip only every 30 s"]
 fn round_trips_mark_only_the_slow_member() {
     let _reservation = reserve_blocking(3);
     let etcd = WrappedEtcd::without_fsync();

@@ -112,7 +112,7 @@ async fn late_move_goes_to_another_voter_if_its_target_has_died() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn late_move_works_on_older_versions() {
     for version in ["3.5", "3.6"] {
         Box::pin(check_late_move(version)).await;
@@ -121,7 +121,7 @@ async fn late_move_works_on_older_versions() {
 
 /// The etcd 3.4 of the tests is older than 3.4.31.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn leader_that_could_revoke_live_leases_stays() {
     let cluster = TestCluster::with_version("3.4").await;
     cluster.etcdctl(&["lease", "grant", "600"]);
@@ -129,7 +129,7 @@ async fn leader_that_could_revoke_live_leases_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: needs root"]
+#[ignore = "make test-all: needs root"]
 async fn leader_stays_without_a_lease_and_the_next_plan_knows_its_stall() {
     let cluster = TestCluster::new().await;
     let leader = cluster.leader();
@@ -145,7 +145,7 @@ async fn leader_stays_without_a_lease_and_the_next_plan_knows_its_stall() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: needs root"]
+#[ignore = "make test-all: needs root"]
 async fn leader_stays_if_the_flag_says_so() {
     let cluster = TestCluster::new().await;
     cluster.etcdctl(&["lease", "grant", "600"]);
@@ -153,7 +153,7 @@ async fn leader_stays_if_the_flag_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: needs root"]
+#[ignore = "make test-all: needs root"]
 async fn leader_stays_if_a_certificate_authenticates_without_a_password() {
     let certs = TestCerts::new();
     let cluster =
@@ -170,7 +170,7 @@ async fn leader_stays_if_a_certificate_authenticates_without_a_password() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: needs root"]
+#[ignore = "make test-all: needs root"]
 async fn move_without_a_response_is_sent_once_and_does_not_fail_the_run() {
     let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
     cluster.etcdctl(&["lease", "grant", "600"]);

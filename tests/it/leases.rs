@@ -50,7 +50,7 @@ async fn check_list(version: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn list_of_50_000_leases_is_bounded() {
     let cluster = start(1, None).await;
     let leases = client(&cluster).await.lease_client();

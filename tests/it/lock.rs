@@ -228,7 +228,7 @@ async fn lock_outlives_long_defragmentation_of_leader() {
 
 /// The same with the real time to live of the lock. This takes more than two minutes.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn lock_with_default_ttl_outlives_long_defragmentation_of_leader() {
     Box::pin(check_lock_during_long_defragmentation(lock::TTL)).await;
 }

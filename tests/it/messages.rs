@@ -22,7 +22,7 @@ fn each_message_of_the_newest_etcd_has_a_cause() {
 }
 
 #[test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 fn each_message_of_older_etcd_has_a_cause() {
     for version in ["3.4", "3.5-patched", "3.6"] {
         assert_complete(version);

@@ -174,25 +174,25 @@ async fn lose_and_restore_cluster_twice(version: &str, nights: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn cluster_of_3_4_is_restored_twice_from_nightly_snapshots() {
     Box::pin(lose_and_restore_cluster_twice("3.4", NIGHTS_ON_OLDER_VERSIONS)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn cluster_of_3_5_is_restored_twice_from_nightly_snapshots() {
     Box::pin(lose_and_restore_cluster_twice("3.5", NIGHTS_ON_OLDER_VERSIONS)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn cluster_of_3_6_is_restored_twice_from_nightly_snapshots() {
     Box::pin(lose_and_restore_cluster_twice("3.6", NIGHTS_ON_OLDER_VERSIONS)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn cluster_of_3_7_is_restored_twice_from_nightly_snapshots() {
     Box::pin(lose_and_restore_cluster_twice("3.7", ALL_NIGHTS)).await;
 }

@@ -249,7 +249,7 @@ fn read_only_mode_refuses_changes_and_names_the_setting() {
 
 /// etcdtop finishes the running step, writes it to the journal, and exits.
 #[test]
-#[ignore = "make test-rest: script"]
+#[ignore = "make test-all: script"]
 fn closed_terminal_ends_operation_after_the_step() {
     let test = OperationTest::behind_proxies();
     let env = test.env();
@@ -448,7 +448,7 @@ fn snapshot_survives_suspension_and_is_resumed_after_kill() {
 }
 
 #[test]
-#[ignore = "make test-rest: user namespaces"]
+#[ignore = "make test-all: user namespaces"]
 fn full_disk_fails_the_snapshot_and_leaves_no_file() {
     let test = OperationTest::behind_a_proxy();
     fill(&test.cluster, 16, 1, 512);
@@ -473,7 +473,7 @@ fn full_disk_fails_the_snapshot_and_leaves_no_file() {
 }
 
 #[test]
-#[ignore = "make test-rest: user namespaces"]
+#[ignore = "make test-all: user namespaces"]
 fn defragmentation_runs_while_the_disk_of_the_journal_is_full() {
     let test = OperationTest::new();
     let journals = test.home.path().join("etcdtop");
@@ -493,7 +493,7 @@ fn defragmentation_runs_while_the_disk_of_the_journal_is_full() {
 }
 
 #[test]
-#[ignore = "make test-rest: user namespaces"]
+#[ignore = "make test-all: user namespaces"]
 fn job_prints_one_event_for_a_full_disk_under_the_journal() {
     let test = OperationTest::start(SandboxOptions { members: 1, ..SandboxOptions::default() });
     let script = r#"mount -t tmpfs -o size=64k,mode=700 none "$XDG_STATE_HOME" || exit

@@ -15,7 +15,7 @@ use std::process::{Command, Output};
 use etcdtop::cli::Cli;
 use etcdtop::host::binaries::cache_directory;
 
-use crate::support::require_test_rest;
+use crate::support::require_ignored;
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -50,7 +50,7 @@ fn in_path(program: &str) -> Option<PathBuf> {
 
 /// A program from the cache of `tools/scripts/fetch-tools`, or else from `PATH`.
 pub fn tool(program: &str) -> PathBuf {
-    require_test_rest(program);
+    require_ignored(program);
     let fetched = cache_directory().join(program).join("bin").join(program);
     if fetched.is_file() {
         return fetched;

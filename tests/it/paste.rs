@@ -100,7 +100,7 @@ fn held_keys_and_fast_typing_over_a_slow_link_work() {
 
 /// Otherwise a delayed etcdtop reads the last letter and the Enter key together, and treats them as a paste.
 #[test]
-#[ignore = "make test-rest: script"]
+#[ignore = "make test-all: script"]
 fn typing_waits_for_a_slow_reader_in_a_second_terminal() {
     let slow_reader = "stty raw; echo ready; sleep 0.5; exec cat";
     let mut p = Pty::program(80, 24, "script", &["-q", "-c", slow_reader, "/dev/null"], &[]);

@@ -17,12 +17,12 @@ use crate::support::process::children;
 use crate::support::pty::Pty;
 use crate::support::series::{GeneratedSeries, MetricsServer, ServerKind};
 use crate::support::wrapped_etcd::WrappedEtcd;
-use crate::support::{require_test_rest, wait_for};
+use crate::support::{require_ignored, wait_for};
 
 pub const SERVERS: [ServerKind; 2] = [ServerKind::Prometheus, ServerKind::VictoriaMetrics];
 
 pub async fn start_with(kind: ServerKind, series: &GeneratedSeries, config: &str) -> MetricsServer {
-    require_test_rest("Prometheus");
+    require_ignored("Prometheus");
     MetricsServer::start(kind, series, config, &[], &program()).await
 }
 
@@ -70,7 +70,7 @@ pub fn replay_last_hour(url: &str, args: &[&str]) -> Pty {
 }
 
 #[test]
-#[ignore = "make test-rest: Prometheus"]
+#[ignore = "make test-all: Prometheus"]
 fn commands_of_a_lab_with_prometheus_work() {
     let _reservation = reserve_blocking(3);
     let program = etcdtop::lab::find_tool("prometheus").unwrap();

@@ -156,7 +156,7 @@ async fn run_sequence(seed: u64, tally: &mut Tally) -> Result<usize, String> {
 
 /// `FAULT_SEEDS` is one seed, or a range such as `1-200`. The default seeds have a restore, and killed and hung members.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow; make test-faults runs 200 seeds"]
+#[ignore = "make test-all: slow; make test-faults runs 200 seeds"]
 async fn sequences_do_no_harm() {
     let seeds = std::env::var("FAULT_SEEDS").unwrap_or_else(|_| "11-13".into());
     let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
@@ -180,7 +180,7 @@ async fn sequences_do_no_harm() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: tests a test"]
+#[ignore = "make test-all: tests a test"]
 async fn each_check_finds_its_harm() {
     let mut site = Site::start().await;
     site.check_writes().await.unwrap();

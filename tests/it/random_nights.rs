@@ -202,7 +202,7 @@ async fn play(seed: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn no_sequence_of_nights_loses_the_snapshot_before_a_drop() {
     for seed in 0..std::env::var("NIGHT_SEEDS").map_or(3, |count| count.parse().unwrap()) {
         Box::pin(play(seed)).await;

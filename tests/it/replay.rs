@@ -220,7 +220,7 @@ fn recording_without_a_view_is_removed() {
 }
 
 #[test]
-#[ignore = "make test-rest: user namespaces"]
+#[ignore = "make test-all: user namespaces"]
 fn full_disk_ends_only_the_recording() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let cluster = runtime.block_on(TestCluster::new());

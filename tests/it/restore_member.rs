@@ -342,7 +342,7 @@ fn interrupted_restore_continues_and_keeps_old_data_owner_and_mode() {
 }
 
 #[test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 fn etcdutl_of_another_release_is_refused() {
     let host = RestoreHost::without_cluster();
     host.install_etcdutl("3.5", "");

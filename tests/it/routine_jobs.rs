@@ -273,7 +273,7 @@ async fn metadata_file_is_not_writable() {
 
 /// Without its capabilities, root cannot enter that directory, like any other user.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: root"]
+#[ignore = "make test-all: root"]
 async fn home_of_another_user() {
     let setup = Setup { launcher: &["setpriv", "--bounding-set=-all"], ..Setup::single().await };
     fs::set_permissions(&setup.home, PermissionsExt::from_mode(0o700)).unwrap();
@@ -282,7 +282,7 @@ async fn home_of_another_user() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: root"]
+#[ignore = "make test-all: root"]
 async fn directories_and_link_of_another_user() {
     let setup = Setup { own_flags: "--metrics-file=exporter/job.prom", ..Setup::single().await };
     fs::rename(setup.path("backup"), setup.path("disk")).unwrap();

@@ -101,7 +101,7 @@ fn prune_keeps_snapshots_of_another_cluster_with_the_same_id() {
 }
 
 #[test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 fn prune_keeps_snapshots_of_another_cluster_with_the_same_id_on_3_4() {
     prune_with_the_same_id("3.4");
 }

@@ -124,7 +124,7 @@ async fn snapshot_of_etcdctl_under_a_used_name_is_not_damaged() {
 
 /// A PID namespace hides etcd. It looks like a whole host if its second process has the name of the kernel's thread.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: user namespaces"]
+#[ignore = "make test-all: user namespaces"]
 async fn disk_is_spared_only_where_etcd_may_run() {
     let host = SavingHost::new().await;
     fill(&host.cluster, 8, 1, 512);

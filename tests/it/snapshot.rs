@@ -130,7 +130,7 @@ async fn fill_all_buckets(cluster: &TestCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn million_changes_are_counted_as_in_etcdutl() {
     const PUTS: usize = 1_000_000;
     let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
@@ -160,25 +160,25 @@ async fn million_changes_are_counted_as_in_etcdutl() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn status_of_3_4_snapshots_is_the_same_as_of_etcdutl() {
     check_release("3.4").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn status_of_3_5_snapshots_is_the_same_as_of_etcdutl() {
     check_release("3.5").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn status_of_3_6_snapshots_is_the_same_as_of_etcdutl() {
     check_release("3.6").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn status_of_3_7_snapshots_is_the_same_as_of_etcdutl() {
     check_release("3.7").await;
 }
@@ -298,7 +298,7 @@ type FileEdit = Box<dyn Fn(&mut Vec<u8>)>;
 
 /// `docs/guides/snapshots.md` recommends `verify` because of these cases.
 #[test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 fn verify_finds_damage_that_etcdutl_misses() {
     const PAGE: usize = 4096;
     let original = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/snapshot-3.6.db")).unwrap();

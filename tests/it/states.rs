@@ -269,25 +269,25 @@ async fn check_all_states(version: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn each_member_state_is_shown_on_3_4() {
     check_all_states("3.4").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn each_member_state_is_shown_on_3_5() {
     check_all_states("3.5").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn each_member_state_is_shown_on_3_6() {
     check_all_states("3.6").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn each_member_state_is_shown_on_3_7() {
     check_all_states("3.7").await;
 }

@@ -39,7 +39,7 @@ fn stored_metadata_is_read_and_written_unchanged() {
 }
 
 #[test]
-#[ignore = "make test-rest: python3"]
+#[ignore = "make test-all: python3"]
 fn python_reader_in_the_documentation_reads_a_recording() {
     let docs =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/recording-format.md"))

@@ -58,7 +58,7 @@ pub fn wait_for<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
 }
 
 /// Panics unless ignored tests are running. So `make test` cannot depend on this tool, even if the machine has it.
-pub fn require_test_rest(tool: &str) {
+pub fn require_ignored(tool: &str) {
     let is_rest = std::env::args().any(|arg| arg == "--ignored" || arg == "--include-ignored");
     assert!(is_rest, "make test has no {tool}: mark this test with #[ignore]");
 }

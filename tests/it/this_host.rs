@@ -125,7 +125,7 @@ async fn check_full_disk(version: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: user namespaces"]
+#[ignore = "make test-all: user namespaces"]
 async fn full_disk_is_a_warning_for_a_new_leader_and_stops_no_backup() {
     let member = ContainedMember::start(NEWEST, 2).await;
     let job = JobHost::new(member.cluster.endpoints_text());
@@ -140,13 +140,13 @@ async fn full_disk_is_a_warning_for_a_new_leader_and_stops_no_backup() {
 const LONG_TIMEOUT: &str = "--command-timeout=60s";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: user namespaces"]
+#[ignore = "make test-all: user namespaces"]
 async fn full_disk_blocks_defragmentation_until_a_recovery_has_compacted_enough() {
     check_full_disk(NEWEST).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn full_disk_with_other_versions() {
     for version in ["3.4", "3.5", "3.6"] {
         check_full_disk(version).await;

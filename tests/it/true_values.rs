@@ -124,7 +124,7 @@ fn won_terms(cluster: &TestCluster) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn crashes_of_the_leader_are_counted_as_in_the_log() {
     let mut cluster = TestCluster::new().await;
     let mut watch = diagnosis_watch(&cluster);
@@ -148,7 +148,7 @@ async fn crashes_of_the_leader_are_counted_as_in_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: Prometheus"]
+#[ignore = "make test-all: Prometheus"]
 async fn burst_ends_and_its_values_agree_with_prometheus_and_etcdctl() {
     let cluster = single_member().await;
     let job = json!({ "job_name": "etcd", "static_configs": [{ "targets": [cluster.endpoints_text().replace("http://", "")] }] });
@@ -216,7 +216,7 @@ async fn burst_ends_and_its_values_agree_with_prometheus_and_etcdctl() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn requests_of_a_lost_quorum_are_listed_and_leave_no_warning() {
     let cluster = TestCluster::with_fast_elections().await;
     let mut watch = diagnosis_watch(&cluster);
@@ -263,7 +263,7 @@ async fn requests_of_a_lost_quorum_are_listed_and_leave_no_warning() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn puts_that_wait_for_the_peers_are_slow_calls() {
     let (proxies, peers) = peer_proxies().await;
     let extra_args = vec!["--metrics=extensive".into()];
@@ -282,7 +282,7 @@ async fn puts_that_wait_for_the_peers_are_slow_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn many_leases_and_growing_watchers_are_found() {
     let cluster = single_member().await;
     let mut client = client(&cluster).await;
@@ -311,7 +311,7 @@ async fn many_leases_and_growing_watchers_are_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn large_values_in_the_raft_log_are_no_warning_after_a_defragmentation() {
     let cluster = single_member().await;
     let mut client = client(&cluster).await;

@@ -77,7 +77,7 @@ async fn expect_removed_flag(job: &JobHost, to: &str, flag: &str) {
 }
 
 #[tokio::test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn entries_of_3_5_block_the_upgrade_to_3_7_until_a_raft_snapshot() {
     let (mut cluster, job) = start_single(PATCHED, &[]).await;
     wait_for_cluster_version(&cluster).await;
@@ -113,7 +113,7 @@ async fn entries_of_3_5_block_the_upgrade_to_3_7_until_a_raft_snapshot() {
 }
 
 #[tokio::test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn removed_flag_blocks_the_upgrade_until_it_is_replaced() {
     let (mut cluster, job) = start_single("3.6", &["--experimental-initial-corrupt-check=true"]).await;
     wait_for_version(&cluster, "3.6");
@@ -135,7 +135,7 @@ async fn removed_flag_blocks_the_upgrade_until_it_is_replaced() {
 }
 
 #[tokio::test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn removed_key_of_a_config_file_is_a_warning() {
     let (mut cluster, job) = start_single("3.6", &[]).await;
     let (file, member) = (cluster.directory().join("etcd.yaml"), &cluster.members()[0]);
@@ -157,7 +157,7 @@ async fn removed_key_of_a_config_file_is_a_warning() {
 }
 
 #[tokio::test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn feature_gate_of_3_7_blocks_the_downgrade_until_it_is_removed() {
     let (mut cluster, job) =
         start_single("3.7", &["--feature-gates=InitialCorruptCheck=true,FastLeaseKeepAlive=false"]).await;
@@ -172,7 +172,7 @@ async fn feature_gate_of_3_7_blocks_the_downgrade_until_it_is_removed() {
 }
 
 #[test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 fn table_of_settings_has_each_flag_of_the_programs_once() {
     let mut flags = std::collections::BTreeSet::from(["config-file".to_owned()]);
     for version in ["3.4", PATCHED, "3.6", "3.7"] {
@@ -189,7 +189,7 @@ fn table_of_settings_has_each_flag_of_the_programs_once() {
 }
 
 #[test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 fn tables_of_flags_agree_with_the_programs() {
     let etcd = |version| binaries(&if version == V3_5 { PATCHED.into() } else { format!("{version}") }).etcd;
     // etcd stops at the first flag that it does not know.
@@ -220,7 +220,7 @@ fn tables_of_flags_agree_with_the_programs() {
 }
 
 #[tokio::test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn old_cluster_version_is_critical_until_the_absent_learner_is_removed() {
     let (mut cluster, job) = start_single(PATCHED, &[]).await;
     wait_for_cluster_version(&cluster).await;
@@ -236,7 +236,7 @@ async fn old_cluster_version_is_critical_until_the_absent_learner_is_removed() {
 }
 
 #[tokio::test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn authentication_on_3_4_is_a_warning() {
     let (cluster, job) = start_single("3.4", &[]).await;
     assert_eq!(finding(&job, "3.5", "auth_from_3_4").await, None);
@@ -249,7 +249,7 @@ async fn authentication_on_3_4_is_a_warning() {
 
 /// "Go back" in the runbook has this case and the next.
 #[tokio::test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn first_upgraded_member_starts_with_the_old_version_again() {
     for (old, new) in [("3.6", "3.7"), (PATCHED, "3.6")] {
         let mut cluster = start(old, 3).await;
@@ -260,7 +260,7 @@ async fn first_upgraded_member_starts_with_the_old_version_again() {
 }
 
 #[tokio::test]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn all_members_start_with_the_old_version_after_a_downgrade_is_enabled() {
     let mut cluster = start("3.7", 3).await;
     wait_for_version(&cluster, "3.7");

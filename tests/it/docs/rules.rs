@@ -116,7 +116,7 @@ async fn drill_has_the_cluster_label_of_its_snapshot_and_keeps_its_last_success(
 }
 
 #[test]
-#[ignore = "make test-rest: promtool"]
+#[ignore = "make test-all: promtool"]
 fn files_are_valid_and_unit_tests_of_the_rules_pass() {
     for args in [
         ["check", "config", "assets/prometheus/scrape-config.yaml"],
@@ -128,7 +128,7 @@ fn files_are_valid_and_unit_tests_of_the_rules_pass() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: promtool"]
+#[ignore = "make test-all: promtool"]
 async fn alerts_fire_for_old_and_failed_runs() {
     let cluster = TestCluster::new().await;
     let job = JobHost::new(cluster.endpoints_text());

@@ -23,7 +23,7 @@ fn healthy_members(host: &DocsHost) -> u64 {
 
 /// The cluster is healthy at first. Then a member hangs, a member is down, and in the end the quorum is lost.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn commands_run_on_healthy_and_failed_clusters() {
     // The pages check an upgrade, so a newer version must exist.
     let mut cluster = TestCluster::with_version("3.6").await;
@@ -94,7 +94,7 @@ async fn start_with_small_quota(members: usize) -> TestCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn commands_run_on_a_cluster_with_nospace() {
     let cluster = start_with_small_quota(3).await;
     let mut host = DocsHost::new(&cluster);

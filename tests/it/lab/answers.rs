@@ -131,32 +131,32 @@ async fn check_scenarios(version: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn each_answer_is_judged_correctly_on_3_4() {
     check_scenarios("3.4").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn each_answer_is_judged_correctly_on_3_5() {
     check_scenarios("3.5").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn each_answer_is_judged_correctly_on_3_6() {
     check_scenarios("3.6").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn each_answer_is_judged_correctly_on_3_7() {
     check_scenarios("3.7").await;
 }
 
 /// The test runs itself again in an empty environment. Root runs it as the user `nobody`.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn scenarios_run_without_root() {
     const NOBODY: u32 = 65_534;
     const PROGRAM_VARIABLE: &str = "TEST_COPY_OF_ETCDTOP";

@@ -186,7 +186,7 @@ fn download(source: &CodeSource) -> PathBuf {
 }
 
 #[test]
-#[ignore = "make test-rest: downloads the source of etcd"]
+#[ignore = "make test-all: downloads the source of etcd"]
 fn each_source_of_a_debrief_names_a_real_line() {
     for source in TABLE.iter().flat_map(|s| &s.texts.debrief).flat_map(|paragraph| &paragraph.sources) {
         if let Some(code) = CodeSource::parse(source) {

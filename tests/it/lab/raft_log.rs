@@ -135,7 +135,7 @@ fn screen_agrees_with_the_reader_of_etcd_after_a_partition() {
 }
 
 #[test]
-#[ignore = "make test-rest: needs etcd 3.5"]
+#[ignore = "make test-all: needs etcd 3.5"]
 fn screen_agrees_with_the_reader_of_etcd_after_a_partition_on_3_5() {
     check_partition("3.5");
 }
@@ -241,7 +241,7 @@ async fn requests_have_short_and_safe_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: needs etcd 3.5"]
+#[ignore = "make test-all: needs etcd 3.5"]
 async fn requests_have_short_and_safe_names_on_3_5() {
     check_requests("3.5").await;
 }

@@ -164,19 +164,19 @@ async fn check_random_actions(members: usize, version: &str, first: Option<LabAc
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn repair_all_ends_random_faults_of_five_members() {
     check_random_actions(5, NEWEST, None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn repair_all_ends_random_faults_and_a_full_quota() {
     check_random_actions(3, "3.5", Some(LabAction::FillQuota)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn repair_all_ends_random_faults_of_a_single_member() {
     check_random_actions(1, "3.4", None).await;
 }
@@ -196,7 +196,7 @@ fn commands_for_a_host_are_comments() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn sandbox_follows_a_compaction_and_a_new_member_of_another_client() {
     let _reservation = reserve(2).await;
     let (session, poller) = start(1, NEWEST).await;

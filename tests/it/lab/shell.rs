@@ -14,7 +14,7 @@ use crate::support::host::{HostCommand, TestHost};
 use crate::support::process::{child_with_name, children, is_alive, members, send};
 use crate::support::pty::Pty;
 use crate::support::wrapped_etcd::WrappedEtcd;
-use crate::support::{require_test_rest, wait_for};
+use crate::support::{require_ignored, wait_for};
 
 const LAB: [&str; 5] = ["lab", "--members", "1", "--load", "none"];
 const DASHBOARD: &str = "HEALTHY";
@@ -136,9 +136,9 @@ async fn sh_reaches_only_the_lab() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: needs zsh"]
+#[ignore = "make test-all: needs zsh"]
 async fn zsh_reaches_only_the_lab() {
-    require_test_rest("zsh");
+    require_ignored("zsh");
     let zsh = cache_directory().join("hosts/zsh");
     assert!(zsh.exists(), "zsh is missing: run tools/scripts/fetch-hosts-tools hosts");
     check_shell(zsh.to_str().unwrap(), "zsh").await;
@@ -227,7 +227,7 @@ fn closed_terminal_ends_the_shell_and_the_lab() {
 }
 
 #[test]
-#[ignore = "make test-rest: needs namespaces"]
+#[ignore = "make test-all: needs namespaces"]
 fn etcdtop_in_a_lab_does_not_find_the_etcd_of_the_host() {
     let host = TestHost::new();
     host.write_file("/etc/default/etcd", "ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:9\n", 0o600, 0);

@@ -79,7 +79,7 @@ fn kubeadm(cluster: &TestCluster, certs: &TestCerts, client: &crate::support::ce
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: user namespaces"]
+#[ignore = "make test-all: user namespaces"]
 async fn backup_jobs_run_on_a_control_plane() {
     let certs = TestCerts::new();
     let (tls, client) = certs.mutual_tls();
@@ -135,7 +135,7 @@ async fn backup_jobs_run_on_a_control_plane() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: user namespaces"]
+#[ignore = "make test-all: user namespaces"]
 async fn drill_jobs_run_with_only_etcd_and_etcdutl() {
     let endpoints = TestCluster::shared_single().await.endpoints_text();
     let host = TestHost::new();
@@ -179,7 +179,7 @@ const DISTRIBUTIONS: [(&str, &str, [&str; 3], u32); 4] = [
 
 /// A simulated pod has only the mounted files, with their owner, and the capabilities of its container.
 #[test]
-#[ignore = "make test-rest: user namespaces"]
+#[ignore = "make test-all: user namespaces"]
 fn cronjobs_find_and_read_the_certificates_of_their_distribution() {
     for (distribution, directory, names, owner) in DISTRIBUTIONS {
         let node = TestHost::new();

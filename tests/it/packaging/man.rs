@@ -97,7 +97,7 @@ fn groff(page: &str) -> (String, String) {
 }
 
 #[test]
-#[ignore = "make test-rest: groff"]
+#[ignore = "make test-all: groff"]
 fn groff_accepts_each_man_page() {
     for (name, page) in pages() {
         let (warnings, text) = groff(&page);

@@ -126,7 +126,7 @@ fn label(cronjob: &Value) -> &str {
 }
 
 #[test]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 fn manifests_match_the_kubernetes_schemas() {
     let mut all = files("assets/kubernetes/base");
     all.push(root().join("assets/kubernetes/secret/state.yaml"));
@@ -139,7 +139,7 @@ fn manifests_match_the_kubernetes_schemas() {
 
 /// The check finds typing errors.
 #[test]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 fn invalid_manifest_fails_the_check() {
     let valid = super::read("assets/kubernetes/base/defrag.yaml");
     for (from, to) in [
@@ -159,7 +159,7 @@ fn invalid_manifest_fails_the_check() {
 }
 
 #[test]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 fn arguments_of_the_manifests_parse() {
     let mut lines = Vec::new();
     for cronjob in cronjobs(base()).into_iter().chain(cronjobs(secret())) {
@@ -178,7 +178,7 @@ fn arguments_of_the_manifests_parse() {
 }
 
 #[test]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 fn jobs_stop_before_their_deadline_and_are_not_retried() {
     for cronjob in cronjobs(base()) {
         let spec = &cronjob["spec"];
@@ -207,7 +207,7 @@ fn jobs_stop_before_their_deadline_and_are_not_retried() {
 
 /// Distributions use different taints for the control plane. A job without the right toleration would never start.
 #[test]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 fn jobs_run_on_tainted_control_planes() {
     const TAINTS: [(&str, &str); 5] = [
         ("node-role.kubernetes.io/control-plane", "NoSchedule"),
@@ -231,7 +231,7 @@ fn jobs_run_on_tainted_control_planes() {
 }
 
 #[test]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 fn containers_have_minimal_rights() {
     for cronjob in cronjobs(base()).into_iter().chain(cronjobs(secret())) {
         assert_eq!(pod(cronjob)["automountServiceAccountToken"], false);
@@ -257,7 +257,7 @@ fn containers_have_minimal_rights() {
 
 /// The jobs need three files of kubeadm. They must not have the key of the authority.
 #[test]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 fn base_mounts_only_three_kubeadm_files() {
     for cronjob in cronjobs(base()) {
         assert_eq!(pod(cronjob)["hostNetwork"], true);
@@ -288,7 +288,7 @@ fn base_mounts_only_three_kubeadm_files() {
 
 /// The manifests fulfil the restricted level of Pod Security.
 #[test]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 fn secret_variant_uses_nothing_of_the_host() {
     let objects = secret();
     let namespace = objects.iter().find(|o| o["kind"] == "Namespace").unwrap();
@@ -324,7 +324,7 @@ fn secret_variant_uses_nothing_of_the_host() {
 
 /// One changed line in the kustomization changes an image in all containers.
 #[test]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 fn image_is_named_once() {
     let copy = tempfile::tempdir().unwrap();
     for file in files("assets/kubernetes/base") {

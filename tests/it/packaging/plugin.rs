@@ -91,7 +91,7 @@ fn kubectl_gets_completions() {
 }
 
 #[test]
-#[ignore = "make test-rest: kubectl"]
+#[ignore = "make test-all: kubectl"]
 fn kubectl_runs_the_plugin() {
     let (directory, kubectl) = (installed(), tool("kubectl"));
     let version = run_successfully(with_path(&kubectl, directory.path()).args(["etcdtop", "--version"]));

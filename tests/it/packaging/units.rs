@@ -312,7 +312,7 @@ fn copy_units(change: impl Fn(&str) -> String) -> (tempfile::TempDir, Vec<PathBu
 }
 
 #[test]
-#[ignore = "make test-rest: systemd-analyze"]
+#[ignore = "make test-all: systemd-analyze"]
 fn systemd_accepts_each_unit() {
     let analyze =
         in_path("systemd-analyze").expect("systemd-analyze is missing: install the package systemd");

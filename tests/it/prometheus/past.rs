@@ -54,7 +54,7 @@ fn event_lines(recording: &Recording) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: Prometheus and VictoriaMetrics"]
+#[ignore = "make test-all: Prometheus and VictoriaMetrics"]
 async fn short_incident_and_gap_of_days_ago_have_their_times() {
     let cluster = TestCluster::shared().await;
     let list = cluster.etcdctl(&["member", "list"]);
@@ -120,7 +120,7 @@ async fn short_incident_and_gap_of_days_ago_have_their_times() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: Prometheus and VictoriaMetrics"]
+#[ignore = "make test-all: Prometheus and VictoriaMetrics"]
 async fn pod_that_disappears_for_minutes_is_found_in_a_range_of_any_length() {
     let (mut series, end) = (GeneratedSeries::default(), Timestamp::now().as_second() / HOUR * HOUR - HOUR);
     let gone = end - 5 * HOUR + 1_530..end - 5 * HOUR + 2_010;
@@ -161,7 +161,7 @@ async fn pod_that_disappears_for_minutes_is_found_in_a_range_of_any_length() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: Prometheus"]
+#[ignore = "make test-all: Prometheus"]
 async fn past_of_another_cluster_is_not_shown() {
     let cluster = TestCluster::shared_single().await;
     let (endpoint, now) = (cluster.endpoints_text(), Timestamp::now().as_second());

@@ -43,7 +43,7 @@ async fn check_healthy_cluster(version: &str) {
 test_each_version!(healthy_cluster_has_nothing_above_a_note, check_healthy_cluster);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn only_the_slow_peer_connections_are_found() {
     let (proxies, peers) = peer_proxies().await;
     let cluster = TestCluster::start(SandboxOptions { peers, ..SandboxOptions::default() }).await;

@@ -101,7 +101,7 @@ async fn keys_are_removed_at_the_end_and_when_a_follower_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn keys_are_removed_when_the_leader_is_lost_on_every_version() {
     for version in ["3.4", "3.5", "3.6", "3.7"] {
         complete_then_lose_a_member(version, TestCluster::leader).await;
@@ -129,7 +129,7 @@ async fn mistakes_write_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn signal_removes_only_the_own_keys_and_a_kill_is_reported() {
     let test = PerfTest::start(NEWEST, 1).await;
     let other_key = format!("{PREFIX}other");
@@ -150,7 +150,7 @@ async fn signal_removes_only_the_own_keys_and_a_kill_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn keys_of_a_killed_check_expire() {
     let test = PerfTest::start(NEWEST, 1).await;
     test.kill_check("5s").await;
@@ -161,7 +161,7 @@ async fn keys_of_a_killed_check_expire() {
 
 /// With 500 writes at a time, the delay allows 5,000 writes a second at most.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn slow_network_fails_the_check() {
     let mut test = PerfTest::start(NEWEST, 1).await;
     let proxy = FaultProxy::to(test.cluster.endpoints_text().trim_start_matches("http://").into()).await;
@@ -173,7 +173,7 @@ async fn slow_network_fails_the_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 async fn role_for_the_prefix_is_enough_on_every_version() {
     for version in ["3.4", "3.5", "3.6", "3.7"] {
         let cluster = crate::docs::rights::start_with_authentication(version).await;

@@ -35,7 +35,7 @@ fn verdict_time(recording: &Recording, verdict: &str, since: Timestamp) -> Optio
 
 #[allow(clippy::too_many_lines)] // one incident from its start to its end
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: Prometheus and VictoriaMetrics"]
+#[ignore = "make test-all: Prometheus and VictoriaMetrics"]
 async fn incident_in_prometheus_agrees_with_its_recording() {
     let options = SandboxOptions {
         version: Some(NEWEST.into()),

@@ -85,7 +85,7 @@ async fn restore_continues_after_a_kill_at_each_step() {
 
 /// A lost terminal sends SIGHUP.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: older etcd"]
+#[ignore = "make test-all: older etcd"]
 async fn restore_of_each_version_continues_after_a_kill_or_hangup() {
     for version in ["3.7", "3.6", "3.5", "3.4"] {
         for signal in [Signal::KILL, Signal::HUP] {

@@ -122,7 +122,7 @@ fn wal_directory_of_a_static_pod_is_found_on_the_host() {
 
 /// The kernel stores the label also without SELinux.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-rest: root"]
+#[ignore = "make test-all: root"]
 async fn new_data_gets_the_selinux_labels_of_the_old_data() {
     const LABELS: [&str; 2] = ["system_u:object_r:container_file_t:s0\0", "system_u:object_r:var_lib_t:s0\0"];
     let label = |path: &Path| {

@@ -26,24 +26,43 @@ pub const NEWEST: &str = "3.7";
 /// If they are missing, or if a test of `make test` asks for another version than [`NEWEST`].
 pub fn binaries(version: &str) -> Binaries {
     if version != NEWEST {
-        super::require_test_rest(&format!("etcd {version}"));
+        super::require_ignored(&format!("etcd {version}"));
     }
     Binaries::find(Some(version)).unwrap_or_else(|e| panic!("{e}"))
 }
 
 /// Defines one test for each version of etcd. `$check` is an async function that takes the version.
+///
+/// | third argument | the newest etcd | older ones |
+/// |---|---|---|
+/// | none | `make test` | `make test-all` |
+/// | `guard` | `make test` | `make test-guards` |
+/// | `slow_guard` | `make test-guards` | `make test-all` |
+/// | `slow` | `make test-all` | `make test-all` |
 macro_rules! test_each_version {
     ($name:ident, $check:ident) => {
+        test_each_version!(@ $name, $check, "make test-all: older etcd");
+    };
+    ($name:ident, $check:ident, guard) => {
+        test_each_version!(@ $name, $check, "make test-guards: older etcd");
+    };
+    ($name:ident, $check:ident, slow_guard) => {
+        test_each_version!(@ $name, $check, "make test-all: older etcd", "make test-guards: slow");
+    };
+    ($name:ident, $check:ident, slow) => {
+        test_each_version!(@ $name, $check, "make test-all: older etcd", "make test-all: slow");
+    };
+    (@ $name:ident, $check:ident, $older:literal $(, $newest:literal)?) => {
         mod $name {
-            $crate::support::cluster::test_each_version!(@ on_3_4, "3.4", $check, ignore = "make test-rest: older etcd");
-            $crate::support::cluster::test_each_version!(@ on_3_5, "3.5", $check, ignore = "make test-rest: older etcd");
-            $crate::support::cluster::test_each_version!(@ on_3_6, "3.6", $check, ignore = "make test-rest: older etcd");
-            $crate::support::cluster::test_each_version!(@ on_3_7, "3.7", $check);
+            $crate::support::cluster::test_each_version!(on_3_4 = $check("3.4"), $older);
+            $crate::support::cluster::test_each_version!(on_3_5 = $check("3.5"), $older);
+            $crate::support::cluster::test_each_version!(on_3_6 = $check("3.6"), $older);
+            $crate::support::cluster::test_each_version!(on_3_7 = $check("3.7") $(, $newest)?);
         }
     };
-    (@ $name:ident, $version:literal, $check:ident $(, $attribute:meta)?) => {
+    ($name:ident = $check:ident($version:literal) $(, $reason:literal)?) => {
         #[tokio::test(flavor = "multi_thread")]
-        $(#[$attribute])?
+        $(#[ignore = $reason])?
         async fn $name() {
             Box::pin(super::$check($version)).await;
         }

@@ -23,7 +23,7 @@ pub struct SlowDefragmentation {
 impl SlowDefragmentation {
     /// Needs root. [`super::stalled_defragmentation`] does not, but it needs a proxy without TLS.
     pub fn new(cluster: &TestCluster, member: usize) -> Self {
-        super::require_test_rest("root");
+        super::require_ignored("root");
         let directory = tempfile::tempdir().unwrap();
         let program = directory.path().join("slow_defragmentation");
         assert!(Command::new("cc").args([SOURCE, "-o"]).arg(&program).status().unwrap().success());

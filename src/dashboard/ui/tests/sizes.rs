@@ -89,7 +89,7 @@ fn draw_at_every_size(what: &str, s: &mut State) {
 }
 
 #[test]
-#[ignore = "make test-rest: slow"]
+#[ignore = "make test-all: slow"]
 fn screens_are_drawn_at_any_size() {
     let mut s = full();
     operate(&mut s);
