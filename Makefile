@@ -18,7 +18,9 @@ BUILD_BENCH := $(CARGO) build --profile $(BENCH_PROFILE) --locked --bin etcdtop 
 BENCH := $(TARGET)/$(BENCH_PROFILE)/examples/tools bench
 
 .DEFAULT_GOAL := help
-.PHONY: help demo staging run build test test-rest test-faults test-recoveries test-kubernetes test-dist lint lint-release check bench bench-fleet bench-defrag bench-size soak incident screenshots fuzz dist fetch rust clean
+# The levels of tests must not share the machine.
+.NOTPARALLEL:
+.PHONY: help demo staging run build test test-guards test-all test-faults test-recoveries test-kubernetes test-dist lint lint-release check bench bench-fleet bench-defrag bench-size soak incident screenshots fuzz dist fetch rust clean
 
 help: ## list all targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -45,36 +47,26 @@ run: build ## open the dashboard; set its flags with ARGS="--endpoints ..."
 build: rust ## build the release program
 	@$(CARGO) build --release --locked
 
-# $(call run-tests,FLAGS): tests that run etcd wait more than they compute, so there are more threads than cores.
-# tests/it/support/capacity.rs limits how many members run at once. The tests in the module `quiet` run last.
-# With GOMAXPROCS=1, the many members of etcd spend less CPU time in the scheduler of Go.
-define run-tests
-set -e; rm -f $(TARGET)/tmp/durations.txt; export GOMAXPROCS=1; \
-$(CARGO) test --locked --lib -- $(1); \
-$(CARGO) test --locked --test it -- --test-threads=16 --skip quiet:: $(1); \
-$(CARGO) test --locked --test it -- --test-threads=3 quiet:: $(1); \
-echo "Slowest tests on real clusters:"; sort -rn $(TARGET)/tmp/durations.txt | head -n 15
-endef
+test: rust ## run cargo test, and each operation, screen and promise on the newest etcd (built if it is missing)
+	@$(call fetch-during,etcd-3.7 source-3.7 dump-wal,$(CARGO) test --locked --lib --test it --test clusters --no-run)
+	@tools/scripts/run-tests test
 
-test: rust ## run the tests that need only the newest etcd (built if it is missing)
-	@$(call fetch-during,etcd-3.7 source-3.7 dump-wal,$(CARGO) test --locked --lib --test it --no-run)
-	@$(call run-tests,)
-
-test-rest: rust ## run the other tests: older versions of etcd, packages, test hosts, slow tests; needs Debian and root
-	@$(call fetch-during,all,$(CARGO) test --locked --lib --test it --no-run)
+test-guards: rust ## run the tests of data, quorum and secrets that are slow, or need test hosts or an older etcd; needs Debian and root
+	@$(call fetch-during,all,$(CARGO) test --locked --lib --test clusters --test hosts --no-run)
 	@tools/scripts/fetch-hosts-tools hosts
-	@$(CARGO) test --locked --test hosts -- --test-threads=6 --skip slow_cluster::
-	@$(CARGO) test --locked --test hosts -- slow_cluster::
-	@$(call run-tests,--ignored)
+	@tools/scripts/run-tests test-guards
+
+test-all: test test-guards ## run all of these, and also older versions of etcd, commands in documents and all slow tests; needs Debian and root
+	@tools/scripts/run-tests test-all
 
 test-faults: rust ## run 200 random sequences of operations and faults on real clusters; for others: SEEDS=17 or SEEDS=201-400; needs root
-	@$(call fetch-during,etcd-3.7,$(CARGO) test --locked --test it --no-run)
-	@FAULT_SEEDS=$(or $(SEEDS),1-200) $(CARGO) test --locked --test it -- --ignored --nocapture random_faults::sequences
+	@$(call fetch-during,etcd-3.7,$(CARGO) test --locked --test clusters --no-run)
+	@FAULT_SEEDS=$(or $(SEEDS),1-200) $(CARGO) test --locked --test clusters -- --ignored --nocapture random_faults::sequences
 
 test-recoveries: rust ## run 200 random sequences of partitions and recoveries on test hosts; for others: SEEDS=17; needs Debian and root
 	@$(call fetch-during,all,$(CARGO) test --locked --test hosts --no-run)
 	@tools/scripts/fetch-hosts-tools hosts
-	@RECOVERY_SEEDS=$(or $(SEEDS),1-200) $(CARGO) test --locked --test hosts -- --nocapture random_recoveries::
+	@RECOVERY_SEEDS=$(or $(SEEDS),1-200) $(CARGO) test --locked --test hosts -- --include-ignored --nocapture random_recoveries::
 
 test-kubernetes: dist ## run the tests on a real kubeadm control plane; needs Debian, root, cgroup v1, an idle machine and an hour
 	@tools/scripts/fetch-tools etcd-3.6 etcd-3.7 prometheus
@@ -90,7 +82,7 @@ lint: rust ## check formatting and lints, also of the fuzz targets
 	@$(CARGO) fmt --version >/dev/null 2>&1 || { echo "make lint needs rustfmt: rustup component add rustfmt" >&2; exit 1; }
 	@$(CARGO) clippy --version >/dev/null 2>&1 || { echo "make lint needs clippy: rustup component add clippy" >&2; exit 1; }
 	@$(CARGO) fmt --check
-	@$(CARGO) clippy --locked --all-targets --test hosts -- -D warnings
+	@$(CARGO) clippy --locked --all-targets --test clusters --test hosts --test fuzz_targets -- -D warnings
 
 # The scripts of staging read their variables from a path that only its hosts have (SC1091, SC2154).
 lint-release: ## check licences, bans, workflows and shell scripts, and compile for macOS; needs micromamba and Go
@@ -159,7 +151,7 @@ fuzz: ## fuzz all parsers, 10 minutes each; for a shorter run: MINUTES=1 TARGETS
 dist: rust ## build the static programs, archives and packages of a release in target/packages; needs micromamba and Go
 	@tools/scripts/build-dist
 
-fetch: ## download etcd 3.4 to 3.7 and the other tools of make test-rest into the cache; needs Debian
+fetch: ## download etcd 3.4 to 3.7 and the other tools of make test-all into the cache; needs Debian
 	@tools/scripts/fetch-tools all
 
 rust:

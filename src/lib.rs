@@ -1,7 +1,7 @@
 //! etcdtop: the terminal cockpit for etcd.
 //!
 //! docs/ARCHITECTURE.md lists the modules and which of them may use which.
-//! `tests/it/architecture.rs` checks that.
+//! `tests/it/code/modules.rs` checks that.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 

@@ -7,12 +7,12 @@ mod soak;
 
 // These three files belong to the tests.
 #[allow(dead_code, clippy::unwrap_used)]
-#[path = "../tests/it/support/fake.rs"]
+#[path = "../tests/common/fake.rs"]
 mod fake;
-#[path = "../tests/it/support/pty_process.rs"]
+#[path = "../tests/common/pty/process.rs"]
 mod pty_process;
 #[allow(clippy::unwrap_used)]
-#[path = "../tests/it/support/series.rs"]
+#[path = "../tests/clusters/support/series.rs"]
 mod series;
 
 use std::process::ExitCode;

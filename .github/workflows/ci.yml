@@ -16,7 +16,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
       - run: make lint
-      - run: cargo test --locked --lib
+      - run: cargo test --locked
 
   test:
     needs: quick

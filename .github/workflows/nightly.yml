@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-rest, test-dist, test-faults]
+        target: [test-all, test-dist, test-faults]
     # These tests need Debian, and create namespaces and mounts as root.
     container:
       image: rust:1.95-bookworm

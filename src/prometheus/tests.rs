@@ -1,4 +1,4 @@
-//! From series to views and events. `tests/it/prometheus` has the same with real servers.
+//! From series to views and events. `tests/clusters/prometheus` has the same with real servers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -189,7 +189,7 @@ mod tests {
     const LINE: RevisionRange =
         RevisionRange { compact_revision: Some(Revision(6)), current_revision: Revision(10) };
 
-    /// `tests/it/revision_limits.rs` asks etcd 3.4 to 3.7 the same.
+    /// `tests/clusters/keys/revision_limits.rs` asks etcd 3.4 to 3.7 the same.
     #[test]
     fn revision_limits_match_etcd() {
         let zones: Vec<_> = [5, 6, 10, 11].map(|r| LINE.zone(Revision(r))).to_vec();

@@ -1,7 +1,8 @@
 //! The flags that a neighbouring minor version of etcd does not accept.
 //!
 //! The sources are etcd's upgrade and downgrade guides, and the programs themselves: the guides lack some
-//! flags, such as `--discovery`. `tests/it/upgrades.rs` compares these tables with the programs.
+//! flags, such as `--discovery`. `tests/clusters/diagnose/upgrades.rs` compares these tables with the
+//! programs.
 
 use super::{MinorVersion, V3_5, V3_6, V3_7};
 
