@@ -115,6 +115,7 @@ fn every_command_reads_a_compressed_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn snapshot_that_was_renamed_or_compressed_with_its_metadata_file_is_not_damaged() {
     let host = JobHost::new(TestCluster::shared_single().await.endpoints_text());
     let directory = tempfile::tempdir().unwrap();

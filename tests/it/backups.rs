@@ -86,7 +86,7 @@ impl BackupHost {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: rclone"]
+#[ignore = "make test-guards: rclone"]
 async fn copy_has_its_metadata_and_replaces_only_an_earlier_copy() {
     let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     for target in ["@/second", REMOTE] {
@@ -137,7 +137,7 @@ async fn remote_copy_of_a_snapshot_of_etcdctl_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: rclone"]
+#[ignore = "make test-guards: rclone"]
 async fn failed_copy_fails_the_job_and_keeps_the_snapshots() {
     let host = BackupHost::with_rclone().await;
     let save = "snapshot save @/first/b.db --copy-to=@/unmounted --metrics-file=@/m.prom";
@@ -175,7 +175,7 @@ async fn failed_copy_fails_the_job_and_keeps_the_snapshots() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: rclone"]
+#[ignore = "make test-guards: rclone"]
 async fn failed_copy_can_be_repeated_and_shows_no_secret() {
     let host = BackupHost::new().await;
     host.before_rclone("[ $1 = moveto ] && exit 1");
@@ -257,7 +257,7 @@ async fn copy_that_s3_refused_can_be_repeated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: rclone"]
+#[ignore = "make test-guards: rclone"]
 async fn rclone_gets_no_credentials_and_cannot_hang_the_job() {
     let host = BackupHost::new().await;
     let copy = format!("snapshot copy @/first/a.db {REMOTE}");
@@ -275,6 +275,7 @@ async fn rclone_gets_no_credentials_and_cannot_hang_the_job() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn passed_drill_is_remembered_after_its_snapshot_is_removed() {
     let host = BackupHost::new().await;
     let expect_finding = |text: &str| {
@@ -299,7 +300,7 @@ async fn passed_drill_is_remembered_after_its_snapshot_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: rclone"]
+#[ignore = "make test-guards: rclone"]
 async fn remote_copy_is_held_if_a_wiped_cluster_has_passed_its_revision() {
     let mut cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     let host = BackupHost { endpoints: cluster.endpoints_text(), ..BackupHost::with_rclone().await };

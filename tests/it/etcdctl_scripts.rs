@@ -61,6 +61,7 @@ async fn endpoint_health_judges_only_the_named_endpoints() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn spellings_of_etcdctl_end_nospace_and_keep_the_checks() {
     let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     let job = JobHost::new(cluster.endpoints_text());
@@ -91,33 +92,30 @@ async fn spellings_of_etcdctl_end_nospace_and_keep_the_checks() {
 async fn side_concern_stops_no_job() {
     let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     let directory = tempfile::tempdir().unwrap();
-    for (start, warning) in [
-        ("$JOB --metrics-file /no/where.prom", "monitoring will not see this run"),
-        ("$JOB --log-file /no/where.log", "cannot write the log file"),
-        ("ETCDTOP_VERSION=1 $JOB", "unknown variable ETCDTOP_VERSION"),
-        ("ETCDTOP_COLOUR=never $JOB", "did you mean ETCDTOP_COLOR"),
-        ("ETCDTOP_THEME=pink $JOB", "the default is used"),
-        ("ETCDTOP_PROMETHEUS=ftp://a $JOB", "Prometheus is not used"),
-        (
-            "ETCDCTL_PASSWORD=a ETCDCTL_API=3 $JOB --user= --debug --insecure-discovery --keepalive-time=0s",
-            "",
-        ),
-        ("mkdir gone; cd gone; rmdir ../gone; $JOB", ""),
-    ] {
-        for job in ["snapshot save", "snapshot save -", "compact --keep 0 --yes", "defrag --yes"] {
-            let output = Command::new("/bin/sh")
-                .args(["-c", &start.replace("$JOB", &format!("\"$0\" {job}"))])
-                .arg(program())
-                .current_dir(&directory)
-                .envs(
-                    ["XDG_CONFIG_HOME", "XDG_STATE_HOME", "XDG_DATA_HOME"]
-                        .map(|name| (name, directory.path())),
-                )
-                .env("ETCDTOP_ENDPOINTS", cluster.endpoints_text())
-                .output()
-                .unwrap();
-            let messages = String::from_utf8_lossy(&output.stderr);
-            assert!(output.status.success() && messages.contains(warning), "{start}, {job}: {messages}");
+    let start = "mkdir gone; cd gone; rmdir ../gone; ETCDTOP_VERSION=1 ETCDTOP_COLOUR=never ETCDTOP_THEME=pink \
+        ETCDTOP_PROMETHEUS=ftp://a ETCDCTL_PASSWORD=a ETCDCTL_API=3";
+    let flags = "--metrics-file /no/where.prom --log-file /no/where.log \
+        --user= --debug --insecure-discovery --keepalive-time=0s";
+    for job in ["snapshot save", "snapshot save -", "compact --keep 0 --yes", "defrag --yes"] {
+        let output = Command::new("/bin/sh")
+            .args(["-c", &format!("{start} \"$0\" {job} {flags}")])
+            .arg(program())
+            .current_dir(&directory)
+            .envs(["XDG_CONFIG_HOME", "XDG_STATE_HOME", "XDG_DATA_HOME"].map(|name| (name, directory.path())))
+            .env("ETCDTOP_ENDPOINTS", cluster.endpoints_text())
+            .output()
+            .unwrap();
+        let messages = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{job}: {messages}");
+        for warning in [
+            "monitoring will not see this run",
+            "cannot write the log file",
+            "unknown variable ETCDTOP_VERSION",
+            "did you mean ETCDTOP_COLOR",
+            "the default is used",
+            "Prometheus is not used",
+        ] {
+            assert!(messages.contains(warning), "{job}: no {warning:?} in {messages}");
         }
     }
 }

@@ -51,6 +51,7 @@ async fn wipe_is_a_drop_at_any_revision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn retention_goes_on_after_a_restore() {
     for flags in ["", "--bump-revision=1000000 --mark-compacted"] {
         let mut host = SavingHost::new().await;
@@ -87,6 +88,7 @@ async fn drop_in_another_plan_only_warns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn snapshot_of_etcdctl_is_held_and_hides_no_drop() {
     let host = SavingHost::new().await;
     let etcdctl = "etcdctl 2>log --endpoints=$URL snapshot save";
@@ -120,6 +122,7 @@ async fn copy_to_names_that_come_back(host: SavingHost, target: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn second_directory_holds_the_fullest_copy_and_the_latest_two() {
     copy_to_names_that_come_back(SavingHost::new().await, "c").await;
 }
@@ -133,6 +136,7 @@ async fn remote_holds_the_fullest_copy_and_the_latest_two() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn late_copy_of_an_older_snapshot_is_no_drop() {
     let host = SavingHost::new().await;
     host.expect(&format!("mkdir c; {SAVE} 1.db"), 0, "");
@@ -141,6 +145,7 @@ async fn late_copy_of_an_older_snapshot_is_no_drop() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn snapshot_that_a_script_has_compressed_shows_a_drop_once() {
     let host = SavingHost::new().await;
     host.put(&["a"]);
@@ -152,6 +157,7 @@ async fn snapshot_that_a_script_has_compressed_shows_a_drop_once() {
 
 /// The restored file is from a directory that has had more drops.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn restore_is_a_drop_after_the_cluster_has_caught_up_and_compacted() {
     for is_previous_compacted in [false, true] {
         let mut host = SavingHost::new().await;

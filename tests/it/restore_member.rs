@@ -168,7 +168,7 @@ async fn restore_three_lost_members(version: &str) {
     }
 }
 
-test_each_version!(three_commands_restore_three_lost_members, restore_three_lost_members);
+test_each_version!(three_commands_restore_three_lost_members, restore_three_lost_members, guard);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn static_pods_are_restored_despite_kills() {
@@ -342,7 +342,7 @@ fn interrupted_restore_continues_and_keeps_old_data_owner_and_mode() {
 }
 
 #[test]
-#[ignore = "make test-all: older etcd"]
+#[ignore = "make test-guards: older etcd"]
 fn etcdutl_of_another_release_is_refused() {
     let host = RestoreHost::without_cluster();
     host.install_etcdutl("3.5", "");

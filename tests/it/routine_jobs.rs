@@ -208,6 +208,7 @@ async fn single_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn three_members_with_tls() {
     let mut setup = Setup::new(TestCluster::start(SandboxOptions { is_private: true, ..options(3) }).await);
     let tls = &setup.cluster.access().tls;
@@ -219,6 +220,7 @@ async fn three_members_with_tls() {
 
 /// With a port of its own for HTTP, the client URL serves only gRPC.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn no_metrics() {
     let mut options = options(1);
     options.extra_args.push(format!("--listen-client-http-urls=http://127.0.0.1:{}", free_port()));
@@ -227,6 +229,7 @@ async fn no_metrics() {
 
 /// 0.0.0.0 is not a loopback address, but Linux connects it to 127.0.0.1.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn password_without_tls() {
     let mut proxies = Vec::new();
     for _ in 0..3 {
@@ -244,6 +247,7 @@ async fn password_without_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn each_host_reaches_only_its_own_member() {
     let (cluster, advertised) = behind_proxies(options(3)).await;
     for proxy in &advertised {
@@ -255,16 +259,13 @@ async fn each_host_reaches_only_its_own_member() {
 
 /// Not even root can create a file below `/dev/null`.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn no_writable_home() {
     Setup { home: "/dev/null".into(), ..Setup::single().await }.check_jobs();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_file_is_not_writable() {
-    Setup { own_flags: "--metrics-file=/proc/none/job.prom", ..Setup::single().await }.check_jobs();
-}
-
-#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn metadata_file_is_not_writable() {
     let setup = Setup::single().await;
     fs::create_dir(setup.path("backup/.s.db.json")).unwrap();

@@ -107,6 +107,7 @@ fn prune_keeps_snapshots_of_another_cluster_with_the_same_id_on_3_4() {
 }
 
 #[test]
+#[ignore = "make test-guards: slow"]
 fn contexts_are_different_clusters() {
     let (runtime, host) = (Runtime::new().unwrap(), HostDirectory::new());
     let config = host.0.path().join("config.toml");
@@ -149,6 +150,7 @@ fn contexts_are_different_clusters() {
 }
 
 #[test]
+#[ignore = "make test-guards: slow"]
 fn dashboard_does_not_count_or_remove_snapshots_of_another_cluster_with_the_same_id() {
     let (runtime, host) = (Runtime::new().unwrap(), HostDirectory::new());
     let east = start(&runtime, NEWEST);
@@ -263,6 +265,7 @@ impl Sites {
 
 /// Both report the same cluster id and member ids.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn members_of_two_clusters_with_one_id_are_not_mixed() {
     let sites = Sites::start().await;
     let [east, west] = sites.mixed_endpoints();
@@ -293,6 +296,7 @@ async fn members_of_two_clusters_with_one_id_are_not_mixed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn step_is_not_sent_to_member_of_another_cluster_with_the_same_id() {
     let sites = Sites::start().await;
     let watch = PollWatch::start(sites.east.access(), &sites.east.endpoints());

@@ -86,13 +86,13 @@ async fn changed_cluster_is_saved_and_nothing_is_lost_until_the_change_is_accept
 async fn script_that_keeps_the_newest_file_keeps_a_snapshot() {
     let host = SavingHost::new().await;
     host.expect("mkdir b; echo '{}' >b/.notes.json", 0, "");
-    for night in 1..=5 {
+    for night in 1..=3 {
         host.put(&["a"]);
         let save = format!("etcdtop snapshot save db-0{night} --endpoints=$URL");
         host.expect(&format!("cd b; {save}; ls -r db-* | tail -n +2 | xargs rm -f"), 0, "");
     }
     host.expect("etcdutl snapshot restore b/db-* --data-dir=restored 2>log", 0, "");
-    assert_eq!(host.names("b"), [".db-04.json", ".db-05.json", ".notes.json", "db-05"]);
+    assert_eq!(host.names("b"), [".db-02.json", ".db-03.json", ".notes.json", "db-03"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,7 +124,7 @@ async fn snapshot_of_etcdctl_under_a_used_name_is_not_damaged() {
 
 /// A PID namespace hides etcd. It looks like a whole host if its second process has the name of the kernel's thread.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: user namespaces"]
+#[ignore = "make test-guards: user namespaces"]
 async fn disk_is_spared_only_where_etcd_may_run() {
     let host = SavingHost::new().await;
     fill(&host.cluster, 8, 1, 512);

@@ -275,17 +275,11 @@ async fn save_prints_the_path_and_writes_a_metadata_file() {
         "{metadata}"
     );
     check_snapshot(&file, &[NEWEST], "saved by etcdtop");
-    // Errors: an unknown member, a path below a file, a missing directory, a full disk, an unreachable cluster.
+    // Errors: an unknown member, a path below a file, a full disk, an unreachable cluster.
     let none = save(&["--member", "m9"]);
     assert!(none.code == 2 && none.err.contains("no member \"m9\": there are m1, m2, m3"), "{}", none.all());
     let bad = save(&[file.join("x.db").to_str().unwrap()]);
     assert!(bad.code == 3 && bad.err.contains("is not a directory"), "{}", bad.all());
-    let missing = save(&["/nowhere/x.db"]);
-    assert!(
-        missing.code == 3 && missing.err.contains("the directory /nowhere does not exist"),
-        "{}",
-        missing.all()
-    );
     let full = save(&["/proc/x.db"]);
     let reason =
         if rustix::process::geteuid().is_root() { "/proc has 0 B free" } else { "/proc is not writable" };

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use etcdtop::snapshot::SnapshotMetadata;
 use rustix::process::Signal;
@@ -15,7 +15,7 @@ use crate::support::operate::fill;
 use crate::support::process::{child_with_name, is_alive, send, wait_for_process, wait_until_stopped};
 use crate::support::proxy::ProxyFault;
 use crate::support::wrapped_etcd::WrappedEtcd;
-use crate::support::{clean_command, wait_for};
+use crate::support::{clean_command, wait_for, wait_timeout};
 
 /// Runs etcdtop without a terminal, with the home directory of the test.
 fn run(test: &OperationTest, args: &[&str]) -> RunOutput {
@@ -46,7 +46,7 @@ fn set_age(file: &Path, hours: u64) {
 
 #[test]
 fn command_line_lists_and_prunes_snapshots() {
-    let test = OperationTest::new();
+    let test = OperationTest::behind_a_proxy();
     test.cluster.etcdctl(&["put", "/a", "b"]);
     let old = save(&test, "full");
     test.cluster.etcdctl(&["put", "/a", "c"]);
@@ -188,7 +188,8 @@ async fn list_shows_damaged_and_changed_snapshots() {
     let mut damaged = good.clone();
     damaged[good.len() / 2] ^= 1;
     // The file must be newer than its metadata file, also if the file system has a coarse clock.
-    std::thread::sleep(Duration::from_millis(20));
+    let metadata = std::fs::File::open(SnapshotMetadata::path_of(&file)).unwrap();
+    metadata.set_modified(std::time::SystemTime::now() - Duration::from_secs(60)).unwrap();
     std::fs::write(&file, &damaged).unwrap();
     assert!(list().contains("changed after it was verified"), "{}", list());
     assert_eq!(run(&["snapshot", "verify", name]).code, 1);
@@ -274,6 +275,7 @@ fn dashboard_lists_verifies_and_prunes_snapshots() {
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn save_fails_and_leaves_no_file_when_the_member_is_lost() {
     let test = OperationTest::behind_a_proxy();
     fill(&test.cluster, 16, 1, 512);
@@ -292,6 +294,7 @@ fn save_fails_and_leaves_no_file_when_the_member_is_lost() {
 
 /// The exit code must say whether the snapshot exists.
 #[test]
+#[ignore = "make test-all: slow"]
 fn interrupt_during_verification_completes_the_save_or_leaves_no_file() {
     let test = OperationTest::new();
     fill(&test.cluster, 24, 1, 512);
@@ -311,9 +314,12 @@ fn interrupt_during_verification_completes_the_save_or_leaves_no_file() {
         };
         // The process is not reaped before the signal, so it can always get one.
         let pid = save.id().cast_signed();
+        // `wait_for` looks too rarely for this short state.
+        let deadline = Instant::now() + wait_timeout();
         while is_alive(pid)
             && !std::fs::read_dir(test.snapshots()).into_iter().flatten().flatten().any(|f| is_received(&f))
         {
+            assert!(Instant::now() < deadline, "timed out waiting for the end of the stream");
             std::thread::sleep(Duration::from_millis(1));
         }
         send(pid, Signal::INT);
@@ -333,6 +339,7 @@ fn interrupt_during_verification_completes_the_save_or_leaves_no_file() {
 /// The first process of a container only gets signals that it handles. Before old snapshots are removed, the newest one is
 /// read. This takes long here, because the test makes its file 64 GiB long.
 #[test]
+#[ignore = "make test-all: slow"]
 fn sigterm_ends_save_during_the_removal_of_old_snapshots() {
     let test = OperationTest::new();
     let old = save(&test, "full");
@@ -379,16 +386,15 @@ fn drill_command(file: &Path, tmp: &Path) -> Command {
 
 /// A drill that is killed cannot remove its directory, but the next drill does.
 #[test]
+#[ignore = "make test-guards: slow"]
 fn interrupted_drill_leaves_no_process_and_no_directory() {
-    let test = OperationTest::new();
-    fill(&test.cluster, 120, 1, 512);
-    let file = save(&test, "fast");
+    let file = Path::new("tests/data/snapshot-3.7.db");
     let tmp = tempfile::tempdir().unwrap();
     for (name, signal) in
         [("etcdutl", Signal::KILL), ("etcdutl", Signal::INT), ("etcd", Signal::KILL), ("etcd", Signal::TERM)]
     {
         let etcd = WrappedEtcd::stopping_its_caller(name);
-        let mut drill = drill_command(&file, tmp.path()).envs(etcd.env()).spawn().unwrap();
+        let mut drill = drill_command(file, tmp.path()).envs(etcd.env()).spawn().unwrap();
         let pid = i32::try_from(drill.id()).unwrap();
         wait_until_stopped(pid);
         let child = child_with_name(pid, name).unwrap();
@@ -400,6 +406,6 @@ fn interrupted_drill_leaves_no_process_and_no_directory() {
         let left = drill_directories(tmp.path());
         assert!(left.len() <= usize::from(signal == Signal::KILL), "{name} {signal:?}: {left:?}");
     }
-    assert!(drill_command(&file, tmp.path()).status().unwrap().success());
+    assert!(drill_command(file, tmp.path()).status().unwrap().success());
     assert_eq!(drill_directories(tmp.path()), Vec::<PathBuf>::new());
 }

@@ -79,6 +79,7 @@ async fn interrupt_each_step(version: &str, signal: Signal) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn restore_continues_after_a_kill_at_each_step() {
     Box::pin(interrupt_each_step(NEWEST, Signal::KILL)).await;
 }

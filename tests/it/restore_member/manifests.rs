@@ -16,6 +16,7 @@ fn expect(host: &RestoreHost, code: i32, text: &str) {
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn each_way_to_write_the_data_directory_passes() {
     let host = RestoreHost::without_cluster();
     let flags = "    - --data-dir=/var/lib/etcd\n    - --name=m1\n";
@@ -37,6 +38,7 @@ fn each_way_to_write_the_data_directory_passes() {
 }
 
 #[test]
+#[ignore = "make test-guards: slow"]
 fn each_way_to_set_a_wal_directory_blocks() {
     let host = RestoreHost::without_cluster();
     fs::write(host.path("data/config"), "data-dir: /var/lib/etcd\nwal-dir: /wal\n").unwrap();

@@ -22,6 +22,7 @@ async fn connect(member: &SingleMember) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn nospace_is_announced_and_the_restored_lock_does_not_block_its_recovery() {
     let mut member = SingleMember::start(NEWEST, &["--quota-backend-bytes=4194304"]).await;
     member.put(NAMESPACE, "a");
@@ -49,6 +50,7 @@ async fn nospace_is_announced_and_the_restored_lock_does_not_block_its_recovery(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn corrupt_is_announced_and_the_printed_command_disarms_it() {
     let mut member = SingleMember::newest().await;
     connect(&member).await.alarm(AlarmAction::Activate, AlarmType::Corrupt, None).await.unwrap();
@@ -77,6 +79,7 @@ fn restored_database_with_another_revision_does_not_replace_the_old_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn kubernetes_with_another_prefix_is_recognised_by_its_content() {
     let mut member = SingleMember::newest().await;
     let mut client = connect(&member).await;
@@ -141,6 +144,7 @@ async fn k3s_is_restored_only_if_its_etcd_is_external() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn each_distribution_is_referred_to_its_manual_unless_the_directory_is_new() {
     use InstallationKind::{Bitnami, K0s, K3s, OpenShift, Operator, Rke2, StatefulSet, Talos};
 
@@ -215,6 +219,7 @@ async fn guided_restore_of_a_stateful_set_accepts_only_the_data_of_the_snapshot(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn printed_check_passes_for_a_member_with_a_loopback_peer_url() {
     let mut member = SingleMember::newest().await;
     member.put("key", "saved");

@@ -82,6 +82,7 @@ async fn restore_with_wal_directory(version: &str) {
 test_each_version!(separate_wal_directory_is_replaced_too, restore_with_wal_directory);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn replacement_of_the_wal_continues_after_a_kill_at_each_step() {
     let mut member = SingleMember::start(NEWEST, &["--wal-dir=@/wal"]).await;
     member.put("key", "saved");

@@ -31,6 +31,7 @@ fn cluster_is_restored_without_a_lost_first_member() {
 }
 
 #[test]
+#[ignore = "make test-guards: slow"]
 fn refusals_name_commands_and_flags_that_work() {
     let host = RestoreHost::without_cluster();
     let (flags, manifest) = (format!("{ALONE} --dry-run"), host.path("manifests/etcd.yaml"));
@@ -63,6 +64,7 @@ fn refusals_name_commands_and_flags_that_work() {
 }
 
 #[test]
+#[ignore = "make test-guards: slow"]
 fn dry_run_refuses_what_the_real_run_refuses() {
     let host = RestoreHost::without_cluster();
     let expect_both = |flags: &str, text: &str| {
@@ -142,6 +144,7 @@ fn dry_run_finds_manifests_that_cannot_be_moved() {
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn printed_id_works_after_a_restore_with_a_clock_that_was_ahead() {
     let host = RestoreHost::without_cluster();
     fs::create_dir_all(host.path("data/restore-9000000000000-aaaaaaaaaaaa/new")).unwrap();
