@@ -3,6 +3,7 @@
 use std::io::Read;
 use std::time::{Duration, Instant};
 
+use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::process::Child;
@@ -17,8 +18,7 @@ use crate::support::wait_timeout;
 /// The operation continues, and its exit code is correct.
 #[tokio::test(flavor = "multi_thread")]
 async fn closed_or_full_output_does_not_stop_an_operation() {
-    let cluster = TestCluster::new().await;
-    fill(&cluster, 4, 12, 100);
+    let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     let job = JobHost::new(cluster.endpoints_text());
     for format in ["table", "json", "jsonl"] {
         for broken in [BrokenOutput::FullDisk, BrokenOutput::Closed] {
@@ -38,6 +38,7 @@ async fn exit_code(child: &mut Child) -> Option<i32> {
 
 /// For example with `| less`: the operation continues, and the reader gets the output later.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn paused_reader_gets_the_whole_output() {
     let cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 100);

@@ -118,6 +118,7 @@ async fn delete_and_follow_the_advice(version: &str) {
 test_each_version!(deletion_and_the_advised_command_end_nospace, delete_and_follow_the_advice);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn recovery_on_the_dashboard_frees_the_deleted_keys() {
     let test = DeleteTest::start(NEWEST, 0).await;
     fill(&test.cluster, 1_000, 1, 512);
@@ -131,6 +132,7 @@ async fn recovery_on_the_dashboard_frees_the_deleted_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn mistakes_delete_nothing_and_a_key_deletes_only_itself() {
     let test = DeleteTest::start(NEWEST, 10).await;
     for (exit, args, text) in [
@@ -192,9 +194,10 @@ async fn cut_connection_during_deletion(version: &str) {
     assert!(note(&report).starts_with("20,000 keys gone, kept 1 key created"), "{errors}");
 }
 
-test_each_version!(deletion_continues_after_a_broken_connection, cut_connection_during_deletion);
+test_each_version!(deletion_continues_after_a_broken_connection, cut_connection_during_deletion, slow_guard);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn signal_stops_between_batches_and_the_resume_keeps_newer_keys() {
     let test = DeleteTest::start(NEWEST, 20_000).await;
     let running = test.start_deleting().await;

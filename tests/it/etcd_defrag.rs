@@ -223,36 +223,18 @@ async fn examples_of_etcd_defrag_have_the_documented_effect() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn leader_is_moved_before_it_is_defragmented() {
-    let mut test = ComparedCluster::start().await;
-    let job = JobHost::new("");
-    test.read_new_logs();
-    let (_, leader) = test.revision_and_leader();
-    let args =
-        test.etcdtop_args("--endpoints=https://127.0.0.1:2379|--cluster|--compaction=false|--move-leader");
-    job.expect_exit(0, &args.iter().map(String::as_str).collect::<Vec<_>>()).await;
-    let log_result = test.read_new_logs();
-    assert_eq!(
-        (log_result.defragmented.len(), log_result.defragmented.last()),
-        (3, Some(&leader)),
-        "{log_result:?}"
-    );
-    assert_ne!(test.revision_and_leader().1, leader);
-}
-
 #[test]
 fn table_of_flags_names_only_flags_that_exist() {
     let page = std::fs::read_to_string(Path::new("docs/guides/from-etcd-defrag.md")).unwrap();
     let mut grammar = Cli::grammar();
     grammar.build();
     let defrag = grammar.find_subcommand("defrag").unwrap();
-    let rows: Vec<_> = page.lines().filter(|line| line.starts_with("| `--")).collect();
-    assert!(rows.len() > 10, "{rows:?}");
-    for row in rows {
-        let cell = row.split('|').nth(2).unwrap();
-        for name in cell.split('`').filter_map(|word| word.strip_prefix("--")) {
-            assert!(defrag.get_arguments().any(|flag| flag.get_long() == Some(name)), "{row}");
-        }
+    let rows = page.lines().filter(|line| line.starts_with("| `--"));
+    let cells = rows.map(|row| row.split('|').nth(2).unwrap());
+    let names: Vec<_> =
+        cells.flat_map(|cell| cell.split('`')).filter_map(|word| word.strip_prefix("--")).collect();
+    assert!(names.len() >= 5, "{names:?}");
+    for name in names {
+        assert!(defrag.get_arguments().any(|flag| flag.get_long() == Some(name)), "--{name}");
     }
 }

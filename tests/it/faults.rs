@@ -146,10 +146,11 @@ impl ProxiedCluster {
             outcome_timeout: Duration::from_secs(120),
             ..EngineTimeouts::default()
         };
+        let timeout = limits.outcome_timeout + wait_timeout();
         let (dialer, poll) = (self.dialer.clone(), self.poll_watch.poll().handle());
         let engine = run_with_events(&dialer, poll, plan, limits, journals, |_| {});
         tokio::pin!(engine);
-        tokio::time::timeout(2 * wait_timeout(), async {
+        tokio::time::timeout(timeout, async {
             let hold = tokio::select! {
                 biased;
                 hold = self.wait_for_fault_time(when) => hold,

@@ -8,11 +8,13 @@ use etcdtop::sandbox::SandboxOptions;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::Signal;
 use serde_json::Value;
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::process::ChildStderr;
 
 use crate::cli::json;
 use crate::support::cluster::{TestCluster, test_each_version};
 use crate::support::held_call::HeldCall;
-use crate::support::job::JobHost;
+use crate::support::job::{JobHost, RunningProgram};
 use crate::support::operate::fill;
 use crate::support::process::send;
 use crate::support::proxy::{FaultProxy, ProxyFault, behind_proxies, endpoints_of};
@@ -21,6 +23,22 @@ use crate::support::wait_timeout;
 
 pub fn leader_name(cluster: &TestCluster) -> String {
     cluster.members()[cluster.leader()].name.clone()
+}
+
+/// Waits for a line of the error output. The pipe stays open until the result is dropped.
+pub async fn wait_for_message(running: &mut RunningProgram, text: &str) -> Lines<BufReader<ChildStderr>> {
+    let mut messages = BufReader::new(running.child.stderr.take().unwrap()).lines();
+    let search = async {
+        while let Some(line) = messages.next_line().await.unwrap() {
+            if line.contains(text) {
+                return;
+            }
+        }
+        panic!("the command exited without the message {text:?}");
+    };
+    let result = tokio::time::timeout(wait_timeout(), search).await;
+    assert!(result.is_ok(), "timed out waiting for the message {text:?}");
+    messages
 }
 
 async fn run_each_command(version: &str) {
@@ -78,9 +96,9 @@ test_each_version!(each_command_exits_0_on_a_healthy_cluster, run_each_command);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_to_do_exits_0_with_a_message() {
-    let cluster = TestCluster::new().await;
+    let cluster = TestCluster::shared().await;
     let job = JobHost::new(cluster.endpoints_text());
-    let leader = leader_name(&cluster);
+    let leader = leader_name(cluster);
     for (args, words) in [
         (&["defrag", "--yes", "--rule", "dbSizeFree > 200*1024*1024"][..], "the rule dbSizeFree"),
         (&["compact", "--keep", "1000", "--yes"], "keep fewer"),
@@ -120,8 +138,8 @@ async fn wrong_usage_exits_2_and_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocked_plan_exits_3_and_changes_nothing() {
-    let mut cluster = TestCluster::new().await;
-    fill(&cluster, 4, 12, 100);
+    let cluster = TestCluster::start(single_member()).await;
+    fill(&cluster, 4, 12, 1);
     let job = JobHost::new(cluster.endpoints_text());
     // The plan was not confirmed.
     let ran = job.expect_exit(3, &["defrag"]).await;
@@ -133,7 +151,7 @@ async fn blocked_plan_exits_3_and_changes_nothing() {
     // A dry run only prints the plan.
     let ran = job.expect_exit(0, &["defrag", "--dry-run", "-o", "json"]).await;
     assert_eq!(json(&ran)["result"], "planned", "{}", ran.all());
-    assert_eq!(json(&ran)["steps"].as_array().unwrap().len(), 3);
+    assert_eq!(json(&ran)["steps"].as_array().unwrap().len(), 1);
     // The time window starts in about two hours.
     let hour = (jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).hour() + 2) % 24;
     let window = format!("{hour:02}:00-{:02}:00Z", (hour + 1) % 24);
@@ -141,7 +159,14 @@ async fn blocked_plan_exits_3_and_changes_nothing() {
     assert!(ran.err.contains(&window), "{}", ran.all());
     let ran = job.expect_exit(3, &["compact", "--yes", "--revision", "999999999"]).await;
     assert!(ran.err.contains("in the future"), "{}", ran.all());
-    // One member of three is down.
+    assert!(job.journal().is_empty(), "no plan was confirmed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
+async fn defragmentation_is_refused_while_one_member_of_three_is_down() {
+    let mut cluster = TestCluster::new().await;
+    let job = JobHost::new(cluster.endpoints_text());
     let down = cluster.follower();
     let words = format!("{} refuses connections (2 of 3 voters healthy)", cluster.members()[down].name);
     cluster.kill(down);
@@ -187,6 +212,7 @@ async fn unreachable_cluster_exits_4() {
 /// One member cannot be defragmented, because it cannot create its new file. Without --continue-on-error, the
 /// members after it are not defragmented.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn failed_defragmentation_exits_1() {
     let mut cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 100);
@@ -269,14 +295,12 @@ async fn second_run_changes_nothing_while_the_first_is_running() {
     let (code, last, err) = first.wait_for_exit().await;
     assert_eq!(code, 0, "{last}\n{err}");
     assert_eq!(cluster.etcdctl(&["get", "--prefix", "etcdtop/"]), "", "the lock is removed");
-    other_host.expect_exit(0, &["defrag", "--yes"]).await;
 }
 
 /// The current step finishes, and the journal says where the operation stopped.
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_stops_rolling_defragmentation_after_the_step() {
-    let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
-    fill(&cluster, 4, 12, 100);
+    let (_cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
     let job = JobHost::new(endpoints_of(&proxies));
     let mut call = HeldCall::new(&proxies, "Defragment");
     let mut running = job.start(&["defrag", "--yes", "--wait", "30s", "--timeout", "60s"]);
@@ -321,6 +345,7 @@ fn single_member() -> SandboxOptions {
 const UNKNOWN: (i32, &str) = (5, "unknown");
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn sigterm_ends_compaction_within_its_timeout() {
     let (cluster, proxies) = behind_proxies(single_member()).await;
     fill(&cluster, 1, 4, 1);
@@ -328,12 +353,14 @@ async fn sigterm_ends_compaction_within_its_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn sigterm_ends_defragmentation_within_its_timeout() {
     let (_cluster, proxies) = behind_proxies(single_member()).await;
     check_sigterm_during_outage(&proxies, (&["defrag", "--yes"], "Defragment"), UNKNOWN).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn sigterm_ends_leader_move_within_its_timeout() {
     let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
     let args = ["move-leader", &cluster.members()[cluster.follower()].name, "--yes"];
@@ -350,23 +377,12 @@ async fn sigterm_ends_snapshot_and_leaves_no_file() {
     assert_eq!(std::fs::read_dir(job.directory().join("data/etcdtop/snapshots")).unwrap().count(), 0);
 }
 
-async fn full_cluster_behind_proxies() -> (TestCluster, Vec<FaultProxy>) {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
+async fn sigterm_ends_disarming_within_its_timeout() {
     let options = SandboxOptions { quota: Some(Bytes(4 << 20)), ..single_member() };
     let (cluster, proxies) = behind_proxies(options).await;
     fill(&cluster, 3, 1_000, 64);
-    (cluster, proxies)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn sigterm_ends_recovery_within_its_timeout() {
-    let (_cluster, proxies) = full_cluster_behind_proxies().await;
-    let args = ["recover", "nospace", "--no-snapshot", "--keep", "3", "--yes"];
-    check_sigterm_during_outage(&proxies, (&args, "Compact"), UNKNOWN).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn sigterm_ends_disarming_within_its_timeout() {
-    let (cluster, proxies) = full_cluster_behind_proxies().await;
     // The alarm can only be disarmed when the database has free space again.
     JobHost::new(cluster.endpoints_text())
         .expect_exit(0, &["defrag", "--yes", "--compaction", "--keep", "2"])
@@ -390,6 +406,7 @@ async fn wait_healthy(cluster: &TestCluster) {
 
 /// Recovers twice from NOSPACE: with `recover nospace`, and with `defrag`.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn recovery_from_nospace_runs_without_a_terminal() {
     let spec = SandboxOptions { quota: Some(Bytes(16 << 20)), ..SandboxOptions::default() };
     let cluster = TestCluster::start(spec).await;

@@ -17,6 +17,7 @@ async fn start(quota_mib: u64) -> (TestCluster, JobHost) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn deletion_knows_large_values_after_small_ones_and_deletes_long_names() {
     let (cluster, job) = start(128).await;
     let mut kv = client(&cluster).await.kv_client();
@@ -39,6 +40,7 @@ async fn deletion_knows_large_values_after_small_ones_and_deletes_long_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn recovery_from_large_revisions_needs_one_run_also_after_a_compaction() {
     let (cluster, job) = start(16).await;
     let job = job.with_slow_clock();
@@ -57,6 +59,7 @@ async fn recovery_from_large_revisions_needs_one_run_also_after_a_compaction() {
 
 /// The pods have more keys, more pages of the tree and more live bytes. They take a quarter of the quota.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn recovery_names_the_resource_whose_old_revisions_had_filled_the_db() {
     let (cluster, job) = start(16).await;
     let job = job.with_slow_clock();
@@ -86,6 +89,7 @@ async fn recovery_names_the_resource_whose_old_revisions_had_filled_the_db() {
 
 /// The deleted values belong to the newest revisions, so any kept revision would keep them.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn recovery_frees_keys_that_another_client_has_deleted() {
     let (cluster, job) = start(64).await;
     let mut kv = client(&cluster).await.kv_client();

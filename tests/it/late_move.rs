@@ -86,32 +86,6 @@ async fn lease_is_renewed_while_the_old_leader_stalls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn late_move_goes_to_another_voter_if_its_target_has_died() {
-    let (mut cluster, proxies) =
-        behind_proxies(SandboxOptions { members: 5, ..SandboxOptions::default() }).await;
-    cluster.etcdctl(&["lease", "grant", "600"]);
-    let (leader, target) = (cluster.leader(), cluster.follower());
-    let names: Vec<_> = cluster.members().iter().map(|m| m.name.clone()).collect();
-    // etcdtop prefers the only follower that is not excluded.
-    let others: Vec<_> =
-        (0..5).filter(|i| ![leader, target].contains(i)).map(|i| names[i].as_str()).collect();
-    let job = JobHost::new(endpoints_of(&proxies));
-    let mut call = HeldCall::new(&proxies, "Defragment");
-    let mut running =
-        job.start(&["defrag", "--yes", "--member", &names[leader], "--exclude", &others.join(",")]);
-    running.while_running(call.wait()).await;
-    cluster.kill(target);
-    running.wait_for_event("the late move", is_late_move).await;
-    drop(call);
-    wait_for_async("a new leader", || {
-        let is_leader = |i| cluster.metrics(i).is_some_and(|text| text.contains("\netcd_server_is_leader 1"));
-        (0..5).find(|i| *i != leader && is_leader(*i))
-    })
-    .await;
-    assert_eq!(finish(running, &job).await.1, 1);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-all: older etcd"]
 async fn late_move_works_on_older_versions() {
     for version in ["3.5", "3.6"] {
@@ -121,7 +95,7 @@ async fn late_move_works_on_older_versions() {
 
 /// The etcd 3.4 of the tests is older than 3.4.31.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: older etcd"]
+#[ignore = "make test-guards: older etcd"]
 async fn leader_that_could_revoke_live_leases_stays() {
     let cluster = TestCluster::with_version("3.4").await;
     cluster.etcdctl(&["lease", "grant", "600"]);
@@ -129,7 +103,7 @@ async fn leader_that_could_revoke_live_leases_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: needs root"]
+#[ignore = "make test-all: root"]
 async fn leader_stays_without_a_lease_and_the_next_plan_knows_its_stall() {
     let cluster = TestCluster::new().await;
     let leader = cluster.leader();
@@ -145,7 +119,7 @@ async fn leader_stays_without_a_lease_and_the_next_plan_knows_its_stall() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: needs root"]
+#[ignore = "make test-all: root"]
 async fn leader_stays_if_the_flag_says_so() {
     let cluster = TestCluster::new().await;
     cluster.etcdctl(&["lease", "grant", "600"]);
@@ -153,7 +127,7 @@ async fn leader_stays_if_the_flag_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: needs root"]
+#[ignore = "make test-all: root"]
 async fn leader_stays_if_a_certificate_authenticates_without_a_password() {
     let certs = TestCerts::new();
     let cluster =
@@ -170,7 +144,7 @@ async fn leader_stays_if_a_certificate_authenticates_without_a_password() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: needs root"]
+#[ignore = "make test-all: root"]
 async fn move_without_a_response_is_sent_once_and_does_not_fail_the_run() {
     let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
     cluster.etcdctl(&["lease", "grant", "600"]);

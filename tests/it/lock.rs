@@ -13,11 +13,11 @@ use etcdtop::ops::{AccessMode, ConfirmedPlan, Engine, EngineTimeouts, OperationE
 use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::cli::json;
+use crate::headless::wait_for_message;
 use crate::support::cluster::TestCluster;
 use crate::support::job::JobHost;
 use crate::support::operate::{dialer, fill, plan};
@@ -202,8 +202,11 @@ async fn check_lock_during_long_defragmentation(ttl: Duration) {
     let engine =
         Engine::new(confirmed, live_cluster, journal, on_event, EngineTimeouts::default(), stop, progress);
     let run = tokio::spawn(async move { Box::pin(engine.run("test")).await });
-    while !matches!(events.recv().await, Some(OperationEvent::StepStarted { .. })) {}
-    let deadline = std::time::Instant::now() + ttl + wait_timeout();
+    let step_started = async {
+        while !matches!(events.recv().await.expect("no step started"), OperationEvent::StepStarted { .. }) {}
+    };
+    timeout(wait_timeout(), step_started).await.expect("timed out waiting for the step");
+    let deadline = std::time::Instant::now() + 2 * ttl + wait_timeout();
     let serializable = || Some(GetOptions::new().with_serializable());
     while follower.get("leased", serializable()).await.unwrap().count() > 0 {
         assert!(std::time::Instant::now() < deadline, "timed out waiting for the lease to expire");
@@ -222,6 +225,7 @@ async fn check_lock_during_long_defragmentation(ttl: Duration) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn lock_outlives_long_defragmentation_of_leader() {
     Box::pin(check_lock_during_long_defragmentation(TTL)).await;
 }
@@ -234,6 +238,7 @@ async fn lock_with_default_ttl_outlives_long_defragmentation_of_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn lock_of_killed_process_expires_or_is_replaced_by_its_host() {
     let test = LockTest::start().await;
     // A dropped lock is neither renewed nor removed, like the lock of a killed process.
@@ -248,6 +253,7 @@ async fn lock_of_killed_process_expires_or_is_replaced_by_its_host() {
 
 /// The network is slow. etcdtop gets the signal after etcd has written the lock, but before the response arrives.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn signal_during_lock_acquisition_leaves_no_lock() {
     let spec = SandboxOptions { members: 1, ..SandboxOptions::default() };
     let cluster = TestCluster::start(spec).await;
@@ -276,16 +282,7 @@ async fn snapshot_waits_until_another_one_is_saved() {
     let id = u64::from_str_radix(status["cluster_id"].as_str().unwrap(), 16).unwrap();
     let other = Journal::open_for_snapshot(&job.directory().join("state/etcdtop"), ClusterId(id)).unwrap();
     let mut save = job.start(&["snapshot", "save"]);
-    let mut messages = BufReader::new(save.child.stderr.take().unwrap()).lines();
-    loop {
-        let line = timeout(wait_timeout(), messages.next_line())
-            .await
-            .expect("timed out waiting for a message")
-            .unwrap();
-        if line.expect("the command did not wait for the other snapshot").contains("waiting: process") {
-            break;
-        }
-    }
+    let _messages = wait_for_message(&mut save, "waiting: process").await;
     drop(other);
     let (code, last, _) = save.wait_for_exit().await;
     assert_eq!(code, 0, "{last}");

@@ -65,7 +65,8 @@ async fn interrupt_when(job: &JobHost, args: &[&str], signal: Signal, is_reached
     if running.child.id().is_some() {
         send(running.pid(), signal);
     }
-    let output = running.child.wait_with_output().await.unwrap();
+    let output = tokio::time::timeout(wait_timeout(), running.child.wait_with_output()).await;
+    let output = output.expect("timed out waiting for etcdtop to exit").unwrap();
     assert!(matches!(output.status.code(), None | Some(0 | 129)), "{output:?}");
 }
 
@@ -191,9 +192,9 @@ async fn move_to_another_host(version: &str) {
     assert!(cluster.etcdctl(&["member", "list"]).contains("http://127.0.0.1:1,"));
 }
 
-test_each_version!(replacement_resumes_after_a_kill_at_each_step, replace_dead_member);
+test_each_version!(replacement_resumes_after_a_kill_at_each_step, replace_dead_member, slow_guard);
 
-test_each_version!(new_member_takes_over_from_the_leader_and_only_endpoint, move_to_another_host);
+test_each_version!(new_member_takes_over_from_the_leader_and_only_endpoint, move_to_another_host, slow_guard);
 
 #[tokio::test]
 async fn learner_is_promoted_although_it_accepts_no_password() {
@@ -239,6 +240,7 @@ async fn wait_until_applied(cluster: &TestCluster) {
 }
 
 #[tokio::test]
+#[ignore = "make test-guards: slow"]
 async fn corrupt_leader_gives_no_data() {
     let cluster = start(NEWEST, 3).await;
     let job = JobHost::new(cluster.endpoints_text());
@@ -275,6 +277,7 @@ fn last_command<'a>(messages: &'a str, confirmation: &'a str) -> Vec<&'a str> {
 
 /// The old member is the only endpoint, so the first command cannot be repeated.
 #[tokio::test]
+#[ignore = "make test-all: slow"]
 async fn replacement_that_ends_after_the_removal_prints_the_command_that_finishes_it() {
     let mut cluster = start(NEWEST, 3).await;
     let index = cluster.follower();

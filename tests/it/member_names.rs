@@ -1,15 +1,14 @@
 //! Long member names are short on a terminal, and whole in pipes and files.
 
-use std::time::Instant;
-
 use itertools::Itertools;
 use unicode_width::UnicodeWidthStr;
 
 use crate::member::start;
+use crate::support::clock::slow_clock;
 use crate::support::cluster::NEWEST;
 use crate::support::job::JobHost;
 use crate::support::pty::Pty;
-use crate::support::{wait_for, wait_timeout};
+use crate::support::wait_for;
 
 const FULL: &str = "ip-10-0-143-217.eu-central-1.compute.internal";
 const SHORT: &str = "ip-10-0-143-217";
@@ -50,12 +49,13 @@ async fn name_is_short_only_in_tables_on_a_terminal() {
 /// Returns the raw output, because the screen would wrap long lines.
 fn print_at_80_columns(args: &[&str]) -> String {
     // A slow run draws no activity line on such a terminal.
-    let mut terminal = Pty::with_env(80, 24, args, &[("TERM", "dumb")]);
+    let mut terminal = Pty::with_env(80, 24, args, &[("TERM", "dumb"), slow_clock()]);
     terminal.exit();
     String::from_utf8(terminal.bytes()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn report_of_a_dead_member_fits_80_columns() {
     const COMMAND_INDENT: usize = 7;
     let names = [FULL.to_owned(), FULL.replace("143-217", "161-48"), FULL.replace("143-217", "209-112")];
@@ -76,14 +76,12 @@ async fn report_of_a_dead_member_fits_80_columns() {
     let dead = cluster.follower();
     cluster.kill(dead);
 
-    let job = JobHost::new(&endpoints);
+    // With the real clock, a running member can miss the only poll on a busy machine.
+    let job = JobHost::new(&endpoints).with_slow_clock();
     for command in [&["diagnose", "--for", "0s"][..], &["status"]] {
         let args = [&["--endpoints", endpoints.as_str()][..], command].concat();
-        // On a busy machine, a running member can miss the only poll.
-        let text = wait_for("a report with a quorum", || {
-            Some(print_at_80_columns(&args))
-                .filter(|text| text.contains("DEGRADED") && text.contains("refuses"))
-        });
+        let text = print_at_80_columns(&args);
+        assert!(text.contains("DEGRADED"), "{text}");
         for line in text.lines() {
             let is_command = line.len() - line.trim_start().len() == COMMAND_INDENT;
             assert!(
@@ -94,13 +92,7 @@ async fn report_of_a_dead_member_fits_80_columns() {
         let words = text.split_whitespace().join(" ");
         assert_eq!(words.matches("refuses connections").count(), 1, "{text}");
 
-        let deadline = Instant::now() + wait_timeout();
-        loop {
-            let piped = job.run(command).await;
-            if piped.out.contains(&format!("{} refuses connections", names[dead])) {
-                break;
-            }
-            assert!(Instant::now() < deadline, "{}", piped.all());
-        }
+        let piped = job.run(command).await;
+        assert!(piped.out.contains(&format!("{} refuses connections", names[dead])), "{}", piped.all());
     }
 }

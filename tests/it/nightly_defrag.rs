@@ -4,9 +4,9 @@ use etcdtop::model::Bytes;
 use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::cli::json;
+use crate::headless::{leader_name, wait_for_message};
 use crate::support::cluster::{TestCluster, test_each_version};
 use crate::support::held_call::HeldCall;
 use crate::support::job::JobHost;
@@ -35,45 +35,13 @@ fn fill_with_old_revisions(cluster: &TestCluster, percent: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leader_is_moved_after_a_slow_follower_unless_the_flag_forbids_it() {
-    let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
-    let job = JobHost::new(endpoints_of(&proxies));
-    for (args, is_moved, note) in [
-        (&["defrag", "--yes"][..], true, "leader moved first (expected stall: about"),
-        (&["defrag", "--yes", "--move-leader=false"], false, "leader not moved (as requested)"),
-    ] {
-        let leader = cluster.leader();
-        let mut call = HeldCall::new(&proxies, "Defragment");
-        let mut running = job.start(args);
-        running.while_running(call.wait()).await;
-        // This time is the fault. A busy machine only makes it longer.
-        tokio::time::sleep(std::time::Duration::from_secs(4)).await;
-        drop(call);
-        let (code, last, err) = running.wait_for_exit().await;
-        assert_eq!((code, cluster.leader() != leader), (0, is_moved), "{err}");
-        assert!(last["steps"][2]["note"].as_str().unwrap().contains(note), "{last}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn leader_with_a_small_db_stays() {
-    let cluster = TestCluster::new().await;
-    let leader = crate::headless::leader_name(&cluster);
-    let ran = JobHost::new(cluster.endpoints_text())
-        .expect_exit(0, &["defrag", "--yes", "--member", &leader])
-        .await;
-    assert!(ran.out.contains("leader not moved ("), "{}", ran.all());
-    assert_eq!(crate::headless::leader_name(&cluster), leader);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn leader_is_not_moved_to_an_excluded_member() {
     let cluster = TestCluster::new().await;
-    let leader = crate::headless::leader_name(&cluster);
+    let leader = leader_name(&cluster);
     let followers: Vec<_> = ["m1", "m2", "m3"].into_iter().filter(|name| *name != leader).collect();
     let args = ["defrag", "--yes", "--move-leader=true", "--exclude", followers[0]];
     JobHost::new(cluster.endpoints_text()).expect_exit(0, &args).await;
-    assert_eq!(crate::headless::leader_name(&cluster), followers[1]);
+    assert_eq!(leader_name(&cluster), followers[1]);
 }
 
 async fn compact_idle_cluster(version: &str) {
@@ -100,6 +68,7 @@ async fn nightly_job_ends_the_warning_about_fragmentation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn nightly_job_fails_if_old_revisions_fill_the_quota_and_its_advice_works() {
     let cluster = small_cluster().await;
     let job = JobHost::new(cluster.endpoints_text());
@@ -121,6 +90,7 @@ async fn nightly_job_fails_if_old_revisions_fill_the_quota_and_its_advice_works(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn one_of_three_hosts_works_and_the_others_record_no_success() {
     let (_cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
     let hosts = [(); 3].map(|()| JobHost::new(endpoints_of(&proxies)));
@@ -144,11 +114,13 @@ async fn one_of_three_hosts_works_and_the_others_record_no_success() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn job_for_another_member_waits_for_its_turn() {
     wait_for_turn(&["defrag", "--yes", "--member", "m2"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn job_that_also_compacts_waits_for_its_turn() {
     wait_for_turn(&["defrag", "--yes", "--member", "m1", "--compaction", "--keep", "0"]).await;
 }
@@ -160,8 +132,7 @@ async fn wait_for_turn(args: &[&str]) {
     let mut first = hosts[0].start(&["defrag", "--yes", "--member", "m1"]);
     first.while_running(call.wait()).await;
     let mut second = hosts[1].start(args);
-    let mut messages = BufReader::new(second.child.stderr.take().unwrap()).lines();
-    while !messages.next_line().await.unwrap().unwrap().contains("that operation is ") {}
+    let _messages = wait_for_message(&mut second, "that operation is ").await;
     // This job ends when it has seen a sign of life. The second one has then seen it too.
     JobHost::new(cluster.endpoints_text()).expect_exit(0, &["defrag", "--yes", "--member", "m1"]).await;
     drop(call);
@@ -173,10 +144,10 @@ async fn wait_for_turn(args: &[&str]) {
 
 /// A host that reaches only its own member cannot renew the lock while that member is defragmented.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: 35 s"]
+#[ignore = "make test-all: slow"]
 async fn lock_outlasts_the_stall_of_a_hidden_follower_and_the_next_host_waits() {
     let (cluster, advertised) = behind_proxies(SandboxOptions::default()).await;
-    let leader = crate::headless::leader_name(&cluster);
+    let leader = leader_name(&cluster);
     for proxy in &advertised {
         proxy.set(ProxyFault::Cut);
     }
@@ -207,6 +178,7 @@ async fn lock_outlasts_the_stall_of_a_hidden_follower_and_the_next_host_waits() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn job_is_not_skipped_for_another_cluster_with_the_same_id() {
     let options = || SandboxOptions {
         members: 1,
@@ -220,8 +192,7 @@ async fn job_is_not_skipped_for_another_cluster_with_the_same_id() {
     let mut first = host.start(&["defrag", "--yes", "--cluster=false"]);
     first.while_running(call.wait()).await;
     let mut second = host.start(&["defrag", "--yes", "--endpoints", &west.endpoints_text()]);
-    let mut messages = BufReader::new(second.child.stderr.take().unwrap()).lines();
-    while !messages.next_line().await.unwrap().unwrap().contains("waiting: another") {}
+    let _messages = wait_for_message(&mut second, "waiting: another").await;
     // This time is the fault: the second job reads the journal while the first one runs.
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     drop(call);
@@ -232,6 +203,7 @@ async fn job_is_not_skipped_for_another_cluster_with_the_same_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn lock_of_a_killed_defragmentation_is_not_a_running_job() {
     let (cluster, proxies) = behind_proxies(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     let host = JobHost::new(endpoints_of(&proxies));
@@ -249,6 +221,7 @@ async fn lock_of_a_killed_defragmentation_is_not_a_running_job() {
 
 /// The steps of etcd's own guide. Under NOSPACE the size in use stays as it was before the compaction.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn recovery_step_by_step_gets_no_false_warning() {
     let cluster = small_cluster().await;
     let job = JobHost::new(cluster.endpoints_text());

@@ -277,6 +277,7 @@ fn closed_terminal_ends_operation_after_the_step() {
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn quit_right_after_confirmation_does_not_drop_the_plan() {
     let test = OperationTest::behind_a_proxy();
     let mut p = test.etcdtop();
@@ -323,10 +324,14 @@ fn blocked_terminal_does_not_keep_operation_from_ending() {
         journal.lines().last().unwrap().contains("\"stopped\"") && !journal.contains("step_started"),
         "{journal}"
     );
+    // With this cause, the user can resume the plan.
+    assert!(journal.contains("\"confirmed\""), "{journal}");
+    assert!(journal.lines().last().unwrap().contains(r#""cause":"program_ends""#), "{journal}");
 }
 
 /// The running step finishes and is written to the journal. No other step starts.
 #[test]
+#[ignore = "make test-guards: slow"]
 fn signal_during_a_step_ends_operation_after_it() {
     let test = OperationTest::behind_proxies();
     for signal in [Signal::TERM, Signal::HUP] {
@@ -345,26 +350,9 @@ fn signal_during_a_step_ends_operation_after_it() {
     }
 }
 
-/// The plan is in the journal, so the user can resume it.
-#[test]
-fn signal_right_after_confirmation_keeps_the_plan() {
-    let test = OperationTest::new();
-    let mut p = test.etcdtop();
-    test.open_defragmentation(&mut p);
-    let follower = test.cluster.follower();
-    // The operation waits for this member, so it cannot finish before the signal.
-    p.key_after_fault("\r", || test.cluster.suspend(follower).unwrap());
-    // The screen is empty for a moment after SIGCONT, so a missing dialog does not prove the confirmation.
-    p.wait("x stop");
-    send(p.pid(), Signal::TERM);
-    p.exit();
-    let journal = test.journal();
-    assert!(journal.contains("\"confirmed\""), "{journal:?}");
-    assert!(journal.lines().last().is_some_and(|l| l.contains(r#""cause":"program_ends""#)), "{journal}");
-}
-
 /// etcdtop is killed before the first step. At its next start it reports that, and a new operation can run.
 #[test]
+#[ignore = "make test-all: slow"]
 fn killed_operation_is_shown_and_does_not_block_the_next() {
     let test = OperationTest::new();
     let follower = test.cluster.follower();
@@ -414,6 +402,7 @@ fn operation_killed_during_a_step_is_resumed() {
 
 /// After a suspension, etcdtop completes the snapshot. After a kill, a partial file is left, which the next start removes.
 #[test]
+#[ignore = "make test-all: slow"]
 fn snapshot_survives_suspension_and_is_resumed_after_kill() {
     let test = OperationTest::behind_a_proxy();
     fill(&test.cluster, 16, 1, 512);
@@ -448,7 +437,7 @@ fn snapshot_survives_suspension_and_is_resumed_after_kill() {
 }
 
 #[test]
-#[ignore = "make test-all: user namespaces"]
+#[ignore = "make test-guards: user namespaces"]
 fn full_disk_fails_the_snapshot_and_leaves_no_file() {
     let test = OperationTest::behind_a_proxy();
     fill(&test.cluster, 16, 1, 512);
@@ -510,10 +499,10 @@ fn job_prints_one_event_for_a_full_disk_under_the_journal() {
 
 #[test]
 fn result_of_a_compaction_has_the_freed_size_and_the_snapshot() {
-    let test = OperationTest::new();
+    let test = OperationTest::start(SandboxOptions { members: 1, ..SandboxOptions::default() });
     fill(&test.cluster, 1, 40, 100);
     let mut p = test.etcdtop();
-    p.wait("3 of 3 members healthy");
+    p.wait("1 of 1 members healthy");
     p.open_plan("c", "[x] save one first");
     p.keys(&test.cluster.short_name());
     p.keys("\r");

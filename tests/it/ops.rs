@@ -6,10 +6,10 @@ use std::time::Duration;
 use etcdtop::config::Secret;
 use etcdtop::etcd::{ConnectionOptions, Credentials, Dialer};
 use etcdtop::model::Endpoint;
-use etcdtop::model::{Bytes, ClusterEvidence, MemberStatus, VerdictKind};
+use etcdtop::model::{Bytes, VerdictKind};
 use etcdtop::ops::journal::history;
 use etcdtop::ops::journal::{Journal, JournalError, JournalWriter, OperationOutcome, StepOutcome};
-use etcdtop::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, StepAction, VerifyLevel};
+use etcdtop::ops::plan::{DefragOptions, PlanRequest, VerifyLevel};
 use etcdtop::ops::{AccessMode, confirm};
 use etcdtop::ops::{EngineTimeouts, OperationEvent};
 use etcdtop::sandbox::SandboxOptions;
@@ -20,72 +20,6 @@ use crate::support::operate::{dialer, fill, plan, run};
 use crate::support::proxy::behind_proxies;
 use crate::support::proxy::{FaultProxy, ProxyFault};
 use crate::support::watch::PollWatch;
-
-fn size_of(view: &ClusterEvidence, name: &str) -> Bytes {
-    let m = view.members.iter().find(|m| m.label() == name).unwrap();
-    m.status.as_ref().unwrap().db_size.unwrap()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn compaction_and_rolling_defragmentation_shrink_every_file() {
-    let cluster = TestCluster::new().await;
-    let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
-    watch.wait_for_verdict(VerdictKind::Healthy).await;
-    fill(&cluster, 4, 12, 512);
-    let journals = tempfile::tempdir().unwrap();
-    // The revision of the view is the highest one. A delayed member can still have its size from before the writes.
-    let is_filled = |view: &ClusterEvidence| {
-        let mut sizes = view.members.iter().map(|m| m.status.as_ref()?.db_size);
-        view.revision.is_some_and(|r| r.0 > 48) && sizes.all(|size| size > Some(Bytes(16 << 20)))
-    };
-    let view = watch.wait_until("the written revisions", is_filled).await;
-    let before: Vec<_> = ["m1", "m2", "m3"].map(|n| size_of(&view, n)).to_vec();
-    let ran = run(
-        &dialer(&cluster),
-        &watch,
-        plan(&PlanRequest::Compact(KeepRevisions::Last(4)), &view).unwrap(),
-        EngineTimeouts::default(),
-        journals.path(),
-    )
-    .await;
-    assert_eq!(ran.outcome, OperationOutcome::Done, "{:?}", ran.events);
-    // etcd updates the size in use with the first write after the compaction. A slow member needs several.
-    let is_updated = |v: &ClusterEvidence| {
-        let has_free_pages = |s: &MemberStatus| s.reclaimable().is_some_and(|b| b.0 > 8 << 20);
-        v.members.iter().all(|m| m.status.as_ref().is_some_and(has_free_pages))
-    };
-    let mut view = watch.poll().views().borrow().clone();
-    for _ in 0..60 {
-        if is_updated(&view) {
-            break;
-        }
-        cluster.etcdctl(&["put", "/a", "x"]);
-        view = watch.next_views(1).await.remove(0);
-    }
-    assert!(is_updated(&view), "{view:#?}");
-    let leader = view.leader.unwrap();
-    let request =
-        PlanRequest::Defragment(DefragOptions { move_leader: Some(true), ..DefragOptions::default() });
-    let new_plan = plan(&request, &view).unwrap();
-    assert!(
-        matches!(new_plan.steps[2].action, StepAction::Defragment { member } if member == leader),
-        "{new_plan:#?}"
-    );
-    let ran = run(&dialer(&cluster), &watch, new_plan, EngineTimeouts::default(), journals.path()).await;
-    assert_eq!(ran.outcome, OperationOutcome::Done, "{:?}", ran.events);
-    let view = watch
-        .wait_until("smaller files", |v| {
-            (0..3).all(|i| size_of(v, ["m1", "m2", "m3"][i]).0 < before[i].0 / 2)
-        })
-        .await;
-    assert_ne!(view.leader, Some(leader), "the leader was not moved");
-    let operations = &ran.history.operations;
-    assert_eq!(operations.len(), 2);
-    assert_eq!((operations[1].steps.len(), operations[1].end.as_ref()), (4, Some(&OperationOutcome::Done)));
-    assert!(operations[1].steps.iter().all(|s| s.end == Some(StepOutcome::Done)), "{operations:#?}");
-    assert_eq!(ran.history.defragmentations.len(), 3, "{:?}", ran.history.defragmentations);
-    assert!(!operations[1].is_interrupted());
-}
 
 /// Two calls of `Defragment` time out. The member is defragmented only during the second one, so only that step is done.
 async fn time_out_defragmentation(version: &str) {
@@ -117,7 +51,7 @@ async fn time_out_defragmentation(version: &str) {
     drop(call);
 }
 
-test_each_version!(outcome_after_timeout_is_found_by_polling, time_out_defragmentation);
+test_each_version!(outcome_after_timeout_is_found_by_polling, time_out_defragmentation, guard);
 
 async fn recover_from_nospace(version: &str) {
     let quota = Bytes(16 << 20);

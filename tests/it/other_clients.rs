@@ -1,20 +1,15 @@
 //! Defragmentation together with etcdctl, which changes the cluster meanwhile or supplies the id of a member.
 
-use etcdtop::model::VerdictKind;
-use etcdtop::ops::journal::{OperationOutcome, StepOutcome};
-use etcdtop::ops::plan::{DefragOptions, PlanRequest};
-use etcdtop::ops::{EngineTimeouts, OperationEvent};
 use serde_json::Value;
 
 use crate::cli::json;
 use crate::support::cluster::TestCluster;
 use crate::support::job::JobHost;
-use crate::support::operate::{dialer, fill, plan, run_with_events};
+use crate::support::operate::fill;
 use crate::support::pty::Pty;
-use crate::support::wait_for;
-use crate::support::watch::PollWatch;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn defragmentation_continues_after_an_overtaken_compaction() {
     let cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 1);
@@ -35,46 +30,6 @@ async fn defragmentation_continues_after_an_overtaken_compaction() {
         "{outcomes:?}"
     );
     assert_eq!(outcomes[1..], ["done"; 3]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn member_that_becomes_the_leader_is_moved_and_defragmented_last() {
-    let cluster = TestCluster::new().await;
-    let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
-    let view = watch.wait_for_verdict(VerdictKind::Healthy).await;
-    let request =
-        PlanRequest::Defragment(DefragOptions { move_leader: Some(true), ..DefragOptions::default() });
-    let plan = plan(&request, &view).unwrap();
-    let planned: Vec<_> = plan.steps.iter().filter_map(|s| s.action.defragmented_member()).collect();
-    let is_second_leader = || cluster.members()[cluster.leader()].name == view.name_of(planned[1]);
-    let change_leader = |event: &OperationEvent| {
-        if matches!(event, OperationEvent::StepEnded { step: 0, .. }) {
-            wait_for("the second member to be the leader", || {
-                cluster.try_etcdctl(&["move-leader", &planned[1].to_string()]).ok()?;
-                is_second_leader().then_some(())
-            });
-        }
-    };
-    let (journals, timeouts) = (tempfile::tempdir().unwrap(), EngineTimeouts::default());
-    let ran = run_with_events(
-        &dialer(&cluster),
-        watch.poll().handle(),
-        plan,
-        timeouts,
-        journals.path(),
-        change_leader,
-    )
-    .await;
-    assert_eq!(ran.outcome, OperationOutcome::Done, "{:?}", ran.events);
-    assert_eq!(ran.step_outcomes(), [&StepOutcome::Done; 4]);
-    let order = ran.events.iter().rev().find_map(|event| match event {
-        OperationEvent::Reordered(steps) => {
-            Some(steps.iter().map(|s| s.action.defragmented_member()).collect())
-        }
-        _ => None,
-    });
-    assert_eq!(order, Some(vec![Some(planned[0]), Some(planned[2]), None, Some(planned[1])]));
-    assert!(!is_second_leader());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,6 @@
 //! An operation of another process, as the dashboard and commands on another host see it.
 
+use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
 
 use crate::cli::json;
@@ -53,7 +54,7 @@ async fn operation_of_another_host_is_visible_and_blocks_plans_until_it_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn advice_removes_a_lock_that_does_not_expire() {
-    let cluster = TestCluster::new().await;
+    let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     let job = JobHost::new(cluster.endpoints_text());
     cluster.etcdctl(&["put", "etcdtop/lock", "by hand"]);
     let refused = job.expect_exit(3, &["defrag", "--dry-run"]).await;

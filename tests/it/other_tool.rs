@@ -52,7 +52,7 @@ async fn watch_another_tool(version: &str) {
 test_each_version!(stall_of_another_tool_is_shown_and_warns_the_next_plan, watch_another_tool);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: needs root"]
+#[ignore = "make test-all: root"]
 async fn commands_and_dashboard_agree_during_a_defragmentation() {
     let cluster = TestCluster::new().await;
     let leader = cluster.leader();

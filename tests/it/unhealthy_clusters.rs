@@ -7,9 +7,8 @@ use etcdtop::model::{Bytes, MemberView};
 use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt, BufReader};
 
-use crate::headless::leader_name;
+use crate::headless::{leader_name, wait_for_message};
 use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
 use crate::support::held_call::HeldCall;
 use crate::support::job::JobHost;
@@ -49,6 +48,7 @@ async fn defragmentation_runs_with_slow_metrics() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn slow_leader_can_be_moved() {
     let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
     let other = ["m1", "m2", "m3"].into_iter().find(|m| *m != leader_name(&cluster)).unwrap();
@@ -58,6 +58,7 @@ async fn slow_leader_can_be_moved() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn compaction_does_not_search_the_keys_of_a_slow_follower() {
     let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
     fill(&cluster, 1, 4, 1);
@@ -70,6 +71,7 @@ async fn compaction_does_not_search_the_keys_of_a_slow_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn recovery_runs_with_one_of_five_voters_down() {
     let spec = SandboxOptions { members: 5, quota: Some(QUOTA), ..SandboxOptions::default() };
     let mut cluster = TestCluster::start(spec).await;
@@ -85,6 +87,7 @@ async fn recovery_runs_with_one_of_five_voters_down() {
 
 /// A learner can raise NOSPACE like a voter, but it cannot be defragmented.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn full_learner_keeps_the_alarm_until_it_is_removed() {
     let cluster = one_member(NEWEST, Some(QUOTA)).await;
     let quota = format!("--quota-backend-bytes={}", QUOTA.0);
@@ -133,7 +136,7 @@ async fn disarm_corrupt_and_recover(version: &str) {
     cluster.etcdctl(&["put", "k", "v"]);
 }
 
-test_each_version!(corrupt_is_disarmed_before_recovery_from_nospace, disarm_corrupt_and_recover);
+test_each_version!(corrupt_is_disarmed_before_recovery_from_nospace, disarm_corrupt_and_recover, guard);
 
 /// If no majority has the same data, etcd raises CORRUPT without naming a member.
 #[tokio::test(flavor = "multi_thread")]
@@ -173,7 +176,7 @@ async fn disarm_corrupt_with_expired_lock(version: &str) {
     cluster.etcdctl(&["put", "k", "v"]);
 }
 
-test_each_version!(expired_lock_does_not_block_disarming_corrupt, disarm_corrupt_with_expired_lock);
+test_each_version!(expired_lock_does_not_block_disarming_corrupt, disarm_corrupt_with_expired_lock, slow);
 
 /// A command waits for some time before it refuses a plan.
 #[tokio::test(flavor = "multi_thread")]
@@ -182,14 +185,7 @@ async fn command_waits_for_hung_member() {
     let hung = cluster.follower();
     cluster.suspend(hung).unwrap();
     let mut running = JobHost::new(cluster.endpoints_text()).start(&["defrag", "--yes"]);
-    let mut messages = BufReader::new(running.child.stderr.take().unwrap()).lines();
-    while !messages
-        .next_line()
-        .await
-        .unwrap()
-        .expect("the command did not wait for the member")
-        .contains("waiting")
-    {}
+    let _messages = wait_for_message(&mut running, "waiting").await;
     cluster.resume(hung).unwrap();
     let (code, last, _) = running.wait_for_exit().await;
     assert_eq!(code, 0, "{last}");
@@ -197,6 +193,7 @@ async fn command_waits_for_hung_member() {
 
 /// Only the member that sends the snapshot must wait, because its defragmentation would block until the snapshot has ended.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn snapshot_and_defragmentation_run_at_the_same_time() {
     let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
     fill(&cluster, 4, 4, 512);

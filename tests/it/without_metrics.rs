@@ -34,9 +34,10 @@ async fn restart_during_defragmentation(version: &str) {
     JobHost::new(endpoints_of(&proxies)).expect_exit(0, &command).await;
 }
 
-test_each_version!(wait_ends_when_the_restarted_member_responds, restart_during_defragmentation);
+test_each_version!(wait_ends_when_the_restarted_member_responds, restart_during_defragmentation, slow);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn compaction_has_not_failed_if_etcd_refuses_only_the_second_call() {
     let (cluster, proxies) = behind_proxies(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     fill(&cluster, 1, 5, 1);
