@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::support::capacity::reserve_blocking;
 use crate::support::clean_command;
 use crate::support::clock::slow_clock;
-use crate::support::cluster::{TestCluster, program};
+use crate::support::cluster::program;
 use crate::support::process::{children, send};
 
 pub struct RunOutput {
@@ -248,25 +248,6 @@ fn closed_pipe_is_not_an_error() {
     drop(child.stdout.take());
     let output = child.wait_with_output().unwrap();
     assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn health_has_exit_codes_of_monitoring_plugins() {
-    let mut cluster = TestCluster::new().await;
-    let endpoints = cluster.endpoints_text();
-    let output = run(&["health", "--endpoints", &endpoints, "-o", "json"]);
-    assert_eq!(output.code, 0, "{}", output.all());
-    let report = json(&output);
-    let members = report["members"].as_array().unwrap();
-    assert_eq!(members.len(), 3, "{report}");
-    assert!(members.iter().all(|m| m["healthy"] == true && m["latency_ms"].is_number()), "{report}");
-    // The leader keeps running, so there is no election. A warning is 1, and a lost quorum is 2.
-    let leader = cluster.leader();
-    for (follower, code) in (0..3).filter(|member| *member != leader).zip([1, 2]) {
-        cluster.kill(follower);
-        let output = run(&["health", "--endpoints", &endpoints]);
-        assert_eq!(output.code, code, "{}", output.all());
-    }
 }
 
 /// Passwords are not in core dumps, and child processes do not inherit them.

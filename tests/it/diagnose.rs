@@ -4,6 +4,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
 
+use etcd_client::{AlarmAction, AlarmType};
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::Value;
 
@@ -11,6 +12,8 @@ use crate::cli::{json, run, run_blocking};
 use crate::support::clean_command;
 use crate::support::cluster::{TestCluster, program};
 use crate::support::pty::Pty;
+use crate::support::wait_for;
+use crate::support::writes::client;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-all: older etcd"]
@@ -51,7 +54,7 @@ async fn diagnose_prints_table_and_json() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn long_step_shows_progress_on_a_terminal() {
-    let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
+    let cluster = TestCluster::shared_single().await;
     let pty = Pty::etcdtop(80, 24, &["diagnose", "--endpoints", &cluster.endpoints_text(), "--for", "10m"]);
     pty.wait("] observing the cluster");
 }
@@ -83,7 +86,7 @@ impl Drop for KillOnDropChild {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_prints_new_and_resolved_findings() {
-    let cluster = TestCluster::new().await;
+    let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     let mut command = clean_command(program());
     let endpoints = cluster.endpoints_text();
     let mut child = KillOnDropChild(
@@ -101,21 +104,17 @@ async fn watch_prints_new_and_resolved_findings() {
             let _ = sender.send(serde_json::from_str(&line).unwrap());
         }
     });
-    let wait_for_change = |event: &str, name: &str, member: Option<&str>| loop {
-        let change = changes.recv_timeout(crate::support::wait_timeout()).unwrap();
-        let finding = &change["finding"];
-        if change["event"] == event && finding["name"] == name && finding["member"].as_str() == member {
-            return change;
-        }
+    let wait_for_change = |event: &str, name: &str| {
+        wait_for(&format!("the event {event} for {name}"), || {
+            changes.try_iter().find(|change| change["event"] == event && change["finding"]["name"] == name)
+        })
     };
     // Findings that exist at the start are printed, too: there is no snapshot of this cluster.
-    wait_for_change("found", "no_backup", None);
-    cluster.suspend(2).unwrap();
-    // If m3 was the leader, etcdtop can first report another member, which has no leader during the election.
-    let found = wait_for_change("found", "member_not_serving", Some("m3"));
-    assert_eq!(found["finding"]["severity"], "critical");
-    cluster.resume(2).unwrap();
-    wait_for_change("over", "member_not_serving", Some("m3"));
+    wait_for_change("found", "no_backup");
+    client(&cluster).await.alarm(AlarmAction::Activate, AlarmType::Corrupt, None).await.unwrap();
+    assert_eq!(wait_for_change("found", "alarm_corrupt")["finding"]["severity"], "critical");
+    cluster.etcdctl(&["alarm", "disarm"]);
+    wait_for_change("over", "alarm_corrupt");
 }
 
 /// The members use the real disk, so they need not be healthy.

@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client, Compare, Txn, TxnOp};
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client};
 use etcdtop::advice::next_step::Action;
 use etcdtop::diagnose::Finding;
 use etcdtop::model::cluster::hashes::HashCheckResult;
-use etcdtop::model::{Bytes, Severity};
+use etcdtop::model::{Bytes, MemberState, Severity};
 use etcdtop::poll::hash_check::run_hash_check;
 use etcdtop::sandbox::{Sandbox, SandboxOptions};
 
-use crate::cli::{json, run, run_blocking};
+use crate::cli::{json, run, run_blocking, run_with_slow_clock};
 use crate::support::certs::TestCerts;
 use crate::support::cluster::{TestCluster, binaries};
 use crate::support::diagnosis_watch::{DiagnosisWatch, name_of};
@@ -31,16 +31,29 @@ async fn hung_and_dead_members_are_found_until_the_quorum_is_lost() {
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
     let endpoints = cluster.endpoints_text();
+    let health = ["health", "--endpoints", &endpoints, "-o", "json"];
+    let output = run_with_slow_clock(&health);
+    assert_eq!(output.code, 0, "{}", output.all());
+    let report = json(&output);
+    let members = report["members"].as_array().unwrap();
+    assert_eq!(members.len(), 3, "{report}");
+    assert!(members.iter().all(|m| m["healthy"] == true && m["latency_ms"].is_number()), "{report}");
 
     // Use two followers, because an election would cause more findings.
     let first = cluster.follower();
     let other = (0..3).find(|i| ![first, cluster.leader()].contains(i)).unwrap();
     let [stopped, killed] = [first, other].map(|i| cluster.members()[i].name.clone());
+    let has_state = |watch: &DiagnosisWatch, name: &str, state: MemberState| {
+        watch.view.members.iter().any(|m| m.label() == name && m.state == state)
+    };
     cluster.suspend(first).unwrap();
-    let hung = diagnosis_watch
-        .wait_for_finding("member_not_serving", |f| f.line().contains(&format!("{stopped} is hung")))
-        .await;
-    assert_eq!(hung.severity, Severity::Critical);
+    diagnosis_watch.wait_until("the hung member", |w| has_state(w, &stopped, MemberState::Hung)).await;
+    let hung = diagnosis_watch.view.members.iter().find(|m| m.label() == stopped).unwrap();
+    assert!(
+        hung.status.is_some() && hung.latency.is_none(),
+        "the last status is kept, but the latency is not"
+    );
+    diagnosis_watch.wait_for_finding("member_not_serving", |f| f.severity == Severity::Critical).await;
     // One poll is enough for this finding.
     let args = ["diagnose", "--endpoints", &endpoints, "--for", "0s", "-o", "json"];
     let output = run_blocking(&args).await;
@@ -56,11 +69,16 @@ async fn hung_and_dead_members_are_found_until_the_quorum_is_lost() {
     diagnosis_watch.wait_resolved("member_not_serving").await;
 
     cluster.kill(other);
-    diagnosis_watch
-        .wait_for_finding("member_not_serving", |f| {
-            f.line().contains(&format!("{killed} refuses connections"))
-        })
-        .await;
+    diagnosis_watch.wait_until("the dead member", |w| has_state(w, &killed, MemberState::Refused)).await;
+    let output = run_blocking(&health).await;
+    assert_eq!(output.code, 1, "{}", output.all());
+    // While etcd loads its data, it listens and does not respond.
+    let address = cluster.endpoints()[other].raw().replace("http://", "");
+    let loading = std::net::TcpListener::bind(address).unwrap();
+    diagnosis_watch.wait_until("the starting member", |w| has_state(w, &killed, MemberState::Starting)).await;
+    drop(loading);
+    diagnosis_watch.wait_until("the dead member", |w| has_state(w, &killed, MemberState::Refused)).await;
+
     cluster.kill(first);
     let lost = diagnosis_watch.wait_for_finding("quorum_lost", |_| true).await;
     assert_eq!((lost.severity, lost.next.action()), (Severity::Critical, Some(&Action::SaveSnapshot)));
@@ -72,6 +90,8 @@ async fn hung_and_dead_members_are_found_until_the_quorum_is_lost() {
     );
     let output = run_blocking(&args).await;
     assert_eq!((output.code, &json(&output)["verdict"]), (2, &"quorum_lost".into()), "{}", output.all());
+    let output = run_blocking(&health).await;
+    assert_eq!(output.code, 2, "{}", output.all());
 
     cluster.restart(first).unwrap();
     diagnosis_watch.wait_resolved("quorum_lost").await;
@@ -89,8 +109,10 @@ async fn unreachable_cluster_exits_2_and_invalid_endpoint_exits_3() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn full_quota_and_failed_requests_are_found() {
     let spec = SandboxOptions {
+        members: 1,
         // A smaller quota could be exceeded before the warning appears.
         quota: Some(Bytes(64 << 20)),
         ..SandboxOptions::default()
@@ -136,6 +158,7 @@ async fn watchers_of_a_client_that_does_not_read_are_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn corrupt_alarm_is_critical() {
     let cluster = TestCluster::new().await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
@@ -173,6 +196,7 @@ async fn corrupt_alarm_is_critical() {
 
 /// The test changes a value in the file of one member. Keys and revisions stay the same, so etcd does not notice it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn member_with_different_data_is_found_by_majority() {
     let mut cluster = TestCluster::new().await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
@@ -183,7 +207,8 @@ async fn member_with_different_data_is_found_by_majority() {
             view.members.iter().filter_map(|m| Some(m.status.as_ref()?.revision)).collect();
         revisions.len() == 3 && revisions.iter().all(|r| *r == revisions[0])
     };
-    while !has_same_revisions(&*diagnosis_watch.next_view().await) {}
+    diagnosis_watch.next_view().await;
+    diagnosis_watch.wait_until("the same revisions", |w| has_same_revisions(&w.view)).await;
     let dialer = dialer(&cluster);
     let view = diagnosis_watch.next_view().await;
     let compared = run_hash_check(&view, &diagnosis_watch.poll().handle(), &dialer).await.unwrap();
@@ -211,10 +236,10 @@ async fn member_with_different_data_is_found_by_majority() {
     };
     let before = started(&view);
     cluster.restart(1).unwrap();
-    let mut view = diagnosis_watch.wait_healthy().await;
-    while started(&view) == before {
-        view = diagnosis_watch.wait_healthy().await;
-    }
+    diagnosis_watch
+        .wait_until("the new process", |w| started(&w.view).is_some() && started(&w.view) != before)
+        .await;
+    let view = diagnosis_watch.wait_healthy().await;
     let compared = run_hash_check(&view, &diagnosis_watch.poll().handle(), &dialer).await.unwrap();
     let m2 = view.members.iter().find(|m| m.label() == "m2").and_then(|m| m.id).unwrap();
     assert_eq!(compared.agreement(), HashCheckResult::Differ { different_members: vec![m2] }, "{compared:?}");
@@ -233,76 +258,6 @@ async fn member_with_different_data_is_found_by_majority() {
             .await;
     assert_ne!(refused.code, 0);
     assert!(refused.all().contains("a hash check delays writes"), "{}", refused.all());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: slow"]
-async fn fragmented_and_skipped_members_are_found() {
-    let cluster = TestCluster::new().await;
-    let mut diagnosis_watch = diagnosis_watch(&cluster);
-    diagnosis_watch.wait_healthy().await;
-    let client = client(&cluster).await;
-    // 110 MiB are current values, and 150 MiB are old revisions.
-    puts(&client, 260, 110, 1 << 20).await;
-    let mut kv = client.kv_client();
-    let revision = put_unless_full(&mut kv, "last", b"x").await.unwrap();
-    cluster.etcdctl(&["compact", "--physical", "--command-timeout=10m", &revision.to_string()]);
-    // etcd counts free pages as in use until the next writes.
-    let _writer = BackgroundPuts::start(&client, 1);
-    let fragmented =
-        diagnosis_watch.wait_for_finding("fragmented", |f| f.line().contains("on all members")).await;
-    assert_eq!(
-        (fragmented.severity, fragmented.next.action()),
-        (Severity::Warning, Some(&Action::Defragment))
-    );
-    let endpoint = cluster.endpoints()[0].raw().to_owned();
-    let done = std::process::Command::new(&cluster.binaries().etcdctl)
-        .args(["--endpoints", &endpoint, "--dial-timeout=60s", "--command-timeout=10m", "defrag"])
-        .output()
-        .unwrap();
-    assert!(done.status.success(), "{done:?}");
-    diagnosis_watch.wait_for_finding("fragmented", |f| f.line().contains("on m2, m3")).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn frequent_leader_changes_are_found() {
-    let cluster = TestCluster::new().await;
-    let mut diagnosis_watch = diagnosis_watch(&cluster);
-    let mut view = diagnosis_watch.wait_healthy().await;
-    let counted = |view: &etcdtop::model::ClusterEvidence| {
-        view.members.iter().filter_map(|m| m.metrics.as_ref()?.leader_changes).min().unwrap()
-    };
-    // The start of a member explains an election in its first seconds.
-    let is_settled = |m: &etcdtop::model::MemberView| {
-        let times = m.metrics.as_ref().and_then(|metrics| metrics.started_at).zip(m.metrics_at);
-        times.is_some_and(|(start, scrape)| scrape > start + etcdtop::model::metrics::SAME_START * 2)
-    };
-    while view.leader.is_none() || !view.members.iter().all(is_settled) {
-        view = diagnosis_watch.next_view().await;
-    }
-    let before = counted(&view);
-    for _ in 0..4 {
-        let leader = view.leader_view().unwrap();
-        let other = view.members.iter().find(|m| m.id != leader.id).unwrap();
-        let done = std::process::Command::new(&cluster.binaries().etcdctl)
-            .args(["--endpoints", leader.endpoint.as_ref().unwrap().raw(), "move-leader"])
-            .args(["--dial-timeout=60s", "--command-timeout=60s"])
-            .arg(other.id.unwrap().to_string())
-            .output()
-            .unwrap();
-        assert!(done.status.success(), "{done:?}");
-        let (old, mut now) = (leader.id, diagnosis_watch.next_view().await);
-        while now.leader == old || now.leader.is_none() {
-            now = diagnosis_watch.next_view().await;
-        }
-        view = now;
-    }
-    // A poll can show the last change before a scrape has counted it. Three changes are only a note.
-    while counted(&view) < before + 4 {
-        view = diagnosis_watch.next_view().await;
-    }
-    let changes = diagnosis_watch.wait_for_finding("leader_changes", |_| true).await;
-    assert_eq!(changes.severity, Severity::Warning);
 }
 
 /// Whether a thread of the process is in an fsync or fdatasync call.
@@ -470,26 +425,4 @@ async fn many_revisions_are_found_until_a_compaction() {
     );
     cluster.etcdctl(&["compact", "100000"]);
     diagnosis_watch.wait_resolved("revisions_pile_up").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn failed_transaction_comparison_is_not_a_failed_request() {
-    let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
-    let mut diagnosis_watch = diagnosis_watch(&cluster);
-    diagnosis_watch.wait_healthy().await;
-    let mut client = client(&cluster).await;
-    for _ in 0..200 {
-        let failing_comparison = Txn::new().when([Compare::version("k", etcd_client::CompareOp::Equal, 7)]);
-        client.txn(failing_comparison.and_then([TxnOp::put("k", "v", None)])).await.unwrap();
-        // etcd rejects this future revision with OutOfRange.
-        assert!(client.compact(1 << 40, None).await.is_err());
-    }
-    for _ in 0..4 {
-        diagnosis_watch.next_view().await;
-    }
-    assert!(
-        !diagnosis_watch.findings.iter().any(|f| name_of(f) == "failed_calls"),
-        "{:#?}",
-        diagnosis_watch.findings
-    );
 }

@@ -103,18 +103,24 @@ fn certificates_of_a_config_file_count_only_in_their_sections() {
     assert_eq!(names.map(|name| settings.get(name)), expected);
 }
 
+fn assert_reported_without_contents(text: &str) {
+    let access = ClientAccess::find(&host(&[("etc/etcd/etcd.conf", text)]).1);
+    let [warning] = &access.warnings[..] else { panic!("{access:?}") };
+    assert!(warning.contains("/etc/etcd/etcd.conf is not valid") && !warning.contains("s3cret"), "{warning}");
+}
+
 #[test]
 fn broken_config_file_is_reported_without_its_contents() {
+    assert_reported_without_contents("discovery-password: s3cret\nname: [");
+    assert_reported_without_contents("s3cret");
+}
+
+#[test]
+#[ignore = "make test-all: slow"]
+fn config_file_with_endless_aliases_or_nesting_is_refused() {
     let laughs = (1..12).map(|n| format!("a{n}: &a{n} [{}]\n", format!("*a{},", n - 1).repeat(9)));
-    let laughs = laughs.fold("a0: &a0 s3cret\n".to_owned(), |text, line| text + &line);
-    for text in ["discovery-password: s3cret\nname: [", "s3cret", &laughs, &"[".repeat(100_000)] {
-        let access = ClientAccess::find(&host(&[("etc/etcd/etcd.conf", text)]).1);
-        let [warning] = &access.warnings[..] else { panic!("{access:?}") };
-        assert!(
-            warning.contains("/etc/etcd/etcd.conf is not valid") && !warning.contains("s3cret"),
-            "{warning}"
-        );
-    }
+    assert_reported_without_contents(&laughs.fold("a0: &a0 s3cret\n".to_owned(), |text, line| text + &line));
+    assert_reported_without_contents(&"[".repeat(100_000));
 }
 
 #[test]

@@ -18,6 +18,7 @@ fn address(cluster: &TestCluster, i: usize) -> String {
 
 /// The advertised URLs of the members cannot be reached from this host. At the end of the test they can.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn member_that_is_unreachable_from_this_host_is_not_down() {
     let mut advertised = Vec::new();
     for _ in 0..3 {

@@ -122,6 +122,7 @@ async fn heavy_reader_is_named_on_the_screen_and_by_diagnose() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn short_connections_are_shown_as_closed_connections() {
     let cluster = start_cluster(NEWEST, 1).await;
     let endpoint = cluster.endpoints_text();
@@ -137,6 +138,7 @@ async fn short_connections_are_shown_as_closed_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn clients_are_read_only_while_they_are_followed() {
     let cluster = TestCluster::shared_single().await;
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
@@ -198,9 +200,10 @@ async fn check_slow_requests(version: &str) {
     watch.wait_until("the client of a slow request", has_client).await;
 }
 
-test_each_version!(slow_requests_are_counted_by_key_range, check_slow_requests);
+test_each_version!(slow_requests_are_counted_by_key_range, check_slow_requests, slow);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn recording_has_no_key_name_from_the_log() {
     let cluster = start_cluster(NEWEST, 1).await;
     let file = cluster.directory().join("recording");

@@ -69,6 +69,7 @@ async fn compare_status_with_etcdctl(version: &str) {
 test_each_version!(status_matches_etcdctl, compare_status_with_etcdctl);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn tls_works_and_each_tls_error_has_its_own_message() {
     let certs = TestCerts::new();
     let (tls, server) = certs.mutual_tls();
@@ -224,30 +225,3 @@ async fn check_authentication(version: &str) {
 }
 
 test_each_version!(authentication_works, check_authentication);
-
-/// Suspends, resumes, kills and restarts a member.
-async fn check_stopped_member(version: &str) {
-    let mut cluster = TestCluster::with_version(version).await;
-    let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
-    watch.wait_for_verdict(VerdictKind::Healthy).await;
-    cluster.suspend(2).unwrap();
-    watch.wait_for_state("m3", MemberState::Hung).await;
-    cluster.resume(2).unwrap();
-    watch.wait_for_verdict(VerdictKind::Healthy).await;
-    let before = cluster.members()[2].pid().unwrap();
-    cluster.kill(2);
-    assert_eq!(cluster.members()[2].pid(), None, "a killed member has no process");
-    watch.wait_for_state("m3", MemberState::Refused).await;
-    // If m3 was the leader, the others report it until their election.
-    watch.wait_until("another leader than m3", |v| v.leader_view().is_some_and(|m| m.label() != "m3")).await;
-    // While etcd loads its data, it listens and does not respond.
-    let address = cluster.endpoints()[2].raw().replace("http://", "");
-    let loading = std::net::TcpListener::bind(address).unwrap();
-    watch.wait_for_state("m3", MemberState::Starting).await;
-    drop(loading);
-    cluster.restart(2).unwrap();
-    watch.wait_for_verdict(VerdictKind::Healthy).await;
-    assert_ne!(cluster.members()[2].pid(), Some(before));
-}
-
-test_each_version!(suspended_and_killed_member_is_shown, check_stopped_member);

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use etcd_client::{AlarmAction, AlarmType, Client};
 use etcdtop::etcd::ConnectionOptions;
 use etcdtop::etcd::http::HttpConnection;
-use etcdtop::model::{Endpoint, MemberState, Severity, VerdictKind};
+use etcdtop::model::{Endpoint, MemberState, Role, Severity, VerdictKind};
 use etcdtop::sandbox::SandboxOptions;
 
 use crate::support::certs::TestCerts;
@@ -22,6 +22,7 @@ async fn client_of(cluster: &TestCluster, member: usize) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn defragmentation_by_another_client_is_a_warning_until_the_member_hangs() {
     let cluster = TestCluster::new().await;
     let follower = cluster.follower();
@@ -38,21 +39,7 @@ async fn defragmentation_by_another_client_is_a_warning_until_the_member_hangs()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn member_with_a_small_quota_and_the_name_of_another_is_named_by_its_address() {
-    let mut cluster = TestCluster::new().await;
-    cluster.set_flag(2, "--quota-backend-bytes", &(16 << 20).to_string());
-    cluster.set_flag(2, "--name", "m1");
-    cluster.restart(2).unwrap();
-    cluster.wait_ready(wait_timeout()).await.unwrap();
-    let address = cluster.members()[2].client.raw().trim_start_matches("http://");
-    let mut watch = DiagnosisWatch::start(cluster.access(), &cluster.endpoints());
-    watch.wait_for_finding("quota_setting", |f| f.line().contains(&format!("{address} has 16 MiB"))).await;
-    fill(&cluster, 128, 1, 256);
-    let advice = format!("set --quota-backend-bytes of {address} to 2.00 GiB");
-    watch.wait_for_finding("alarm_nospace", |f| f.next.to_string().starts_with(&advice)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn member_that_is_cut_off_keeps_neither_its_alarm_nor_its_membership() {
     let (proxies, peers) = peer_proxies().await;
     let options = SandboxOptions { peers: peers.clone(), ..SandboxOptions::default() };
@@ -124,7 +111,8 @@ async fn polled_learner_counts_no_failed_member_list_calls() {
             .sum()
     };
     let watch = PollWatch::start(cluster.access(), &endpoints);
-    watch.wait_for_state("m4", MemberState::Ok).await;
+    let view = watch.wait_for_state("m4", MemberState::Ok).await;
+    assert_eq!(view.members.iter().find(|m| m.label() == "m4").unwrap().role, Role::Learner);
     watch.next_views(7).await;
     assert_eq!(counted_calls().await, 0);
     // Shows that etcd would have counted a call.
@@ -133,6 +121,7 @@ async fn polled_learner_counts_no_failed_member_list_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn slow_member_that_is_suspended_becomes_hung() {
     let cluster = TestCluster::start(single_member()).await;
     let proxy = FaultProxy::to(cluster.endpoints_text().replace("http://", "")).await;

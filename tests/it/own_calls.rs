@@ -71,6 +71,7 @@ async fn failed_handshake_is_explained_without_a_plain_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn own_expired_token_is_not_a_finding_but_the_password_of_a_client_is() {
     let cluster = TestCluster::start(options(NEWEST, &["--auth-token-ttl=2", "--bcrypt-cost=4"])).await;
     enable_authentication(&cluster);
@@ -91,6 +92,7 @@ async fn own_expired_token_is_not_a_finding_but_the_password_of_a_client_is() {
 
 /// Another etcdtop could not know whose token it was.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn jwt_is_renewed_before_it_expires() {
     let key = tempfile::NamedTempFile::new().unwrap();
     fs::write(&key, "secret").unwrap();

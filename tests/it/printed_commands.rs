@@ -6,14 +6,16 @@ use crate::cli::json;
 use crate::support::clean_command;
 use crate::support::cluster::{TestCluster, program};
 use crate::support::job::JobHost;
+use crate::support::writes::client;
 
 #[tokio::test]
 async fn compaction_after_a_deletion_does_not_reach_the_default_cluster() {
     let one = || SandboxOptions { members: 1, ..SandboxOptions::default() };
     let (meant, other) = TestCluster::start_two(one(), one()).await;
     for cluster in [&meant, &other] {
+        let mut client = client(cluster).await;
         for key in ["jobs/a", "jobs/b", "stays"].repeat(5) {
-            cluster.etcdctl(&["put", key, "x"]);
+            client.put(key, "x", None).await.unwrap();
         }
     }
     let job = JobHost::new(meant.endpoints_text());
@@ -28,7 +30,7 @@ async fn compaction_after_a_deletion_does_not_reach_the_default_cluster() {
     assert!(output.status.success(), "{printed}: {output:?}");
 
     for (cluster, has_old_revision) in [(&meant, false), (&other, true)] {
-        let mut client = etcd_client::Client::connect([cluster.endpoints_text()], None).await.unwrap();
+        let mut client = client(cluster).await;
         let old = client.get("jobs/a", Some(etcd_client::GetOptions::new().with_revision(2))).await;
         assert_eq!(old.is_ok(), has_old_revision, "{printed}");
     }

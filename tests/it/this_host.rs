@@ -140,7 +140,7 @@ async fn full_disk_is_a_warning_for_a_new_leader_and_stops_no_backup() {
 const LONG_TIMEOUT: &str = "--command-timeout=60s";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: user namespaces"]
+#[ignore = "make test-guards: user namespaces"]
 async fn full_disk_blocks_defragmentation_until_a_recovery_has_compacted_enough() {
     check_full_disk(NEWEST).await;
 }

@@ -72,6 +72,7 @@ impl SteadyWriter {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn hung_and_restarted_member_has_true_values_or_none() {
     let mut cluster = TestCluster::new().await;
     let follower = cluster.follower();

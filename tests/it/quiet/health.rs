@@ -40,7 +40,7 @@ async fn check_healthy_cluster(version: &str) {
     );
 }
 
-test_each_version!(healthy_cluster_has_nothing_above_a_note, check_healthy_cluster);
+test_each_version!(healthy_cluster_has_nothing_above_a_note, check_healthy_cluster, slow);
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-all: slow"]

@@ -75,8 +75,7 @@ impl PerfTest {
     }
 }
 
-async fn complete_then_lose_a_member(version: &str, member: fn(&TestCluster) -> usize) {
-    let mut test = PerfTest::start(version, 3).await;
+async fn check_complete_run(test: &PerfTest, version: &str) {
     let report = test.complete(&["--yes"]).await;
     check_documented("perf", &report["perf"]);
     let value = |name: &str| report["perf"][name].as_u64().unwrap();
@@ -86,7 +85,16 @@ async fn complete_then_lose_a_member(version: &str, member: fn(&TestCluster) -> 
     let revision = test.read(&["get", "x"])["header"]["revision"].as_u64().unwrap();
     assert!((1..revision.min(151)).contains(&report["perf"]["writes"].as_u64().unwrap()), "{report}");
     assert_eq!(test.key_count(), 0, "{version}");
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_are_reported_and_their_keys_are_removed() {
+    check_complete_run(&PerfTest::start(NEWEST, 1).await, NEWEST).await;
+}
+
+async fn complete_then_lose_a_member(version: &str, member: fn(&TestCluster) -> usize) {
+    let mut test = PerfTest::start(version, 3).await;
+    check_complete_run(&test, version).await;
     let lost = member(&test.cluster);
     let running = test.start_writing("5m").await;
     test.cluster.kill(lost);
@@ -96,6 +104,7 @@ async fn complete_then_lose_a_member(version: &str, member: fn(&TestCluster) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn keys_are_removed_at_the_end_and_when_a_follower_is_lost() {
     complete_then_lose_a_member(NEWEST, TestCluster::follower).await;
 }
@@ -109,6 +118,7 @@ async fn keys_are_removed_when_the_leader_is_lost_on_every_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn mistakes_write_nothing() {
     let test = PerfTest::start(NEWEST, 1).await;
     test.cluster.etcdctl(&["put", "/registry/pods/default/a", "x"]);
@@ -129,7 +139,7 @@ async fn mistakes_write_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: slow"]
+#[ignore = "make test-guards: slow"]
 async fn signal_removes_only_the_own_keys_and_a_kill_is_reported() {
     let test = PerfTest::start(NEWEST, 1).await;
     let other_key = format!("{PREFIX}other");
