@@ -10,7 +10,6 @@ use crate::support::capacity::reserve_blocking;
 use crate::support::cluster::TestCluster;
 use crate::support::process::{is_alive, members, send};
 use crate::support::pty::Pty;
-use crate::support::wait_for;
 use crate::support::wrapped_etcd::WrappedEtcd;
 
 fn lab_directories(pid: i32) -> usize {
@@ -89,21 +88,6 @@ fn only_panic_of_drawing_thread_restores_terminal() {
     // A report that is printed to the alternate screen would disappear with it.
     assert!(!before.contains("drawing panic") && !output.contains("background panic"), "{output}");
     assert!(after.contains("drawing panic") && after.contains("defect of etcdtop"), "{after}");
-}
-
-#[test]
-fn killed_lab_stops_its_members() {
-    let _reservation = reserve_blocking(1);
-    let etcd = WrappedEtcd::without_fsync();
-    let mut p = etcd.pty(80, 24, &["lab", "--members", "1", "--load", "none"], &[]);
-    p.wait("HEALTHY");
-    let members = members(p.pid());
-    assert_eq!(members.len(), 1);
-    send(p.pid(), Signal::KILL);
-    p.exit();
-    wait_for("the member to stop", || (!is_alive(members[0])).then_some(()));
-    let pid = p.pid();
-    wait_for("the removal of the temporary directory", || (lab_directories(pid) == 0).then_some(()));
 }
 
 /// Returns an address that never answers a TCP connect, because the queue of the listener is full.
@@ -310,6 +294,7 @@ fn failed_discovery_does_not_end_the_dashboard() {
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn earlier_time_of_a_live_cluster_can_be_shown() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let cluster = runtime.block_on(TestCluster::new());

@@ -33,6 +33,7 @@ fn run_plan(p: &mut Pty, key: &str, name: &str, title: &str) {
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn compaction_defragmentation_and_snapshot_each_have_an_effect() {
     let _reservation = reserve_blocking(3);
     let (_, command) = include_str!("../../Makefile").split_once("/debug/etcdtop lab ").unwrap();

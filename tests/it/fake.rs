@@ -276,10 +276,6 @@ async fn invalid_snapshot_stream_is_an_error() {
         (with_snapshot(vec![chunk.clone(), other.clone()]), "without its checksum"),
         (with_snapshot(vec![chunk.clone(), digest(&other)]), "does not match what the member sent"),
         (with_snapshot(vec![chunk.clone(), digest(&chunk)]), "an invalid database"),
-        (
-            FakeReplies { is_snapshot_stalled: true, ..with_snapshot(vec![chunk.clone()]) },
-            "no response within 30 s",
-        ),
         // Without this check, etcdtop would write until the disk is full.
         (
             FakeReplies {
@@ -290,19 +286,27 @@ async fn invalid_snapshot_stream_is_an_error() {
             "announced a snapshot of 64 KiB and sends more",
         ),
     ];
-    let running = cases.map(|(replies, words)| async move {
-        let fake = FakeEtcd::start(replies).await;
-        let home = tempfile::tempdir().unwrap();
-        let directory = home.path().join("snapshots");
-        let directory_arg = format!("{}/", directory.display());
-        let (address, state) = (fake.address.clone(), home.path().join("state").display().to_string());
-        let output = tokio::task::spawn_blocking(move || {
-            let args = ["snapshot", "save", &directory_arg, "--endpoints", &address];
-            crate::cli::run_with(&args, &[("XDG_STATE_HOME", &state)])
-        });
-        let output = output.await.unwrap();
-        assert!(output.code == 1 && output.err.contains(words), "{words}: {}", output.all());
-        assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 0, "{words}");
+    futures_util::future::join_all(cases.map(|(replies, words)| assert_save_fails(replies, words))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
+async fn stalled_snapshot_stream_is_an_error() {
+    let replies = FakeReplies { is_snapshot_stalled: true, snapshot: vec![vec![7; 32 << 10]], ..replies() };
+    assert_save_fails(replies, "no response within 30 s").await;
+}
+
+async fn assert_save_fails(replies: FakeReplies, words: &str) {
+    let fake = FakeEtcd::start(replies).await;
+    let home = tempfile::tempdir().unwrap();
+    let directory = home.path().join("snapshots");
+    let directory_arg = format!("{}/", directory.display());
+    let (address, state) = (fake.address.clone(), home.path().join("state").display().to_string());
+    let output = tokio::task::spawn_blocking(move || {
+        let args = ["snapshot", "save", &directory_arg, "--endpoints", &address];
+        crate::cli::run_with(&args, &[("XDG_STATE_HOME", &state)])
     });
-    futures_util::future::join_all(running).await;
+    let output = output.await.unwrap();
+    assert!(output.code == 1 && output.err.contains(words), "{words}: {}", output.all());
+    assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 0, "{words}");
 }

@@ -6,7 +6,7 @@ use tokio::time::{Duration, Instant, sleep};
 
 use crate::cli::{RunOutput, json, run};
 use crate::kubernetes_objects::{ENCRYPTED_KIND, read_with_kubectl, real_object};
-use crate::support::cluster::{TestCluster, program};
+use crate::support::cluster::{TestCluster, fast_election_args, program};
 use crate::support::pty::Pty;
 use crate::support::writes::client;
 use crate::support::{clean_command, wait_for, wait_timeout};
@@ -23,9 +23,9 @@ pub async fn put(cluster: &TestCluster, key: &str, value: &[u8]) -> i64 {
     }
 }
 
-async fn start(members: usize) -> TestCluster {
+async fn start() -> TestCluster {
     let extra_args = vec!["--max-request-bytes=8000000".into()];
-    TestCluster::start(SandboxOptions { members, extra_args, ..SandboxOptions::default() }).await
+    TestCluster::start(SandboxOptions { members: 1, extra_args, ..SandboxOptions::default() }).await
 }
 
 pub fn get(cluster: &TestCluster, args: &[&str]) -> RunOutput {
@@ -41,7 +41,7 @@ pub fn assert_fails(output: &RunOutput, code: i32, message: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn values_are_printed_only_on_request_and_only_completely() {
-    let cluster = start(1).await;
+    let cluster = start().await;
     let get = |args: &[&str]| get(&cluster, args);
     let [secret, encrypted, pod] = ["Secret", ENCRYPTED_KIND, "Pod"].map(real_object);
     for object in [&secret, &encrypted, &pod] {
@@ -84,14 +84,21 @@ async fn values_are_printed_only_on_request_and_only_completely() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn get_works_without_a_quorum() {
-    let mut cluster = start(2).await;
+    let options =
+        SandboxOptions { members: 2, extra_args: fast_election_args(), ..SandboxOptions::default() };
+    let mut cluster = TestCluster::start(options).await;
     put(&cluster, "a", b"1").await;
+    put(&cluster, "deleted", b"1").await;
+    wait_for("the delete", || cluster.try_etcdctl(&["del", "deleted"]).ok());
     wait_for("the key on both members", || cluster.try_etcdctl(&["endpoint", "health"]).ok());
     cluster.kill(0);
     let output = wait_for("a warning", || {
         Some(get(&cluster, &["a", "--value"])).filter(|o| o.err.contains("out of date"))
     });
     assert_eq!((output.code, output.out.as_str()), (0, "1\n"));
+    let history = json(&get(&cluster, &["deleted", "--history", "-o", "json"]));
+    let changes = history["changes"].as_array().unwrap();
+    assert!(matches!(&changes[..], [.., a, b] if a["put"].is_object() && b["put"].is_null()), "{history}");
     assert_fails(&run(&["get", "a", "--endpoints=127.0.0.1:1"]), 4, "UNREACHABLE");
 }
 
@@ -107,7 +114,7 @@ fn raw_bytes_are_refused_on_a_terminal() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-all: kubectl"]
 async fn printed_secret_equals_the_object_of_the_api_server() {
-    let (cluster, secret) = (start(1).await, real_object("Secret"));
+    let (cluster, secret) = (start().await, real_object("Secret"));
     put(&cluster, &secret.key, &secret.value).await;
     let printed = get(&cluster, &[&secret.key, "--value", "--show-secret"]);
     assert_eq!(read_with_kubectl(&printed.out), [secret.json]);
@@ -116,7 +123,7 @@ async fn printed_secret_equals_the_object_of_the_api_server() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-all: kubectl"]
 async fn snapshot_has_a_deleted_object_until_the_compaction() {
-    let cluster = start(1).await;
+    let cluster = start().await;
     let etcdctl = |args: &[&str]| wait_for("etcdctl", || cluster.try_etcdctl(args).ok());
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("a.db").display().to_string();

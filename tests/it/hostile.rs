@@ -101,10 +101,14 @@ async fn hostile_cluster_controls_neither_terminal_nor_shell() {
         &["recover", "nospace", "--dry-run"],
         &["snapshot", "save", &snapshot],
     ] {
-        for format in ["table", "json", "jsonl"] {
-            if format != "table" && args[0] == "diagnose" {
-                continue;
-            }
+        let formats: &[&str] = match args[0] {
+            "diagnose" => &["table"],
+            "status" | "health" | "alarms" => &["table", "json"],
+            // The last event has the report that `-o json` prints.
+            "compact" | "move-leader" | "recover" => &["table", "jsonl"],
+            _ => &["table", "json", "jsonl"],
+        };
+        for &format in formats {
             let all_args = [args, &["-o", format]].concat();
             let output = check_output(job.run(&all_args).await, &all_args.join(" "));
             outputs += &output.all();

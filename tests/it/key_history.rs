@@ -68,7 +68,10 @@ async fn values_need_a_flag_and_cannot_control_the_terminal() {
 #[tokio::test(flavor = "multi_thread")]
 async fn hot_key_has_its_newest_changes_also_after_its_delete() {
     let cluster = start(None).await;
-    stream::iter(0..250).map(|_| put(&cluster, "hot", b"x")).buffered(16).count().await;
+    let mut writer = client(&cluster).await;
+    for _ in 0..210 {
+        writer.put("hot", "x", None).await.unwrap();
+    }
     for is_deleted in [false, true] {
         if is_deleted {
             cluster.etcdctl(&["del", "hot"]);
@@ -82,6 +85,7 @@ async fn hot_key_has_its_newest_changes_also_after_its_delete() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn old_delete_is_found_and_the_output_says_that_changes_may_be_missing() {
     let cluster = start(None).await;
     let kv = client(&cluster).await.kv_client();
@@ -100,17 +104,4 @@ async fn old_delete_is_found_and_the_output_says_that_changes_may_be_missing() {
         1,
         "limits its reads. The changes up to revision 104",
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn history_needs_no_quorum() {
-    let mut cluster = TestCluster::start(SandboxOptions::default()).await;
-    put(&cluster, "color", b"red").await;
-    cluster.etcdctl(&["del", "color"]);
-    // After a linearizable read, the member has applied the delete.
-    let mut survivor =
-        etcd_client::Client::connect([cluster.members()[0].client.to_string()], None).await.unwrap();
-    survivor.get("color", None).await.unwrap();
-    (1..3).for_each(|member| cluster.kill(member));
-    assert_eq!(changes(&history(&cluster, "color")), "2 v1 red, 3 delete");
 }

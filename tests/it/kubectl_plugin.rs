@@ -377,6 +377,7 @@ async fn advice_for_a_stateful_set_does_not_lead_to_the_control_plane() {
 
 /// A hung API server keeps the connections open, and each new kubectl waits.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn hung_member_is_out_of_reach_until_the_api_server_responds() {
     let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     let laptop = Laptop::for_cluster(&cluster);

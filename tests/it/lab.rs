@@ -112,6 +112,7 @@ fn killed_scenario_leaves_no_process_and_no_directory() {
 
 /// With seed 0, `backup-operator` writes most, and `cost-exporter` reads most.
 #[test]
+#[ignore = "make test-all: slow"]
 fn readers_have_their_own_names_and_stop_by_an_action_or_with_the_lab() {
     let _reservation = reserve_blocking(3);
     let etcd = WrappedEtcd::without_fsync();
@@ -169,6 +170,7 @@ fn terminated_scenario_leaves_nothing() {
 
 /// A user takes a hint, uses an action and solves the scenario. Afterwards all ports and directories are free.
 #[test]
+#[ignore = "make test-all: slow"]
 fn scenario_can_be_solved_in_the_dashboard() {
     let _reservation = reserve_blocking(3);
     let etcd = WrappedEtcd::without_fsync();
@@ -230,6 +232,7 @@ fn round_trips_mark_only_the_slow_member() {
 
 /// A restart creates a new cluster with new roles and removes the old one.
 #[test]
+#[ignore = "make test-all: slow"]
 fn scenario_can_be_restarted() {
     let _reservation = reserve_blocking(3);
     let etcd = WrappedEtcd::without_fsync();
@@ -266,6 +269,7 @@ fn terminate_during_cleanup(p: &mut Pty, keys: &str) {
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn signal_during_a_restart_ends_the_lab() {
     let _reservation = reserve_blocking(3);
     let etcd = WrappedEtcd::without_fsync();

@@ -29,7 +29,7 @@ fn open_internals(endpoints: &str) -> Pty {
     p
 }
 
-test_each_version!(leases_come_from_the_leader_in_the_order_of_their_expiry, check_list);
+test_each_version!(leases_come_from_the_leader_in_the_order_of_their_expiry, check_list, slow);
 
 async fn check_list(version: &str) {
     let mut cluster = start(3, Some(version)).await;

@@ -107,6 +107,7 @@ async fn log_is_followed_after_hostile_lines_a_truncation_and_a_rotation() {
 
 /// With seed 0, the WAL of m3 is damaged. The run that finds this out ends before it can be polled.
 #[test]
+#[ignore = "make test-all: slow"]
 fn lab_has_the_log_of_a_member_that_does_not_start() {
     let _reservation = reserve_blocking(3);
     let etcd = WrappedEtcd::without_fsync();

@@ -38,6 +38,7 @@ fn bracketed_paste_runs_no_command() {
 }
 
 #[test]
+#[ignore = "make test-guards: slow"]
 fn pasted_runbook_reaches_neither_the_dashboard_nor_the_shell() {
     let directory = tempfile::tempdir().unwrap();
     let marker = directory.path().join("deleted");

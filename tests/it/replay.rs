@@ -30,7 +30,7 @@ use crate::support::operate::{dialer, fill, plan, run_with_events};
 use crate::support::process::{send, wait_for_process};
 use crate::support::pty::Pty;
 use crate::support::watch::PollWatch;
-use crate::support::{clean_command, wait_for};
+use crate::support::{clean_command, wait_for, wait_timeout};
 
 pub fn etcdtop(args: &[&str]) -> Command {
     let mut command = clean_command(program());
@@ -349,6 +349,7 @@ fn repeat_minutes() -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn replay_draws_the_same_screens_as_the_live_dashboard() {
     let cluster = TestCluster::new().await;
     let directory = tempfile::tempdir().unwrap();
@@ -372,9 +373,11 @@ async fn replay_draws_the_same_screens_as_the_live_dashboard() {
     let is_complete = |v: &ClusterEvidence| {
         v.members.len() == 3 && v.members.iter().all(|m| m.metrics.is_some() && m.lag.is_some())
     };
+    let deadline = Instant::now() + wait_timeout();
     while !(is_complete(&dashboard.state.shown.view)
         && dashboard.state.shown.verdict.kind >= VerdictKind::Healthy)
     {
+        assert!(Instant::now() < deadline, "timed out waiting for a healthy cluster with metrics");
         dashboard.handle_next_view(&mut live).await;
     }
     let end_time = Instant::now() + Duration::from_secs(60 * repeat_minutes().unwrap_or_default());

@@ -119,6 +119,7 @@ fn labels(texts: &[String], metric: &str) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn json_fields_and_metrics_match_the_tables() {
     let mut cluster = TestCluster::new().await;
     fill(&cluster, 4, 8, 100);

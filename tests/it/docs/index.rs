@@ -1,5 +1,7 @@
 //! The index of the pages, and links between them.
 
+use std::collections::HashSet;
+
 use super::{directory, page, pages};
 
 #[test]
@@ -22,6 +24,11 @@ fn security_claims_name_tests_that_exist() {
         files.map(|f| std::fs::read_to_string(f).unwrap()).collect::<String>()
     };
     let code = source("src") + &source("tests");
+    let functions: HashSet<_> = code
+        .lines()
+        .filter_map(|line| line.strip_suffix("() {")?.rsplit_once("fn "))
+        .map(|(_, name)| name)
+        .collect();
     let page = page("guides/security.md");
     let claims = page.lines().filter(|l| l.starts_with("| ") && !l.ends_with("| tests |"));
     let mut checked = 0;
@@ -29,10 +36,7 @@ fn security_claims_name_tests_that_exist() {
         let tests: Vec<_> = claim.rsplit('|').nth(1).unwrap().split('`').skip(1).step_by(2).collect();
         assert!(!tests.is_empty(), "no test shows this: {claim}");
         for test in tests {
-            assert!(
-                code.contains(&format!("fn {test}()")),
-                "docs/guides/security.md: there is no test {test}"
-            );
+            assert!(functions.contains(test), "docs/guides/security.md: there is no test {test}");
             checked += 1;
         }
     }

@@ -188,4 +188,4 @@ async fn check_table(version: &'static str) {
     assert!(compared >= 11, "{compared} rows");
 }
 
-test_each_version!(rights_match_the_table, check_table);
+test_each_version!(rights_match_the_table, check_table, slow);

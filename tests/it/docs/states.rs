@@ -109,6 +109,7 @@ async fn commands_run_on_a_cluster_with_nospace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn commands_run_on_a_cluster_full_of_keys() {
     let cluster = start_with_small_quota(1).await;
     let mut host = DocsHost::new(&cluster);
@@ -136,6 +137,7 @@ fn write_password(host: &DocsHost, name: &str, password: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn commands_run_on_a_cluster_with_authentication() {
     let cluster = TestCluster::new().await;
     fill(&cluster, 4, 4, 100);
@@ -176,6 +178,7 @@ fn tls_of(certs: &TestCerts, names: &[&str]) -> SandboxTls {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn commands_run_on_a_cluster_with_certificates() {
     let certs = TestCerts::new();
     let tls = tls_of(&certs, &["127.0.0.1", "localhost", "etcd-1"]);
@@ -190,6 +193,7 @@ async fn commands_run_on_a_cluster_with_certificates() {
 /// The host cannot reach the advertised URLs, and each member has a tunnel. The certificates are valid for the
 /// members' own addresses and not for the tunnels, which use 127.0.0.2 here, because etcd itself connects to 127.0.0.1.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn commands_run_through_tunnels() {
     let certs = TestCerts::new();
     let tls = tls_of(&certs, &["127.0.0.1", "192.0.2.1", "192.0.2.2", "192.0.2.3", "etcd.example.com"]);
@@ -210,6 +214,7 @@ async fn commands_run_through_tunnels() {
         host.run_all("tunnel");
         host.command_count
     });
-    let ran = tokio::time::timeout(wait_timeout(), block).await.unwrap().unwrap();
+    // This is one limit for all commands of the state.
+    let ran = tokio::time::timeout(3 * wait_timeout(), block).await.unwrap().unwrap();
     eprintln!("{ran} commands");
 }

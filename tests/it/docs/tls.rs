@@ -65,6 +65,7 @@ async fn status_with_expired_certificate(certs: &TestCerts) -> RunOutput {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn tls_messages_match_the_table() {
     let certs = TestCerts::new();
     let [late_cert, late_key] = client_of_expired_authority(&certs);

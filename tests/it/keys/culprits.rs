@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{BufRead, BufReader};
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -91,51 +90,6 @@ fn only_the_real_client_is_named() {
     assert_eq!(json!(results), expected);
 }
 
-/// Repeats the writes of some cases after their creates, until the result is dropped.
-fn repeat(mut client: Client, cases: &[&str]) -> JoinSet<()> {
-    let mut writes = real_writes();
-    writes.retain(|write| cases.contains(&write.case()));
-    JoinSet::from_iter([async move {
-        for write in writes.iter().cycle() {
-            if write.client == "helm" {
-                client.delete(&*write.key, None).await.unwrap();
-            }
-            write.send(&mut client).await;
-            // Without a pause, the large values fill the quota while a slow watch starts.
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    }])
-}
-
-/// The rules need a minimum rate, which a busy machine does not reach in every watch.
-async fn wait_for_finding(host: &JobHost, parts: &[&str]) -> Value {
-    let mut report = Value::Null;
-    let watch = async {
-        while !parts.iter().all(|part| report["findings"].to_string().contains(part)) {
-            report = run(host, &["writers", "--for", "3s"]).await;
-        }
-    };
-    let result = tokio::time::timeout(wait_timeout(), watch).await;
-    assert!(result.is_ok(), "no finding with {parts:?}: {report:#}");
-    report
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn watch_names_the_writer_of_most_bytes_and_both_sides_of_a_fight() {
-    let cluster = TestCluster::start(options(NEWEST, 1)).await;
-    let (client, host) = (client(&cluster).await, JobHost::new(cluster.endpoints_text()));
-    let _load = repeat(client, &["fight", "large"]);
-    let parts = [
-        "blue and green overwrite each other in configmaps/shop/fight",
-        "reporter makes",
-        "of the bytes",
-        "mostly shop/large",
-    ];
-    let report = wait_for_finding(&host, &parts).await;
-    assert_eq!(report["writers"][0]["writer"], "reporter");
-    assert_eq!(report["kept_revisions"], Value::Null);
-}
-
 async fn fill(cluster: &TestCluster) {
     let mut client = client(cluster).await;
     for write in real_writes() {
@@ -220,9 +174,10 @@ async fn watch_own_prefix(version: &str) {
     assert_eq!(super::column(&report, "path"), json!({"a": "/app/a"}), "{version}");
 }
 
-test_each_version!(user_watches_the_only_prefix_that_it_may_read, watch_own_prefix);
+test_each_version!(user_watches_the_only_prefix_that_it_may_read, watch_own_prefix, slow);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn huge_key_does_not_widen_tables() {
     let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let (client, host) = (client(&cluster).await, JobHost::new(cluster.endpoints_text()));

@@ -100,6 +100,7 @@ async fn open_every_screen(version: &str) {
 test_each_version!(screens_leave_the_gauges_as_before_and_write_nothing, open_every_screen);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn top_writer_of_a_flood_is_found_with_two_mib_a_second() {
     let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let flood = Flood::start(client(&cluster).await);

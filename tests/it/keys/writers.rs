@@ -1,6 +1,6 @@
 //! The watch that counts writes: exact numbers, its limit, a member that hangs, and recordings.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use etcd_client::{Client, DeleteOptions};
 use etcdtop::etcd::Dialer;
@@ -86,6 +86,7 @@ async fn count_writes(version: &str) {
 test_each_version!(each_write_is_counted_once, count_writes);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn writes_after_one_large_change_are_counted_as_missed() {
     let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let mut client = client(&cluster).await;
@@ -123,7 +124,9 @@ async fn sample_stands_for_the_skipped_writes_and_names_the_writer_of_updates() 
         }
         let before = tally.clone().into_report().total.writes();
         assert!(before < 50, "one burst is not multiplied");
+        let deadline = Instant::now() + wait_timeout();
         while tally.clone().into_report().total.writes() == before {
+            assert!(Instant::now() < deadline, "timed out waiting for more than {before} writes");
             tally.append(&watcher.next_second().await.unwrap());
         }
     }
@@ -135,6 +138,7 @@ async fn sample_stands_for_the_skipped_writes_and_names_the_writer_of_updates() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn watch_leaves_a_hung_member_and_counts_the_gap() {
     let mut cluster = TestCluster::start(options(NEWEST, 3)).await;
     let (_poller, mut watcher, first) = start_watch(&cluster).await;
@@ -150,6 +154,7 @@ async fn watch_leaves_a_hung_member_and_counts_the_gap() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn hot_controller_is_named_and_recorded_without_its_keys() {
     let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let host = JobHost::new(cluster.endpoints_text());

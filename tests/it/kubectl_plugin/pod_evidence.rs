@@ -25,6 +25,7 @@ fn waiting(reason: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn pod_that_lost_its_data_is_replaced_while_the_others_have_a_quorum() {
     let mut cluster = TestCluster::new().await;
     let laptop = Laptop::for_stateful_set(&cluster);

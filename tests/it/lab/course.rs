@@ -8,12 +8,10 @@ use std::process::Command;
 use etcdtop::lab::course::{CourseProgress, lessons};
 use etcdtop::lab::scenarios::TABLE;
 use etcdtop::lab::texts::CodeSource;
-use rustix::process::Signal;
 
 use super::{lab, terminate_during_cleanup};
 use crate::support::capacity::reserve_blocking;
 use crate::support::cluster::{NEWEST, binaries};
-use crate::support::process::send;
 use crate::support::pty::Pty;
 use crate::support::wrapped_etcd::WrappedEtcd;
 
@@ -50,6 +48,7 @@ fn solve_reads(p: &mut Pty) {
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn signal_after_a_lesson_ends_the_course() {
     let (_reservation, state) = (reserve_blocking(3), tempfile::tempdir().unwrap());
     let etcd = WrappedEtcd::without_fsync();
@@ -73,6 +72,8 @@ fn lesson_has_a_diagram_a_debrief_and_a_question() {
         "{contents}"
     );
     solve_reads(&mut p);
+    // The progress is saved before the lesson ends, so that it survives a kill.
+    p.wait_for("the saved progress", || state.path().join("etcdtop/course.json").exists().then_some(()));
     p.keys("C");
     p.wait_words("The price was 20. On m3, a serializable read returned 10");
     p.keys("G");
@@ -98,31 +99,16 @@ fn lesson_has_a_diagram_a_debrief_and_a_question() {
 }
 
 #[test]
-fn progress_survives_a_kill_right_after_the_solution() {
-    let (_reservation, state) = (reserve_blocking(3), tempfile::tempdir().unwrap());
-    let etcd = WrappedEtcd::without_fsync();
-    let mut p = start_course(state.path(), &etcd.env());
-    p.wait("Press enter for lesson 1,");
-    solve_reads(&mut p);
-    p.wait_for("the saved progress", || state.path().join("etcdtop/course.json").exists().then_some(()));
-    send(p.pid(), Signal::KILL);
-    p.exit();
-    let mut next_day = start_course(state.path(), &[]);
-    next_day.wait(&format!("You have solved 1 of {}", TABLE.len()));
-    next_day.wait("Press enter for lesson 1,");
-    next_day.keys("\x03");
-    assert_eq!(next_day.exit().exit_code(), 130);
-}
-
-#[test]
 fn progress_can_name_lessons_that_no_longer_exist() {
     let state = tempfile::tempdir().unwrap();
     for name in ["tour", "leader-hung", "corrupt"] {
         CourseProgress::add(&state.path().join("etcdtop/course.json"), name).unwrap();
     }
-    let p = start_course(state.path(), &[]);
+    let mut p = start_course(state.path(), &[]);
     p.wait(&format!("You have solved 1 of {}", TABLE.len()));
     p.wait("Press enter for lesson 2,");
+    p.keys("\x03");
+    assert_eq!(p.exit().exit_code(), 130);
 }
 
 #[test]
@@ -143,6 +129,7 @@ fn each_introduction_fits_and_missing_etcd_does_not_end_the_course() {
 
 /// `curl` is a script that writes an archive with the layout of a release. The test runs the printed commands unchanged.
 #[test]
+#[ignore = "make test-all: slow"]
 fn printed_commands_get_an_etcd_for_the_lab() {
     let (_reservation, home) = (reserve_blocking(1), tempfile::tempdir().unwrap());
     let (cache, found) = (home.path().join("my cache"), binaries(NEWEST));

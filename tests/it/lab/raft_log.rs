@@ -170,6 +170,7 @@ fn wait_for_index(p: &Pty, wanted: u64) -> String {
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn lost_entry_stays_visible_under_load_and_after_a_snapshot() {
     let _reservation = reserve_blocking(3);
     let etcd = WrappedEtcd::without_fsync();
@@ -247,6 +248,7 @@ async fn requests_have_short_and_safe_names_on_3_5() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: slow"]
 async fn tail_follows_torn_writes_new_files_and_new_data() {
     let mut cluster = start_single(NEWEST).await;
     let wal = wal_of(cluster.directory(), 0);

@@ -131,12 +131,13 @@ async fn bash_reaches_only_the_lab() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
 async fn sh_reaches_only_the_lab() {
     check_shell("/bin/sh", "sh").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: needs zsh"]
+#[ignore = "make test-guards: zsh"]
 async fn zsh_reaches_only_the_lab() {
     require_ignored("zsh");
     let zsh = cache_directory().join("hosts/zsh");
@@ -165,6 +166,7 @@ fn lab_survives_a_killed_shell_and_sigterm_ends_both() {
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn background_jobs_end_with_the_lab() {
     let _reservation = reserve_blocking(1);
     let etcd = WrappedEtcd::stable();
@@ -227,7 +229,7 @@ fn closed_terminal_ends_the_shell_and_the_lab() {
 }
 
 #[test]
-#[ignore = "make test-all: needs namespaces"]
+#[ignore = "make test-guards: user namespaces"]
 fn etcdtop_in_a_lab_does_not_find_the_etcd_of_the_host() {
     let host = TestHost::new();
     host.write_file("/etc/default/etcd", "ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:9\n", 0o600, 0);

@@ -93,7 +93,7 @@ fn assert_last_verdict(past: &Recording, verdict: &str, case: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: Prometheus and VictoriaMetrics"]
+#[ignore = "make test-guards: Prometheus and VictoriaMetrics"]
 async fn fleet_and_replay_give_each_cluster_its_verdict() {
     let cases = [
         ("all-down", "unreachable", "Prometheus cannot scrape it"),
@@ -178,7 +178,7 @@ async fn other_labels_are_reported_and_the_advice_helps() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: Prometheus and VictoriaMetrics"]
+#[ignore = "make test-guards: Prometheus and VictoriaMetrics"]
 async fn other_targets_are_no_members_and_clusters_with_the_same_ids_are_not_healthy() {
     let (mut series, now) = (GeneratedSeries::default(), Timestamp::now().as_second());
     for (at, index) in itertools::iproduct!((now - 600..now + 900).step_by(30), 0..3) {
@@ -253,7 +253,7 @@ async fn cluster_with_a_context_has_one_row_and_enter_connects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: Prometheus and VictoriaMetrics"]
+#[ignore = "make test-guards: Prometheus and VictoriaMetrics"]
 async fn fleet_and_replay_ignore_old_samples_of_a_federation() {
     // Each case has its scrape interval, and the members whose samples have ended 150 s ago. VictoriaMetrics answers for 30 s ago.
     let cases = [
