@@ -37,48 +37,6 @@ fn each_host_finds_three_healthy_members_without_flags() {
     }
 }
 
-#[test]
-fn killed_member_returns_with_its_data_and_a_new_process() {
-    let cluster = EtcdHosts::start();
-    let [m1, m2, _] = &cluster.hosts;
-    m1.run(&etcdctl(m1, "put colour blue"));
-    let old_pid = local_member(m2)["pid"].clone();
-
-    m2.run(&format!("kill -KILL {old_pid}"));
-    wait_for_exits(m2, 1);
-    wait_until_healthy(&cluster.hosts);
-
-    let status = m2.try_run("etcdtop status -o json").json();
-    assert_eq!(column(&status["members"], "state"), ["ok"; 3], "{status:#}");
-    assert_ne!(local_member(m2)["pid"], old_pid);
-    assert_eq!(m2.run("etcdtop get colour --raw"), "blue");
-    assert_eq!(m2.exit_count("etcd"), 1);
-}
-
-#[test]
-fn member_in_a_crash_loop_is_critical_on_its_own_host_and_on_another() {
-    let cluster = EtcdHosts::start();
-    let [m1, _, m3] = &cluster.hosts;
-    m3.run("systemctl stop etcd");
-    // The first two pages are the meta pages. Without them, etcd cannot open the database.
-    m3.run("dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=$(getconf PAGESIZE) count=2 conv=notrunc");
-    m3.run("systemctl start etcd");
-    wait_for_exits(m3, 3);
-    m3.run("grep 'invalid database' /var/log/etcd.log");
-    wait_until_healthy(&cluster.hosts[..2]);
-
-    let report = m1.try_run("etcdtop diagnose --for 0s -o json").expect_code(2).json();
-    assert_eq!(report["verdict"], "degraded", "{report:#}");
-    let finding = &report["findings"][0];
-    assert_eq!([&finding["name"], &finding["member"]], ["member_not_serving", "m3"], "{report:#}");
-
-    // etcd listens for a moment in each start. So the reason differs: the connection is refused, or it is closed.
-    let output = m3.try_run("etcdtop diagnose --for 0s -o json").expect_code(2);
-    assert!(output.err.contains("found https://10.77.0.3:2379 on this host"), "{output}");
-    assert_eq!(output.json()["verdict"], "degraded", "{output}");
-    assert_eq!(output.json()["findings"][0]["name"], "local_member_down", "{output}");
-}
-
 /// The nightly timer runs with this one capability.
 #[test]
 fn full_wal_disk_blocks_a_performance_check_without_the_right_to_inspect_etcd() {

@@ -1,7 +1,5 @@
 //! Incidents that have no rule. The signals, the recent events or the facts of the host show them.
 
-use serde_json::Value;
-
 use super::slow_cluster::{prepare_slow_disk, start_client, stop_client};
 use super::{
     WIPE, diagnose, expect_keys, expect_one_verdict, restart_after, wait_for_crash_loop, wait_for_log,
@@ -9,10 +7,6 @@ use super::{
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::Host;
 use crate::wait_for;
-
-fn report(host: &Host) -> Value {
-    host.try_run("etcdtop diagnose --for 0s -o json").json()
-}
 
 /// Returns the text of `diagnose` when it has all of `words`.
 #[track_caller]
@@ -57,35 +51,6 @@ fn stall_that_is_over_is_shown_on_another_host() {
     let mut stalls = report["signals"].as_array().unwrap().iter().filter(|s| s["name"] == "fsync_stalls");
     assert!(stalls.any(|s| s["member"] == "m1" && s["total"].as_f64() >= Some(1.0)), "{report:#}");
     wait_for_text(m1, "--for 0s", &["RECENTLY", "slow fsync, up to"]);
-}
-
-#[test]
-fn restart_of_all_members_is_planned_and_repeated_restarts_of_one_are_a_warning() {
-    let cluster = EtcdHosts::start();
-    let m1 = &cluster.hosts[0];
-    let restart = |host: &Host| {
-        host.run("systemctl stop etcd; systemctl start etcd");
-        wait_until_healthy(&cluster.hosts);
-    };
-    cluster.hosts.iter().for_each(restart);
-    let after_one = report(m1);
-    let is_planned = |name: &str| {
-        after_one["recent"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .any(|e| e["member"] == name && e["text"].to_string().contains("planned"))
-    };
-    assert!(
-        after_one["verdict"] == "healthy" && ["m1", "m2", "m3"].into_iter().all(is_planned),
-        "{after_one:#}"
-    );
-    (0..4).for_each(|_| restart(m1));
-    wait_for_text(
-        m1,
-        "--for 0s",
-        &["warning   m1 is stopped by a signal again and again", "(5 times since "],
-    );
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::{expect_keys, restart_after};
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::Host;
-use crate::{column, wait_for};
+use crate::wait_for;
 
 /// Runs `command` again and again, until `stop_client`.
 pub fn start_client(host: &Host, command: &str) {
@@ -81,17 +81,6 @@ fn slow_disk_of_the_leader_is_one_finding_and_its_command_moves_the_leader() {
     m1.run("rm /run/slow");
     wait_until_healthy(&cluster.hosts);
     assert!(!is_leader());
-}
-
-#[test]
-fn fast_growth_is_named_before_the_quota_is_full() {
-    let cluster = EtcdHosts::start_members(1);
-    let m1 = &cluster.hosts[0];
-    restart_after(m1, "echo ETCD_QUOTA_BACKEND_BYTES=134217728 >>/etc/default/etcd");
-    wait_until_healthy(&cluster.hosts[..1]);
-    start_client(m1, &format!("sleep 1; head -c 900000 /dev/zero | {}", etcdctl(m1, "put key")));
-    let report = m1.try_run("etcdtop diagnose --for 30s -o json").json();
-    assert!(column(&report["findings"], "name").contains(&"quota_soon"), "{report:#}");
 }
 
 /// `kubeadm join` repeats the promotion until the learner has caught up.

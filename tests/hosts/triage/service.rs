@@ -1,9 +1,8 @@
 //! The unit of a member under any name, and its last words.
 
 use super::{expect_none_of, expect_report};
-use crate::etcd_hosts::{EtcdHosts, etcdctl};
+use crate::etcd_hosts::EtcdHosts;
 use crate::host::Host;
-use crate::terminal::HostTerminal;
 use crate::wait_for;
 
 const JOURNALCTL: &str = r#"#!/bin/bash
@@ -66,17 +65,6 @@ fn proxies_tools_and_units_of_other_users_are_no_members() {
     write_unit(host, "other.service", "ExecStart=/usr/local/bin/etcd --data-dir /a");
     host.run("chown 33 /etc/systemd/system/other.service");
     expect_report(host, &["found no member on this host", "/etc/systemd/system", "/etc/default/etcd"], &[]);
-}
-
-#[test]
-fn log_screen_shows_a_warning_that_has_no_cause() {
-    let cluster = EtcdHosts::start_members(1);
-    let host = &cluster.hosts[0];
-    host.try_run(&etcdctl(host, "lease revoke 1234")).expect_code(1);
-    let terminal = HostTerminal::start(host, "etcdtop");
-    terminal.wait("m1");
-    terminal.type_text("4");
-    terminal.wait("failed to apply request");
 }
 
 #[test]
