@@ -15,7 +15,7 @@ fn space_is_reserved_only_on_the_disks_of_etcd() {
          ETCD_WAL_DIR=/wal/wal setpriv --reuid=etcd etcd --data-dir=/tmp/data --listen-peer-urls=http://127.0.0.1:12380 \
            --listen-client-urls=http://127.0.0.1:12379 --advertise-client-urls=http://127.0.0.1:12379 >/tmp/log 2>&1 &",
     );
-    wait_for("the second etcd", || m1.try_run("grep 'serving client traffic' /tmp/log").into_result());
+    wait_for("the second etcd", || m1.find_in_file("/tmp/log", "serving client traffic"));
     m1.run(&etcdctl(m1, "defrag"));
     let save = etcdctl(m1, "snapshot save").replace("etcdctl", "etcdtop");
     for user in ["", "setpriv --bounding-set=-all,+dac_override"] {

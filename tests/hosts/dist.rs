@@ -20,6 +20,7 @@ struct System {
 impl System {
     /// The shell command `prepare` fills the root directory, which is its working directory.
     fn start(prepare: &str) -> Self {
+        crate::allow_slow_programs();
         let cluster = EtcdHosts::start_members(1);
         let tools = downloaded("");
         let host = HostBuilder::new("client", 9)

@@ -4,11 +4,16 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// A command on a host is stopped after this many seconds. A restore waits up to six minutes for the kubelet.
-const COMMAND_TIMEOUT: &str = "600";
+/// A command on a host is stopped after this many seconds.
+fn command_timeout() -> &'static str {
+    // A restore waits up to six minutes for the kubelet, and `systemctl stop` up to 90 s for a service.
+    if crate::HAS_SLOW_PROGRAMS.get() { "600" } else { "120" }
+}
 
 /// Returns the path of a file of this repository.
 pub fn repository_file(path: &str) -> PathBuf {
@@ -35,8 +40,16 @@ impl NamespaceScript {
         // In its own process group, the script survives Ctrl-C and can clean up.
         command.env("PATH", path).process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut script = Self(command.spawn().unwrap_or_else(|e| panic!("{command:?}: {e}")));
-        let mut line = String::new();
-        BufReader::new(script.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        let output = script.0.stdout.take().unwrap();
+        let (sender, receiver) = mpsc::channel();
+        std::thread::spawn(move || {
+            let mut line = String::new();
+            BufReader::new(output).read_line(&mut line).unwrap();
+            let _ = sender.send(line);
+        });
+        let line = receiver
+            .recv_timeout(crate::wait_limit())
+            .unwrap_or_else(|e| panic!("{command:?} is not ready: {e}"));
         assert!(
             !line.is_empty(),
             "a test host or its network did not start: the reason is above, and tests/hosts/README.md says what is needed"
@@ -47,8 +60,16 @@ impl NamespaceScript {
 
 impl Drop for NamespaceScript {
     fn drop(&mut self) {
-        // `wait` closes the standard input first.
-        let _ = self.0.wait();
+        drop(self.0.stdin.take());
+        let deadline = Instant::now() + crate::wait_limit();
+        while matches!(self.0.try_wait(), Ok(None)) {
+            if Instant::now() >= deadline {
+                // A killed script could not clean up, and a second panic would abort all tests.
+                assert!(std::thread::panicking(), "process {} of a test host does not end", self.0.id());
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
     }
 }
 
@@ -137,7 +158,7 @@ impl Host {
     pub fn try_run(&self, line: &str) -> CommandOutput {
         let output = Command::new("nsenter")
             .args(["--target", &self.pid, "--mount", "--net", "--pid", "--uts", "--ipc", "--cgroup"])
-            .args(["timeout", "--verbose", "--kill-after=10", COMMAND_TIMEOUT])
+            .args(["timeout", "--verbose", "--kill-after=10", command_timeout()])
             .args(["bash", "-e", "-o", "pipefail", "-c", &format!("umask 022; cd; {line}")])
             .env_clear()
             .env("PATH", "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
@@ -165,8 +186,15 @@ impl Host {
         self.pid = crate::wait_for(name, || {
             let found =
                 Command::new("pgrep").args(["--parent", &self.pid, "--exact", name]).output().unwrap();
-            String::from_utf8_lossy(&found.stdout).lines().next().map(str::to_owned).ok_or_else(String::new)
+            let pid = String::from_utf8_lossy(&found.stdout).lines().next().map(str::to_owned);
+            pid.ok_or_else(|| self.try_run("cat /var/log/boot.log").to_string())
         });
+    }
+
+    /// Fails with the end of the file unless it has the text, which must have no double quote.
+    pub fn find_in_file(&self, path: &str, text: &str) -> Result<String, String> {
+        self.try_run(&format!("grep -F -e \"{text}\" {path} || {{ tail -n 40 {path}; false; }}"))
+            .into_result()
     }
 
     /// Writes a file on the host, and creates its directory.
@@ -191,7 +219,7 @@ impl Drop for Host {
     /// The logs are removed with the host, so a test that fails prints their ends.
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let logs = "shopt -s nullglob; tail -v -n 15 /var/log/*.log /var/log/containers/*.log /dev/null";
+            let logs = "shopt -s nullglob; tail -v -n 15 /var/log/*.log /var/log/containers/*.log /root/*.log /dev/null";
             eprintln!("{}", self.try_run(&format!("{logs} | cut -c 1-400")));
         }
     }

@@ -212,12 +212,13 @@ fn restart_after(host: &Host, change: &str) {
     host.run(&format!("systemctl stop etcd\n{change}\n: >/var/log/etcd.log; systemctl start etcd"));
 }
 
+#[track_caller]
 fn wait_for_log(host: &Host, text: &str) {
-    wait_for(text, || host.try_run(&format!("grep -q -F \"{text}\" /var/log/etcd.log")).into_result());
+    wait_for(text, || host.find_in_file("/var/log/etcd.log", text));
 }
 
 fn wait_until_leaderless(host: &Host) {
-    let check = format!("{} | grep 'no leader'", etcdctl(host, "endpoint status -w json"));
+    let check = format!("{} | tee status.log | grep 'no leader'", etcdctl(host, "endpoint status -w json"));
     wait_for("no leader", || host.try_run(&check).into_result());
 }
 
@@ -228,7 +229,7 @@ fn wait_for_dashboard(host: &Host, flags: &str, word: &str) {
          TERM=xterm script -qfc 'stty cols 300 rows 40; exec etcdtop {flags}' screen >/dev/null 2>&1 &
          echo $! >dashboard"
     ));
-    wait_for(word, || host.try_run(&format!("grep -q -F '{word}' screen || ! cat screen")).into_result());
+    wait_for(word, || host.find_in_file("screen", word));
     host.run("kill $(cat dashboard)");
 }
 
@@ -236,7 +237,8 @@ fn wait_for_dashboard(host: &Host, flags: &str, word: &str) {
 fn wait_for_crash_loop(host: &Host) {
     let before = host.exit_count("etcd");
     wait_for("a crash loop", || {
-        (host.exit_count("etcd") > before + 1).then_some(()).ok_or(host.name.clone())
+        let exits = host.exit_count("etcd") - before;
+        if exits > 1 { Ok(()) } else { Err(format!("etcd on {} has exited {exits} times", host.name)) }
     });
 }
 

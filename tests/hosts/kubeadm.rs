@@ -22,6 +22,7 @@ pub struct ControlPlane {
 impl ControlPlane {
     /// Returns when all nodes and their static pods are ready.
     pub fn start(node_count: u8) -> Self {
+        crate::allow_slow_programs();
         let machine = MACHINE.lock().unwrap_or_else(PoisonError::into_inner);
         let network = Network::start();
         let nodes: Vec<_> = (1..=node_count).map(|number| start_node(&network, number)).collect();

@@ -20,21 +20,43 @@ mod tls;
 mod triage;
 mod trust;
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// Calls `check` until it succeeds. Its last error is part of the message "timed out waiting for {what}".
-///
-/// While you write a test, set the timeout in seconds with `TEST_TIMEOUT=20` to see errors sooner.
+thread_local! {
+    static HAS_SLOW_PROGRAMS: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Gives each further wait and command of this test minutes, for a kubelet, an image, systemd or an emulator.
+fn allow_slow_programs() {
+    HAS_SLOW_PROGRAMS.set(true);
+}
+
+/// While you write a test, set the limit in seconds with `TEST_TIMEOUT=20` to see errors sooner.
+fn wait_limit() -> Duration {
+    let default = if HAS_SLOW_PROGRAMS.get() { 400 } else { 60 };
+    Duration::from_secs(std::env::var("TEST_TIMEOUT").map_or(default, |seconds| seconds.parse().unwrap()))
+}
+
+/// Calls `check` until it succeeds. Its error should be the screen or the last output, because a failed wait prints it.
 #[track_caller]
-fn wait_for<T>(what: &str, mut check: impl FnMut() -> Result<T, String>) -> T {
-    let seconds = std::env::var("TEST_TIMEOUT").map_or(400, |seconds| seconds.parse().unwrap());
-    let deadline = Instant::now() + Duration::from_secs(seconds);
+fn wait_for<T>(what: &str, check: impl FnMut() -> Result<T, String>) -> T {
+    wait_for_within(wait_limit(), what, check)
+}
+
+/// For a state that needs more than 40 s by design. The caller says why.
+#[track_caller]
+fn wait_for_within<T>(limit: Duration, what: &str, mut check: impl FnMut() -> Result<T, String>) -> T {
+    let limit = limit.max(wait_limit());
+    let deadline = Instant::now() + limit;
     loop {
         match check() {
             Ok(value) => return value,
-            Err(state) => assert!(Instant::now() < deadline, "timed out waiting for {what}: {state}"),
+            Err(state) => {
+                assert!(Instant::now() < deadline, "timed out after {limit:?} waiting for {what}: {state}")
+            }
         }
         // Each check starts processes, which must not take the CPU from the servers.
         std::thread::sleep(Duration::from_millis(500));

@@ -20,6 +20,7 @@ fn with_cgroups(builder: HostBuilder) -> HostBuilder {
 
 /// The first host has the engines.
 fn engine_hosts() -> EtcdHosts {
+    crate::allow_slow_programs();
     let cluster = EtcdHosts::start_on(with_cgroups, "", 0);
     cluster.hosts[0].run(&format!("{ISOLATE} /opt/supervisors/engines.sh"));
     cluster
@@ -167,6 +168,7 @@ fn container_gets_a_new_cluster_from_its_data_and_from_a_snapshot() {
 
 /// Only m3 has real systemd.
 fn systemd_hosts() -> EtcdHosts {
+    crate::allow_slow_programs();
     let mut cluster = EtcdHosts::start_on(with_cgroups, "", 3);
     cluster.hosts[2].run("systemctl stop etcd; rm /var/log/etcd.log");
     cluster.hosts[2].boot(&format!("{ISOLATE} /opt/supervisors/systemd.sh"), "systemd");
@@ -219,6 +221,7 @@ fn member_under_real_systemd_is_repaired_from_its_journal() {
 #[test]
 #[ignore = "needs downloads and cgroup v1: make test-kubernetes"]
 fn watchdog_of_systemd_is_found_in_the_journal() {
+    crate::allow_slow_programs();
     let mut cluster = EtcdHosts::start_on(with_cgroups, "", 1);
     cluster.hosts[0].run("systemctl stop etcd; rm /var/log/etcd.log");
     let drop_in = "/etc/systemd/system/etcd.service.d/watchdog.conf";

@@ -105,9 +105,7 @@ fn etcdtop_connects_exactly_where_etcdctl_does() {
              echo $! >pid",
             4_000 + number
         ));
-        wait_for(files, || {
-            host.try_run(&format!("grep 'serving client traffic' {number}/etcd.log")).into_result()
-        });
+        wait_for(files, || host.find_in_file(&format!("{number}/etcd.log"), "serving client traffic"));
         // etcdctl repeats a refused handshake until its timeout.
         let timeout = if *connects { "60s" } else { "1s" };
         let run = |command: &str, timeout: &str| {

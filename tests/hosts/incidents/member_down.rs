@@ -1,11 +1,13 @@
 //! A member that does not start, or cannot join.
 
+use std::time::Duration;
+
 use super::{
     damage_wal, diagnose, expect_keys, expect_no_problem, join_with, put_keys, restart_after,
     wait_for_crash_loop, wait_for_log, wait_until_leaderless,
 };
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
-use crate::{column, wait_for};
+use crate::{column, wait_for, wait_for_within};
 
 /// Each case has its report, the change, a part of the finding, a part of its next step, and the repair that this step describes.
 const HOST_ERRORS: [[&str; 5]; 15] = [
@@ -333,11 +335,12 @@ fn replaced_server_certificate_is_noticed_on_an_open_connection() {
     let cluster = EtcdHosts::start();
     let [m1, m2, _] = &cluster.hosts;
     m1.run("etcdtop diagnose --watch </dev/null >watch.log 2>&1 &");
-    let wait_for_line =
-        |text: &str| wait_for(text, || m1.try_run(&format!("grep '{text}' watch.log")).into_result());
-    wait_for_line("HEALTHY");
+    wait_for("HEALTHY", || m1.find_in_file("watch.log", "HEALTHY"));
     crate::etcd_hosts::Authority::new().issue(m2, "/etc/etcd/server");
-    wait_for_line("found .*new connections to m2 fail");
+    // etcdtop checks a certificate every 30 s, and prints a finding after 10 s more.
+    wait_for_within(Duration::from_secs(120), "the finding", || {
+        m1.try_run("cat watch.log; grep 'found .*new connections to m2 fail' watch.log").into_result()
+    });
 }
 
 #[test]

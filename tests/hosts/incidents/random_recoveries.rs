@@ -8,6 +8,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use fastrand::Rng;
 use itertools::Itertools;
@@ -15,7 +16,7 @@ use itertools::Itertools;
 use super::{Diagnosis, WIPE, join_with, save_snapshot};
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::Host;
-use crate::wait_for;
+use crate::wait_for_within;
 
 const START: &str = "start it (systemctl start etcd)";
 const STEPS: usize = 6;
@@ -291,8 +292,8 @@ fn run_sequence(seed: u64) {
             break;
         }
         assert!(repairs < MAX_REPAIRS, "seed {seed}: the advice does not end");
-        // Elections and crash loops need time before they show.
-        wait_for("advice", || site.repair_once());
+        // Elections and crash loops need time before they show, and each try waits for the timeouts of three diagnoses.
+        wait_for_within(Duration::from_secs(180), "advice", || site.repair_once());
     }
     let host = &site.cluster.hosts[0];
     let keys = host.run(&etcdctl(host, "get key --prefix --keys-only"));

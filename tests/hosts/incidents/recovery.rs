@@ -22,13 +22,14 @@ fn start_with_prompt(host: &Host, line: &str) {
         "rm -f keys done; mkfifo keys
          (set +e; script -qefc '{line}' screen <>keys; echo $? >done) >/dev/null 2>&1 &"
     ));
-    wait_for("the prompt", || host.try_run("grep 'press Enter' screen").into_result());
+    wait_for("the prompt", || host.find_in_file("screen", "press Enter"));
 }
 
 /// Returns the exit code and the screen.
 fn answer(host: &Host) -> (String, String) {
     host.run(&format!("echo {} >keys", host.name));
-    (wait_for("the end", || host.try_run("grep . done").into_result()), host.run("cat screen"))
+    let screen = || host.run("cat screen");
+    (wait_for("the end", || host.try_run("grep . done").into_result().map_err(|_| screen())), screen())
 }
 
 #[test]
@@ -176,7 +177,7 @@ fn first_node_with_a_damaged_wal_is_replaced_and_not_recovered() {
     // The user forgets the new flags at first.
     join(m3, &found.command, |plan| {
         restart_after(m1, "rm -r /var/lib/etcd/member");
-        wait_for("the hint", || m3.try_run("grep 'runs as a separate cluster' join.log").into_result());
+        wait_for("the hint", || m3.find_in_file("join.log", "runs as a separate cluster"));
         let wrong = "ETCD_INITIAL_CLUSTER=m1=https://10.77.0.1:2380,m2=https://10.77.0.2:2380";
         assert!(plan.contains("ETCD_INITIAL_CLUSTER_STATE=existing"), "{plan}");
         restart_after(

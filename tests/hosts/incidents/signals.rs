@@ -24,7 +24,7 @@ fn link_that_breaks_again_and_again_is_traced_to_its_member() {
     let count = |host: &Host, state: &str| -> u32 {
         host.try_run(&format!("grep -c 'peer became {state}' /var/log/etcd.log")).out.parse().unwrap()
     };
-    let expect = |is_true: bool| if is_true { Ok(()) } else { Err(String::new()) };
+    let expect = |is_true: bool| if is_true { Ok(()) } else { Err("see the logs below".to_owned()) };
     // etcd notices a silent link only when its buffers are full, so the connections are reset.
     for _ in 0..8 {
         wait_for("all connections", || {
