@@ -26,6 +26,7 @@ fn space_is_reserved_only_on_the_disks_of_etcd() {
 
 /// bindfs shows the owners as NFS does with `root_squash` or `all_squash`.
 #[test]
+#[ignore = "make test-all: variant"]
 fn all_jobs_work_in_an_export_that_changes_the_owner() {
     let cluster = EtcdHosts::start_on(|host| host.mount(downloaded("bindfs"), "/bindfs"), "", 1);
     let m1 = &cluster.hosts[0];
@@ -112,6 +113,7 @@ fn snapshot_of_a_member_with_a_lag_is_no_drop() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn advice_for_a_restore_shows_the_held_snapshot() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];

@@ -20,6 +20,7 @@ fn open_load<'a>(host: &'a Host, command: &str) -> HostTerminal<'a> {
 }
 
 #[test]
+#[ignore = "make test-all: screen"]
 fn client_on_another_host_is_shown_by_its_address() {
     let cluster = EtcdHosts::start_members(1);
     let [m1, m2, _] = &cluster.hosts;
@@ -32,6 +33,7 @@ fn client_on_another_host_is_shown_by_its_address() {
 }
 
 #[test]
+#[ignore = "make test-all: screen"]
 fn member_with_its_own_network_has_clients_inside_and_on_the_host() {
     const URL: &str = "http://10.88.0.2:2379";
     let cluster = EtcdHosts::start_members(0);

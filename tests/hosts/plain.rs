@@ -22,6 +22,7 @@ fn wait_for_exits(host: &Host, count: usize) {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn each_host_finds_three_healthy_members_without_flags() {
     let cluster = EtcdHosts::start();
     for host in &cluster.hosts {
@@ -54,6 +55,7 @@ fn full_wal_disk_blocks_a_performance_check_without_the_right_to_inspect_etcd() 
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn read_only_root_is_a_warning() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];
@@ -63,6 +65,7 @@ fn read_only_root_is_a_warning() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn third_stop_in_a_row_is_a_restart_loop_while_etcd_is_healthy() {
     let cluster = EtcdHosts::start_members(1);
     let host = &cluster.hosts[0];

@@ -43,6 +43,7 @@ fn host_without_data_compares_the_snapshot_with_the_remembered_cluster() {
 
 /// A script plays containerd's ctr, and `/image` holds the programs of the image.
 #[test]
+#[ignore = "make test-all: convenience"]
 fn drill_takes_etcd_from_the_static_pod() {
     let (network, binaries) = (Network::start(), Binaries::find(Some("3.7")).unwrap());
     let host = HostBuilder::new("cp", 1)

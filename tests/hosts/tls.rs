@@ -101,6 +101,7 @@ fn etcdtop_connects_exactly_where_etcdctl_does() {
         host.run(&format!(
             "mkdir {number}; cd {number}; . ../certificates.sh; {files}
              etcd --data-dir data --listen-client-urls {url} --advertise-client-urls {url} {server} \
+               --unsafe-no-fsync --heartbeat-interval 20 --election-timeout 200 \
                --listen-peer-urls http://127.0.0.1:{} </dev/null >etcd.log 2>&1 &
              echo $! >pid",
             4_000 + number

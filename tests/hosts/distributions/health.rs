@@ -58,6 +58,7 @@ fn k3s_member_is_defragmented_behind_a_firewall_unless_another_is_off() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn k0s_leader_is_maintained_alone_and_hosts_that_are_off_are_noticed() {
     let cluster = DistributionHosts::start(Distribution::K0s);
     let [leader, follower, other] = leader_first(&cluster);
@@ -90,6 +91,7 @@ fn controller_of_k0s_is_removed_only_if_it_is_down() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn k3s_without_a_quorum_gets_the_best_copy_and_the_manual() {
     let cluster = DistributionHosts::start(Distribution::K3s);
     let [m1, m2, m3] = &cluster.hosts;
@@ -115,6 +117,7 @@ fn k3s_without_a_quorum_gets_the_best_copy_and_the_manual() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn nospace_behind_a_firewall_ends_one_host_at_a_time() {
     let cluster = DistributionHosts::start(Distribution::K3s);
     for host in &cluster.hosts {
@@ -142,6 +145,7 @@ fn nospace_behind_a_firewall_ends_one_host_at_a_time() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn metrics_of_openshift_are_read_at_its_http_port() {
     let cluster = DistributionHosts::start(Distribution::OpenShift);
     let out =

@@ -60,21 +60,25 @@ fn k3s() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn rke2() {
     damage_and_loss_are_named(Distribution::Rke2, "kube-system_etcd-m1");
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn k0s() {
     damage_and_loss_are_named(Distribution::K0s, "journald");
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn openshift() {
     damage_and_loss_are_named(Distribution::OpenShift, "openshift-etcd_etcd-m1");
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn flag_wins_for_one_run_and_another_cluster_does_not_get_the_kind_of_the_host() {
     let cluster = DistributionHosts::start_members(Distribution::K3s, 1);
     let [m1, m2, _] = &cluster.hosts;

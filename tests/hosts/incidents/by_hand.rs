@@ -32,6 +32,7 @@ fn force_new_cluster_is_named_before_a_start_and_its_loss_after_it() {
 
 /// All these clusters have the same cluster id and member id.
 #[test]
+#[ignore = "make test-all: variant"]
 fn restores_without_flags_are_two_clusters() {
     let cluster = EtcdHosts::start_members(2);
     let ([m1, m2, _], hosts) = (&cluster.hosts, &cluster.hosts[..2]);
@@ -56,6 +57,7 @@ fn restores_without_flags_are_two_clusters() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn old_copy_of_the_data_is_noticed_after_new_writes_and_can_be_accepted() {
     let cluster = EtcdHosts::start_members(1);
     let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
@@ -124,6 +126,7 @@ fn torn_transaction_is_reverted_with_bbolt_and_no_key_is_lost() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn new_member_is_told_to_move_its_separate_wal_too() {
     let cluster = stopped_cluster();
     let [m1, m2, _] = &cluster.hosts;
@@ -147,6 +150,7 @@ fn new_member_is_told_to_move_its_separate_wal_too() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn old_disk_images_are_noticed_with_authentication() {
     let cluster = stopped_cluster();
     let ([m1, m2, _], others) = (&cluster.hosts, &cluster.hosts[1..]);
@@ -188,6 +192,7 @@ fn deleted_db_is_saved_and_renamed_db_is_found() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn changed_peer_port_and_new_wal_are_named_without_a_quorum() {
     let cluster = stopped_cluster();
     let m1 = &cluster.hosts[0];
@@ -204,6 +209,7 @@ fn changed_peer_port_and_new_wal_are_named_without_a_quorum() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn second_incident_after_a_recovery_does_not_start_the_old_cluster() {
     let cluster = stopped_cluster();
     let [m1, m2, m3] = &cluster.hosts;

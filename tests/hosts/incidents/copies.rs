@@ -65,6 +65,7 @@ fn data_is_copied_before_a_start_if_a_compaction_hides_the_difference() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn data_is_copied_before_a_start_if_the_others_need_a_password() {
     let cluster = cluster_with_old_images(PLAIN_HTTP);
     let [m1, m2, _] = &cluster.hosts;
@@ -158,6 +159,7 @@ fn disk_that_was_mounted_by_hand_is_looked_for_first() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn peers_of_a_damaged_db_are_read_from_the_raft_snapshot() {
     let cluster = EtcdHosts::start_with("ETCD_SNAPSHOT_COUNT=5", 3);
     let [m1, _, m3] = &cluster.hosts;
@@ -179,6 +181,7 @@ fn peers_of_a_damaged_db_are_read_from_the_raft_snapshot() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn host_without_its_link_does_not_declare_the_quorum_lost() {
     let cluster = EtcdHosts::start();
     let [m1, m2, _] = &cluster.hosts;
@@ -205,6 +208,7 @@ fn host_without_its_link_does_not_declare_the_quorum_lost() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn loss_is_still_named_after_new_writes_and_a_stop() {
     let cluster = EtcdHosts::start_members(1);
     let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);

@@ -54,6 +54,7 @@ fn emptied_cluster_that_is_lost_again_is_restored_from_the_held_snapshot() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn only_member_without_its_data_is_restored_from_the_last_good_snapshot() {
     let cluster = EtcdHosts::start_members(1);
     let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
@@ -166,6 +167,7 @@ fn quorum_is_recovered_from_the_last_member_and_the_others_join_again() {
 
 /// etcd#12227
 #[test]
+#[ignore = "make test-all: variant"]
 fn member_that_starts_a_cluster_of_its_own_is_named_on_each_host() {
     let cluster = EtcdHosts::start();
     let [m1, m2, _] = &cluster.hosts;
@@ -185,6 +187,7 @@ fn member_that_starts_a_cluster_of_its_own_is_named_on_each_host() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn host_that_is_not_restored_yet_is_named_on_each_host() {
     let cluster = EtcdHosts::start();
     let [m1, m2, m3] = &cluster.hosts;

@@ -116,6 +116,7 @@ const HOST_ERRORS: [[&str; 5]; 15] = [
 ];
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn errors_of_the_host_and_the_settings_are_named_and_keep_the_data() {
     let cluster = EtcdHosts::start();
     let [m1, _, m3] = &cluster.hosts;
@@ -138,6 +139,7 @@ fn errors_of_the_host_and_the_settings_are_named_and_keep_the_data() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn running_member_that_cannot_join_has_its_cause_named() {
     let cluster = EtcdHosts::start();
     let [m1, _, m3] = &cluster.hosts;
@@ -171,6 +173,7 @@ fn running_member_that_cannot_join_has_its_cause_named() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn closed_peer_ports_are_named() {
     let cluster = EtcdHosts::start();
     let [m1, _, m3] = &cluster.hosts;
@@ -198,6 +201,7 @@ fn closed_peer_ports_are_named() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn separate_wal_directory_is_checked() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];
@@ -218,6 +222,7 @@ fn separate_wal_directory_is_checked() {
 
 /// etcd#15949
 #[test]
+#[ignore = "make test-all: finding"]
 fn certificate_of_another_host_is_named_on_each_host() {
     let cluster = EtcdHosts::start();
     let [m1, m2, m3] = &cluster.hosts;
@@ -243,6 +248,7 @@ fn certificate_of_another_host_is_named_on_each_host() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn member_without_usable_data_is_replaced() {
     let cluster = EtcdHosts::start();
     let [m1, _, m3] = &cluster.hosts;
@@ -266,6 +272,7 @@ fn member_without_usable_data_is_replaced() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn member_with_old_data_or_without_membership_joins_again() {
     let cluster = EtcdHosts::start();
     let [m1, _, m3] = &cluster.hosts;
@@ -305,6 +312,7 @@ fn member_with_old_data_or_without_membership_joins_again() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn start_during_the_diagnosis_does_not_hide_the_error_of_a_crash_loop() {
     let cluster = EtcdHosts::start();
     let m3 = &cluster.hosts[2];
@@ -331,6 +339,7 @@ fn start_during_the_diagnosis_does_not_hide_the_error_of_a_crash_loop() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn replaced_server_certificate_is_noticed_on_an_open_connection() {
     let cluster = EtcdHosts::start();
     let [m1, m2, _] = &cluster.hosts;
@@ -344,6 +353,7 @@ fn replaced_server_certificate_is_noticed_on_an_open_connection() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn member_is_explained_although_etcdtop_has_no_usable_key() {
     let cluster = EtcdHosts::start();
     let [_, _, m3] = &cluster.hosts;

@@ -18,6 +18,7 @@ fn diagnose_from(laptop: &Host) -> Diagnosis {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn new_cluster_with_firewalls_and_copied_certificates() {
     let cluster = EtcdHosts::start();
     let [m1, m2, m3] = &cluster.hosts;
@@ -55,6 +56,7 @@ fn new_cluster_with_firewalls_and_copied_certificates() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn nospace_names_the_retention_or_the_live_keys() {
     let cluster =
         EtcdHosts::start_with("ETCD_QUOTA_BACKEND_BYTES=16777216\nETCD_AUTO_COMPACTION_RETENTION=24", 1);

@@ -135,6 +135,7 @@ fn restore_stops_for_a_quorum_that_its_plan_has_not_named() {
 
 /// Both have one member and a low revision, but only the restored one has the right data.
 #[test]
+#[ignore = "make test-all: variant"]
 fn restore_of_an_old_snapshot_is_not_taken_for_a_start_without_data() {
     let cluster = EtcdHosts::start();
     let [m1, m2, m3] = &cluster.hosts;
@@ -291,6 +292,7 @@ fn removed_member_is_disabled_and_not_recovered() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn removed_member_with_old_data_sees_its_own_cluster_and_snapshot() {
     let cluster = EtcdHosts::start();
     let [m1, m2, _] = &cluster.hosts;
@@ -305,6 +307,7 @@ fn removed_member_with_old_data_sees_its_own_cluster_and_snapshot() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn member_whose_db_lacks_its_removal_is_not_recovered() {
     let cluster = EtcdHosts::start_members(2);
     let [m1, m2, _] = &cluster.hosts;
@@ -355,6 +358,7 @@ fn hidden_data_and_old_errors_need_no_restore() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn quorum_is_recovered_from_a_learner() {
     let cluster = EtcdHosts::start_members(2);
     let [m1, m2, _] = &cluster.hosts;

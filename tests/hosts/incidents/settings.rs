@@ -61,6 +61,7 @@ fn hosts_that_a_package_has_started_become_one_cluster() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn new_address_of_a_host_is_put_into_the_member_list() {
     for count in [1, 3] {
         let mut cluster = EtcdHosts::start_with(FAST_ELECTIONS, count);
@@ -80,6 +81,7 @@ fn new_address_of_a_host_is_put_into_the_member_list() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn changes_that_would_break_the_next_start_are_found_while_etcd_runs() {
     let mut cluster = EtcdHosts::start_with(FAST_ELECTIONS, 2);
     let m1 = &cluster.hosts[0];

@@ -18,6 +18,7 @@ fn wait_for_text(host: &Host, flags: &str, words: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "make test-all: signal"]
 fn link_that_breaks_again_and_again_is_traced_to_its_member() {
     let cluster = EtcdHosts::start();
     let [m1, m2, m3] = &cluster.hosts;
@@ -40,6 +41,7 @@ fn link_that_breaks_again_and_again_is_traced_to_its_member() {
 }
 
 #[test]
+#[ignore = "make test-all: signal"]
 fn stall_that_is_over_is_shown_on_another_host() {
     let cluster = EtcdHosts::start_with("ETCD_UNSAFE_NO_FSYNC=false", 3);
     let [m1, m2, _] = &cluster.hosts;
@@ -54,6 +56,7 @@ fn stall_that_is_over_is_shown_on_another_host() {
 }
 
 #[test]
+#[ignore = "make test-all: signal"]
 fn suspended_member_gets_the_command_that_continues_it() {
     let cluster = EtcdHosts::start();
     let m3 = &cluster.hosts[2];
@@ -64,6 +67,7 @@ fn suspended_member_gets_the_command_that_continues_it() {
 }
 
 #[test]
+#[ignore = "make test-all: signal"]
 fn error_is_followed_by_what_the_host_has() {
     let cluster = EtcdHosts::start_members(1);
     let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
@@ -89,6 +93,7 @@ fn error_is_followed_by_what_the_host_has() {
 }
 
 #[test]
+#[ignore = "make test-all: signal"]
 fn logins_before_each_write_are_the_busiest_calls() {
     let cluster = EtcdHosts::start_with("GOMAXPROCS=1", 1);
     let m1 = &cluster.hosts[0];

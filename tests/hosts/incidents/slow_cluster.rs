@@ -41,6 +41,7 @@ pub fn prepare_slow_disk(host: &Host) {
 
 /// k3s#2853
 #[test]
+#[ignore = "make test-all: slow cluster"]
 fn slow_disk_is_named_and_the_member_is_not_unreachable() {
     let cluster = EtcdHosts::start_members(1);
     let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
@@ -57,6 +58,7 @@ fn slow_disk_is_named_and_the_member_is_not_unreachable() {
 }
 
 #[test]
+#[ignore = "make test-all: slow cluster"]
 fn slow_disk_of_the_leader_is_one_finding_and_its_command_moves_the_leader() {
     let cluster = EtcdHosts::start_with("ETCD_UNSAFE_NO_FSYNC=false", 3);
     let (m1, m2) = (&cluster.hosts[0], &cluster.hosts[1]);
@@ -85,6 +87,7 @@ fn slow_disk_of_the_leader_is_one_finding_and_its_command_moves_the_leader() {
 
 /// `kubeadm join` repeats the promotion until the learner has caught up.
 #[test]
+#[ignore = "make test-all: slow cluster"]
 fn refused_promotions_are_no_finding() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];

@@ -115,6 +115,7 @@ fn data_in_another_directory_is_put_back() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn wrong_data_directory_on_one_host_or_on_all_is_set_back() {
     let cluster = EtcdHosts::start();
     let m1 = &cluster.hosts[0];
@@ -163,6 +164,7 @@ fn copy_of_another_disk_is_not_started() {
 
 /// The test plays the kubelet: it stops and starts the service.
 #[test]
+#[ignore = "make test-all: variant"]
 fn static_pod_is_still_found_after_the_advised_stop() {
     let cluster = stopped_cluster();
     let m1 = &cluster.hosts[0];

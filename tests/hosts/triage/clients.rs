@@ -18,6 +18,7 @@ fn wait_for_diagnosis(host: &Host, flags: &str, text: &str) -> String {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn denied_user_is_shown_with_its_permissions() {
     const ROOT: &str = "--user root:s3cret --for 3s";
     const PERMISSION: &str = r#"role jobs may read and write the exact key "job*""#;
@@ -44,6 +45,7 @@ fn denied_user_is_shown_with_its_permissions() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn gateway_that_is_off_is_named_until_it_is_on() {
     let cluster = EtcdHosts::start_with("ETCD_ENABLE_GRPC_GATEWAY=false", 1);
     let m1 = &cluster.hosts[0];
@@ -54,6 +56,7 @@ fn gateway_that_is_off_is_named_until_it_is_on() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn learner_that_gets_requests_is_named() {
     let cluster = super::links::cluster_with_new_member("10.77.0.2");
     let [m1, m2, _] = &cluster.hosts;

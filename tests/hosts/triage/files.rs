@@ -15,6 +15,7 @@ fn pass_clock_margin(host: &Host) {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn replaced_authority_is_marked_and_renewed_certificate_is_not() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];
@@ -37,6 +38,7 @@ fn replaced_authority_is_marked_and_renewed_certificate_is_not() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn copy_of_the_manifest_with_the_running_version_is_marked() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];
@@ -79,6 +81,7 @@ fn new_settings_and_program_are_shown_without_secrets_also_after_a_failed_start(
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn setting_is_shown_at_the_drop_in_that_has_it() {
     const UNIT: &str = "/etc/systemd/system/etcd.service";
     let cluster = EtcdHosts::start_members(1);
@@ -115,6 +118,7 @@ fn details_of_the_member_show_a_changed_file_and_the_recording_does_not() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn deleted_files_have_a_row_while_the_member_runs_and_after_its_stop() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];

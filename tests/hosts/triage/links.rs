@@ -36,6 +36,7 @@ pub(super) fn cluster_with_new_member(address: &str) -> EtcdHosts {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn mtu_that_the_network_does_not_carry() {
     let cluster = cluster_with_new_member("10.77.0.2");
     let [m1, m2, _] = &cluster.hosts;
@@ -59,6 +60,7 @@ fn mtu_that_the_network_does_not_carry() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn peer_url_with_an_address_of_no_host() {
     let cluster = cluster_with_new_member("10.77.0.99");
     let [m1, m2, _] = &cluster.hosts;
@@ -69,6 +71,7 @@ fn peer_url_with_an_address_of_no_host() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn firewall_before_a_new_member() {
     let cluster = cluster_with_new_member("10.77.0.2");
     let [m1, m2, _] = &cluster.hosts;
@@ -78,6 +81,7 @@ fn firewall_before_a_new_member() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn busy_links_have_no_mark_until_a_firewall_drops_the_peer_port() {
     let cluster = EtcdHosts::start();
     let [m1, _, m3] = &cluster.hosts;

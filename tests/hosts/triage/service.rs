@@ -15,6 +15,7 @@ fn write_unit(host: &Host, file: &str, lines: &str) {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn unit_with_another_name_has_a_variable_and_its_drop_in_has_the_flag() {
     let cluster = EtcdHosts::start_members(0);
     let host = &cluster.hosts[0];
@@ -30,6 +31,7 @@ fn unit_with_another_name_has_a_variable_and_its_drop_in_has_the_flag() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn instance_with_a_script_is_named_in_commands_and_has_the_errors_of_systemd() {
     let cluster = EtcdHosts::start_members(0);
     let host = &cluster.hosts[0];
@@ -68,6 +70,7 @@ fn proxies_tools_and_units_of_other_users_are_no_members() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn unit_without_its_environment_file_is_still_found() {
     let cluster = EtcdHosts::start_members(0);
     let host = &cluster.hosts[0];
@@ -89,6 +92,7 @@ fn proxy_variables_are_named_without_their_values() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn named_endpoint_shows_the_stopped_member_unless_it_is_a_tunnel() {
     const DIAGNOSE: &str = "etcdtop --endpoints 127.0.0.1:2379 diagnose --for 0s --explain";
     let cluster = EtcdHosts::start_members(0);
@@ -132,6 +136,7 @@ fn expect_no_service(host: &Host, command: &str) {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn endpoint_chooses_one_of_two_units_and_the_other_is_named() {
     let cluster = EtcdHosts::start_members(0);
     let host = &cluster.hosts[0];
@@ -148,6 +153,7 @@ fn endpoint_chooses_one_of_two_units_and_the_other_is_named() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn unit_of_a_removed_container_has_its_last_error_and_the_origin_of_the_address() {
     let cluster = EtcdHosts::start_members(0);
     let host = &cluster.hosts[0];
@@ -161,6 +167,7 @@ fn unit_of_a_removed_container_has_its_last_error_and_the_origin_of_the_address(
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn commands_for_other_hosts_do_not_guess_the_instance_of_a_template() {
     let cluster = EtcdHosts::start();
     let [m1, _, m3] = &cluster.hosts;

@@ -82,6 +82,7 @@ fn stopped_member_on_http_degrades_the_cluster_and_gives_no_plan_an_endpoint() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn file_limit_on_all_members_comes_first_and_is_no_lost_quorum() {
     const CAUSE: &str = "etcd is at its limit of open files on m1";
     const WRONG: &[&str] = &["quorum", "are needed", "restart", "Restart", "http://"];
@@ -103,6 +104,7 @@ fn file_limit_on_all_members_comes_first_and_is_no_lost_quorum() {
 }
 
 #[test]
+#[ignore = "make test-all: variant"]
 fn withheld_password_is_named_with_the_flag_that_allows_it() {
     let cluster = http_cluster();
     let m1 = &cluster.hosts[0];
@@ -121,6 +123,7 @@ fn withheld_password_is_named_with_the_flag_that_allows_it() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn without_a_response_the_leader_is_unknown_and_each_member_has_one_name() {
     let cluster = EtcdHosts::start();
     let m1 = &cluster.hosts[0];
@@ -148,6 +151,7 @@ fn add_m3_again(cluster: &EtcdHosts, etcdctl: &str, scheme: &str) {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn host_of_a_learner_shows_the_voters() {
     let cluster = http_cluster();
     let m3 = &cluster.hosts[2];
@@ -166,6 +170,7 @@ fn host_of_a_learner_shows_the_voters() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn member_that_was_added_again_has_one_name_and_is_not_removed() {
     let cluster = EtcdHosts::start();
     let [m1, m2, m3] = &cluster.hosts;
@@ -195,6 +200,7 @@ fn member_that_was_added_again_has_one_name_and_is_not_removed() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn starts_that_fail_are_counted() {
     let cluster = EtcdHosts::start();
     let m1 = &cluster.hosts[0];
@@ -205,11 +211,13 @@ fn starts_that_fail_are_counted() {
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn expired_authority_comes_before_the_handshakes_that_it_breaks() {
     expect_expired_authority(1);
 }
 
 #[test]
+#[ignore = "make test-all: finding"]
 fn expired_authority_is_named_while_the_members_wait_for_each_other() {
     expect_expired_authority(2);
 }

@@ -199,6 +199,7 @@ fn home_of_another_user_stops_no_snapshot() {
 }
 
 #[test]
+#[ignore = "make test-all: convenience"]
 fn ca_can_come_from_a_pipe_of_the_shell() {
     let cluster = EtcdHosts::start_members(1);
     cluster.hosts[0].run(&format!("{SAVE} --cacert <(cat /etc/etcd/ca.crt)"));
