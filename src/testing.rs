@@ -1,6 +1,6 @@
 //! Cluster views for tests, and functions that change them.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -43,8 +43,12 @@ pub(crate) fn test_time() -> Timestamp {
 
 /// A healthy cluster of `n` members, `m1` leading.
 pub(crate) fn healthy(n: usize) -> ClusterEvidence {
+    // Parsing the endpoints is slow, and tests need thousands of views.
+    static FIRST: LazyLock<Vec<MemberView>> =
+        LazyLock::new(|| (1..=9).map(|i| member(i, test_time())).collect());
     let at = test_time();
-    let members: Vec<_> = (1..=n as u64).map(|i| member(i, at)).collect();
+    let mut members: Vec<_> = FIRST.iter().take(n).cloned().collect();
+    members.extend((members.len() as u64 + 1..=n as u64).map(|i| member(i, at)));
     ClusterEvidence::from(ClusterView {
         cluster_id: members.first().map(|_| ClusterId(CLUSTER_ID)),
         leader: members.first().and_then(|m| m.id),
@@ -581,7 +585,7 @@ pub(crate) fn free_disk(mib: u64) -> impl Fn(&mut MemberHost) {
 }
 
 /// Settings of a property test whose failed cases are stored in `tests/proptest-regressions`, and run again
-/// first.
+/// first. `PROPTEST_CASES` overrides `cases`.
 pub fn stored_cases(cases: u32) -> ProptestConfig {
     let directory = FileFailurePersistence::SourceParallel("tests/proptest-regressions");
     ProptestConfig { cases, ..ProptestConfig::with_failure_persistence(directory) }

@@ -132,10 +132,10 @@ mod tests {
     use crate::dashboard::state::Keymap;
     use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo, SymbolSet};
     use crate::model::ClusterEvidence;
-    use crate::recording::UserAction;
     use crate::recording::encoder::Encoder;
+    use crate::recording::{RecordingMeta, UserAction};
     use crate::snapshot::DirectoryError;
-    use crate::testing::{listing, sample_recording, test_time};
+    use crate::testing::{listing, test_time};
 
     /// Without the limit, a replay needed 1.2 GB for the listing of 45,000 snapshots in a file of 124 KB.
     #[test]
@@ -148,7 +148,13 @@ mod tests {
                 snapshot.path = format!("/snapshots/{i:032x}.db").into();
             }
             let at = test_time();
-            let mut entries = sample_recording()[..3].to_vec();
+            // Without members, only the listing needs memory.
+            let view = Arc::new(ClusterEvidence::empty(at));
+            let meta = RecordingMeta { interval_ms: 1_000, ..RecordingMeta::default() };
+            let mut entries = vec![
+                (at, RecordingEntry::Meta(Box::new(meta))),
+                (at, RecordingEntry::View(Arc::clone(&view))),
+            ];
             entries
                 .push((at, RecordingEntry::Listed(Ok(listing), Err(DirectoryError::Other("full".into())))));
             let action = RecordingEntry::UserAction(UserAction::Stop);
@@ -157,15 +163,15 @@ mod tests {
                 Recording::from_bytes("test", Encoder::default().file(&entries).unwrap()).unwrap();
             let style =
                 DisplayStyle { theme: ThemeName::Mono, symbols: SymbolSet::Ascii, ..DisplayStyle::default() };
-            let (view, info) = (Arc::new(ClusterEvidence::empty(at)), SessionInfo::default());
             let interval = Duration::from_secs(1);
-            let state = State::new(view, info, style, Keymap::default(), interval);
+            let state = State::new(view, SessionInfo::default(), style, Keymap::default(), interval);
             let mut seeker = ReplaySeeker::new(&recording, state);
+            seeker.max_memory /= 50;
             while seeker.step(&recording).is_some() {}
             assert_eq!(seeker.state.shown.snapshots.saved().len(), snapshots);
             seeker.checkpoints.len()
         };
         assert!(stored_states(1) >= 64);
-        assert!((1..40).contains(&stored_states(2_500)));
+        assert!((1..40).contains(&stored_states(100)));
     }
 }

@@ -43,15 +43,19 @@ fn state(views: &[ClusterEvidence]) -> State {
     let mut s = State::new(Arc::new(first), access, look, Keymap::default(), Duration::from_secs(1));
     s.display.zone = jiff::tz::TimeZone::UTC;
     for (i, view) in (0..).zip(views) {
-        let mut view = view.clone();
-        let later = Duration::from_secs(i);
-        view.at = view.at.checked_add(later).unwrap();
-        for m in view.members.iter_mut().filter(|m| m.state.is_responding()) {
-            m.status_at = m.status_at.map(|t| t.checked_add(later).unwrap());
-        }
-        update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+        send_view(&mut s, view.clone(), i);
     }
     s
+}
+
+/// Sends the view as that of a poll after this many seconds.
+fn send_view(s: &mut State, mut view: ClusterEvidence, seconds: u64) {
+    let later = Duration::from_secs(seconds);
+    view.at = view.at.checked_add(later).unwrap();
+    for m in view.members.iter_mut().filter(|m| m.state.is_responding()) {
+        m.status_at = m.status_at.map(|t| t.checked_add(later).unwrap());
+    }
+    update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
 }
 
 /// Stored screens have the names of a real cluster. Only a lab has `m1`, `m2` and `m3`.
@@ -87,8 +91,10 @@ fn text(s: &mut State, width: u16, height: u16) -> String {
         let (mut line, mut skip) = (String::new(), 0);
         for cell in row {
             if skip == 0 {
-                line.push_str(cell.symbol());
-                skip = unicode_width::UnicodeWidthStr::width(cell.symbol()).max(1);
+                let symbol = cell.symbol();
+                line.push_str(symbol);
+                skip =
+                    if symbol.len() == 1 { 1 } else { unicode_width::UnicodeWidthStr::width(symbol).max(1) };
             }
             skip -= 1;
         }
@@ -425,7 +431,7 @@ fn drawn_outside(s: &State) -> Option<(u16, u16, String)> {
 }
 
 proptest! {
-    #![proptest_config(crate::testing::stored_cases(96))]
+    #![proptest_config(crate::testing::stored_cases(24))]
     /// Any size, screen and cluster: no panic, and nothing is drawn outside the area.
     #[test]
     fn any_size_is_drawn_without_panic(

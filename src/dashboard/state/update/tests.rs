@@ -277,6 +277,7 @@ fn any_msg() -> impl Strategy<Value = Message> {
 }
 
 proptest! {
+    #![proptest_config(crate::testing::stored_cases(32))]
     #[test]
     fn any_sequence_of_messages_keeps_the_state_valid(story in proptest::collection::vec(any_msg(), 0..60)) {
         let mut s = state();

@@ -140,6 +140,20 @@ fn after_incident() -> Dashboard {
     d
 }
 
+/// m2 hangs from 55 to 70 s, and 100 s are recorded.
+fn after_short_incident() -> Dashboard {
+    let mut d = without_incident(50);
+    d.poll(20, &hung());
+    d.poll(30, &healthy(3));
+    d
+}
+
+fn without_incident(seconds: i64) -> Dashboard {
+    let mut d = Dashboard::new();
+    d.poll(seconds, &healthy(3));
+    d
+}
+
 #[test]
 fn each_key_shows_its_time() {
     let mut d = after_incident();
@@ -165,10 +179,14 @@ fn each_key_shows_its_time() {
     assert_eq!(d.shown(), 600);
     assert!(matches!(d.state.mode, DashboardMode::Live));
     assert!(d.look_back.opened.is_none(), "its memory is free");
-    // The newest time is live, also after a step forward.
+}
+
+#[test]
+fn newest_time_is_live_also_after_a_step_forward() {
+    let mut d = without_incident(30);
     for keys in [", .", ", >", ", ] ] ] ]", "p space", "p p", ", p", ", esc", "p .", ": + 5 m enter"] {
         d.press(keys);
-        assert_eq!((d.shown(), d.state.mode.can_return_to_live()), (600, false), "{keys}");
+        assert_eq!((d.shown(), d.state.mode.can_return_to_live()), (30, false), "{keys}");
     }
     d.press(": 9 : 0 0 enter");
     assert!(d.state.toasts.current.as_ref().unwrap().text.contains("9:00"), "{:?}", d.state.toasts.current);
@@ -198,32 +216,32 @@ fn screens_of_an_earlier_time_are_those_that_were_live() {
 
 #[test]
 fn polls_and_operations_go_on_while_an_earlier_time_is_shown() {
-    let mut d = after_incident();
+    let mut d = without_incident(100);
     d.press("<");
     d.poll(5, &healthy(3));
     d.record(RecordingEntry::Started(Box::new(running_defrag())));
     d.poll(25, &hung());
-    assert_eq!(d.shown(), 540);
+    assert_eq!(d.shown(), 40);
     assert!(d.state.shown.operations.operation.is_none());
     assert!(d.state.new_event_count() > 0);
     // The time that was live is in the past now.
     d.press(">");
-    assert_eq!(d.shown(), 600);
+    assert_eq!(d.shown(), 100);
     assert!(d.state.shown.operations.operation.is_none());
     d.press(". .");
-    assert_eq!(d.shown(), 620);
+    assert_eq!(d.shown(), 120);
     assert!(d.state.shown.operations.running().is_some());
     d.record(RecordingEntry::Operation(OperationEvent::Ended(OperationOutcome::Done)));
     assert!(d.state.shown.operations.running().is_some(), "at that time it ran");
     assert!(d.state.toasts.current.is_some(), "the result is visible at any time");
     d.press("space");
     assert!(d.state.shown.operations.operation.is_some() && d.state.shown.operations.running().is_none());
-    assert_eq!(d.shown(), 630);
+    assert_eq!(d.shown(), 130);
 }
 
 #[test]
 fn changes_are_blocked_at_an_earlier_time_and_a_running_operation_can_be_stopped() {
-    let mut d = after_incident();
+    let mut d = without_incident(100);
     d.press("<");
     for key in ["c", "D", "s", "R", "L", "H", "a"] {
         d.press(key);
@@ -279,7 +297,7 @@ fn member_that_was_added_later_is_not_shown() {
 /// Otherwise a long listing on a busy disk would leave memory for a few minutes only.
 #[test]
 fn listing_is_recorded_again_only_if_the_screen_changes() {
-    let mut d = after_incident();
+    let mut d = without_incident(10);
     let records = |d: &Dashboard| d.recorder.recent().open().unwrap().records().len();
     let before = records(&d);
     for (free, added) in [(9 << 30, 1), ((9 << 30) + 4_096, 1), (8 << 30, 2)] {
@@ -334,6 +352,7 @@ fn click_on_a_chart_shows_that_time_with_a_cursor_and_the_later_values() {
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn zoom_shows_an_incident_that_is_older_than_15_minutes() {
     let mut d = after_incident();
     d.poll(1_500, &healthy(3));
@@ -346,19 +365,19 @@ fn zoom_shows_an_incident_that_is_older_than_15_minutes() {
 
 #[test]
 fn enter_on_an_event_shows_its_time_also_after_the_clock_was_set() {
-    let mut d = after_incident();
+    let mut d = after_short_incident();
     d.now += SignedDuration::from_mins(2);
     d.send(Message::Tick(d.now));
     d.send(Message::ClockSet(SignedDuration::from_mins(2)));
     d.poll(20, &healthy(3));
     d.press("4 / h u n g enter g enter");
-    assert_eq!((d.state.screen, d.shown()), (Screen::Overview, 305));
+    assert_eq!((d.state.screen, d.shown()), (Screen::Overview, 55));
 }
 
 #[test]
 fn log_at_an_earlier_time_has_the_events_until_then() {
-    let mut d = after_incident();
-    d.go_to(350);
+    let mut d = after_short_incident();
+    d.go_to(65);
     d.press("4");
     assert!(d.row_with("hung (before: ok)").is_some());
     assert!(d.row_with("before: hung").is_none());

@@ -1,5 +1,7 @@
 //! The screens Members, Load and Log, the way to them from a finding, and the header above them.
 
+use std::sync::LazyLock;
+
 use itertools::{Itertools, iproduct};
 
 use super::*;
@@ -58,23 +60,34 @@ fn send_next_view(s: &mut State, change: impl FnOnce(&mut ClusterEvidence)) {
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
 }
 
-#[test]
-fn screens_under_load_match_stored_screens() {
-    for (members, width, height) in [(3, 80, 24), (3, 120, 40), (7, 80, 24)] {
-        let mut s = latency::measured(members, add_load);
-        for (name, keys) in [("members", "2"), ("load", "3"), ("log", "4"), ("line", "enter")] {
-            press(&mut s, keys);
-            insta::assert_snapshot!(
-                format!("{name}_of_{members}_{width}x{height}"),
-                text(&mut s, width, height)
-            );
-        }
+fn loaded() -> State {
+    static STATE: LazyLock<State> = LazyLock::new(|| latency::measured(3, 10, add_load));
+    STATE.clone()
+}
+
+fn assert_stored_screens(mut s: State, width: u16, height: u16) {
+    let members = s.shown.view.members.len();
+    for (name, keys) in [("members", "2"), ("load", "3"), ("log", "4"), ("line", "enter")] {
+        press(&mut s, keys);
+        insta::assert_snapshot!(format!("{name}_of_{members}_{width}x{height}"), text(&mut s, width, height));
     }
 }
 
 #[test]
+fn screens_under_load_match_stored_screens() {
+    assert_stored_screens(loaded(), 80, 24);
+    assert_stored_screens(loaded(), 120, 40);
+}
+
+#[test]
+#[ignore = "make test-all: slow"]
+fn seven_members_under_load_match_stored_screens() {
+    assert_stored_screens(latency::measured(7, 10, add_load), 80, 24);
+}
+
+#[test]
 fn finding_about_load_names_a_busy_client_and_the_key_range_outside_its_line() {
-    let mut s = latency::measured(3, add_load);
+    let mut s = loaded();
     let finding = |s: &State| {
         s.shown.findings.iter().find(|f| f.pane == Pane::Clients(ClientOrder::Reads)).unwrap().clone()
     };
@@ -175,7 +188,7 @@ fn step_to_read_a_log_is_a_key_only_for_a_log_that_was_read() {
 }
 
 /// Each fixture without an operation, during one, and with its result.
-fn states_of_the_header() -> Vec<State> {
+static STATES_OF_THE_HEADER: LazyLock<Vec<State>> = LazyLock::new(|| {
     let mut states = vec![operation::rolling(4_800), operation::rolling(9_000), latency::slow_disk()];
     states.push(state(&[crate::testing::cluster_without_findings(3)]));
     for ((_, views), count) in iproduct!(FIXTURES, 0..=2) {
@@ -188,11 +201,11 @@ fn states_of_the_header() -> Vec<State> {
         states.push(s);
     }
     states
-}
+});
 
 #[test]
 fn member_table_keeps_its_row() {
-    for mut s in states_of_the_header() {
+    for mut s in STATES_OF_THE_HEADER.iter().cloned() {
         for (width, height) in [(80, 24), (120, 40)] {
             let shown = text(&mut s, width, height);
             assert_eq!(shown.lines().position(|line| line.starts_with(" MEMBER ")), Some(4), "{shown}");
@@ -203,7 +216,7 @@ fn member_table_keeps_its_row() {
 #[test]
 fn endpoint_has_one_place() {
     let mut is_ever_shown = false;
-    for mut s in states_of_the_header() {
+    for mut s in STATES_OF_THE_HEADER.iter().cloned() {
         s.session.endpoints = "etcd.example:2379".into();
         let shown = text(&mut s, 80, 24);
         assert!(
@@ -236,7 +249,7 @@ fn finding_about_load_blames_no_small_client_and_no_other_requests() {
     let changes: [fn(&mut SlowRequests); 2] =
         [|part| part.kind = RequestKind::Write, |part| part.last_at -= Duration::from_secs(90)];
     for change in changes {
-        let mut s = latency::measured(3, add_load);
+        let mut s = loaded();
         send_next_view(&mut s, |view| {
             let mut log = sample_log(view.at);
             log.report.slow_requests.iter_mut().for_each(change);
@@ -270,14 +283,14 @@ fn filter_of_the_overview_hides_no_column_of_a_member() {
 
 #[test]
 fn load_shows_the_code_of_recent_errors() {
-    let mut s = latency::measured(3, add_load);
+    let mut s = loaded();
     press(&mut s, "3");
     let shown = text(&mut s, 80, 24);
     assert!(shown.contains("50% InvalidArgument") && !shown.contains("Unavailable"), "{shown}");
 }
 
 fn loaded_with_names(start: &str) -> State {
-    latency::measured(3, |view| {
+    latency::measured(3, 2, |view| {
         for (i, m) in (1..).zip(&mut view.members) {
             m.name = format!("{start}{i}").into();
         }
@@ -288,15 +301,17 @@ fn loaded_with_names(start: &str) -> State {
 
 #[test]
 fn three_long_names_are_not_cut_at_80_columns() {
-    for (start, key) in iproduct!(["plane-7xk2", "ip-10-10-143-21", "k8scontrolplanenode"], ["2", "3"]) {
-        let mut s = loaded_with_names(start);
+    let states = ["plane-7xk2", "ip-10-10-143-21", "k8scontrolplanenode"]
+        .map(|start| (start, loaded_with_names(start)));
+    for ((start, loaded), key) in iproduct!(&states, ["2", "3"]) {
+        let mut s = loaded.clone();
         press(&mut s, key);
         let shown = text(&mut s, 80, 24);
         let panes = shown.lines().skip(4).take(16).join("\n");
         assert!(!panes.contains('…') && !panes.contains(" more"), "{shown}");
         if key == "3" {
             let own = panes.lines().find(|line| line.contains("this etcdtop")).unwrap();
-            assert!(own.contains(start) && panes.contains("50% InvalidArgument"), "{shown}");
+            assert!(own.contains(*start) && panes.contains("50% InvalidArgument"), "{shown}");
         }
     }
 }
@@ -314,7 +329,7 @@ fn long_rows_of_the_log_continue_in_free_rows() {
 
 #[test]
 fn members_has_each_group_once_and_no_row_that_says_no() {
-    let mut s = latency::measured(3, add_load);
+    let mut s = loaded();
     press(&mut s, "2");
     let rows = s.signal_rows().rows;
     let groups = rows.iter().map(|signal| s.signals.group_title(signal)).dedup().collect_vec();

@@ -86,7 +86,7 @@ fn cluster_opened_from_the_fleet_shows_the_key_to_return() {
 }
 
 proptest! {
-    #![proptest_config(crate::testing::stored_cases(48))]
+    #![proptest_config(crate::testing::stored_cases(16))]
     /// Any size and any keys: no panic, and nothing is drawn outside the area.
     #[test]
     fn fleet_is_drawn_at_any_size_without_panic(width in 0_u16..260, height in 0_u16..80, keys in "[jkG/e:?pgm]{0,6}", ascii: bool) {

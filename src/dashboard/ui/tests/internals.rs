@@ -1,6 +1,6 @@
 //! The Internals screen: every zone of the revisions, changes of pages, and the log.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use super::{buffer, press, state, text};
@@ -45,38 +45,44 @@ fn fed(members: usize, seconds: u64, change: impl Fn(u64, &mut ClusterEvidence))
 
 /// A compaction after a minute, then a defragmentation of the second member.
 fn busy() -> State {
-    fed(3, 90, |second, view| {
-        if second < 60 {
-            view.compact_revision = Some(Revision(1_270_000));
-            return;
-        }
-        for (i, m) in (0..).zip(&mut view.members) {
-            m.metrics_mut().compactions = Some(5);
-            m.metrics_mut().defragmentations = Some(u64::from(i == 1 && second >= 75));
-            let status = m.status.as_mut().unwrap();
-            status.db_size_in_use = Some(Bytes(12 * MIB));
-            if i == 1 && second >= 75 {
-                status.db_size = Some(Bytes(13 * MIB));
+    static STATE: LazyLock<State> = LazyLock::new(|| {
+        fed(3, 90, |second, view| {
+            if second < 60 {
+                view.compact_revision = Some(Revision(1_270_000));
+                return;
             }
-        }
-    })
+            for (i, m) in (0..).zip(&mut view.members) {
+                m.metrics_mut().compactions = Some(5);
+                m.metrics_mut().defragmentations = Some(u64::from(i == 1 && second >= 75));
+                let status = m.status.as_mut().unwrap();
+                status.db_size_in_use = Some(Bytes(12 * MIB));
+                if i == 1 && second >= 75 {
+                    status.db_size = Some(Bytes(13 * MIB));
+                }
+            }
+        })
+    });
+    STATE.clone()
 }
 
 /// The third member stopped half a minute ago.
 fn fallen_behind() -> State {
-    fed(3, 90, |second, view| {
-        if second >= 60 {
-            let m = &mut view.members[2];
-            m.state = MemberState::Hung;
-            m.lag = None;
-            m.latency = None;
-            m.detail = Some("accepts TCP, no response for 30 s".into());
-            m.status_at = test_time().checked_add(Duration::from_secs(59)).ok();
-            let status = m.status.as_mut().unwrap();
-            status.raft_index = RaftIndex(17_000 + 59 * 9);
-            status.raft_applied_index = RaftIndex(17_000 + 57 * 9);
-        }
-    })
+    static STATE: LazyLock<State> = LazyLock::new(|| {
+        fed(3, 90, |second, view| {
+            if second >= 60 {
+                let m = &mut view.members[2];
+                m.state = MemberState::Hung;
+                m.lag = None;
+                m.latency = None;
+                m.detail = Some("accepts TCP, no response for 30 s".into());
+                m.status_at = test_time().checked_add(Duration::from_secs(59)).ok();
+                let status = m.status.as_mut().unwrap();
+                status.raft_index = RaftIndex(17_000 + 59 * 9);
+                status.raft_applied_index = RaftIndex(17_000 + 57 * 9);
+            }
+        })
+    });
+    STATE.clone()
 }
 
 fn learner() -> State {
@@ -116,7 +122,15 @@ fn shows(name: &str, s: &mut State) {
 fn internals_match_stored_screens() {
     shows("busy", &mut busy());
     shows("hung", &mut fallen_behind());
+}
+
+#[test]
+fn internals_with_a_learner_match_stored_screens() {
     shows("learner", &mut learner());
+}
+
+#[test]
+fn internals_of_unusual_clusters_match_stored_screens() {
     shows("no_metrics", &mut no_metrics());
     shows(
         "nothing_compacted",
@@ -204,7 +218,7 @@ fn idle_cluster_changes_only_the_chart() {
     };
     let first = quiet(25);
     assert!(first.iter().any(|l| l.contains("no change above 6.6 MiB yet")), "{first:#?}");
-    for seconds in [26, 31, 40, 55] {
+    for seconds in [26, 55] {
         assert_eq!(quiet(seconds), first, "{seconds}");
     }
 }

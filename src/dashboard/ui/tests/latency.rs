@@ -1,5 +1,6 @@
 //! Latencies on the Members screen and on the Overview, and their explanation.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::{press, state, text};
@@ -22,19 +23,18 @@ fn took(ms: u64, count: u64) -> Histogram {
 /// Ten minutes of three members.
 /// From the sixth minute on, the disk of the second one and its connection to the third are slow.
 pub(super) fn slow_disk() -> State {
-    measured(3, |_| {})
+    static STATE: LazyLock<State> = LazyLock::new(|| measured(3, 10, |_| {}));
+    STATE.clone()
 }
 
-/// `change` modifies each view.
-pub(super) fn measured(members: usize, change: impl Fn(&mut ClusterEvidence)) -> State {
+/// The last `minutes` of those ten. `change` modifies each view.
+pub(super) fn measured(members: usize, minutes: u64, change: impl Fn(&mut ClusterEvidence)) -> State {
     let mut s = state(&[]);
-    let mut fsyncs = [0_u64; 2];
-    for i in 0..120_u64 {
+    for i in 120 - minutes * 12..120 {
         let mut view = aws_cluster(members);
         view.at = test_time().checked_add(Duration::from_secs(i * 5)).unwrap();
         let ids: Vec<_> = view.members.iter().filter_map(|m| m.id).collect();
-        let slow = i >= 72;
-        fsyncs[usize::from(slow)] += 100;
+        let fsyncs = [(i + 1).min(72) * 100, (i + 1).saturating_sub(72) * 100];
         let now = view.at;
         for (n, m) in view.members.iter_mut().enumerate() {
             m.status_at = Some(now);

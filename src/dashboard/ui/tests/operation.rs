@@ -1,6 +1,7 @@
 //! Screens during and after an operation.
 
-use std::sync::Arc;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
@@ -54,10 +55,14 @@ fn view(ms: i64) -> ClusterEvidence {
 
 /// A rolling defragmentation after `end` milliseconds.
 pub(super) fn rolling(end: i64) -> State {
-    let mut s = state(&[]);
-    for second in -30..0 {
-        send(&mut s, RecordingEntry::View(Arc::new(view(second * 1_000))));
-    }
+    static BEFORE: LazyLock<State> = LazyLock::new(|| {
+        let mut s = state(&[]);
+        for second in -30..0 {
+            send(&mut s, RecordingEntry::View(Arc::new(view(second * 1_000))));
+        }
+        s
+    });
+    let mut s = BEFORE.clone();
     update(&mut s, Message::Tick(at(0)));
     let operation = Operation::new(defrag_plan(&aws_cluster(3), &running_defrag().plan.request), at(0));
     send(&mut s, RecordingEntry::Started(Box::new(operation)));
@@ -405,32 +410,39 @@ fn selected_member_gets_the_typed_peer_url() {
     assert_eq!(step.etcdctl, format!("etcdctl member update {id} --peer-urls=https://10.0.0.4:2380"));
 }
 
+fn watch_another_tool(s: &mut State, seconds: RangeInclusive<u64>) {
+    for second in seconds {
+        send(s, RecordingEntry::View(Arc::new(with_names(view_with_job(second, 86_400, 900), &AWS_NAMES))));
+    }
+}
+
 fn watching_another_tool(end: u64) -> State {
     let mut s = state(&[]);
-    for second in 0..=end {
-        send(
-            &mut s,
-            RecordingEntry::View(Arc::new(with_names(view_with_job(second, 86_400, 900), &AWS_NAMES))),
-        );
-    }
+    watch_another_tool(&mut s, 0..=end);
     s
 }
 
 #[test]
 fn defragmentation_of_another_tool_has_steps_and_a_result() {
-    insta::assert_snapshot!("another_tool_running_80x24", text(&mut watching_another_tool(21), 80, 24));
-    let mut s = watching_another_tool(40);
+    let mut s = watching_another_tool(21);
+    insta::assert_snapshot!("another_tool_running_80x24", text(&mut s, 80, 24));
+    watch_another_tool(&mut s, 22..=40);
+    let mut later = s.clone();
     insta::assert_snapshot!("another_tool_done_80x24", text(&mut s, 80, 24));
     press(&mut s, "esc");
     insta::assert_snapshot!("another_tool_closed_120x40", text(&mut s, 120, 40));
-    assert!(!text(&mut watching_another_tool(100), 80, 24).contains("Defragmentation by"));
+    watch_another_tool(&mut later, 41..=100);
+    assert!(!text(&mut later, 80, 24).contains("Defragmentation by"));
 }
 
 #[test]
 fn no_finding_advises_a_defragmentation_during_that_of_another_tool() {
-    assert!(text(&mut watching_another_tool(9), 120, 40).contains("press D"));
+    let mut s = watching_another_tool(9);
+    assert!(text(&mut s, 120, 40).contains("press D"));
+    watch_another_tool(&mut s, 10..=10);
     for second in 11..40 {
-        let shown = text(&mut watching_another_tool(second), 120, 40);
+        watch_another_tool(&mut s, second..=second);
+        let shown = text(&mut s, 120, 40);
         assert!(shown.contains("Defragmentation by another client") && !shown.contains("press D"), "{shown}");
     }
 }

@@ -164,10 +164,15 @@ fn bar_of_a_reversed_row_is_not_reversed() {
 
 #[test]
 fn time_axis_grows_with_the_history() {
+    let (mut s, mut sent) = (state(&[]), 0);
     for (seconds, title, min_columns) in
         [(30, "1 MIN", 28), (90, "2 MIN", 43), (150, "5 MIN", 28), (450, "15 MIN", 28), (1_000, "15 MIN", 55)]
     {
-        let shown = text(&mut state(&vec![sized(&[(45, 45)]); seconds]), 80, 24);
+        for second in sent..seconds {
+            send_view(&mut s, sized(&[(45, 45)]), second);
+        }
+        sent = seconds;
+        let shown = text(&mut s, 80, 24);
         assert!(shown.contains(&format!("LAST {title}")), "{shown}");
         assert!(shown.lines().any(|line| line.matches('⣀').count() >= min_columns), "{shown}");
     }
@@ -212,10 +217,11 @@ fn footer_names_the_member_that_d_defragments() {
 fn no_sentence_is_cut_at_80_columns() {
     let mut cut = Vec::new();
     let cut_at_end = |line: &str| line.ends_with('…') || line.contains("… ");
-    for ((name, views), keys) in
-        iproduct!(FIXTURES, ["1", "2", "3", "4", "5", "6", "7", "enter", "c", "d", "D", "s", "R", "?", ":"])
+    let states = FIXTURES.iter().map(|(name, views)| (*name, state(&views()))).collect_vec();
+    for ((name, start), keys) in
+        iproduct!(&states, ["1", "2", "3", "4", "5", "6", "7", "enter", "c", "d", "D", "s", "R", "?", ":"])
     {
-        let mut s = state(&views());
+        let mut s = start.clone();
         press(&mut s, keys);
         let shown = text(&mut s, 80, 24);
         // The Log screen has the whole text of the selected row below its list.

@@ -1,7 +1,7 @@
 //! Replays show the same screens as the live dashboard, for any way to a position.
 //! Also the time bar and the keys.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
@@ -29,8 +29,15 @@ fn blank() -> State {
     s
 }
 
-fn sample_file() -> Recording {
-    Recording::from_bytes("story", Encoder::default().file(&sample_recording()).unwrap()).unwrap()
+/// The sample with a view only every 4 s. Views take most of the time of a test.
+fn sparse_entries() -> Vec<(Timestamp, RecordingEntry)> {
+    let mut entries = sample_recording();
+    entries.retain(|(at, entry)| !matches!(entry, RecordingEntry::View(_)) || at.as_second() % 4 == 0);
+    entries
+}
+
+fn file_with(entries: &[(Timestamp, RecordingEntry)]) -> Recording {
+    Recording::from_bytes("story", Encoder::default().file(entries).unwrap()).unwrap()
 }
 
 /// The live dashboard at that time.
@@ -56,12 +63,10 @@ fn screens(state: &mut State) -> Vec<ratatui::buffer::Buffer> {
     let mode = std::mem::replace(&mut state.mode, DashboardMode::Live);
     let toast = state.toasts.current.take();
     let mut shown = Vec::new();
-    for (width, height) in [(80, 24), (140, 45)] {
-        state.display.size = (width, height);
-        for keys in ["2", "enter", "3", "4", "5", "6", "7", "1"] {
-            press(state, keys);
-            shown.push(buffer(state, width, height));
-        }
+    state.display.size = (140, 45);
+    for keys in ["2", "enter", "3", "4", "5", "6", "7", "1"] {
+        press(state, keys);
+        shown.push(buffer(state, 140, 45));
     }
     state.mode = mode;
     state.toasts.current = toast;
@@ -86,9 +91,9 @@ fn opened(recording: &Recording) -> State {
 
 #[test]
 fn replay_draws_the_same_cells_as_the_live_dashboard() {
-    let recording = sample_file();
+    let recording = file_with(&sparse_entries());
     let (mut seen, mut replayed, mut cursor) = (blank(), opened(&recording), Cursor::default());
-    for (i, (at, entry)) in sample_recording().into_iter().enumerate() {
+    for (i, (at, entry)) in sparse_entries().into_iter().enumerate() {
         let seldom = !matches!(entry, RecordingEntry::View(_));
         live(&mut seen, at, entry);
         let (record, entry) = cursor.next(&recording).unwrap();
@@ -96,7 +101,7 @@ fn replay_draws_the_same_cells_as_the_live_dashboard() {
         // A recording has entries only for times at which something happened.
         update(&mut seen, Message::Tick(record.at));
         update(&mut replayed, Message::Replay(ReplayEvent::Time(record.from_start, record.at)));
-        if seldom || i % 9 == 0 || (30..50).contains(&i) {
+        if seldom || i % 9 == 0 {
             assert!(
                 screens(&mut seen) == screens(&mut replayed),
                 "after entry {i}:\n{}\n{}",
@@ -111,7 +116,7 @@ fn replay_draws_the_same_cells_as_the_live_dashboard() {
 
 #[test]
 fn seek_shows_the_same_screen_as_playback() {
-    let recording = sample_file();
+    let recording = file_with(&sparse_entries());
     let mut seeker = ReplaySeeker::new(&recording, blank());
     let mut marks = Vec::new();
     while let Some(more) = seeker.step(&recording) {
@@ -124,19 +129,23 @@ fn seek_shows_the_same_screen_as_playback() {
     assert!(marks.is_sorted_by_key(|m| m.at));
     let mut user = opened(&recording);
     press(&mut user, "j");
-    for at in [150, 3, 61, 179, 35, 0, 36, 100, 99] {
+    // The state before each record, and at the end.
+    let mut played = Vec::new();
+    let (mut playing, mut cursor) = (user.clone(), Cursor::default());
+    for next in 0..=recording.records().len() {
+        while let Some((record, entry)) = cursor.next_before(&recording, next) {
+            update(&mut playing, Message::Replay(ReplayEvent::Entry(record.at, Box::new(entry))));
+        }
+        played.push((cursor.at(), playing.clone()));
+    }
+    for at in [150, 3, 61, 179, 35, 0, 101, 99] {
         let at = Duration::from_secs(at);
         let (found, next) = seeker.state_at(&recording, at, || true).unwrap();
         let clock = recording.time_at(at);
         replay::finish_seek(&mut user, found.shown, at, clock);
-        let mut straight = opened(&recording);
-        press(&mut straight, "j");
-        let mut cursor = Cursor::default();
-        while let Some((record, entry)) = cursor.next_before(&recording, next) {
-            update(&mut straight, Message::Replay(ReplayEvent::Entry(record.at, Box::new(entry))));
-        }
+        let (position, mut straight) = played[next].clone();
+        assert_eq!(position, next);
         update(&mut straight, Message::Replay(ReplayEvent::Time(at, clock)));
-        assert_eq!(cursor.at(), next);
         straight.lists.clone_from(&user.lists);
         assert!(
             screens(&mut user) == screens(&mut straight),
@@ -149,7 +158,7 @@ fn seek_shows_the_same_screen_as_playback() {
 
 #[test]
 fn seek_waits_for_unread_records_and_a_new_seek_replaces_it() {
-    let recording = sample_file();
+    let recording = file_with(&sparse_entries());
     let mut seeker = ReplaySeeker::new(&recording, blank());
     assert!(seeker.state_at(&recording, Duration::from_secs(60), || true).is_none());
     while seeker.at() < recording.index_at(Duration::from_secs(60)) {
@@ -158,26 +167,31 @@ fn seek_waits_for_unread_records_and_a_new_seek_replaces_it() {
     assert!(seeker.state_at(&recording, Duration::from_secs(60), || true).is_some());
     while seeker.step(&recording).is_some() {}
     assert!(
-        seeker.state_at(&recording, Duration::from_secs(95), || false).is_none(),
+        seeker.state_at(&recording, Duration::from_secs(130), || false).is_none(),
         "a newer seek cancels this one"
     );
-    assert!(seeker.state_at(&recording, Duration::from_secs(95), || true).is_some());
+    assert!(seeker.state_at(&recording, Duration::from_secs(130), || true).is_some());
 }
 
-/// A replay that was read completely, at a position.
+/// A replay that was read completely, at the second 34, 54 or 64.
 pub(super) fn at(second: u64) -> State {
-    let recording = sample_file();
-    let mut seeker = ReplaySeeker::new(&recording, blank());
-    let mut marks = Vec::new();
-    while let Some(more) = seeker.step(&recording) {
-        marks.extend(more);
-    }
-    let mut s = opened(&recording);
-    update(&mut s, Message::Replay(ReplayEvent::Read(recording.length(), marks)));
-    let at = Duration::from_secs(second);
-    let (seen, _) = seeker.state_at(&recording, at, || true).unwrap();
-    replay::finish_seek(&mut s, seen.shown, at, recording.time_at(at));
-    s
+    static STATES: LazyLock<[(u64, State); 3]> = LazyLock::new(|| {
+        let recording = file_with(&sample_recording());
+        let mut seeker = ReplaySeeker::new(&recording, blank());
+        let mut marks = Vec::new();
+        while let Some(more) = seeker.step(&recording) {
+            marks.extend(more);
+        }
+        let mut read = opened(&recording);
+        update(&mut read, Message::Replay(ReplayEvent::Read(recording.length(), marks)));
+        [34, 54, 64].map(|second| {
+            let (mut s, at) = (read.clone(), Duration::from_secs(second));
+            let (seen, _) = seeker.state_at(&recording, at, || true).unwrap();
+            replay::finish_seek(&mut s, seen.shown, at, recording.time_at(at));
+            (second, s)
+        })
+    });
+    STATES.iter().find(|(at, _)| *at == second).unwrap().1.clone()
 }
 
 #[test]

@@ -11,9 +11,9 @@ use crate::recording::RecordingEntry;
 
 const MAX_SIZE: (u16, u16) = (220, 70);
 
-/// Seven members with ten minutes of history, and names that are long, wide, hostile or missing.
+/// Seven members with some minutes of history, and names that are long, wide, hostile or missing.
 /// Also findings, an alarm, a learner, a hung member and a full snapshot directory.
-fn full() -> State {
+fn full(minutes: u64) -> State {
     let names = [
         "prod-eu-central-1a-control-plane-node-01.k8s.example.internal",
         "prod-eu-central-1a-control-plane-node-02.k8s.example.internal",
@@ -23,7 +23,7 @@ fn full() -> State {
         "m6",
         "prod-eu-central-1b-control-plane-node-07.k8s.example.internal",
     ];
-    let mut s = latency::measured(names.len(), |view| {
+    let mut s = latency::measured(names.len(), minutes, |view| {
         evidence::add_load(view);
         for (m, name) in view.members.iter_mut().zip(names) {
             m.name = name.into();
@@ -72,13 +72,21 @@ fn operate(s: &mut State) {
     update(s, Message::Recorded(RecordingEntry::Progress(Progress::Verifying)));
 }
 
-/// Draws every width with one height, and every height with one width.
+/// The corners of the range of sizes, and the usual size.
+const EXTREME_SIZES: [(u16, u16); 6] =
+    [(40, 12), (41, 13), (40, MAX_SIZE.1), (MAX_SIZE.0, 12), (80, 24), MAX_SIZE];
+
+/// Every width with one height, and every height with one width.
 /// A negative length depends on only one of them, so not all combinations are needed.
-fn draw_at_every_size(what: &str, s: &mut State) {
-    let mut buffer = Buffer::empty(Rect::new(0, 0, MAX_SIZE.0, MAX_SIZE.1));
+fn every_size() -> Vec<(u16, u16)> {
     let widths = (1..=MAX_SIZE.0).map(|w| (w, if w.is_multiple_of(2) { 24 } else { 45 }));
     let heights = (1..=MAX_SIZE.1).map(|h| (if h.is_multiple_of(2) { 80 } else { 120 }, h));
-    for size in widths.chain(heights).chain([(40, 12), MAX_SIZE]) {
+    widths.chain(heights).chain(EXTREME_SIZES).collect()
+}
+
+fn draw_at(sizes: &[(u16, u16)], what: &str, s: &mut State) {
+    let mut buffer = Buffer::empty(Rect::new(0, 0, MAX_SIZE.0, MAX_SIZE.1));
+    for &size in sizes {
         s.display.size = size;
         let drawn = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             let layout = draw(s, Rect::new(0, 0, size.0, size.1), &mut buffer);
@@ -91,7 +99,7 @@ fn draw_at_every_size(what: &str, s: &mut State) {
 #[test]
 #[ignore = "make test-all: slow"]
 fn screens_are_drawn_at_any_size() {
-    let mut s = full();
+    let mut s = full(10);
     operate(&mut s);
     for coach in [None, Some(Box::new(crate::testing::sample_coach_view()))] {
         let coached = coach.is_some();
@@ -101,7 +109,7 @@ fn screens_are_drawn_at_any_size() {
             let key = s.keymap.first(ActionId::Show(screen));
             press(&mut s, &key);
             assert_eq!(s.screen, screen);
-            draw_at_every_size(&format!("{screen:?}, coached: {coached}"), &mut s);
+            draw_at(&every_size(), &format!("{screen:?}, coached: {coached}"), &mut s);
         }
     }
     for _ in 0..s.shown.findings.len() {
@@ -122,7 +130,7 @@ fn screens_are_drawn_at_any_size() {
     ] {
         s.display.size = (80, 24);
         press(&mut s, keys);
-        draw_at_every_size(what, &mut s);
+        draw_at(&every_size(), what, &mut s);
     }
 }
 
@@ -137,41 +145,51 @@ fn footer_names_each_screen_in_80_columns() {
 }
 
 #[test]
-fn overlays_are_drawn_at_any_size() {
-    let mut s = full();
+fn overlays_replay_and_fleet_are_drawn_at_extreme_sizes() {
+    draw_overlays(full(1), &EXTREME_SIZES);
+    draw_replay_and_fleet(&EXTREME_SIZES);
+}
+
+#[test]
+#[ignore = "make test-all: slow"]
+fn overlays_replay_and_fleet_are_drawn_at_any_size() {
+    draw_overlays(full(10), &every_size());
+    draw_replay_and_fleet(&every_size());
+}
+
+fn draw_overlays(mut s: State, sizes: &[(u16, u16)]) {
     // A screen that is drawn fast.
     press(&mut s, "4");
     for keys in ["?", ":", "e", "P", "D", "c", "s", "R", "D f1", "H"] {
         s.display.size = (80, 24);
         press(&mut s, keys);
         assert!(s.overlay.is_some(), "{keys}: {:?}", s.toasts.current);
-        draw_at_every_size(keys, &mut s);
+        draw_at(sizes, keys, &mut s);
         s.overlay = None;
     }
     operate(&mut s);
     s.display.size = (80, 24);
     press(&mut s, "q");
     assert!(matches!(s.overlay, Some(Overlay::ConfirmQuit)));
-    draw_at_every_size("the question whether to leave", &mut s);
+    draw_at(sizes, "the question whether to leave", &mut s);
     s.overlay = None;
     s.display.size = (80, 24);
     press(&mut s, "6");
     snapshot_directory::open(&mut s);
-    draw_at_every_size("an open snapshot", &mut s);
+    draw_at(sizes, "an open snapshot", &mut s);
 }
 
-#[test]
-fn replay_and_fleet_are_drawn_at_any_size() {
+fn draw_replay_and_fleet(sizes: &[(u16, u16)]) {
     let mut s = replay::at(64);
     for keys in ["1", ": 5 0 %"] {
         s.display.size = (80, 24);
         press(&mut s, keys);
-        draw_at_every_size(&format!("{keys} of a replay"), &mut s);
+        draw_at(sizes, &format!("{keys} of a replay"), &mut s);
     }
     let mut s = fleet::fleet(crate::testing::contexts());
     for keys in ["j", "?", "esc :", "esc / e"] {
         s.display.size = (80, 24);
         press(&mut s, keys);
-        draw_at_every_size(&format!("{keys} of the fleet"), &mut s);
+        draw_at(sizes, &format!("{keys} of the fleet"), &mut s);
     }
 }

@@ -68,13 +68,15 @@ fn with_findings(view: &ClusterEvidence, count: usize, severity: Severity) -> St
 
 #[test]
 fn each_screen_has_whole_short_names_and_no_other_form() {
-    for ((full, short), count, (keys, named)) in iproduct!(CLUSTERS, [0, 1, 12], SCREENS) {
-        let needs_alarm = keys.ends_with(['R', 'a']);
-        let view = with_names(if needs_alarm { no_space() } else { cluster_without_findings(3) }, full);
-        let mut s = with_findings(&view, count, Severity::Warning);
-        press(&mut s, keys);
-        assert_eq!(s.overlay.is_some(), keys.parse::<u8>().is_err(), "{keys}");
-        for (width, height) in SIZES {
+    // Names are cut first on a small terminal. Larger ones have more panes.
+    let cases = [(0, SIZES[0]), (12, SIZES[0]), (1, SIZES[1]), (12, SIZES[2])];
+    for ((full, short), (count, (width, height))) in iproduct!(CLUSTERS, cases) {
+        let [with_alarm, without_alarm] = [no_space(), cluster_without_findings(3)]
+            .map(|view| with_findings(&with_names(view, full), count, Severity::Warning));
+        for (keys, named) in SCREENS {
+            let mut s = if keys.ends_with(['R', 'a']) { with_alarm.clone() } else { without_alarm.clone() };
+            press(&mut s, keys);
+            assert_eq!(s.overlay.is_some(), keys.parse::<u8>().is_err(), "{keys}");
             let shown = text(&mut s, width, height);
             let words = shown.split(|c: char| !c.is_ascii_alphanumeric() && c != '-').collect_vec();
             assert!(named.iter().all(|i| words.contains(&short[*i])), "{keys}:\n{shown}");
@@ -116,12 +118,14 @@ fn findings_move_no_pane_and_have_one_row_each() {
 
 #[test]
 fn notes_push_out_no_chart() {
-    for (members, height) in iproduct!([3, 5], 20..=50) {
+    for members in [3, 5] {
         let view = with_names(cluster_without_findings(members), &AWS_NAMES);
-        let [none, many] =
-            [0, 12].map(|count| text(&mut with_findings(&view, count, Severity::Note), 120, height));
-        for chart in ["\n writes/s", "\n fsync p99", "\n db size", "━"] {
-            assert_eq!(many.contains(chart), none.contains(chart), "{none}{many}");
+        let mut states = [0, 12].map(|count| with_findings(&view, count, Severity::Note));
+        for height in 20..=50 {
+            let [none, many] = states.each_mut().map(|s| text(s, 120, height));
+            for chart in ["\n writes/s", "\n fsync p99", "\n db size", "━"] {
+                assert_eq!(many.contains(chart), none.contains(chart), "{none}{many}");
+            }
         }
     }
 }
