@@ -18,7 +18,11 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 
 /// Returns zero if `later` is before `earlier`.
 pub fn time_between(earlier: Timestamp, later: Timestamp) -> Duration {
-    Duration::try_from(later.duration_since(earlier)).unwrap_or_default()
+    // Each poll calls this thousands of times, and integers are much faster in a debug build.
+    match u64::try_from(later.as_nanosecond() - earlier.as_nanosecond()) {
+        Ok(nanoseconds) => Duration::from_nanos(nanoseconds),
+        Err(_) => Duration::try_from(later.duration_since(earlier)).unwrap_or_default(),
+    }
 }
 
 /// Shows two decimals from 1 GiB on, one below 10 MiB, else none: `1.28 GiB`, `281 MiB`, `2.8 MiB`, `20 KiB`,

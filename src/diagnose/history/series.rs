@@ -10,6 +10,8 @@ use crate::model::units::{shift_time, time_between};
 
 /// Bucket counts are kept for the window of etcd's mixin, in seconds.
 const MAX_BUCKET_AGE: i64 = 300;
+/// Newer periods make the value of now, and are never joined. In seconds.
+const MAX_UNJOINED_AGE: i64 = NOW.as_secs().cast_signed() + 5;
 /// Equal values that are further apart keep their gap, in seconds.
 const MAX_GAP: i64 = 10;
 /// A longer period, as between two commands, does not show what happens now.
@@ -106,10 +108,10 @@ pub(super) enum Repeats {
 }
 
 impl Resolution {
-    fn can_join(self, earlier: &Period, later: &Period, now: Timestamp) -> bool {
+    fn can_join(self, earlier: &Period, later: &Period, now_second: i64) -> bool {
         let end = later.to.as_second();
-        let age = now.as_second() - end;
-        if age <= NOW.as_secs().cast_signed() + 5 || earlier.is_dated != later.is_dated {
+        let age = now_second - end;
+        if age <= MAX_UNJOINED_AGE || earlier.is_dated != later.is_dated {
             return false;
         }
         match self.repeats {
@@ -166,15 +168,16 @@ impl PeriodSeries {
     /// Joins and forgets old periods.
     pub(super) fn thin_out(&mut self, now: Timestamp, resolution: Resolution) {
         let max_age = resolution.steps.last().map_or(0, |(max_age, _)| *max_age);
-        self.0.retain_mut(|period| {
-            let age = now.as_second() - period.to.as_second();
-            if age > MAX_BUCKET_AGE {
-                period.buckets = None;
-            }
-            age <= max_age
-        });
+        let now_second = now.as_second();
+        let age = |period: &Period| now_second - period.to.as_second();
+        let expired = self.0.partition_point(|period| age(period) > max_age);
+        self.0.drain(..expired);
+        let old = self.0.partition_point(|period| age(period) > MAX_BUCKET_AGE);
+        for period in &mut self.0[..old] {
+            period.buckets = None;
+        }
         self.0.dedup_by(|later, earlier| {
-            let can_join = resolution.can_join(earlier, later, now);
+            let can_join = resolution.can_join(earlier, later, now_second);
             if can_join {
                 earlier.join(later);
             }
@@ -211,9 +214,13 @@ pub fn within(periods: &[Period], span: Duration, now: Timestamp) -> &[Period] {
 pub fn window(periods: &[Period], span: Duration) -> &[Period] {
     let Some((newest, older)) = periods.split_last() else { return periods };
     let outside = older.iter().rposition(|period| {
+        if time_between(period.from, newest.to) <= span {
+            return false;
+        }
         let age = time_between(period.to, newest.to);
-        let is_needed = age < MIN_WINDOW && period.length() <= MAX_CURRENT_LENGTH;
-        !is_needed && age + period.length() > span + MAX_OVERLAP.min(period.length() / 2)
+        let length = period.length();
+        let is_needed = age < MIN_WINDOW && length <= MAX_CURRENT_LENGTH;
+        !is_needed && age + length > span + MAX_OVERLAP.min(length / 2)
     });
     &periods[outside.map_or(0, |index| index + 1)..]
 }

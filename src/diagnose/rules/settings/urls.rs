@@ -124,6 +124,10 @@ fn check_peer_url(input: &Evidence<'_>, m: &ConfiguredMember<'_>, found: &mut Fi
 /// Returns the client URLs of a member that lead each client to its own host, if the cluster has several
 /// hosts.
 pub fn local_client_urls(view: &ClusterEvidence, m: &MemberView) -> Vec<Endpoint> {
+    let own = parse_urls(&m.client_urls).into_iter().filter(is_local).collect_vec();
+    if own.is_empty() {
+        return own;
+    }
     let hosts = view
         .members
         .iter()
@@ -141,7 +145,7 @@ pub fn local_client_urls(view: &ClusterEvidence, m: &MemberView) -> Vec<Endpoint
     if local.len() > 1 && local.iter().map(|url| url.raw().rsplit(':').next()).all_unique() {
         return Vec::new();
     }
-    parse_urls(&m.client_urls).into_iter().filter(is_local).collect()
+    own
 }
 
 fn is_local(url: &Endpoint) -> bool {
