@@ -35,7 +35,7 @@ fn history_of(seconds: impl Iterator<Item = i64>) -> ClusterHistory {
 fn day_has_few_periods_and_keeps_minimum_maximum_and_sum() {
     let mut live = ClusterHistory::default();
     let mut brief = ClusterHistory::brief();
-    for second in (0..=80_000_u32).step_by(20) {
+    for second in (0..=80_000_u32).step_by(40) {
         let mut view = view_at(second.into());
         let m = &mut view.members[0];
         m.metrics_at = m.status_at;

@@ -40,8 +40,12 @@ fn world(states: &[HostState]) -> World {
     World { hosts, learner: None, snapshot: None, remembered: None, is_disk_missing: false }
 }
 
-/// The order of the other hosts does not matter, so each combination of their states comes once.
 fn all_worlds() -> impl Iterator<Item = World> {
+    worlds_up_to(5)
+}
+
+/// The order of the other hosts does not matter, so each combination of their states comes once.
+fn worlds_up_to(max_hosts: usize) -> impl Iterator<Item = World> {
     use DataState::{DamagedDb, Emptied, Good, Old, Recovered, Removed, Restored};
     let own = iproduct!(DataState::iter(), [false, true]).filter(|(data, runs)| !runs || can_run(*data));
     let others = [
@@ -60,7 +64,7 @@ fn all_worlds() -> impl Iterator<Item = World> {
     // With five members, the last two states would double the time of the test.
     let combinations =
         |count| others.into_iter().take(if count < 4 { 11 } else { 9 }).combinations_with_replacement(count);
-    let others = (0..5).flat_map(combinations).collect_vec();
+    let others = (0..max_hosts).flat_map(combinations).collect_vec();
     let states = iproduct!(own, others)
         .map(|((data, runs), others)| [vec![(data, runs, Link::Open)], others].concat());
     let states = states.filter(|states| states.iter().any(|(data, ..)| *data != Removed));
@@ -120,9 +124,8 @@ fn visible_hosts(world: &World) -> Vec<usize> {
 
 /// Does what the user does, and fails on harm.
 /// Returns `false` if the advice leaves nothing to do on the first host.
-fn follow(world: &mut World, others_return: bool) -> Result<bool, String> {
-    let evidence = world.observe(0);
-    let (choice, text, before) = (choose_repair(&evidence), print_advice(&evidence), world.clone());
+fn follow(world: &mut World, evidence: &RepairEvidence, others_return: bool) -> Result<bool, String> {
+    let (choice, text, before) = (choose_repair(evidence), print_advice(evidence), world.clone());
     match &choice.repair {
         Repair::Nothing | Repair::Disable | Repair::DiagnoseOthers(_) | Repair::FindDataOrStart => {
             return Ok(false);
@@ -254,17 +257,25 @@ fn in_listed_cluster(world: &World, host: usize, other: usize) -> bool {
         && world.hosts[other].disk.as_ref().is_some_and(|disk| disk.can_start && disk.cluster == OLD_CLUSTER)
 }
 
-#[test]
-fn advice_does_no_harm_and_can_be_followed_in_every_state() {
+/// Follows the advice from each state to its end. Returns how many kinds of repair it has met.
+fn assert_no_harm(worlds: impl Iterator<Item = World>) -> usize {
     const MAX_STEPS: usize = 6;
-    let (mut count, mut repairs, mut harms) = (0, HashSet::new(), BTreeMap::new());
-    for (start, others_return) in iproduct!(all_worlds(), [false, true]) {
+    let (mut repairs, mut harms) = (HashSet::new(), BTreeMap::new());
+    let mut waits_for_others = false;
+    for (start, others_return) in iproduct!(worlds, [false, true]) {
+        // The second run differs from the first only after the advice to start the others.
+        if others_return && !waits_for_others {
+            continue;
+        }
+        waits_for_others = false;
         let mut world = start.clone();
         for step in 0.. {
             let evidence = world.observe(0);
-            let repair = discriminant(&choose_repair(&evidence).repair);
+            let choice = choose_repair(&evidence);
+            waits_for_others |= matches!(choice.repair, Repair::StartOthers { .. });
+            let repair = discriminant(&choice.repair);
             repairs.insert(repair);
-            let harm = match follow(&mut world, others_return) {
+            let harm = match follow(&mut world, &evidence, others_return) {
                 Ok(true) if step < MAX_STEPS => continue,
                 Ok(true) => "it does not end".into(),
                 Ok(false) => break,
@@ -274,18 +285,27 @@ fn advice_does_no_harm_and_can_be_followed_in_every_state() {
             harms.entry(format!("{harm:.60} ({repair:?})")).or_insert_with(example);
             break;
         }
-        count += 1;
     }
     assert!(harms.is_empty(), "{harms:#?}");
-    println!("{count} states");
-    // The variants in `rules` reach all repairs.
-    assert_eq!(repairs.len(), 11);
+    repairs.len()
 }
 
 #[test]
+fn advice_does_no_harm_to_a_small_cluster_with_a_snapshot() {
+    assert_no_harm(worlds_up_to(3).filter(|world| world.learner.is_none() && world.snapshot == Some(18)));
+}
+
+#[test]
+#[ignore = "make test-guards: slow"]
+fn advice_does_no_harm_and_can_be_followed_in_every_state() {
+    // The variants in `rules` reach all repairs.
+    assert_eq!(assert_no_harm(all_worlds()), 11);
+}
+
+#[test]
+#[ignore = "make test-guards: slow"]
 fn new_cluster_without_advice_is_refused_beside_a_quorum_or_newer_data() {
-    for mut world in all_worlds() {
-        world.hosts[0].is_running = false;
+    for world in all_worlds().filter(|world| !world.hosts[0].is_running) {
         let Some(revision) = world.hosts[0].disk.as_ref().map(|disk| disk.revision) else { continue };
         let objections = objections(&world.observe(0), 0, true, revision);
         let is_current = !world.hosts[0].disk.as_ref().is_some_and(|disk| disk.is_restored);
@@ -302,7 +322,7 @@ const STOPPED: HostState = (DataState::Good, false, Link::Open);
 
 #[test]
 fn missing_disk_comes_before_each_repair_and_request() {
-    for world in all_worlds().filter(|world| world.hosts.len() < 4 && !world.hosts[0].is_running) {
+    for world in worlds_up_to(3).filter(|world| !world.hosts[0].is_running) {
         let evidence = World { is_disk_missing: true, ..world }.observe(0);
         assert!(print_advice(&evidence).contains("; mount /var/lib/etcd"));
         assert!(is_blocked(&objections(&evidence, 0, false, NEWEST)));

@@ -11,7 +11,10 @@ use crate::testing::{test_time, view_with_job, with_state};
 
 pub(super) fn watch_job(interval: u64, gain_mib: u64, end: u64) -> (Diagnoser, Diagnosis) {
     let mut diagnoser = Diagnoser::default();
-    for second in 0..end {
+    // Nothing changes between two runs of the job.
+    for second in
+        (0..end).filter(|second| (9..=32).contains(&(second % interval)) || second.is_multiple_of(5))
+    {
         diagnoser.follow(&view_with_job(second, interval, gain_mib), &Sources::default());
     }
     let diagnosis = diagnoser.follow(&view_with_job(end, interval, gain_mib), &Sources::default());

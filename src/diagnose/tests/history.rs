@@ -20,12 +20,23 @@ pub(super) fn at(seconds: i64) -> Timestamp {
 pub(super) fn history_of(
     seconds: i64,
     step: i64,
-    mut change: impl FnMut(i64, &mut ClusterEvidence),
+    change: impl FnMut(i64, &mut ClusterEvidence),
 ) -> (ClusterEvidence, ClusterHistory) {
     let mut history = ClusterHistory::default();
-    let mut view = healthy(3);
-    for s in (0..=seconds).step_by(usize::try_from(step).unwrap()) {
-        view = healthy(3);
+    let view = extend_history(&mut history, (0..=seconds).step_by(usize::try_from(step).unwrap()), change);
+    (view, history)
+}
+
+/// Adds a view for each of the seconds, and returns the last one.
+pub(super) fn extend_history(
+    history: &mut ClusterHistory,
+    seconds: impl Iterator<Item = i64>,
+    mut change: impl FnMut(i64, &mut ClusterEvidence),
+) -> ClusterEvidence {
+    let unchanged = healthy(3);
+    let mut view = unchanged.clone();
+    for s in seconds {
+        view.clone_from(&unchanged);
         view.at = at(s);
         for m in &mut view.members {
             m.status_at = Some(at(s));
@@ -39,7 +50,7 @@ pub(super) fn history_of(
         change(s, &mut view);
         history.push(&view);
     }
-    (view, history)
+    view
 }
 
 pub(super) fn found((view, history): &(ClusterEvidence, ClusterHistory)) -> Vec<Finding> {

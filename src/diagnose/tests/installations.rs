@@ -28,6 +28,7 @@ fn with_local_etcd(mut view: ClusterEvidence, etcd: LocalEtcd) -> ClusterEvidenc
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn each_member_state_has_the_words_of_its_kind_and_host() {
     let mut texts = Vec::new();
     let mut about_member = 0;
@@ -66,6 +67,7 @@ fn each_member_state_has_the_words_of_its_kind_and_host() {
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn each_known_error_has_the_words_of_its_kind() {
     let cases = iproduct!(InstallationKind::iter(), Cause::iter());
     assert_fit(cases.map(|(kind, known)| {

@@ -142,7 +142,11 @@ fn stall_that_is_over_is_a_recent_event_with_its_time() {
 #[test]
 fn stalls_that_keep_coming_back_are_one_steady_warning_until_they_end() {
     let mut diagnoser = Diagnoser::default();
-    observed(DAY, 3_000, |s, view| {
+    history_of(2_400, 10, |s, view| {
+        let s = s.unsigned_abs();
+        for m in &mut view.members {
+            m.metrics_mut().started_at = Some(at(-DAY));
+        }
         m2(view).wal_fsync = Some(fsyncs(s * 100, s.min(900) / 300 + u64::from(s >= 10)));
         let count =
             diagnoser.follow(view, &Sources::default()).findings.iter().filter(|f| f.is_problem()).count();
@@ -209,10 +213,11 @@ fn slow_round_trips_are_ignored_after_a_restart_between_two_runs() {
 #[test]
 fn month_needs_few_scrapes() {
     let mut stored = ClusterTotals::default();
-    let (view, _) = history_of(30 * DAY, 1_200, |_, view| {
-        m2(view).started_at = Some(at(0));
+    let (mut view, _) = history_of(0, 1, |_, view| m2(view).started_at = Some(at(0)));
+    for second in (0..=30 * DAY).step_by(1_200) {
+        view.members[1].metrics_at = Some(at(second));
         view.add_scrapes_to(&mut stored);
-    });
+    }
     let count = stored.of(view.members[1].id.unwrap()).len();
     assert!((8..25).contains(&count), "{count}");
 }

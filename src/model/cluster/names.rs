@@ -220,6 +220,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::stored_cases(64))]
         #[test]
         fn short_name_means_only_one_member(
             names in prop::collection::btree_set(

@@ -8,7 +8,7 @@ use strum::{EnumCount, IntoEnumIterator};
 
 use super::world::{Link, NEWEST, OLD_CLUSTER, World, name};
 use super::wrong_data::roll_back;
-use super::{all_worlds, objections, require, visible_hosts};
+use super::{objections, require, visible_hosts, worlds_up_to};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair};
 use crate::model::host::repair::{OwnData, PeerState, PreviousDb, RepairEvidence, UnreadCopy, UnusedData};
@@ -184,8 +184,9 @@ fn check(world: &World, variant: Variant, evidence: &RepairEvidence) -> Result<(
 }
 
 #[test]
+#[ignore = "make test-guards: slow"]
 fn three_rules_hold_for_every_repair() {
-    let worlds = all_worlds().filter(|world| world.hosts.len() <= 3 && world.learner.is_none()).collect_vec();
+    let worlds = worlds_up_to(3).filter(|world| world.learner.is_none()).collect_vec();
     let (mut repairs, mut harms, mut at_risk) = (HashSet::new(), BTreeMap::new(), 0);
     for (mut world, variant) in iproduct!(worlds, Variant::iter()) {
         let evidence = observe(&mut world, variant);

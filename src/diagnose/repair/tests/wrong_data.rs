@@ -22,6 +22,7 @@ pub(super) fn roll_back(mut world: World) -> World {
 }
 
 #[test]
+#[ignore = "make test-guards: slow"]
 fn member_never_joins_a_quorum_that_lacks_its_writes_without_a_choice() {
     let mut choices = 0;
     for mut world in all_worlds().map(roll_back).filter(|world| world.has_old_history(0)) {

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use itertools::Itertools;
 
 use crate::diagnose::finding::measurement::Direction;
+use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::readings::{Reading, read_signals};
 use crate::diagnose::signals::{Measure, Signal, all_signals, float};
-use crate::diagnose::tests::history::{always, at, history_of, ms};
+use crate::diagnose::tests::history::{always, at, extend_history, ms};
 use crate::diagnose::tests::log::{group, log};
 use crate::diagnose::{Layer, MemberKey};
 use crate::model::host::settings::MemberSettings;
@@ -139,7 +140,13 @@ impl Workload {
 
 /// Returns the readings of m2 after some seconds of a story.
 fn tell(story: Story, seconds: u64) -> Vec<Reading> {
-    let (view, history) = history_of(seconds.cast_signed(), 5, |second, view| {
+    let [readings] = tell_with_stops(story, [seconds]);
+    readings
+}
+
+/// Like [`tell`] for each of the stops, which must be multiples of five in rising order.
+fn tell_with_stops<const N: usize>(story: Story, stops: [u64; N]) -> [Vec<Reading>; N] {
+    let change = |second: i64, view: &mut ClusterEvidence| {
         let mut second = second.unsigned_abs();
         let peer = view.members[0].id.unwrap();
         let m = &mut view.members[1];
@@ -173,10 +180,16 @@ fn tell(story: Story, seconds: u64) -> Vec<Reading> {
         for m in &mut view.members {
             m.status.as_mut().unwrap().revision = Revision(work.index.cast_signed());
         }
-    });
-    let mut readings = read_signals(&view, &history);
-    readings.retain(|r| r.member == MemberKey::of(&view.members[1]));
-    readings
+    };
+    let mut history = ClusterHistory::default();
+    let mut start = 0;
+    stops.map(u64::cast_signed).map(|stop| {
+        let view = extend_history(&mut history, (start..=stop).step_by(5), change);
+        start = stop + 5;
+        let mut readings = read_signals(&view, &history);
+        readings.retain(|r| r.member == MemberKey::of(&view.members[1]));
+        readings
+    })
 }
 
 #[track_caller]
@@ -220,7 +233,7 @@ fn steady_member_has_the_same_values_at_any_time() {
 fn spike_leaves_now_and_stays_the_worst_value_for_an_hour() {
     let steady = tell(Story::Steady, 60);
     let [during, after, later, hour_later, too_old] =
-        [0, 30, 90, 3_550, 3_700].map(|seconds| tell(Story::Spike, SPIKE_END + seconds));
+        tell_with_stops(Story::Spike, [0, 30, 90, 3_550, 3_700].map(|seconds| SPIKE_END + seconds));
     for signal in signals() {
         let name = signal.name;
         let [usual, high, peak] = [now(&steady, signal), now(&during, signal), worst(&during, signal)];
