@@ -191,7 +191,9 @@ impl Recording {
         if self.source.read(&mut last, offset + header.total_size() as u64 - 1)? == 0 {
             return Ok(None);
         }
-        buffer.resize(header.total_size(), 0);
+        let mut record = vec![0; header.total_size()];
+        record[..HEADER_SIZE].copy_from_slice(buffer);
+        *buffer = record;
         let n = self.source.read(&mut buffer[HEADER_SIZE..], offset + HEADER_SIZE as u64)?;
         Ok((n + HEADER_SIZE == header.total_size() && is_valid(buffer)).then_some(header))
     }

@@ -31,6 +31,7 @@ pub(crate) const MAX_PAGE_SIZE: u64 = 64 << 20;
 const MIN_READ_SIZE: usize = 16 << 10;
 /// The leaves of a tree often lie in several sequences at different places, with branches between them.
 const BUFFERS: usize = 4;
+pub(crate) static ZEROS: [u8; 4096] = [0; 4096];
 
 /// An open snapshot or db file with a valid meta page. Its other pages are not checked yet.
 #[derive(Debug)]
@@ -176,7 +177,11 @@ impl Snapshot {
         let available = usize::try_from(self.size.saturating_sub(offset)).unwrap_or(usize::MAX);
         let size = size.min(available);
         buffer.reserve_exact(size.saturating_sub(buffer.len()));
-        buffer.resize(size, 0);
+        // `resize` writes single bytes in a debug build, which takes longer than the read.
+        while buffer.len() < size {
+            buffer.extend_from_slice(&ZEROS[..ZEROS.len().min(size - buffer.len())]);
+        }
+        buffer.truncate(size);
         let read = if self.is_cancelled.load(Ordering::Relaxed) {
             Err(io::Error::other("cancelled"))
         } else {

@@ -17,6 +17,7 @@ use bytes::Buf;
 
 use super::live_keys::encode_change;
 use crate::os::Directory;
+use crate::snapshot::bbolt::file::ZEROS;
 use crate::snapshot::bbolt::format::{ELEMENT_SIZE, HEADER_SIZE, MetaPage, PageHeader, PageId, leaf_element};
 use crate::snapshot::bbolt::mvcc::{KeyValue, RevisionKey};
 use crate::snapshot::bbolt::tree::Leaf;
@@ -24,7 +25,6 @@ use crate::snapshot::bbolt::tree::Leaf;
 /// CRC-32C is linear: appending bytes to `crc` gives `append_zeros(crc) ^ append_zeros(0) ^ crc32c(bytes)`.
 /// For the size of a page, this is much faster than `crc32c_combine`.
 fn append_zeros(mut crc: u32, length: usize) -> u32 {
-    static ZEROS: [u8; 4096] = [0; 4096];
     for done in (0..length).step_by(ZEROS.len()) {
         crc = crc32c::crc32c_append(crc, &ZEROS[..ZEROS.len().min(length - done)]);
     }
