@@ -225,6 +225,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::stored_cases(32))]
         #[test]
         fn counts_are_the_same_as_from_a_list(keys in prop::collection::vec(any_key(), 0..400)) {
             for parent in ["", "/", "/registry/", "/registry/pods/", "pods"] {
@@ -252,7 +253,8 @@ mod tests {
     /// To ask for the next key after each namespace would visit each key 150 times.
     #[test]
     fn many_namespaces_do_not_multiply_the_visits() {
-        let keys = (0..300_000).map(|i| format!("/registry/pods/team-{:03}/{i}", i % 300));
+        let keys = (0..300)
+            .flat_map(|team| (0..1_000).map(move |i| format!("/registry/pods/team-{team:03}/{i:03}")));
         let (_, visits) = count(keys, "/registry/pods/");
         assert!(visits <= 15, "{visits}");
     }

@@ -83,6 +83,7 @@ fn unknown_fields_and_kinds_are_reported() {
 }
 
 #[test]
+#[ignore = "make test-all: slow"]
 fn nested_and_gigantic_values_are_unreadable() {
     let with_spec = |spec: String| format!(r#"{{"apiVersion":"a/v1","spec":{spec}}}"#).into_bytes();
     let nested = |depth, inner: &str| with_spec("[".repeat(depth) + inner + &"]".repeat(depth));

@@ -148,6 +148,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "make test-all: slow"]
     fn long_entries_between_two_full_views_do_not_exceed_the_memory() {
         let mut recent = RecentRecording::default();
         // These lines do not compress well, and give 250 kB each second.

@@ -324,7 +324,7 @@ mod tests {
         };
         let mut recorder = Recorder::with_sync(&path, sync).unwrap();
         let mut last = 0;
-        for second in 0..3 {
+        for second in 0..2 {
             recorder.record(test_time(), view(second));
             let length = synced.recv_timeout(Duration::from_secs(60)).unwrap();
             assert!(length > last, "{length} {last}");

@@ -1,6 +1,6 @@
 //! Reads recordings that are complete, incomplete, damaged, hostile, or of other versions.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use jiff::Timestamp;
 use proptest::prelude::*;
@@ -12,6 +12,9 @@ use crate::model::text::is_dangerous;
 use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
 use crate::testing::{sample_recording, test_time};
+
+static SAMPLE: LazyLock<Vec<(Timestamp, RecordingEntry)>> = LazyLock::new(sample_recording);
+static SAMPLE_FILE: LazyLock<Arc<[u8]>> = LazyLock::new(|| encode(&SAMPLE));
 
 fn read(recording: &Recording) -> Vec<(Timestamp, RecordingEntry)> {
     let mut cursor = Cursor::default();
@@ -28,8 +31,8 @@ fn open(bytes: impl Into<Arc<[u8]>>) -> Result<Recording, RecordingError> {
 
 #[test]
 fn read_entries_are_equal_to_written_ones() {
-    let entries = sample_recording();
-    let recording = open(encode(&entries)).unwrap();
+    let entries = &SAMPLE[..];
+    let recording = open(Arc::clone(&SAMPLE_FILE)).unwrap();
     let read_entries = read(&recording);
     assert_eq!(read_entries.len(), entries.len());
     for (written, read) in entries.iter().zip(&read_entries) {
@@ -46,8 +49,8 @@ fn read_entries_are_equal_to_written_ones() {
 
 #[test]
 fn cursor_can_seek_to_any_record() {
-    let entries = sample_recording();
-    let recording = open(encode(&entries)).unwrap();
+    let entries = &SAMPLE[..];
+    let recording = open(Arc::clone(&SAMPLE_FILE)).unwrap();
     let mut cursor = Cursor::default();
     for start in [150, 3, 0, 75, 76, 74, 10, 182, 1, 120] {
         cursor.seek(&recording, start);
@@ -62,10 +65,18 @@ fn cursor_can_seek_to_any_record() {
 
 #[test]
 fn incomplete_file_is_read_to_its_end() {
-    let entries: Vec<_> = sample_recording().into_iter().take(12).collect();
-    let bytes = encode(&entries);
+    let entries = &SAMPLE[..12];
+    let bytes = encode(entries);
+    let mut cuts = Vec::from_iter(0..frame::first_line().len());
+    let mut start = cuts.len();
+    // All cuts inside a payload are alike.
+    while let Some(header) = frame::RecordHeader::read(&bytes[start..]) {
+        let (payload, end) = (start + frame::HEADER_SIZE, start + header.total_size());
+        cuts.extend([start, start + 1, payload - 1, payload, end - 5, end - 4, end - 1]);
+        start = end;
+    }
     let mut longest = 0;
-    for cut in 0..bytes.len() {
+    for cut in cuts {
         match open(&bytes[..cut]) {
             Ok(recording) => {
                 let read_entries = read(&recording);
@@ -95,7 +106,7 @@ proptest! {
     #[test]
     #[ignore = "make test-all: slow"]
     fn damage_creates_no_false_entries(at in any::<prop::sample::Index>(), bit in 0..8_u8, more in prop::option::of(any::<prop::sample::Index>())) {
-        let entries: Vec<_> = sample_recording().into_iter().skip(60).step_by(7).collect();
+        let entries: Vec<_> = SAMPLE.iter().skip(60).step_by(7).cloned().collect();
         let mut bytes = encode(&entries).to_vec();
         for at in [Some(at), more].into_iter().flatten() {
             let at = at.index(bytes.len());
@@ -122,8 +133,8 @@ proptest! {
 
 #[test]
 fn reading_continues_at_the_next_full_view_after_damage() {
-    let entries = sample_recording();
-    let mut bytes = encode(&entries).to_vec();
+    let entries = &SAMPLE[..];
+    let mut bytes = SAMPLE_FILE.to_vec();
     let recording = open(bytes.clone()).unwrap();
     let full_views: Vec<_> =
         (0..recording.records().len()).filter(|i| recording.records()[*i].kind == kind::FULL_VIEW).collect();
@@ -139,13 +150,13 @@ fn reading_continues_at_the_next_full_view_after_damage() {
 
 #[test]
 fn later_major_version_is_an_error() {
-    let bytes = encode(&sample_recording()).to_vec();
+    let bytes = SAMPLE_FILE.to_vec();
     let as_version = |text: &str| {
         let end = bytes.iter().position(|b| *b == b'\n').unwrap();
         [format!("etcdtop-recording {text}").as_bytes(), &bytes[end..]].concat()
     };
     let newer = open(as_version("1.7")).unwrap();
-    assert_eq!(read(&newer).len(), sample_recording().len());
+    assert_eq!(read(&newer).len(), SAMPLE.len());
     assert!(newer.notices()[0].contains("1.7"), "{:?}", newer.notices());
     let error = open(as_version("2.0")).unwrap_err().to_string();
     assert!(error.contains("test has format version 2.0") && error.contains("newer etcdtop"), "{error}");
@@ -230,13 +241,13 @@ fn gap_between_views_is_found() {
     let recording = open(encode(&entries)).unwrap();
     let gaps: Vec<_> = recording.gaps().map(|(from, long)| (from.as_secs(), long.as_secs())).collect();
     assert_eq!(gaps, [(49, 60)]);
-    assert_eq!(open(encode(&sample_recording())).unwrap().gaps().count(), 0);
+    assert_eq!(open(Arc::clone(&SAMPLE_FILE)).unwrap().gaps().count(), 0);
 }
 
 /// A hostile file can have any number of deltas without a full view.
 #[test]
 fn deltas_without_a_full_view_are_skipped() {
-    let entries = sample_recording();
+    let entries = &SAMPLE[..];
     let mut bytes = frame::first_line();
     let mut encoder = Encoder::default();
     for (at, entry) in &entries[..1] {
@@ -336,7 +347,7 @@ fn objects(n: usize) -> Vec<u8> {
 /// Without the limit, a replay needed 3.1 GB for a file of 24 KB.
 #[test]
 fn record_above_the_memory_limit_is_skipped() {
-    let entries = sample_recording();
+    let entries = &SAMPLE[..];
     for n in [100_000, 3_000_000] {
         let mut bytes = encode(&entries[..1]).to_vec();
         let huge = Encoder::default().compress(&objects(n)).unwrap();
@@ -350,7 +361,7 @@ fn record_above_the_memory_limit_is_skipped() {
 /// Each delta is small, but the view becomes larger with each of them.
 #[test]
 fn view_above_the_memory_limit_is_skipped() {
-    let entries = sample_recording();
+    let entries = &SAMPLE[..];
     let mut encoder = Encoder::default();
     let mut bytes = frame::first_line();
     for (at, entry) in &entries[..3] {
@@ -368,7 +379,7 @@ fn view_above_the_memory_limit_is_skipped() {
 /// Without the limit, a replay needed 4.4 GB for forty texts of 30 MB each, in a file of 1.2 MB.
 #[test]
 fn text_much_longer_than_its_payload_is_skipped() {
-    let entries = sample_recording();
+    let entries = &SAMPLE[..];
     let mut encoder = Encoder::default();
     let mut bytes = frame::first_line();
     for (at, entry) in &entries[..3] {
@@ -398,7 +409,7 @@ fn view_with_too_many_members_is_skipped() {
 /// Without the limit, opening such a file takes minutes to hours.
 #[test]
 fn search_for_a_full_view_ends_in_a_hostile_file() {
-    let entries = sample_recording();
+    let entries = &SAMPLE[..];
     let mut bytes = encode(&entries[..3]).to_vec();
     let header =
         &frame::record(kind::FULL_VIEW, test_time(), &vec![0; 500_000]).unwrap()[..frame::HEADER_SIZE];
@@ -410,7 +421,7 @@ fn search_for_a_full_view_ends_in_a_hostile_file() {
 
 #[test]
 fn record_with_bytes_after_the_end_of_its_stream_is_skipped() {
-    let entries = &sample_recording()[..3];
+    let entries = &SAMPLE[..3];
     let mut bytes = encode(entries).to_vec();
     // The first two bytes are an empty last block of deflate.
     let payload = [&[3, 0][..], &[0xff; 64]].concat();

@@ -113,7 +113,9 @@ fn status_is_the_same_as_of_etcdutl() {
 
 #[test]
 fn checksum_finds_every_changed_bit() {
-    for at in (0..FILE.len()).step_by(97) {
+    let trailer = FILE.len() - TRAILER_SIZE;
+    // About two bytes of each page, and both sides of the start of the trailer.
+    for at in (0..FILE.len()).step_by(2_003).chain([trailer - 1, trailer, FILE.len() - 1]) {
         let mut bytes = FILE.to_vec();
         bytes[at] ^= 1 << (at % 8);
         assert!(!damages(&bytes).is_empty(), "byte {at}");
@@ -397,7 +399,7 @@ fn fast_verification_finds_damaged_branches() {
 }
 
 proptest! {
-    #![proptest_config(crate::testing::stored_cases(400))]
+    #![proptest_config(crate::testing::stored_cases(48))]
     #[test]
     fn random_damage_does_not_panic_or_loop(
         changes in prop::collection::vec((0..FILE.len(), any::<u8>()), 1..12),

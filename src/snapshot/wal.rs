@@ -274,6 +274,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::stored_cases(64))]
         #[test]
         fn no_bytes_cause_a_panic(at in 0..120_usize, bytes in prop::collection::vec(any::<u8>(), 1..16)) {
             let mut files = files();

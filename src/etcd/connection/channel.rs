@@ -57,6 +57,7 @@ mod tests {
 
     /// The race needs two threads, and occurs about once in 1,500 calls.
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    #[ignore = "make test-all: slow"]
     async fn call_on_a_closing_connection_does_not_wait_for_its_timeout() {
         let directory = tempfile::tempdir().unwrap();
         let socket = directory.path().join("socket");

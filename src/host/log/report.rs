@@ -231,6 +231,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::stored_cases(64))]
         #[test]
         fn no_text_causes_a_panic(message in any::<String>(), error in any::<String>()) {
             let log = [json(1, "fatal", &format!("{error}token{message}"), &error.repeat(9)), message];

@@ -204,6 +204,7 @@ fn flood_is_limited_and_hides_no_cause() {
 }
 
 proptest! {
+    #![proptest_config(crate::testing::stored_cases(32))]
     #[test]
     fn damaged_log_has_the_same_report_in_any_chunks(at in 0..90_usize, text in "[\\\\\"{}\\[:é月\t\x1b 1u]{0,4}", size in 1..99_usize) {
         let damage = |log: &str| log.chars().take(at).chain(text.chars()).chain(log.chars().skip(at + 1)).collect::<String>();

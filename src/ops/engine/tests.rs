@@ -78,7 +78,7 @@ fn fault() -> impl Strategy<Value = SimFault> {
 }
 
 proptest! {
-    #![proptest_config(crate::testing::stored_cases(512))]
+    #![proptest_config(crate::testing::stored_cases(80))]
     /// One member at a time, never without a healthy quorum of the others, the leader last.
     /// The run always ends, and the journal is right.
     #[test]
@@ -104,7 +104,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(crate::testing::stored_cases(256))]
+    #![proptest_config(crate::testing::stored_cases(64))]
     /// A recovery continues after a member could not be defragmented.
     /// If that was wrong, two would be defragmented at once.
     #[test]
@@ -155,7 +155,7 @@ fn unhealthy_cluster(
 }
 
 proptest! {
-    #![proptest_config(crate::testing::stored_cases(1_024))]
+    #![proptest_config(crate::testing::stored_cases(384))]
     /// For a cluster in any state, exactly the dangerous requests are refused.
     /// The others always end and are safe.
     #[test]

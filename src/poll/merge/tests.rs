@@ -423,6 +423,7 @@ fn endpoint_of_a_removed_member_is_dropped() {
 }
 
 proptest! {
+    #![proptest_config(crate::testing::stored_cases(32))]
     /// For any reports in any order: no panic, each listed member exactly once, unique ids, never more
     /// healthy voters than voters, and never a member of another cluster.
     #[test]

@@ -214,6 +214,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::stored_cases(32))]
         #[test]
         fn result_is_that_of_a_verification_of_the_file(
             changes in prop::collection::vec((2..FILE.len() / 4096, prop_oneof![0..64_usize, 0..4096_usize], any::<u8>()), 0..6),

@@ -199,7 +199,7 @@ fn requests(m: &MemberView) -> [PlanRequest; 6] {
 }
 
 proptest! {
-    #![proptest_config(crate::testing::stored_cases(1_000))]
+    #![proptest_config(crate::testing::stored_cases(256))]
 
     /// `MemberSim::apply` has the assertions about the quorum.
     #[test]

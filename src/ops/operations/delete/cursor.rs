@@ -79,6 +79,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::stored_cases(64))]
         #[test]
         fn pages_have_each_key_of_the_target_once_and_no_other(
             keys in btree_set(vec(select(&[0_u8, 1, 0xfe, 0xff][..]), 1..7), 0..400),

@@ -152,10 +152,11 @@ fn cause(hazard: Hazard, view: &mut ClusterEvidence, index: usize) -> &'static s
 /// Returns the check that names it.
 fn check_of(request: &PlanRequest, column: Column, hazard: Hazard, faulty: &[usize]) -> Option<CheckResult> {
     let mut history = ClusterHistory::default();
-    let mut view = cluster(column);
+    let start = cluster(column);
+    let mut view = start.clone();
     let mut text = "";
     for seconds in (0..=60).step_by(5) {
-        view = cluster(column);
+        view.clone_from(&start);
         view.at += Duration::from_secs(seconds);
         let now = view.at;
         for m in &mut view.members {
@@ -237,6 +238,7 @@ fn hazard_that_has_ended_warns_for_five_minutes() {
 }
 
 #[test]
+#[ignore = "make test-guards: slow"]
 fn each_fault_of_one_or_two_members_reaches_the_plans_that_it_endangers() {
     let mut wrong = Vec::new();
     for (hazard, column) in Hazard::iter().cartesian_product(Column::iter()) {

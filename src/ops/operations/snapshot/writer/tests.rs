@@ -5,7 +5,9 @@ use ring::digest::{SHA256, digest};
 use super::*;
 
 fn streamed(size: usize) -> Vec<u8> {
-    let mut bytes: Vec<u8> = (0..size).map(|i| u8::try_from(i * 7 % 251).unwrap()).collect();
+    let period: Vec<u8> = (0..251_usize).map(|i| u8::try_from(i * 7 % 251).unwrap()).collect();
+    let mut bytes = period.repeat(size.div_ceil(period.len()));
+    bytes.truncate(size);
     let sum = digest(&SHA256, &bytes);
     bytes.extend_from_slice(sum.as_ref());
     bytes
@@ -34,8 +36,8 @@ async fn write_stream(
 async fn file_equals_stream_for_all_lengths() {
     let directory = tempfile::tempdir().unwrap();
     for size in [512, 4096, BLOCK - 512, BLOCK, BLOCK + 512, 3 * BLOCK, 5 * BLOCK + 1536] {
+        let stream = streamed(size);
         for message in [32 << 10, 1000, BLOCK + 7] {
-            let stream = streamed(size);
             let (written, file) = write_stream(directory.path(), &stream, message).await.unwrap();
             assert!(file == stream, "{size} bytes in messages of {message}");
             assert_eq!(written.size, size as u64);
