@@ -1,52 +1,22 @@
 //! etcdtop reads the settings of the etcd of a host as etcd does, with and without a process.
 
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::path::Path;
+use std::path::PathBuf;
 
-use etcdtop::host::{ClientAccess, HostFiles, PodManifest, SettingsSource};
-use etcdtop::sandbox::free_ports;
-use tempfile::TempDir;
+use etcdtop::host::ClientAccess;
+use etcdtop::host::HostFiles;
+use etcdtop::host::PodManifest;
+use etcdtop::host::SettingsSource;
 
-use crate::support::cluster::{NEWEST, binaries};
-use crate::support::wait_for;
+use crate::common::host_files::host;
 
 const CONFIG: &str = "listen-client-urls: http://127.0.0.1:1111 # not 2222\n";
 const VARIABLE: &str = "ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:2222";
 const UNIT: &str = "lib/systemd/system/etcd.service";
 const DROP_IN: &str = "etc/systemd/system/etcd.service.d/override.conf";
 
-fn host(files: &[(&str, &str)]) -> (TempDir, HostFiles) {
-    let root = tempfile::tempdir().unwrap();
-    for (name, text) in files {
-        let path = root.path().join(name);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, text).unwrap();
-    }
-    let host = HostFiles::tree(root.path(), "node1");
-    (root, host)
-}
-
 fn endpoint(files: &[(&str, &str)]) -> Option<String> {
     ClientAccess::find(&host(files).1).values.remove("endpoints")
-}
-
-#[tokio::test]
-async fn config_file_of_a_real_etcd_wins_over_its_flags_and_environment() {
-    let ports = free_ports(3).unwrap();
-    let [client, peer, ignored] = [0, 1, 2].map(|i| format!("http://127.0.0.1:{}", ports[i]));
-    let config =
-        format!("listen-client-urls: {client}\nadvertise-client-urls: {client}\nlisten-peer-urls: {peer}\n");
-    let (root, host) = host(&[("config", &config), ("proc/other", "")]);
-    let mut etcd = tokio::process::Command::new(binaries(NEWEST).etcd);
-    etcd.current_dir(root.path()).args(["--config-file", "config", "--listen-client-urls", &ignored]);
-    etcd.env("ETCD_LISTEN_CLIENT_URLS", &ignored).stderr(Stdio::null()).kill_on_drop(true);
-    let etcd = etcd.spawn().unwrap();
-    wait_for("etcd to listen", || std::net::TcpStream::connect(("127.0.0.1", ports[0])).ok());
-    let process = format!("proc/{}", etcd.id().unwrap());
-    std::os::unix::fs::symlink(format!("/{process}"), root.path().join(&process)).unwrap();
-    std::os::unix::fs::symlink("/proc/self", root.path().join("proc/self")).unwrap();
-    assert_eq!(ClientAccess::find(&host).values["endpoints"], client);
 }
 
 #[test]

@@ -1,85 +1,19 @@
-//! Tests with real etcd clusters, with a fault proxy, and with etcdtop in a pseudo terminal.
-//! All tests are one crate, because each additional test program links all dependencies again.
+//! Tests that need only Rust: the program against a fake etcd, rules on recorded evidence, and the files of the repository.
+//! They are one crate, because each additional test program links all dependencies again.
 
 #![allow(clippy::unwrap_used)] // the panic of `unwrap` names the line of the test
 
-mod architecture;
-mod backup_formats;
-mod backups;
-mod blocked_output;
-mod broken_clusters;
+#[path = "../common/mod.rs"]
+mod common;
+
 mod cli;
-mod cluster_selection;
+mod code;
 mod dashboard;
-mod delete;
-mod demo;
 mod diagnose;
-mod diagnosis;
 mod docs;
-mod drill;
-mod etcd_defrag;
-mod etcdctl_scripts;
-mod fake;
-mod faults;
-mod file_graph;
-mod fleet;
-mod get;
-mod headless;
-mod held_snapshots;
 mod host_settings;
-mod hostile;
-mod included_recording;
-mod indirect_endpoints;
-mod key_history;
-mod keys;
-mod kubectl_plugin;
-mod kubernetes_objects;
-mod lab;
-mod large_values;
-mod late_move;
-mod leases;
-mod load;
-mod lock;
-mod log_files;
-mod log_screen;
-mod matrix;
-mod member;
-mod member_names;
-mod messages;
-mod metric_table;
-mod misleading_states;
-mod mixin;
-mod namespace_export;
-mod nightly_defrag;
-mod nightly_snapshots;
-mod operating;
-mod ops;
-mod other_clients;
-mod other_process;
-mod other_tool;
-mod own_calls;
+mod journal;
 mod packaging;
-mod paste;
-mod printed_commands;
+mod poll;
 mod prometheus;
-mod quiet;
-mod random_faults;
-mod random_nights;
-mod replay;
-mod restore;
-mod restore_member;
-mod revision_limits;
-mod routine_jobs;
-mod same_id;
-mod scrape;
-mod second_save;
-mod snapshot;
-mod snapshot_directory;
-mod states;
-mod stored_formats;
-mod support;
-mod this_host;
-mod true_values;
-mod unhealthy_clusters;
-mod upgrades;
-mod without_metrics;
+mod recording;

@@ -2,7 +2,9 @@
 
 use std::collections::HashSet;
 
-use super::{directory, page, pages};
+use crate::common::repository::pages::directory;
+use crate::common::repository::pages::page;
+use crate::common::repository::pages::pages;
 
 #[test]
 fn each_page_is_in_the_index() {
@@ -20,7 +22,7 @@ fn each_page_is_in_the_index() {
 #[test]
 fn security_claims_name_tests_that_exist() {
     let source = |below: &str| {
-        let files = crate::architecture::sources(&directory().join("..").join(below)).into_iter();
+        let files = crate::code::modules::sources(&directory().join("..").join(below)).into_iter();
         files.map(|f| std::fs::read_to_string(f).unwrap()).collect::<String>()
     };
     let code = source("src") + &source("tests");

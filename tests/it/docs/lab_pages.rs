@@ -1,13 +1,21 @@
 //! Generates the scenarios in `docs/reference/scenarios.md` and the lessons in `docs/guides/course.md` from their tables.
 
+use etcdtop::lab::actions::LabAction;
+use etcdtop::lab::actions::SlotAssignment;
+use etcdtop::lab::course::PARTS;
+use etcdtop::lab::course::format_paragraphs;
+use etcdtop::lab::course::lessons;
+use etcdtop::lab::scenario::Scenario;
+use etcdtop::lab::scenarios::TABLE;
+use etcdtop::lab::texts::CodeSource;
+use etcdtop::lab::texts::DebriefParagraph;
+use etcdtop::lab::texts::ScenarioTexts;
 use itertools::Itertools;
 
-use etcdtop::lab::actions::{LabAction, SlotAssignment};
-use etcdtop::lab::course::{PARTS, format_paragraphs, lessons};
-use etcdtop::lab::scenarios::TABLE;
-use etcdtop::lab::texts::{CodeSource, DebriefParagraph, ScenarioTexts};
-
-use crate::lab::answer_table::{AnswerStep, answers_of};
+use crate::common::tables::lab_answers::AnswerStep;
+use crate::common::tables::lab_answers::AnswerStep::RunAction;
+use crate::common::tables::lab_answers::AnswerStep::TryAction;
+use crate::common::tables::lab_answers::answers_of;
 
 pub fn scenarios() -> String {
     let mut out = String::new();
@@ -86,4 +94,28 @@ fn describe_answer(steps: &[AnswerStep], slots: &SlotAssignment) -> String {
         AnswerStep::WaitForGoal | AnswerStep::Read(_) => None,
     };
     steps.iter().filter_map(describe).join(", then ")
+}
+
+fn assert_offered(scenario: &Scenario, steps: &[AnswerStep]) {
+    assert!(!steps.is_empty(), "{}", scenario.name);
+    let offered = scenario.actions(&SlotAssignment::assign(scenario.cluster.members, 0));
+    for step in steps {
+        if let RunAction(action) | TryAction(action) = step {
+            assert!(offered.contains(action), "{}: {action:?}", scenario.name);
+        }
+    }
+}
+
+#[test]
+fn each_scenario_offers_the_actions_of_its_answers() {
+    for scenario in TABLE.iter() {
+        let answers = answers_of(scenario);
+        assert_ne!(answers.right, answers.wrong, "{}", scenario.name);
+        assert!(!answers.wrong_message.is_empty(), "{}", scenario.name);
+        assert_offered(scenario, answers.right);
+        assert_offered(scenario, answers.wrong);
+        if scenario.is_incident {
+            assert_offered(&scenario.as_mystery(), answers.right);
+        }
+    }
 }

@@ -1,18 +1,25 @@
 //! Generates the sections of three pages from the tables of rules and values. The dashboard shows the same texts with `e`.
 
-use etcdtop::advice::causes::{CauseKind, Remedy};
+use etcdtop::advice::causes::CauseKind;
+use etcdtop::advice::causes::Remedy;
 use etcdtop::advice::next_step::Reader;
+use etcdtop::diagnose::Direction;
+use etcdtop::diagnose::Onset;
+use etcdtop::diagnose::RULE_GROUPS;
 use etcdtop::diagnose::signals::all_signals;
-use etcdtop::diagnose::{Direction, Onset, RULE_GROUPS};
 use etcdtop::glossary::GLOSSARY;
 use etcdtop::host::log::messages::texts_of;
 use etcdtop::model::ConnectionFlags;
 use etcdtop::model::installation::InstallationKind;
 use etcdtop::model::log::Cause;
-use etcdtop::model::version::known_defects::{DEFECTS, Defect};
+use etcdtop::model::version::known_defects::DEFECTS;
+use etcdtop::model::version::known_defects::Defect;
 use etcdtop::ops::table::StepKind;
 use itertools::Itertools;
 use strum::IntoEnumIterator;
+
+use crate::common::tables::metrics::TABLE;
+use crate::common::tables::metrics::rows_of;
 
 /// Lists every rule and the known defects of etcd, for `docs/reference/findings.md`. The list below each rule is written by hand.
 pub fn findings() -> String {
@@ -119,4 +126,18 @@ fn describe_cause(cause: Cause) -> String {
     });
     let texts = texts_of(cause).map(str::trim).sorted().dedup().join("\n");
     format!("\n### `{name}`\n\n- cause: {}\n- next: {next}\n\n```text\n{texts}\n```\n", row.text)
+}
+
+/// The sections of `docs/reference/metrics.md`.
+pub fn sections() -> String {
+    let describe = |line: &'static str| {
+        if line.starts_with("## ") {
+            return format!("\n{line}\n\n| metric | use | how, or why not |\n|---|---|---|\n");
+        }
+        rows_of(line)
+            .iter()
+            .map(|row| format!("| `{}` | {} | {} |\n", row.name, row.usage, row.text))
+            .join("")
+    };
+    TABLE.lines().map(describe).collect()
 }

@@ -1,6 +1,6 @@
 //! Checks the Dockerfile without a container engine: the manifests rely on these properties.
 
-use super::read;
+use crate::common::repository::read;
 
 /// The instructions of the Dockerfile. Lines that end with a backslash are joined.
 fn instructions() -> Vec<(String, String)> {

@@ -1,23 +1,10 @@
 //! The man pages.
 
-use std::fs;
-use std::process::Command;
-
-use super::{name, output_text, run_successfully, tool};
-use crate::support::clean_command;
-use crate::support::cluster::program;
-
-fn pages() -> Vec<(String, String)> {
-    let directory = tempfile::tempdir().unwrap();
-    run_successfully(clean_command(program()).arg("man").arg("--dir").arg(directory.path().join("new")));
-    let mut found: Vec<_> = fs::read_dir(directory.path().join("new"))
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .map(|path| (name(&path).to_owned(), fs::read_to_string(&path).unwrap()))
-        .collect();
-    found.sort();
-    found
-}
+use crate::common::clean_command;
+use crate::common::repository::man_pages::pages;
+use crate::common::run::output_text;
+use crate::common::run::program;
+use crate::common::run::run_successfully;
 
 /// The text of a section, unformatted.
 fn section<'a>(page: &'a str, heading: &str) -> &'a str {
@@ -78,34 +65,4 @@ fn man_with_an_invalid_directory_fails() {
     let output = clean_command(program()).arg("man").arg("--dir").arg(file.path()).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{}", output_text(&output));
     assert!(output_text(&output).contains(file.path().to_str().unwrap()), "{}", output_text(&output));
-}
-
-/// The warnings of groff, and the formatted page.
-fn groff(page: &str) -> (String, String) {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(file.path(), page).unwrap();
-    let output = Command::new(tool("groff"))
-        .args(["-man", "-Tutf8", "-ww", "-K", "utf8", "-P-cbou"])
-        .arg(file.path())
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{}", output_text(&output));
-    (
-        String::from_utf8_lossy(&output.stderr).into_owned(),
-        String::from_utf8_lossy(&output.stdout).into_owned(),
-    )
-}
-
-#[test]
-#[ignore = "make test-all: groff"]
-fn groff_accepts_each_man_page() {
-    for (name, page) in pages() {
-        let (warnings, text) = groff(&page);
-        assert!(warnings.is_empty(), "{name}: {warnings}");
-        assert!(text.contains("130, 143") || text.contains("critical"), "{name}:\n{text}");
-    }
-    assert!(
-        !groff(".TH X 1\n.SH NAME\nx\n.NOSUCHMACRO\n").0.is_empty(),
-        "groff does not report an unknown macro"
-    );
 }

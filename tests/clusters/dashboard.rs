@@ -1,0 +1,9 @@
+//! The dashboard in a pseudo terminal, on real clusters.
+
+mod leases;
+mod lifecycle;
+mod log;
+pub mod operations;
+mod other_process;
+mod paste;
+mod replay;

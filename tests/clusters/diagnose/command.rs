@@ -1,0 +1,162 @@
+//! `etcdtop diagnose`: its text and JSON output, and its exit codes. Also the screens for latency and hash check in the
+//! dashboard.
+
+use std::io::BufRead;
+use std::io::BufReader;
+use std::process::Child;
+use std::process::Stdio;
+
+use etcd_client::AlarmAction;
+use etcd_client::AlarmType;
+use etcdtop::sandbox::SandboxOptions;
+use serde_json::Value;
+
+use crate::common::clean_command;
+use crate::common::pty::Pty;
+use crate::common::run::json;
+use crate::common::run::program;
+use crate::common::run::run_blocking;
+use crate::common::wait_for;
+use crate::support::cluster::TestCluster;
+use crate::support::writes::client;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: older etcd"]
+async fn diagnose_prints_table_and_json() {
+    let cluster = TestCluster::start(SandboxOptions {
+        members: 1,
+        version: Some("3.4".into()),
+        ..SandboxOptions::default()
+    })
+    .await;
+    let endpoints = cluster.endpoints_text();
+    let output = run_blocking(&["diagnose", "--endpoints", &endpoints, "--for", "1s", "--explain"]).await;
+    assert_eq!(output.code, 0, "notes do not change the exit code: {}", output.all());
+    for words in [
+        "1 of 1 members healthy, leader m1\n",
+        "note      one voter: the cluster tolerates no failure\n",
+        "name: voter_count",
+    ] {
+        assert!(output.out.contains(words), "{words}: {}", output.out);
+    }
+    assert!(!output.out.contains("out of support"), "{}", output.out);
+    let check = run_blocking(&["upgrade-check", "--endpoints", &endpoints]).await;
+    assert!(check.out.contains("is out of support") && check.out.contains("- with TLS: "), "{}", check.all());
+    let diagnosis =
+        json(&run_blocking(&["diagnose", "--endpoints", &endpoints, "--for", "1s", "-o", "json"]).await);
+    assert_eq!(
+        (&diagnosis["verdict"], &diagnosis["severity"]),
+        (&"healthy".into(), &"note".into()),
+        "{diagnosis}"
+    );
+    for finding in diagnosis["findings"].as_array().unwrap() {
+        for field in ["name", "severity", "line", "meaning", "next"] {
+            assert!(finding[field].is_string(), "{field}: {finding}");
+        }
+        assert!(finding["evidence"].is_array() && finding.get("member_id").is_some(), "{finding}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_step_shows_progress_on_a_terminal() {
+    let cluster = TestCluster::shared_single().await;
+    let pty = Pty::etcdtop(80, 24, &["diagnose", "--endpoints", &cluster.endpoints_text(), "--for", "10m"]);
+    pty.wait("] observing the cluster");
+}
+
+/// A child process that is killed when the test ends, also when the test fails.
+struct KillOnDropChild(Child);
+
+impl Drop for KillOnDropChild {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_prints_new_and_resolved_findings() {
+    let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
+    let mut command = clean_command(program());
+    let endpoints = cluster.endpoints_text();
+    let mut child = KillOnDropChild(
+        command
+            .args(["diagnose", "--watch", "-o", "jsonl", "--endpoints", &endpoints])
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap(),
+    );
+    let lines = BufReader::new(child.0.stdout.take().unwrap()).lines();
+    let (sender, changes) = std::sync::mpsc::channel::<Value>();
+    std::thread::spawn(move || {
+        for line in lines.map_while(Result::ok) {
+            let _ = sender.send(serde_json::from_str(&line).unwrap());
+        }
+    });
+    let wait_for_change = |event: &str, name: &str| {
+        wait_for(&format!("the event {event} for {name}"), || {
+            changes.try_iter().find(|change| change["event"] == event && change["finding"]["name"] == name)
+        })
+    };
+    // Findings that exist at the start are printed, too: there is no snapshot of this cluster.
+    wait_for_change("found", "no_backup");
+    client(&cluster).await.alarm(AlarmAction::Activate, AlarmType::Corrupt, None).await.unwrap();
+    assert_eq!(wait_for_change("found", "alarm_corrupt")["finding"]["severity"], "critical");
+    cluster.etcdctl(&["alarm", "disarm"]);
+    wait_for_change("over", "alarm_corrupt");
+}
+
+/// The members use the real disk, so they need not be healthy.
+#[tokio::test(flavor = "multi_thread")]
+async fn dashboard_shows_latencies() {
+    let spec = SandboxOptions::default();
+    let cluster = TestCluster::start_with_fsync(spec).await;
+    let _load = etcdtop::lab::Load::start(&cluster, etcdtop::lab::LoadKind::Kubernetes);
+    let endpoints = cluster.endpoints_text();
+    tokio::task::spawn_blocking(move || {
+        let home = tempfile::tempdir().unwrap();
+        let env = [("XDG_STATE_HOME", home.path().to_str().unwrap())];
+        let mut p = Pty::with_env(120, 40, &["--endpoints", &endpoints], &env);
+        p.wait("m3");
+        p.keys("2");
+        p.wait_until("a latency", |s| {
+            // One value of the row is the limit.
+            s.lines().any(|l| l.contains("fsync") && l.matches(" ms").count() > 1 && !l.contains("grep"))
+        });
+        p.keys("e");
+        p.wait("Findings and values");
+        p.resize(120, 200);
+        p.wait_until("the larger screen", |s| s.lines().skip(40).any(|line| line.contains('│')));
+        p.wait("VALUES ON");
+        p.wait("wal_fsync_duration_seconds");
+        p.keys("\u{1b}");
+        p.wait_until("the signals", |s| s.contains(" unusual") && !s.contains("VALUES ON"));
+    })
+    .await
+    .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dashboard_runs_a_hash_check() {
+    let cluster = TestCluster::new().await;
+    let _load = etcdtop::lab::Load::start(&cluster, etcdtop::lab::LoadKind::Kubernetes);
+    let endpoints = cluster.endpoints_text();
+    tokio::task::spawn_blocking(move || {
+        let home = tempfile::tempdir().unwrap();
+        let env = [("XDG_STATE_HOME", home.path().to_str().unwrap())];
+        let mut p = Pty::with_env(120, 200, &["--endpoints", &endpoints], &env);
+        p.wait("HEALTHY");
+        p.open_plan("H", " passed");
+        p.keys("\r");
+        p.wait("3 members have the same data at revision");
+        p.keys("4VV");
+        p.wait("LOG   only etcdtop");
+        p.wait("3 members have the same data at revision");
+        p.wait(": done");
+        p.keys("q");
+        assert!(p.exit().success());
+    })
+    .await
+    .unwrap();
+}

@@ -1,0 +1,70 @@
+//! `make demo`: each key that README.md names has a visible effect.
+
+use crate::common::pty::Pty;
+use crate::support::capacity::reserve_blocking;
+use crate::support::wrapped_etcd::WrappedEtcd;
+use super::sandbox::choose;
+
+/// The size in use and the db size of each member on the Overview, in MiB.
+fn sizes(screen: &str) -> Vec<(f64, f64)> {
+    let rows = screen.lines().skip_while(|line| !line.starts_with(" STORAGE")).skip(1).take(3);
+    let of_row = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, in_use, "MiB", size, "MiB", ..] => Some((in_use.parse().ok()?, size.parse().ok()?)),
+        _ => None,
+    };
+    rows.filter_map(of_row).collect()
+}
+
+fn wait_for_sizes(p: &Pty, what: &str, is_expected: impl Fn(usize, f64, f64) -> bool) {
+    p.wait_until(what, |screen| {
+        let sizes = sizes(screen);
+        sizes.len() == 3 && sizes.iter().enumerate().all(|(i, (in_use, size))| is_expected(i, *in_use, *size))
+    });
+}
+
+fn run_plan(p: &mut Pty, key: &str, name: &str, title: &str) {
+    // The defragmentation of a follower needs no name, and any member can be the leader.
+    let needs_name = p.open_plan(key, " passed").contains(&format!("Type {name} and press enter"));
+    p.keys(&format!("{}\r", if needs_name { name } else { "" }));
+    if key != "c" {
+        p.wait("as a slow disk would");
+    }
+    p.wait(&format!("{title}  done in"));
+}
+
+#[test]
+#[ignore = "make test-all: slow"]
+fn compaction_defragmentation_and_snapshot_each_have_an_effect() {
+    let _reservation = reserve_blocking(3);
+    let (_, command) = include_str!("../../../Makefile").split_once("/debug/etcdtop lab ").unwrap();
+    let args: Vec<_> = ["lab"].into_iter().chain(command.lines().next().unwrap().split(' ')).collect();
+    let etcd = WrappedEtcd::stable();
+    let mut p = etcd.pty(80, 24, &args, &[]);
+    wait_for_sizes(&p, "history and free pages", |_, in_use, size| in_use > 30.0 && size > 2.0 * in_use);
+    assert!(String::from_utf8_lossy(&p.bytes()).contains("[##########..........] 41 MiB of 82 MiB"));
+    p.wait_words("reclaimable next press c: compact");
+    p.wait("1/3  Press c");
+    run_plan(&mut p, "c", "lab", "Compaction");
+    p.wait("2/3  Press D");
+    wait_for_sizes(&p, "less in use", |_, in_use, size| in_use < 20.0 && size > 80.0);
+    // A member that has stalled was selected by the dashboard.
+    p.keys("g");
+    p.wait("▸m1");
+    run_plan(&mut p, "d", "m1", "Defragmentation of m1");
+    wait_for_sizes(&p, "a smaller db of m1", |i, _, size| (size < 40.0) == (i == 0));
+    p.wait("2/3  Press D");
+    run_plan(&mut p, "D", "lab", "Rolling defragmentation");
+    wait_for_sizes(&p, "smaller dbs", |_, _, size| size < 40.0);
+    p.wait("3/3  Press s");
+    p.open_plan("s", " passed");
+    p.keys("\r");
+    p.wait("saved and verified: lab-2");
+    let screen = p.wait("Press A and kill the leader");
+    assert_eq!(sizes(&screen).len(), 3, "{screen}");
+    choose(&mut p, &["leader", "kill"]);
+    p.wait("Press 7 for the Raft log. Press A and repair all.");
+    choose(&mut p, &["repair all"]);
+    p.wait("DEMO  Done.");
+    p.keys("q");
+    assert!(p.exit().success());
+}

@@ -1,0 +1,25 @@
+//! Tests on real etcd. `make test` fetches it and runs them.
+//!
+//! A test with `#[ignore]` is slow, or needs root, an older etcd or another tool. `make test-all` runs all of these,
+//! and `.ci/run` runs those in `guards.txt`.
+
+#![allow(clippy::unwrap_used)] // the panic of `unwrap` names the line of the test
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod cli;
+mod dashboard;
+mod diagnose;
+mod docs;
+mod host;
+mod keys;
+mod kubectl;
+mod lab;
+mod ops;
+mod packaging;
+mod poll;
+mod prometheus;
+mod quiet;
+mod snapshot;
+mod support;

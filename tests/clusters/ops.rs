@@ -1,0 +1,13 @@
+//! Plans and operations on real clusters.
+
+mod defrag;
+mod delete;
+mod engine;
+mod faults;
+mod large_values;
+mod lock;
+pub mod member;
+mod random_faults;
+mod restore;
+mod unhealthy_clusters;
+mod without_metrics;

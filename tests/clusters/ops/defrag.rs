@@ -1,0 +1,6 @@
+//! Rolling defragmentation.
+
+mod defaults;
+mod etcd_defrag;
+mod late_move;
+mod other_clients;

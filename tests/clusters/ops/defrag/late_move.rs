@@ -1,0 +1,162 @@
+//! Only the leader is slow, and nothing shows that before its defragmentation.
+
+use std::time::Duration;
+
+use etcd_client::Client;
+use etcdtop::sandbox::SandboxOptions;
+use serde_json::Value;
+
+use crate::common::certs::TestCerts;
+use crate::common::held_call::HeldCall;
+use crate::common::job::JobHost;
+use crate::common::job::RunningProgram;
+use crate::common::proxy::endpoints_of;
+use crate::common::run::json;
+use crate::common::wait_for_async;
+use crate::common::wait_timeout;
+use crate::support::cluster::NEWEST;
+use crate::support::cluster::TestCluster;
+use crate::support::cluster::behind_proxies;
+use crate::support::operate::fill;
+use crate::support::slow_defragmentation::SlowDefragmentation;
+use crate::support::stalled_defragmentation::StalledDefragmentation;
+
+/// Longer than the longest wait for a late move. A busy machine only makes the stall longer.
+const STALL: Duration = Duration::from_secs(5);
+
+/// Starts to defragment the leader, and waits until it stalls.
+async fn stall_leader(
+    cluster: &TestCluster,
+    leader: usize,
+    job: &JobHost,
+    flags: &[&str],
+) -> (RunningProgram, SlowDefragmentation) {
+    let stall = SlowDefragmentation::new(cluster, leader);
+    let args = [&["defrag", "--yes", "--member", &cluster.members()[leader].name], flags].concat();
+    let mut running = job.start(&args);
+    running.while_running(stall.wait()).await;
+    (running, stall)
+}
+
+/// Returns the note of the step, and the number of late moves in the journal.
+async fn finish(running: RunningProgram, job: &JobHost) -> (String, usize) {
+    let (code, last, err) = running.wait_for_exit().await;
+    assert_eq!(code, 0, "{err}");
+    let moves = job.journal().iter().filter(|line| is_late_move(line)).count();
+    (last["steps"][0]["note"].as_str().unwrap().to_owned(), moves)
+}
+
+fn is_late_move(line: &Value) -> bool {
+    line["event"] == "leader_move_sent"
+}
+
+async fn assert_leader_stays(cluster: &TestCluster, leader: usize, flags: &[&str], reason: &str) -> JobHost {
+    let job = JobHost::new(cluster.endpoints_text());
+    let (running, stall) = stall_leader(cluster, leader, &job, flags).await;
+    tokio::time::sleep(STALL).await;
+    drop(stall);
+    let (note, moves) = finish(running, &job).await;
+    assert!(note.starts_with(&format!("leader not moved ({reason}")) && moves == 0, "{moves}: {note}");
+    job
+}
+
+async fn check_late_move(version: &str) {
+    let (cluster, proxies) =
+        behind_proxies(SandboxOptions { version: Some(version.into()), ..SandboxOptions::default() }).await;
+    fill(&cluster, 24, 1, 512);
+    let leader = cluster.leader();
+    let mut follower = Client::connect([cluster.endpoints()[cluster.follower()].raw()], None).await.unwrap();
+    let lease = follower.lease_grant(600, None).await.unwrap().id();
+    let job = JobHost::new(endpoints_of(&proxies));
+    let call = HeldCall::new(&proxies, "Defragment");
+    let mut running = job.start(&["defrag", "--yes", "--member", &cluster.members()[leader].name]);
+    let stall = Box::pin(running.while_running(StalledDefragmentation::from_call(&cluster, call))).await;
+    running.wait_for_event("the late move", is_late_move).await;
+    let has_leader = |i| cluster.metrics(i).is_some_and(|text| text.contains("\netcd_server_is_leader 1"));
+    let new = wait_for_async("a new leader", || (0..3).find(|i| *i != leader && has_leader(*i))).await;
+    // The old leader still stalls. After a write, it would renew no lease.
+    let mut client = Client::connect([cluster.endpoints()[new].raw()], None).await.unwrap();
+    client.put("a", "b", None).await.unwrap();
+    tokio::time::timeout(wait_timeout(), follower.lease_keep_alive(lease)).await.unwrap().unwrap();
+    drop(stall);
+    let (note, moves) = finish(running, &job).await;
+    let expected = format!("leader moved to {} after", cluster.members()[new].name);
+    assert!(note.starts_with(&expected) && moves == 1, "{moves}: {note}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lease_is_renewed_while_the_old_leader_stalls() {
+    Box::pin(check_late_move(NEWEST)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: older etcd"]
+async fn late_move_works_on_older_versions() {
+    for version in ["3.5", "3.6"] {
+        Box::pin(check_late_move(version)).await;
+    }
+}
+
+/// The etcd 3.4 of the tests is older than 3.4.31.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: older etcd"]
+async fn leader_that_could_revoke_live_leases_stays() {
+    let cluster = TestCluster::with_version("3.4").await;
+    cluster.etcdctl(&["lease", "grant", "600"]);
+    assert_leader_stays(&cluster, cluster.leader(), &[], "with this release").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: root"]
+async fn leader_stays_without_a_lease_and_the_next_plan_knows_its_stall() {
+    let cluster = TestCluster::new().await;
+    let leader = cluster.leader();
+    let job = assert_leader_stays(&cluster, leader, &[], "no client has a lease").await;
+    let plan = json(&job.expect_exit(0, &["defrag", "--dry-run", "-o", "json"]).await);
+    let measured = job.journal().into_iter().find(|line| line["event"] == "step_answered").unwrap();
+    assert_eq!(plan["steps"][0]["forecast_source"], "size", "{plan}");
+    assert_eq!(plan["steps"][2]["forecast_source"], "journal", "{plan}");
+    assert_eq!(plan["steps"][2]["took_ms"], measured["took_ms"], "{plan}");
+    // Another host has no journal, and learns it from etcd.
+    let ran = JobHost::new(cluster.endpoints_text()).expect_exit(0, &["defrag", "--yes"]).await;
+    assert!(ran.out.contains("leader moved first (expected stall: about"), "{}", ran.all());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: root"]
+async fn leader_stays_if_the_flag_says_so() {
+    let cluster = TestCluster::new().await;
+    cluster.etcdctl(&["lease", "grant", "600"]);
+    assert_leader_stays(&cluster, cluster.leader(), &["--move-leader=false"], "as requested").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: root"]
+async fn leader_stays_if_a_certificate_authenticates_without_a_password() {
+    let certs = TestCerts::new();
+    let cluster =
+        TestCluster::start(SandboxOptions { tls: Some(certs.mutual_tls().0), ..SandboxOptions::default() })
+            .await;
+    let leader = cluster.leader();
+    for command in ["lease grant 600", "user add root:x", "user grant-role root root", "auth enable"] {
+        cluster.etcdctl(&command.split(' ').collect::<Vec<_>>());
+    }
+    let root = certs.issue_to_user("root");
+    let flags = [("cacert", certs.ca()), ("cert", root.cert), ("key", root.key)]
+        .map(|(flag, file)| format!("--{flag}={}", file.display()));
+    assert_leader_stays(&cluster, leader, &flags.each_ref().map(String::as_str), "with authentication").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all: root"]
+async fn move_without_a_response_is_sent_once_and_does_not_fail_the_run() {
+    let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
+    cluster.etcdctl(&["lease", "grant", "600"]);
+    let job = JobHost::new(endpoints_of(&proxies));
+    let mut call = HeldCall::new(&proxies, "MoveLeader");
+    let (mut running, stall) = stall_leader(&cluster, cluster.leader(), &job, &[]).await;
+    running.while_running(call.wait()).await;
+    drop(stall);
+    let (note, moves) = finish(running, &job).await;
+    assert!(note.starts_with("leader not moved (the move failed") && moves == 1, "{moves}: {note}");
+}

@@ -1,0 +1,6 @@
+//! What the poller reads from real members.
+
+mod indirect_endpoints;
+mod member_states;
+mod metrics;
+mod same_id;

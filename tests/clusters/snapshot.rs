@@ -1,0 +1,11 @@
+//! Snapshots of real clusters: saves, copies, retention and drills.
+
+mod copies;
+mod directory;
+mod drill;
+mod etcdutl;
+pub mod formats;
+mod holds;
+mod nightly;
+mod random_nights;
+mod second_save;

@@ -1,0 +1,4 @@
+//! The poller against a fake etcd.
+
+mod rare_responses;
+mod scrape;

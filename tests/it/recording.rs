@@ -1,0 +1,4 @@
+//! Files that earlier versions have written.
+
+mod included;
+mod stored_formats;
