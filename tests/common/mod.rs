@@ -29,16 +29,9 @@ static HOME: LazyLock<String> = LazyLock::new(|| {
     format!("{}/home/{}", env!("CARGO_TARGET_TMPDIR"), jiff::Timestamp::now().as_nanosecond())
 });
 
-/// The longest time that a test waits for one condition. It is longer on a busy machine. While you write a test, set it in
-/// seconds with `TEST_TIMEOUT=20` to see errors sooner.
+/// The longest time that a test waits for one state. `TEST_TIMEOUT=20` sets it in seconds.
 pub fn wait_timeout() -> Duration {
-    if let Some(seconds) = std::env::var("TEST_TIMEOUT").ok().and_then(|s| s.parse().ok()) {
-        return Duration::from_secs(seconds);
-    }
-    let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let load: f64 = load.split(' ').next().and_then(|l| l.parse().ok()).unwrap_or_default();
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    Duration::from_secs(180).mul_f64((load / f64::from(u32::try_from(cores).unwrap())).clamp(1.0, 5.0))
+    Duration::from_secs(std::env::var("TEST_TIMEOUT").map_or(60, |seconds| seconds.parse().unwrap()))
 }
 
 /// Calls `check` until it returns a value. `what` is for the error message: "timed out waiting for {what}".

@@ -70,7 +70,7 @@ fn start_heavy_reader(cluster: &TestCluster) -> Child {
     let program = cluster.directory().join("pod-lister");
     std::os::unix::fs::symlink(std::env::current_exe().unwrap(), &program).unwrap();
     Command::new(program)
-        .args(["--exact", "load::heavy_reader_is_named_on_the_screen_and_by_diagnose"])
+        .args(["--exact", "diagnose::load::heavy_reader_is_named_on_the_screen_and_by_diagnose"])
         .env(READER_ENDPOINT, cluster.endpoints_text())
         .stdout(Stdio::null())
         .kill_on_drop(true)

@@ -1,13 +1,15 @@
-//! Sixteen states of a cluster, on each version of etcd: the dashboard must show the right verdict and the right advice.
-//! The table in docs/reference/states.md is generated from this file.
+//! Brings about each state of `common/tables/states.rs`. The dashboard must show its verdict and its advice.
+//! With `RECORD_STATES=1`, the test also stores what the dashboard has read. `tools/scripts/record-states` sets that.
 
 use etcd_client::AlarmAction;
 use etcd_client::AlarmType;
 use etcd_client::Client;
-use etcdtop::model::Bytes;
+use etcdtop::model::{Bytes, VerdictKind};
 use etcdtop::sandbox::SandboxOptions;
+use rustix::process::Signal;
 use tempfile::TempDir;
 
+use crate::common::process::send;
 use crate::common::pty::Pty;
 use crate::common::run::run;
 use crate::common::tables::states::ClusterState;
@@ -16,7 +18,7 @@ use crate::common::tables::states::MemberByRole;
 use crate::common::tables::states::START;
 use crate::common::tables::states::STATES;
 use crate::common::wait_for;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, test_each_version};
 use crate::support::operate::fill;
 
 /// A cluster for all states. The test causes the faults of a state and repairs them again.
@@ -35,13 +37,15 @@ impl BrokenCluster {
         Self { cluster: TestCluster::start(spec).await, home: tempfile::tempdir().unwrap() }
     }
 
-    async fn check_state(&mut self, state: &ClusterState) {
+    async fn check_state(&mut self, state: &ClusterState, version: &str) {
         // Each state has a new dashboard, which does not know the previous state.
-        let env = [("XDG_STATE_HOME", self.home.path().to_str().unwrap())];
+        let env = ["XDG_STATE_HOME", "XDG_DATA_HOME"].map(|name| (name, self.home.path().to_str().unwrap()));
+        let recording = self.home.path().join(state.name);
+        let args = ["--endpoints", &self.cluster.endpoints_text(), "--record", recording.to_str().unwrap()];
         // Only the list of all findings has the steps of a note.
-        let is_note = state.verdict.starts_with("HEALTHY");
+        let is_note = state.kind == VerdictKind::Healthy;
         let rows = if is_note { 100 } else { 24 };
-        let mut screen = Pty::with_env(80, rows, &["--endpoints", &self.cluster.endpoints_text()], &env);
+        let mut screen = Pty::with_env(80, rows, &args, &env);
         screen.wait_words("3/3 healthy");
         if state.advice == START {
             // The log of a member can be found only while it runs.
@@ -76,6 +80,11 @@ impl BrokenCluster {
         screen.wait_words(state.advice);
         if state.advice == START {
             screen.wait_words("4 log");
+        }
+        send(screen.pid(), Signal::TERM);
+        screen.exit();
+        if std::env::var_os("RECORD_STATES").is_some() {
+            std::fs::write(state.recording(version), std::fs::read(recording).unwrap()).unwrap();
         }
         state.suspended.iter().for_each(|member| self.cluster.resume(index(member)).unwrap());
         state.killed.iter().for_each(|member| self.cluster.restart(index(member)).unwrap());
@@ -112,34 +121,12 @@ async fn check_all_states(version: &str) {
     // After several kills, a warning about them comes before notes and other warnings for minutes.
     let (mild, others): (Vec<_>, Vec<_>) = STATES.iter().partition(|state| {
         let is_only_added = matches!(state.extra_fault, ExtraFault::Added { .. }) && state.killed.is_empty();
-        is_only_added || state.verdict.starts_with("HEALTHY")
+        is_only_added || state.kind == VerdictKind::Healthy
     });
     for state in mild.into_iter().chain(others) {
         eprintln!("{version}: {}", state.description);
-        cluster.check_state(state).await;
+        cluster.check_state(state, version).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: slow"]
-async fn each_member_state_is_shown_on_3_4() {
-    check_all_states("3.4").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: slow"]
-async fn each_member_state_is_shown_on_3_5() {
-    check_all_states("3.5").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: slow"]
-async fn each_member_state_is_shown_on_3_6() {
-    check_all_states("3.6").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: slow"]
-async fn each_member_state_is_shown_on_3_7() {
-    check_all_states("3.7").await;
-}
+test_each_version!(each_state_is_shown, check_all_states, slow);

@@ -19,7 +19,7 @@ use std::time::Instant;
 use tokio::sync::Semaphore;
 use tokio::sync::SemaphorePermit;
 
-const MEMBERS_PER_CORE: usize = 10;
+const MEMBERS_PER_CORE: usize = 6;
 /// The number of members that the largest test starts.
 const MIN_MEMBERS: usize = 9;
 

@@ -290,6 +290,16 @@ impl TestCluster {
     }
 }
 
+impl Drop for TestCluster {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for (index, member) in self.members().iter().enumerate() {
+                eprintln!("the end of the log of {}:\n{}", member.name, self.log_end(index));
+            }
+        }
+    }
+}
+
 impl std::ops::Deref for TestCluster {
     type Target = Sandbox;
     fn deref(&self) -> &Sandbox {

@@ -1,8 +1,11 @@
-//! States of a cluster, with the verdict and the first advice for each.
+//! States of a cluster, with the verdict and the first finding for each.
 
-use MemberByRole::Follower;
-use MemberByRole::Leader;
-use MemberByRole::OtherFollower;
+use std::path::PathBuf;
+
+use etcdtop::diagnose::RuleId;
+use etcdtop::model::VerdictKind;
+
+use MemberByRole::{Follower, Leader, OtherFollower};
 
 /// A member by its role before the faults.
 #[derive(Clone, Copy)]
@@ -27,122 +30,77 @@ pub enum ExtraFault {
 }
 
 pub struct ClusterState {
+    pub name: &'static str,
     pub description: &'static str,
     pub suspended: &'static [MemberByRole],
     pub killed: &'static [MemberByRole],
     pub extra_fault: ExtraFault,
+    pub kind: VerdictKind,
+    /// The rule of the first finding that comes from the members alone. A recording has no evidence of the host.
+    pub rule: Option<RuleId>,
     /// The text of the verdict on the screen.
     pub verdict: &'static str,
-    /// The first advice on the screen.
+    /// The first advice on the screen, on the host of the members.
     pub advice: &'static str,
 }
 
-const fn members_down(
-    description: &'static str,
-    suspended: &'static [MemberByRole],
-    killed: &'static [MemberByRole],
-    verdict: &'static str,
-    advice: &'static str,
-) -> ClusterState {
-    ClusterState { description, suspended, killed, extra_fault: ExtraFault::None, verdict, advice }
+impl ClusterState {
+    /// Returns the recording of this state on a version of etcd, such as `3.6`.
+    pub fn recording(&self, version: &str) -> PathBuf {
+        format!("{}/tests/data/states/{version}/{}.etcdtop", env!("CARGO_MANIFEST_DIR"), self.name).into()
+    }
 }
 
 pub const START: &str = "start etcd there (e shows 2 steps)";
 const HUNG: &str = "continue the process";
-const NO_QUORUM: &str = "save a snapshot now: it needs no quorum";
+
+const HEALTHY: ClusterState = ClusterState {
+    name: "healthy",
+    description: "All members run.",
+    suspended: &[],
+    killed: &[],
+    extra_fault: ExtraFault::None,
+    kind: VerdictKind::Healthy,
+    rule: None,
+    verdict: "HEALTHY 3/3 healthy",
+    advice: "s: save a snapshot",
+};
+const DEGRADED: ClusterState = ClusterState {
+    kind: VerdictKind::Degraded,
+    rule: Some(RuleId::MemberNotServing),
+    verdict: "DEGRADED 2/3 healthy",
+    ..HEALTHY
+};
+const QUORUM_LOST: ClusterState = ClusterState {
+    kind: VerdictKind::QuorumLost,
+    rule: Some(RuleId::QuorumLost),
+    verdict: "QUORUM LOST 1 of 3 voters responds",
+    advice: "save a snapshot now: it needs no quorum",
+    ..HEALTHY
+};
+const UNREACHABLE: ClusterState = ClusterState {
+    kind: VerdictKind::Unreachable,
+    rule: Some(RuleId::Unreachable),
+    verdict: "UNREACHABLE",
+    advice: HUNG,
+    ..HEALTHY
+};
 
 pub const STATES: [ClusterState; 16] = [
-    members_down("All members run.", &[], &[], "HEALTHY 3/3 healthy", "s: save a snapshot"),
-    members_down("A follower is stopped with SIGSTOP.", &[Follower], &[], "DEGRADED 2/3 healthy", HUNG),
-    members_down("The process of a follower has ended.", &[], &[Follower], "DEGRADED 2/3 healthy", START),
-    members_down(
-        "The leader is stopped; another member leads.",
-        &[Leader],
-        &[],
-        "DEGRADED 2/3 healthy",
-        HUNG,
-    ),
-    members_down(
-        "The process of the leader has ended; another member leads.",
-        &[],
-        &[Leader],
-        "DEGRADED 2/3 healthy",
-        START,
-    ),
-    members_down(
-        "Two of three members are stopped.",
-        &[Follower, OtherFollower],
-        &[],
-        "QUORUM LOST 1 of 3 voters responds",
-        NO_QUORUM,
-    ),
-    members_down(
-        "The processes of two of three members have ended.",
-        &[],
-        &[Leader, Follower],
-        "QUORUM LOST 1 of 3 voters responds",
-        NO_QUORUM,
-    ),
-    members_down(
-        "One member is stopped, the process of another has ended.",
-        &[Leader],
-        &[Follower],
-        "QUORUM LOST 1 of 3 voters responds",
-        NO_QUORUM,
-    ),
-    members_down(
-        "Every process has ended.",
-        &[],
-        &[Leader, Follower, OtherFollower],
-        "UNREACHABLE",
-        "nothing listens there: if etcd runs, correct --endpoints",
-    ),
-    members_down("Every member is stopped.", &[Leader, Follower, OtherFollower], &[], "UNREACHABLE", HUNG),
-    members_down(
-        "The process of one member has ended, and two members are stopped.",
-        &[Follower, OtherFollower],
-        &[Leader],
-        "UNREACHABLE",
-        HUNG,
-    ),
-    ClusterState {
-        description: "The database is full: more was written than the quota allows.",
-        suspended: &[],
-        killed: &[],
-        extra_fault: ExtraFault::Full,
-        verdict: "READ-ONLY (NOSPACE)",
-        advice: "R: compact, defragment each member, then disarm the alarm",
-    },
-    ClusterState {
-        description: "etcd has found different data and raised CORRUPT without naming a member.",
-        suspended: &[],
-        killed: &[],
-        extra_fault: ExtraFault::Corrupt,
-        verdict: "CORRUPT",
-        advice: "H: find the member with different data",
-    },
-    ClusterState {
-        description: "A learner was added and never started.",
-        suspended: &[],
-        killed: &[],
-        extra_fault: ExtraFault::Added { learner: true },
-        verdict: "HEALTHY",
-        advice: "start it, or remove it",
-    },
-    ClusterState {
-        description: "A fourth voter was added and never started.",
-        suspended: &[],
-        killed: &[],
-        extra_fault: ExtraFault::Added { learner: false },
-        verdict: "DEGRADED 3/4",
-        advice: "start it, or remove it",
-    },
-    ClusterState {
-        description: "A fourth voter was added and never started, and the process of a member has ended.",
-        suspended: &[],
-        killed: &[Follower],
-        extra_fault: ExtraFault::Added { learner: false },
-        verdict: "QUORUM LOST 2 of 4 voters respond",
-        advice: NO_QUORUM,
-    },
+    HEALTHY,
+    ClusterState { name: "follower-hung", description: "A follower is stopped with SIGSTOP.", suspended: &[Follower], advice: HUNG, ..DEGRADED },
+    ClusterState { name: "follower-down", description: "The process of a follower has ended.", killed: &[Follower], advice: START, ..DEGRADED },
+    ClusterState { name: "leader-hung", description: "The leader is stopped; another member leads.", suspended: &[Leader], advice: HUNG, ..DEGRADED },
+    ClusterState { name: "leader-down", description: "The process of the leader has ended; another member leads.", killed: &[Leader], advice: START, ..DEGRADED },
+    ClusterState { name: "two-hung", description: "Two of three members are stopped.", suspended: &[Follower, OtherFollower], ..QUORUM_LOST },
+    ClusterState { name: "two-down", description: "The processes of two of three members have ended.", killed: &[Leader, Follower], ..QUORUM_LOST },
+    ClusterState { name: "one-hung-one-down", description: "One member is stopped, the process of another has ended.", suspended: &[Leader], killed: &[Follower], ..QUORUM_LOST },
+    ClusterState { name: "all-down", description: "Every process has ended.", killed: &[Leader, Follower, OtherFollower], advice: "nothing listens there: if etcd runs, correct --endpoints", ..UNREACHABLE },
+    ClusterState { name: "all-hung", description: "Every member is stopped.", suspended: &[Leader, Follower, OtherFollower], ..UNREACHABLE },
+    ClusterState { name: "two-hung-one-down", description: "The process of one member has ended, and two members are stopped.", suspended: &[Follower, OtherFollower], killed: &[Leader], ..UNREACHABLE },
+    ClusterState { name: "nospace", description: "The database is full: more was written than the quota allows.", extra_fault: ExtraFault::Full, kind: VerdictKind::ReadOnly, rule: Some(RuleId::AlarmNospace), verdict: "READ-ONLY (NOSPACE)", advice: "R: compact, defragment each member, then disarm the alarm", ..HEALTHY },
+    ClusterState { name: "corrupt", description: "etcd has found different data and raised CORRUPT without naming a member.", extra_fault: ExtraFault::Corrupt, kind: VerdictKind::Corrupt, rule: Some(RuleId::AlarmCorrupt), verdict: "CORRUPT", advice: "H: find the member with different data", ..HEALTHY },
+    ClusterState { name: "unstarted-learner", description: "A learner was added and never started.", extra_fault: ExtraFault::Added { learner: true }, rule: Some(RuleId::Learner), verdict: "HEALTHY", advice: "start it, or remove it", ..HEALTHY },
+    ClusterState { name: "unstarted-voter", description: "A fourth voter was added and never started.", extra_fault: ExtraFault::Added { learner: false }, verdict: "DEGRADED 3/4", advice: "start it, or remove it", ..DEGRADED },
+    ClusterState { name: "unstarted-voter-one-down", description: "A fourth voter was added and never started, and the process of a member has ended.", killed: &[Follower], extra_fault: ExtraFault::Added { learner: false }, verdict: "QUORUM LOST 2 of 4 voters respond", ..QUORUM_LOST },
 ];

@@ -121,12 +121,13 @@ fn each_module_is_in_the_table() {
     }
 }
 
-/// Without the variables of `support.rs`, root uses `/etc/etcdtop` and `/var/lib/etcdtop`.
+/// Without the variables of `clean_environment`, root uses `/etc/etcdtop` and `/var/lib/etcdtop`.
 #[test]
 fn tests_do_not_start_etcdtop_with_the_directories_of_this_machine() {
     // The program of `support/host.rs` has a root directory of its own.
-    let exempt = ["it/architecture.rs", "it/support.rs", "it/support/host.rs"];
-    for file in sources(&root().join("tests/it")) {
+    let exempt = ["code/modules.rs", "common/mod.rs", "support/host.rs"];
+    let directories = ["it", "clusters", "common"].map(|name| root().join("tests").join(name));
+    for file in directories.iter().flat_map(|directory| sources(directory)) {
         if exempt.iter().any(|name| file.ends_with(name)) {
             continue;
         }
