@@ -78,11 +78,13 @@ test-dist: dist ## install, run and remove the files of make dist on old and emp
 	@tools/scripts/fetch-hosts-tools dist
 	@$(CARGO) test --locked --test hosts -- --ignored dist::
 
+# With --all-targets, cargo leaves out the targets that have `test = false`, even if they are named.
 lint: rust ## check formatting and lints, also of the fuzz targets
 	@$(CARGO) fmt --version >/dev/null 2>&1 || { echo "make lint needs rustfmt: rustup component add rustfmt" >&2; exit 1; }
 	@$(CARGO) clippy --version >/dev/null 2>&1 || { echo "make lint needs clippy: rustup component add clippy" >&2; exit 1; }
 	@$(CARGO) fmt --check
-	@$(CARGO) clippy --locked --all-targets --test clusters --test hosts --test fuzz_targets -- -D warnings
+	@$(CARGO) clippy --locked --all-targets -- -D warnings
+	@$(CARGO) clippy --locked --test clusters --test hosts --test fuzz_targets -- -D warnings
 
 # The scripts of staging read their variables from a path that only its hosts have (SC1091, SC2154).
 lint-release: ## check licences, bans, workflows and shell scripts, and compile for macOS; needs micromamba and Go

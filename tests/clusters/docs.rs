@@ -9,7 +9,7 @@
 //!
 //! | option | meaning |
 //! |---|---|
-//! | `run: STATE` | one of `host::STATES`; commands of `etcdctl` and `etcdutl` run too, with the programs of the cluster; exported variables stay set for the rest of the page |
+//! | `run: STATE` | one of `blocks::STATES`; commands of `etcdctl` and `etcdutl` run too, with the programs of the cluster; exported variables stay set for the rest of the page |
 //! | `exit: N` | the exit code of every command in the block; the default is 0 |
 //! | `says: A \| B` | texts that the output contains |
 //! | `screen: TEXT` | the last command runs on a terminal until this text is on the screen, then `q` is typed |
@@ -19,7 +19,6 @@
 //! Names on a page are replaced by real ones: `10.0.0.1:2379` by the first member, `/var/backups/etcd` by a temporary
 //! directory (`host::DocsHost::replacements`).
 
-mod blocks;
 pub mod fields;
 mod host;
 mod outputs;

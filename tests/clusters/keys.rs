@@ -12,23 +12,16 @@ mod writers;
 
 use std::collections::BTreeMap;
 
-use etcd_client::Client;
-use etcd_client::PutOptions;
-use etcd_client::Txn;
-use etcd_client::TxnOp;
+use etcd_client::{Client, PutOptions, Txn, TxnOp};
 use etcdtop::kubernetes::sample_object;
 use etcdtop::model::Bytes;
 use etcdtop::sandbox::SandboxOptions;
 use itertools::Itertools;
-use serde_json::Value;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::common::job::JobHost;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
-use crate::support::writes::client;
-use crate::support::writes::put_unless_full;
+use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
+use crate::support::writes::{client, put_unless_full};
 
 const TEMP_DIR: &str = env!("CARGO_TARGET_TMPDIR");
 

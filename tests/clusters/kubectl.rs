@@ -4,26 +4,20 @@ mod pod_evidence;
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::process::Command;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use etcdtop::sandbox::SandboxOptions;
-use etcdtop::sandbox::SandboxTls;
+use etcdtop::sandbox::{SandboxOptions, SandboxTls};
 use rustix::process::Signal;
-use serde_json::Value;
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::common::certs::CertPair;
-use crate::common::certs::TestCerts;
-use crate::common::clean_command;
-use crate::common::process::is_alive;
-use crate::common::process::wait_for_process;
+use crate::common::certs::{CertPair, TestCerts};
+use crate::common::process::{is_alive, wait_for_process};
 use crate::common::pty::Pty;
 use crate::common::run::program;
-use crate::common::wait_for;
+use crate::common::{clean_command, wait_for};
 use crate::support::cluster::TestCluster;
 
 const PODS: &str = include_str!("../data/kubectl/kubeadm-pods.json");

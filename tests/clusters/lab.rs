@@ -9,21 +9,14 @@ mod shell;
 
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::Command;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 
-use crate::common::clean_command;
-use crate::common::process::child_with_name;
-use crate::common::process::children;
-use crate::common::process::is_alive;
-use crate::common::process::members;
-use crate::common::process::send;
+use crate::common::process::{child_with_name, children, is_alive, members, send};
 use crate::common::pty::Pty;
-use crate::common::wait_for;
-use crate::support::capacity::Reservation;
-use crate::support::capacity::reserve_blocking;
+use crate::common::{clean_command, wait_for};
+use crate::support::capacity::{Reservation, reserve_blocking};
 use crate::support::cluster::TestCluster;
 use crate::support::wrapped_etcd::WrappedEtcd;
 

@@ -4,16 +4,10 @@ pub mod fleet;
 mod past;
 mod servers;
 
-use etcdtop::config::HostFiles;
-use etcdtop::config::Inputs;
-use etcdtop::config::load_without_cluster;
+use etcdtop::config::{HostFiles, Inputs, load_without_cluster};
 use etcdtop::model::Endpoint;
 use etcdtop::poll::merge::Merger;
-use etcdtop::prometheus::PastReader;
-use etcdtop::prometheus::PrometheusClient;
-use etcdtop::prometheus::PrometheusError;
-use etcdtop::prometheus::find_cluster;
-use etcdtop::prometheus::find_only_cluster;
+use etcdtop::prometheus::{PastReader, PrometheusClient, PrometheusError, find_cluster, find_only_cluster};
 use etcdtop::recording::Recording;
 use jiff::Timestamp;
 
@@ -22,9 +16,7 @@ use crate::common::pty::Pty;
 use crate::common::run::program;
 use crate::common::wait_for;
 use crate::support::capacity::reserve_blocking;
-use crate::support::series::GeneratedSeries;
-use crate::support::series::MetricsServer;
-use crate::support::series::ServerKind;
+use crate::support::series::{GeneratedSeries, MetricsServer, ServerKind};
 use crate::support::tools::require_ignored;
 use crate::support::wrapped_etcd::WrappedEtcd;
 

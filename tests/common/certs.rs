@@ -1,15 +1,9 @@
 //! Valid and invalid certificates as PEM files.
 
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use etcdtop::sandbox::SandboxTls;
-use rcgen::BasicConstraints;
-use rcgen::CertificateParams;
-use rcgen::ExtendedKeyUsagePurpose;
-use rcgen::IsCa;
-use rcgen::Issuer;
-use rcgen::KeyPair;
+use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 
 pub struct TestCerts {
     pub dir: tempfile::TempDir,

@@ -1,7 +1,6 @@
 //! Changes the time for etcdtop only. etcd is not affected, because it does not get the time from the C library.
 
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use jiff::Timestamp;

@@ -1,24 +1,15 @@
 //! Diagnoses a cluster continuously like the dashboard, and waits for findings.
 
 use std::sync::Arc;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use etcdtop::diagnose::Diagnoser;
-use etcdtop::diagnose::Finding;
-use etcdtop::diagnose::MemberKey;
-use etcdtop::diagnose::RuleId;
-use etcdtop::diagnose::Sources;
 use etcdtop::diagnose::history::ClusterHistory;
 use etcdtop::diagnose::readings::Reading;
 use etcdtop::diagnose::signals::all_signals;
-use etcdtop::etcd::ConnectionOptions;
-use etcdtop::etcd::Dialer;
-use etcdtop::model::ClusterEvidence;
-use etcdtop::model::ConnectionFlags;
-use etcdtop::model::Endpoint;
-use etcdtop::poll::ClusterPoller;
-use etcdtop::poll::PollOptions;
+use etcdtop::diagnose::{Diagnoser, Finding, MemberKey, RuleId, Sources};
+use etcdtop::etcd::{ConnectionOptions, Dialer};
+use etcdtop::model::{ClusterEvidence, ConnectionFlags, Endpoint};
+use etcdtop::poll::{ClusterPoller, PollOptions};
 use etcdtop::sandbox::Sandbox;
 use tokio::sync::watch::Receiver;
 

@@ -2,51 +2,23 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-use std::time::Instant;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
-use etcd_client::proto::PbAlarmRequest;
-use etcd_client::proto::PbAlarmResponse;
-use etcd_client::proto::PbClusterServer;
-use etcd_client::proto::PbClusterService;
-use etcd_client::proto::PbDefragmentRequest;
-use etcd_client::proto::PbDefragmentResponse;
-use etcd_client::proto::PbDowngradeRequest;
-use etcd_client::proto::PbDowngradeResponse;
-use etcd_client::proto::PbHashKvRequest;
-use etcd_client::proto::PbHashKvResponse;
-use etcd_client::proto::PbHashRequest;
-use etcd_client::proto::PbHashResponse;
-use etcd_client::proto::PbMaintenanceServer;
-use etcd_client::proto::PbMaintenanceService;
-use etcd_client::proto::PbMember;
-use etcd_client::proto::PbMemberAddRequest;
-use etcd_client::proto::PbMemberAddResponse;
-use etcd_client::proto::PbMemberListRequest;
-use etcd_client::proto::PbMemberListResponse;
-use etcd_client::proto::PbMemberPromoteRequest;
-use etcd_client::proto::PbMemberPromoteResponse;
-use etcd_client::proto::PbMemberRemoveRequest;
-use etcd_client::proto::PbMemberRemoveResponse;
-use etcd_client::proto::PbMemberUpdateRequest;
-use etcd_client::proto::PbMemberUpdateResponse;
-use etcd_client::proto::PbMoveLeaderRequest;
-use etcd_client::proto::PbMoveLeaderResponse;
-use etcd_client::proto::PbResponseHeader;
-use etcd_client::proto::PbSnapshotRequest;
-use etcd_client::proto::PbSnapshotResponse;
-use etcd_client::proto::PbStatusRequest;
-use etcd_client::proto::PbStatusResponse;
+use etcd_client::proto::{
+    PbAlarmRequest, PbAlarmResponse, PbClusterServer, PbClusterService, PbDefragmentRequest,
+    PbDefragmentResponse, PbDowngradeRequest, PbDowngradeResponse, PbHashKvRequest, PbHashKvResponse,
+    PbHashRequest, PbHashResponse, PbMaintenanceServer, PbMaintenanceService, PbMember, PbMemberAddRequest,
+    PbMemberAddResponse, PbMemberListRequest, PbMemberListResponse, PbMemberPromoteRequest,
+    PbMemberPromoteResponse, PbMemberRemoveRequest, PbMemberRemoveResponse, PbMemberUpdateRequest,
+    PbMemberUpdateResponse, PbMoveLeaderRequest, PbMoveLeaderResponse, PbResponseHeader, PbSnapshotRequest,
+    PbSnapshotResponse, PbStatusRequest, PbStatusResponse,
+};
 use tokio::net::TcpListener;
-use tokio_stream::Stream;
-use tokio_stream::StreamExt;
-use tonic::Request;
-use tonic::Response;
-use tonic::Status;
+use tokio_stream::{Stream, StreamExt};
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
+use tonic::{Request, Response, Status};
 
 /// The responses of the fake server. `None` for `status` or `members`: it never responds to this call.
 #[derive(Clone, Default)]

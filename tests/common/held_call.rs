@@ -1,8 +1,7 @@
 //! Holds a gRPC call in a [`FaultProxy`], so that a test can cause a fault while the client waits for the response.
 
 use std::collections::HashMap;
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::watch;
 
@@ -56,7 +55,7 @@ pub(super) struct HoldRule {
     has_arrived: watch::Sender<bool>,
 }
 
-pub type SharedHoldRule = Arc<Mutex<Option<HoldRule>>>;
+pub(super) type SharedHoldRule = Arc<Mutex<Option<HoldRule>>>;
 
 /// Finds the calls in the bytes of one client. It ignores TLS and HTTP/1.
 pub struct CallReader {

@@ -1,23 +1,16 @@
 //! Runs etcdtop like cron: without a terminal, and with a separate environment and journal for each test.
 
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::io::AsyncBufReadExt;
-use tokio::io::AsyncReadExt;
-use tokio::io::BufReader;
-use tokio::io::Lines;
-use tokio::process::Child;
-use tokio::process::ChildStdout;
-use tokio::process::Command;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
 
 use super::clean_command;
 use super::clock::slow_clock;
-use super::run::RunOutput;
-use super::run::program;
+use super::run::{RunOutput, program};
 
 /// Why the output of a program cannot be written.
 #[derive(Clone, Copy, Debug)]

@@ -21,8 +21,7 @@ pub mod watch;
 use std::ffi::OsStr;
 use std::process::Command;
 use std::sync::LazyLock;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// etcdtop remembers the cluster of each endpoint. One run uses each port once, but the next run may use the same ports.
 static HOME: LazyLock<String> = LazyLock::new(|| {

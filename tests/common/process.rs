@@ -3,9 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use rustix::process::Pid;
-use rustix::process::Signal;
-use rustix::process::kill_process;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::wait_for;
 

@@ -1,19 +1,14 @@
 //! A TCP proxy that can cause network faults, also on open connections.
 
-use std::sync::Arc;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpListener;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 
-use super::held_call::CallReader;
-use super::held_call::SharedHoldRule;
+use super::held_call::{CallReader, SharedHoldRule};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProxyFault {
@@ -55,7 +50,7 @@ pub struct FaultProxy {
     pub address: String,
     pub fault: watch::Sender<ProxyFault>,
     pub targets: Arc<OnceLock<Vec<String>>>,
-    pub hold_rule: SharedHoldRule,
+    pub(super) hold_rule: SharedHoldRule,
     pub task: JoinHandle<()>,
 }
 

@@ -3,35 +3,20 @@
 mod process;
 pub mod shell;
 
-use std::path::Path;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-use std::time::Instant;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
-use portable_pty::CommandBuilder;
-use portable_pty::ExitStatus;
-use rustix::event::PollFd;
-use rustix::event::PollFlags;
-use rustix::event::Timespec;
-use rustix::event::poll;
-use rustix::fs::Mode;
-use rustix::fs::OFlags;
+use portable_pty::{CommandBuilder, ExitStatus};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{Mode, OFlags};
 use rustix::process::Signal;
 
-use process::PtyProcess;
-use process::size;
-use super::process::children;
-use super::process::send;
-use super::process::wait_for_process;
-use super::process::wait_until_stopped;
+use super::process::{children, send, wait_for_process, wait_until_stopped};
 use super::run::program;
-use super::wait_for;
-use super::wait_for_async;
-use super::wait_timeout;
+use super::{wait_for, wait_for_async, wait_timeout};
+use process::{PtyProcess, size};
 
 const KEY_GAP: &str = "ETCDTOP_TEST_KEY_GAP_MS";
 /// With this variable, etcdtop recognises a paste by its speed, as it does for users. Without it, all keys count as typed.

@@ -7,8 +7,7 @@ pub mod units;
 pub mod words;
 
 use std::fs;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use etcdtop::cli::Cli;
 

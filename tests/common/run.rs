@@ -1,22 +1,18 @@
 //! Runs etcdtop and other programs without a terminal.
 
-use std::io::BufRead;
-use std::io::Read;
-use std::io::Write;
-use std::os::unix::fs::PermissionsExt;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
-use std::process::Command;
-use std::process::Output;
-use std::process::Stdio;
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::mpsc;
 
-use etcdtop::dashboard::state::Message;
+use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::clean_command;
 use super::clock::slow_clock;
+use super::process::send;
 use super::repository::root;
+use super::{clean_command, wait_for, wait_timeout};
 
 pub fn program() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_etcdtop"))
@@ -45,8 +41,15 @@ pub fn run_with_slow_clock(args: &[&str]) -> RunOutput {
 }
 
 pub fn run_with(args: &[&str], env: &[(&str, &str)]) -> RunOutput {
-    let mut command = clean_command(program());
-    let output = command.args(args).envs(env.iter().copied()).stdin(Stdio::null()).output().unwrap();
+    let child = etcdtop(args).envs(env.iter().copied()).spawn().unwrap();
+    let pid = i32::try_from(child.id()).unwrap();
+    let (sender, receiver) = mpsc::channel();
+    std::thread::spawn(move || sender.send(child.wait_with_output().unwrap()));
+    let Ok(output) = receiver.recv_timeout(wait_timeout()) else {
+        send(pid, Signal::KILL);
+        let output = receiver.recv_timeout(wait_timeout()).map(|output| output_text(&output));
+        panic!("timed out waiting for etcdtop {args:?} to exit:\n{}", output.unwrap_or_default());
+    };
     let text = |bytes| String::from_utf8(bytes).unwrap();
     RunOutput { code: output.status.code().unwrap_or(-1), out: text(output.stdout), err: text(output.stderr) }
 }
@@ -76,7 +79,7 @@ pub fn output_text(output: &Output) -> String {
 }
 
 /// Creates a directory with the plugin files.
-pub fn installed() -> TempDir {
+pub fn install_plugin() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     symlink(program(), directory.path().join("kubectl-etcdtop")).unwrap();
     let script = "kubectl_complete-etcdtop";
@@ -84,8 +87,16 @@ pub fn installed() -> TempDir {
     directory
 }
 
+/// Returns a command like that of [`run`], with pipes for its output.
 pub fn etcdtop(args: &[&str]) -> Command {
     let mut command = clean_command(program());
     command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
+}
+
+/// Returns the exit code and the error output.
+pub fn wait_for_exit(mut child: Child) -> (Option<i32>, String) {
+    wait_for("etcdtop to exit", || child.try_wait().unwrap());
+    let output = child.wait_with_output().unwrap();
+    (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
 }

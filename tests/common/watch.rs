@@ -3,16 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use etcdtop::etcd::ConnectionOptions;
-use etcdtop::etcd::Dialer;
-use etcdtop::model::ClusterEvidence;
-use etcdtop::model::ConnectionFlags;
-use etcdtop::model::Endpoint;
-use etcdtop::model::MemberState;
-use etcdtop::model::VerdictKind;
+use etcdtop::etcd::{ConnectionOptions, Dialer};
 use etcdtop::model::cluster::verdict::assess_cluster;
-use etcdtop::poll::ClusterPoller;
-use etcdtop::poll::PollOptions;
+use etcdtop::model::{ClusterEvidence, ConnectionFlags, Endpoint, MemberState, VerdictKind};
+use etcdtop::poll::{ClusterPoller, PollOptions};
 
 use super::wait_timeout;
 

@@ -1,12 +1,8 @@
 //! etcdtop reads the settings of the etcd of a host as etcd does, with and without a process.
 
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use etcdtop::host::ClientAccess;
-use etcdtop::host::HostFiles;
-use etcdtop::host::PodManifest;
-use etcdtop::host::SettingsSource;
+use etcdtop::host::{ClientAccess, HostFiles, PodManifest, SettingsSource};
 
 use crate::common::host_files::host;
 

@@ -1,13 +1,7 @@
 //! The journal of operations.
 
-use std::os::unix::fs::PermissionsExt;
-
 use etcdtop::ops::OperationEvent;
-use etcdtop::ops::journal::Journal;
-use etcdtop::ops::journal::JournalError;
-use etcdtop::ops::journal::JournalWriter;
-use etcdtop::ops::journal::OperationOutcome;
-use etcdtop::ops::journal::history;
+use etcdtop::ops::journal::{Journal, JournalError, JournalWriter, OperationOutcome, history};
 
 #[tokio::test]
 async fn journal_has_one_writer_and_shows_interrupted_operation() {

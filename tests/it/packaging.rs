@@ -6,14 +6,7 @@ mod man;
 mod plugin;
 mod units;
 
-use crate::common::repository::files;
-use crate::common::repository::flag;
-use crate::common::repository::is_setting;
-use crate::common::repository::name;
-use crate::common::repository::read;
-use crate::common::repository::root;
-use crate::common::repository::seconds;
-use crate::common::repository::understood;
+use crate::common::repository::{files, flag, is_setting, name, read, root, seconds, understood};
 
 #[test]
 fn invalid_command_lines_fail_the_check() {

@@ -1,18 +1,13 @@
 //! What etcdtop sends to a server, and servers that are slow, hostile or not Prometheus.
 
-use std::io::BufRead;
-use std::io::BufReader;
-use std::io::Write;
-use std::net::TcpListener;
-use std::net::TcpStream;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use etcdtop::model::text::is_dangerous;
 
-use crate::common::certs::TestCerts;
-use crate::common::certs::acceptor;
+use crate::common::certs::{TestCerts, acceptor};
 use crate::common::pty::Pty;
 use crate::common::run::etcdtop;
 

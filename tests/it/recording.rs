@@ -1,4 +1,4 @@
-//! Files that earlier versions have written.
+//! Stored recordings, journals and metadata files.
 
 mod included;
 mod stored_formats;

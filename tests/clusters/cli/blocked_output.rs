@@ -1,8 +1,7 @@
 //! Operations whose output goes to a full disk, to a closed pipe, or to a program that does not read it.
 
 use std::io::Read;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
@@ -10,11 +9,8 @@ use serde_json::Value;
 use tokio::process::Child;
 use tokio::time::timeout;
 
-use crate::common::job::BrokenOutput;
-use crate::common::job::JobHost;
-use crate::common::job::UnreadProgram;
-use crate::common::process::send;
-use crate::common::process::wait_for_process;
+use crate::common::job::{BrokenOutput, JobHost, UnreadProgram};
+use crate::common::process::{send, wait_for_process};
 use crate::common::wait_timeout;
 use crate::support::cluster::TestCluster;
 use crate::support::operate::fill;

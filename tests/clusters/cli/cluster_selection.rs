@@ -2,8 +2,7 @@
 //! clusters.
 
 use std::fs;
-use std::io::BufRead;
-use std::io::BufReader;
+use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
@@ -12,10 +11,7 @@ use tempfile::TempDir;
 
 use crate::common::certs::TestCerts;
 use crate::common::clean_command;
-use crate::common::run::json;
-use crate::common::run::program;
-use crate::common::run::run;
-use crate::common::run::run_with;
+use crate::common::run::{json, program, run, run_with};
 use crate::support::capacity::reserve_blocking;
 use crate::support::cluster::TestCluster;
 

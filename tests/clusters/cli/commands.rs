@@ -1,15 +1,13 @@
 //! `health` as a monitoring plugin, secrets in the process list, and the end of a lab.
 
-use std::io::BufRead;
-use std::io::BufReader;
+use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 use std::process::Stdio;
 
 use rustix::process::Signal;
 
 use crate::common::clean_command;
-use crate::common::process::children;
-use crate::common::process::send;
+use crate::common::process::{children, send};
 use crate::common::run::program;
 use crate::support::capacity::reserve_blocking;
 

@@ -1,21 +1,15 @@
 //! Compares etcdtop with etcdctl on etcd 3.4, 3.5, 3.6 and 3.7. Also tests TLS and authentication.
 
 use etcdtop::config::Secret;
-use etcdtop::etcd::ConnectionOptions;
-use etcdtop::etcd::Credentials;
-use etcdtop::etcd::TlsFiles;
-use etcdtop::model::MemberState;
-use etcdtop::model::VerdictKind;
+use etcdtop::etcd::{ConnectionOptions, Credentials, TlsFiles};
+use etcdtop::model::{MemberState, VerdictKind};
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::Value;
 
 use crate::common::certs::TestCerts;
-use crate::common::run::json;
-use crate::common::run::run;
-use crate::common::run::run_with_slow_clock;
+use crate::common::run::{json, run, run_with_slow_clock};
 use crate::common::watch::PollWatch;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{TestCluster, test_each_version};
 
 /// Compares `endpoint status` of etcdctl with `status` while no client writes.
 async fn compare_status_with_etcdctl(version: &str) {

@@ -2,20 +2,14 @@
 
 use std::process::Command;
 
-use etcd_client::AlarmAction;
-use etcd_client::AlarmOptions;
-use etcd_client::AlarmType;
-use etcd_client::Client;
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client};
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::Value;
 
 use crate::common::job::JobHost;
-use crate::common::run::json;
-use crate::common::run::program;
-use crate::common::run::run_with;
+use crate::common::run::{json, program, run_with};
 use crate::common::wait_for;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::binaries;
+use crate::support::cluster::{TestCluster, binaries};
 
 fn words(text: &str) -> Vec<&str> {
     text.split_whitespace().collect()

@@ -1,29 +1,20 @@
 //! Commands with `--all-contexts` and the fleet screen, on real clusters.
 
-use std::io::BufRead;
-use std::io::BufReader;
+use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use etcd_client::proto::PbMember;
-use etcd_client::proto::PbMemberListResponse;
-use etcd_client::proto::PbStatusResponse;
+use etcd_client::proto::{PbMember, PbMemberListResponse, PbStatusResponse};
 use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::common::clean_command;
-use crate::common::fake::FakeEtcd;
-use crate::common::fake::FakeReplies;
-use crate::common::fake::header;
+use crate::common::fake::{FakeEtcd, FakeReplies, header};
 use crate::common::process::send;
 use crate::common::pty::Pty;
-use crate::common::run::RunOutput;
-use crate::common::run::json;
-use crate::common::run::program;
-use crate::common::run::run;
-use crate::common::run::run_with;
+use crate::common::run::{RunOutput, json, program, run, run_with};
 use crate::support::cluster::TestCluster;
 
 /// Two real clusters, and a config file with a context for each of them and one for an unreachable cluster.

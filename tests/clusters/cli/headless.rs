@@ -1,34 +1,24 @@
 //! Commands that change a cluster, started without a terminal, for example by cron. They have no prompt, no colours, a
 //! limited duration, and an exit code for each result.
 
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use etcdtop::model::Bytes;
 use etcdtop::sandbox::SandboxOptions;
-use rustix::fs::CWD;
-use rustix::fs::RenameFlags;
-use rustix::fs::renameat_with;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::Signal;
 use serde_json::Value;
-use tokio::io::AsyncBufReadExt;
-use tokio::io::BufReader;
-use tokio::io::Lines;
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::ChildStderr;
 
 use crate::common::held_call::HeldCall;
-use crate::common::job::JobHost;
-use crate::common::job::RunningProgram;
+use crate::common::job::{JobHost, RunningProgram};
 use crate::common::process::send;
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::ProxyFault;
-use crate::common::proxy::endpoints_of;
+use crate::common::proxy::{FaultProxy, ProxyFault, endpoints_of};
 use crate::common::pty::Pty;
 use crate::common::run::json;
 use crate::common::wait_timeout;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::behind_proxies;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{TestCluster, behind_proxies, test_each_version};
 use crate::support::operate::fill;
 
 pub fn leader_name(cluster: &TestCluster) -> String {

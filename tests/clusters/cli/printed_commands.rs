@@ -4,8 +4,7 @@ use etcdtop::sandbox::SandboxOptions;
 
 use crate::common::clean_command;
 use crate::common::job::JobHost;
-use crate::common::run::json;
-use crate::common::run::program;
+use crate::common::run::{json, program};
 use crate::support::cluster::TestCluster;
 use crate::support::writes::client;
 

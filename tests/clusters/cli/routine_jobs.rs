@@ -3,12 +3,8 @@
 
 use std::fs;
 use std::fs::File;
-use std::os::unix::fs::PermissionsExt;
-use std::os::unix::fs::chown;
-use std::os::unix::fs::lchown;
-use std::os::unix::fs::symlink;
-use std::path::Path;
-use std::path::PathBuf;
+use std::os::unix::fs::{PermissionsExt, chown, lchown, symlink};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use etcdtop::model::Bytes;
@@ -17,14 +13,10 @@ use itertools::Itertools;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::common::bare_command;
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::ProxyFault;
-use crate::common::proxy::free_port;
+use crate::common::proxy::{FaultProxy, ProxyFault, free_port};
 use crate::common::run::program;
-use crate::common::wait_for;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::behind_proxies;
+use crate::common::{bare_command, wait_for};
+use crate::support::cluster::{TestCluster, behind_proxies};
 
 const VALUE_SIZE: u64 = 1 << 20;
 const OTHER_USER: u32 = 33;

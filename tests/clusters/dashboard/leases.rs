@@ -2,13 +2,10 @@
 
 use etcd_client::PutOptions;
 use etcdtop::sandbox::SandboxOptions;
-use futures_util::StreamExt;
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 
 use crate::common::pty::Pty;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::stable_leader_args;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{TestCluster, stable_leader_args, test_each_version};
 use crate::support::writes::client;
 
 async fn start(members: usize, version: Option<&str>) -> TestCluster {

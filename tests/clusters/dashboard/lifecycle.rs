@@ -1,12 +1,8 @@
 //! The dashboard from its start to its end, on a lab and on a real cluster.
 
-use std::io::Read;
-
 use rustix::process::Signal;
 
-use crate::common::process::is_alive;
-use crate::common::process::members;
-use crate::common::process::send;
+use crate::common::process::{is_alive, members, send};
 use crate::common::pty::Pty;
 use crate::support::capacity::reserve_blocking;
 use crate::support::cluster::TestCluster;

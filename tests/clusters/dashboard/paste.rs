@@ -1,9 +1,8 @@
-//! Pasted text and fast typing, in a pseudo terminal.
+//! Pasted text on a real cluster, and typing through a second terminal.
 
 use crate::common::process::children;
 use crate::common::pty::Pty;
-use crate::common::pty::shell::IGNORED;
-use crate::common::pty::shell::dashboard_in_shell;
+use crate::common::pty::shell::{IGNORED, dashboard_in_shell};
 
 #[test]
 #[ignore = "make test-guards: slow"]

@@ -1,59 +1,35 @@
 //! Records real clusters, and replays the recordings.
 
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use etcdtop::dashboard::state::DashboardMode;
-use etcdtop::dashboard::state::Key;
-use etcdtop::dashboard::state::Keymap;
-use etcdtop::dashboard::state::Message;
-use etcdtop::dashboard::state::State;
-use etcdtop::dashboard::state::dashboard_state::DisplayStyle;
-use etcdtop::dashboard::state::dashboard_state::SessionInfo;
+use etcdtop::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
 use etcdtop::dashboard::state::message::ReplayEvent;
 use etcdtop::dashboard::state::panes::replay::Replay;
-use etcdtop::dashboard::state::update;
+use etcdtop::dashboard::state::{DashboardMode, Key, Keymap, Message, State, update};
 use etcdtop::dashboard::ui;
-use etcdtop::lab::Load;
-use etcdtop::lab::LoadKind;
-use etcdtop::model::ClusterEvidence;
-use etcdtop::model::VerdictKind;
-use etcdtop::ops::EngineTimeouts;
-use etcdtop::ops::OperationEvent;
+use etcdtop::lab::{Load, LoadKind};
+use etcdtop::model::{ClusterEvidence, VerdictKind};
 use etcdtop::ops::journal::OperationOutcome;
 use etcdtop::ops::journal::operation::Operation;
-use etcdtop::ops::plan::DefragOptions;
-use etcdtop::ops::plan::PlanRequest;
-use etcdtop::recording::Cursor;
-use etcdtop::recording::Playback;
-use etcdtop::recording::Recorder;
-use etcdtop::recording::Recording;
-use etcdtop::recording::RecordingEntry;
-use etcdtop::recording::RecordingMeta;
+use etcdtop::ops::plan::{DefragOptions, PlanRequest};
+use etcdtop::ops::{EngineTimeouts, OperationEvent};
+use etcdtop::recording::{Cursor, Playback, Recorder, Recording, RecordingEntry, RecordingMeta};
 use jiff::Timestamp;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use rustix::process::Signal;
 
-use crate::common::process::send;
-use crate::common::process::wait_for_process;
+use crate::common::process::{send, wait_for_process};
 use crate::common::pty::Pty;
-use crate::common::recordings::events;
-use crate::common::recordings::views;
-use crate::common::recordings::wait_for_exit;
-use crate::common::run::etcdtop;
-use crate::common::run::program;
+use crate::common::recordings::{events, views};
+use crate::common::run::{etcdtop, program, wait_for_exit};
 use crate::common::wait_timeout;
 use crate::common::watch::PollWatch;
 use crate::support::cluster::TestCluster;
-use crate::support::operate::dialer;
-use crate::support::operate::fill;
-use crate::support::operate::plan;
-use crate::support::operate::run_with_events;
+use crate::support::operate::{dialer, fill, plan, run_with_events};
 
 /// Waits until a recording has at least `count` views with three healthy members.
 fn wait_for_views(pid: i32, file: &Path, count: usize) -> Vec<Arc<ClusterEvidence>> {

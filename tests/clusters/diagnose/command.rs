@@ -1,22 +1,16 @@
 //! `etcdtop diagnose`: its text and JSON output, and its exit codes. Also the screens for latency and hash check in the
 //! dashboard.
 
-use std::io::BufRead;
-use std::io::BufReader;
-use std::process::Child;
-use std::process::Stdio;
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Stdio};
 
-use etcd_client::AlarmAction;
-use etcd_client::AlarmType;
+use etcd_client::{AlarmAction, AlarmType};
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::Value;
 
-use crate::common::clean_command;
 use crate::common::pty::Pty;
-use crate::common::run::json;
-use crate::common::run::program;
-use crate::common::run::run_blocking;
-use crate::common::wait_for;
+use crate::common::run::{json, program, run_blocking};
+use crate::common::{clean_command, wait_for};
 use crate::support::cluster::TestCluster;
 use crate::support::writes::client;
 

@@ -1,40 +1,25 @@
 //! Causes problems on real clusters, and checks the findings.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use etcd_client::AlarmAction;
-use etcd_client::AlarmOptions;
-use etcd_client::AlarmType;
-use etcd_client::Client;
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client};
 use etcdtop::advice::next_step::Action;
 use etcdtop::diagnose::Finding;
-use etcdtop::model::Bytes;
-use etcdtop::model::MemberState;
-use etcdtop::model::Severity;
 use etcdtop::model::cluster::hashes::HashCheckResult;
+use etcdtop::model::{Bytes, MemberState, Severity};
 use etcdtop::poll::hash_check::run_hash_check;
 use etcdtop::sandbox::SandboxOptions;
 
 use crate::common::certs::TestCerts;
-use crate::common::diagnosis_watch::DiagnosisWatch;
-use crate::common::diagnosis_watch::diagnosis_watch;
-use crate::common::diagnosis_watch::name_of;
-use crate::common::proxy::ProxyFault;
-use crate::common::proxy::peer_proxies;
-use crate::common::run::json;
-use crate::common::run::run_blocking;
-use crate::common::run::run_with_slow_clock;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::binaries;
+use crate::common::diagnosis_watch::{DiagnosisWatch, diagnosis_watch, name_of};
+use crate::common::proxy::{ProxyFault, peer_proxies};
+use crate::common::run::{json, run_blocking, run_with_slow_clock};
+use crate::support::cluster::{TestCluster, binaries};
 use crate::support::learner::Learner;
 use crate::support::operate::dialer;
-use crate::support::writes::BackgroundPuts;
-use crate::support::writes::client;
-use crate::support::writes::put_unless_full;
-use crate::support::writes::puts;
+use crate::support::writes::{BackgroundPuts, client, put_unless_full, puts};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hung_and_dead_members_are_found_until_the_quorum_is_lost() {

@@ -1,35 +1,26 @@
 //! The clients and the slow requests of a real etcd: in the view, on the Load screen and in `diagnose`.
 
-use std::io::Read;
-use std::io::Write;
-use std::net::Ipv4Addr;
-use std::net::TcpStream;
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
 use std::process::Stdio;
 use std::time::Duration;
 
-use etcd_client::Client;
-use etcd_client::GetOptions;
+use etcd_client::{Client, GetOptions};
 use etcdtop::model::ClusterEvidence;
 use etcdtop::model::host::clients::ClientName;
 use etcdtop::model::log::entry::SlowRequests;
 use etcdtop::poll::HostDemand;
-use etcdtop::recording::Cursor;
-use etcdtop::recording::Recording;
+use etcdtop::recording::{Cursor, Recording};
 use etcdtop::sandbox::SandboxOptions;
-use tokio::process::Child;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 
 use crate::common::pty::Pty;
-use crate::common::run::json;
-use crate::common::run::run;
+use crate::common::run::{json, run};
 use crate::common::wait_for;
 use crate::common::watch::PollWatch;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
-use crate::support::writes::client;
-use crate::support::writes::put_unless_full;
+use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
+use crate::support::writes::{client, put_unless_full};
 
 const PODS: &str = "/registry/pods/";
 /// With an endpoint in this variable, the test program is the heavy reader.

@@ -1,32 +1,21 @@
 //! States of real clusters that look like another problem, or like none.
 
-use std::time::Duration;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
-use etcd_client::AlarmAction;
-use etcd_client::AlarmType;
-use etcd_client::Client;
+use etcd_client::{AlarmAction, AlarmType, Client};
 use etcdtop::etcd::ConnectionOptions;
 use etcdtop::etcd::http::HttpConnection;
-use etcdtop::model::Endpoint;
-use etcdtop::model::MemberState;
-use etcdtop::model::Role;
-use etcdtop::model::Severity;
-use etcdtop::model::VerdictKind;
+use etcdtop::model::{Endpoint, MemberState, Role, Severity, VerdictKind};
 use etcdtop::sandbox::SandboxOptions;
 
 use crate::common::certs::TestCerts;
 use crate::common::diagnosis_watch::DiagnosisWatch;
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::ProxyFault;
-use crate::common::proxy::peer_proxies;
-use crate::common::wait_for;
-use crate::common::wait_timeout;
+use crate::common::proxy::{FaultProxy, ProxyFault, peer_proxies};
 use crate::common::watch::PollWatch;
+use crate::common::{wait_for, wait_timeout};
 use crate::support::cluster::TestCluster;
 use crate::support::learner::Learner;
-use crate::support::operate::dialer;
-use crate::support::operate::fill;
+use crate::support::operate::{dialer, fill};
 
 async fn client_of(cluster: &TestCluster, member: usize) -> Client {
     Client::connect([cluster.members()[member].client.raw()], None).await.unwrap()

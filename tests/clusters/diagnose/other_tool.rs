@@ -7,8 +7,7 @@ use etcd_client::Client;
 use crate::common::job::JobHost;
 use crate::common::pty::Pty;
 use crate::common::run::json;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{TestCluster, test_each_version};
 use crate::support::operate::fill;
 use crate::support::slow_defragmentation::SlowDefragmentation;
 

@@ -9,9 +9,7 @@ use crate::common::certs::TestCerts;
 use crate::common::job::JobHost;
 use crate::common::pty::Pty;
 use crate::common::wait_for;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
 
 fn options(version: &str, flags: &[&str]) -> SandboxOptions {
     let extra_args = flags.iter().map(ToString::to_string).collect();

@@ -1,9 +1,7 @@
 //! Brings about each state of `common/tables/states.rs`. The dashboard must show its verdict and its advice.
 //! With `RECORD_STATES=1`, the test also stores what the dashboard has read. `tools/scripts/record-states` sets that.
 
-use etcd_client::AlarmAction;
-use etcd_client::AlarmType;
-use etcd_client::Client;
+use etcd_client::{AlarmAction, AlarmType, Client};
 use etcdtop::model::{Bytes, VerdictKind};
 use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
@@ -12,11 +10,7 @@ use tempfile::TempDir;
 use crate::common::process::send;
 use crate::common::pty::Pty;
 use crate::common::run::run;
-use crate::common::tables::states::ClusterState;
-use crate::common::tables::states::ExtraFault;
-use crate::common::tables::states::MemberByRole;
-use crate::common::tables::states::START;
-use crate::common::tables::states::STATES;
+use crate::common::tables::states::{ClusterState, ExtraFault, MemberByRole, START, STATES};
 use crate::common::wait_for;
 use crate::support::cluster::{TestCluster, test_each_version};
 use crate::support::operate::fill;

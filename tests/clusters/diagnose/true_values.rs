@@ -1,18 +1,13 @@
 //! Compares the values with the workload, etcdctl, etcd's log and a real Prometheus: before, during and after a crash, a
 //! hang and a burst.
 
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use etcd_client::Client;
-use etcd_client::LeaseGrantOptions;
-use etcd_client::Txn;
-use etcd_client::TxnOp;
+use etcd_client::{Client, LeaseGrantOptions, Txn, TxnOp};
 use etcdtop::diagnose::Finding;
 use etcdtop::diagnose::history::WHOLE_CLUSTER;
-use etcdtop::diagnose::history::series::increase;
-use etcdtop::diagnose::history::series::window;
+use etcdtop::diagnose::history::series::{increase, window};
 use etcdtop::model::Severity;
 use etcdtop::model::log::Cause;
 use etcdtop::model::log::entry::SlowRequests;
@@ -21,23 +16,15 @@ use etcdtop::poll::HostDemand;
 use etcdtop::sandbox::SandboxOptions;
 use itertools::Itertools;
 use jiff::Timestamp;
-use serde_json::Value;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::common::diagnosis_watch::DiagnosisWatch;
-use crate::common::diagnosis_watch::diagnosis_watch;
-use crate::common::diagnosis_watch::name_of;
-use crate::common::proxy::ProxyFault;
-use crate::common::proxy::peer_proxies;
-use crate::prometheus::SERVERS;
-use crate::prometheus::start_with;
+use crate::common::diagnosis_watch::{DiagnosisWatch, diagnosis_watch, name_of};
+use crate::common::proxy::{ProxyFault, peer_proxies};
+use crate::prometheus::{SERVERS, start_with};
 use crate::support::cluster::TestCluster;
-use crate::support::series::GeneratedSeries;
-use crate::support::series::request;
-use crate::support::writes::client;
-use crate::support::writes::put_unless_full;
-use crate::support::writes::puts;
+use crate::support::series::{GeneratedSeries, request};
+use crate::support::writes::{client, put_unless_full, puts};
 
 async fn connect(cluster: &TestCluster, member: usize) -> Client {
     Client::connect([cluster.members()[member].client.raw()], None).await.unwrap()

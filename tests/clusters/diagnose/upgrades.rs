@@ -3,24 +3,17 @@
 use std::process::Command;
 
 use etcdtop::model::ClusterEvidence;
-use etcdtop::model::cluster::upgrade::cluster_version;
-use etcdtop::model::cluster::upgrade::minor_of;
-use etcdtop::model::version::MinorVersion;
-use etcdtop::model::version::V3_5;
-use etcdtop::model::version::V3_6;
-use etcdtop::model::version::V3_7;
+use etcdtop::model::cluster::upgrade::{cluster_version, minor_of};
 use etcdtop::model::version::flags::unsupported_flags;
+use etcdtop::model::version::{MinorVersion, V3_5, V3_6, V3_7};
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::Value;
 
 use crate::common::job::JobHost;
-use crate::common::wait_for;
-use crate::common::wait_timeout;
 use crate::common::watch::PollWatch;
-use crate::ops::member::listed;
-use crate::ops::member::start;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::binaries;
+use crate::common::{wait_for, wait_timeout};
+use crate::ops::member::{listed, start};
+use crate::support::cluster::{TestCluster, binaries};
 
 const PATCHED: &str = "3.5-patched";
 const TIMEOUT: &str = "--command-timeout=60s";
@@ -63,7 +56,8 @@ async fn wait_for_cluster_version(cluster: &TestCluster) {
 
 /// Runs `upgrade-check`, and returns its findings.
 async fn findings(job: &JobHost, to: &str) -> Vec<Value> {
-    let report = crate::common::run::json(&job.run(&["upgrade-check", "--to", to, TIMEOUT, "-o", "json"]).await);
+    let report =
+        crate::common::run::json(&job.run(&["upgrade-check", "--to", to, TIMEOUT, "-o", "json"]).await);
     let checks = report["checks"].as_array().unwrap();
     checks.iter().flat_map(|check| check["findings"].as_array().unwrap()).cloned().collect()
 }

@@ -1,18 +1,17 @@
 //! Compares the tables in `docs/reference/json.md` with real output: each field must be documented, and each documented
 //! field must exist. The same for the metrics in `docs/guides/automation.md`.
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::host::DocsHost;
 use crate::common::repository::pages::page;
 use crate::common::run::RunOutput;
 use crate::keys::get::put;
 use crate::keys::kubernetes_objects::real_object;
 use crate::support::cluster::TestCluster;
 use crate::support::operate::fill;
-use super::host::DocsHost;
 
 type FieldPaths = BTreeSet<String>;
 

@@ -1,30 +1,23 @@
 //! Runs the commands of a page on a real cluster, with real addresses and directories instead of those on the page.
 
 use std::fs;
-use std::io::BufRead;
-use std::io::BufReader;
-use std::io::Read;
+use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::ExitStatusExt;
-use std::path::Path;
-use std::path::PathBuf;
-use std::process::Command;
-use std::process::Stdio;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use etcdtop::host::binaries::cache_directory;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::common::clean_command;
+use super::outputs;
 use crate::common::process::send;
 use crate::common::pty::Pty;
-use crate::common::repository::blocks::CommandBlock;
-use crate::common::run::RunOutput;
-use crate::common::run::program;
-use crate::common::wait_timeout;
+use crate::common::repository::blocks::{self, CommandBlock};
+use crate::common::run::{RunOutput, program};
+use crate::common::{clean_command, wait_timeout};
 use crate::support::cluster::TestCluster;
-use super::blocks;
-use super::outputs;
 
 /// A directory, an environment and a cluster for the commands of the pages.
 pub struct DocsHost {

@@ -4,8 +4,7 @@ use std::process::Command;
 
 use etcdtop::recording::Recording;
 
-use crate::common::recordings::STORED;
-use crate::common::recordings::views;
+use crate::common::recordings::{STORED, views};
 
 #[test]
 #[ignore = "make test-all: python3"]

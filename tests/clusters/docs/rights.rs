@@ -1,25 +1,15 @@
 //! Checks the table in `docs/guides/permissions.md`: makes each call without a user, with a user without a role, and as root,
 //! on every version.
 
-use etcd_client::AlarmAction;
-use etcd_client::AlarmOptions;
-use etcd_client::AlarmType;
-use etcd_client::Client;
-use etcd_client::CompactionOptions;
-use etcd_client::Compare;
-use etcd_client::CompareOp;
-use etcd_client::ConnectOptions;
-use etcd_client::DeleteOptions;
-use etcd_client::Error;
-use etcd_client::GetOptions;
-use etcd_client::Txn;
-use etcd_client::TxnOp;
+use etcd_client::{
+    AlarmAction, AlarmOptions, AlarmType, Client, CompactionOptions, Compare, CompareOp, ConnectOptions,
+    DeleteOptions, Error, GetOptions, Txn, TxnOp,
+};
 use etcdtop::sandbox::SandboxOptions;
 
 use crate::common::repository::pages::page;
 use crate::common::wait_timeout;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{TestCluster, test_each_version};
 
 const VERSIONS: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
 

@@ -2,20 +2,18 @@
 
 use etcd_client::Client;
 use etcdtop::model::Bytes;
-use etcdtop::sandbox::SandboxOptions;
-use etcdtop::sandbox::SandboxTls;
+use etcdtop::sandbox::{SandboxOptions, SandboxTls};
 use serde_json::Value;
 
+use super::host::DocsHost;
 use crate::common::certs::TestCerts;
 use crate::common::proxy::FaultProxy;
-use crate::common::wait_for;
-use crate::common::wait_timeout;
+use crate::common::{wait_for, wait_timeout};
 use crate::keys::get::put;
 use crate::keys::kubernetes_objects::real_object;
 use crate::support::cluster::TestCluster;
 use crate::support::operate::fill;
 use crate::support::writes::put_unless_full;
-use super::host::DocsHost;
 
 /// The number of healthy members in the output of `status`.
 fn healthy_members(host: &DocsHost) -> u64 {
@@ -100,7 +98,7 @@ async fn start_with_small_quota(members: usize) -> TestCluster {
 async fn commands_run_on_a_cluster_with_nospace() {
     let cluster = start_with_small_quota(3).await;
     let mut host = DocsHost::new(&cluster);
-    for block in super::blocks::blocks_for("nospace") {
+    for block in crate::common::repository::blocks::blocks_for("nospace") {
         if cluster.etcdctl(&["alarm", "list"]).is_empty() {
             // Writes more revisions than a recovery keeps.
             fill_up(&cluster, "/registry/events/", 40, 6_000).await;

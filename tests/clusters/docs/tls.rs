@@ -1,16 +1,12 @@
 //! Causes each TLS error in the table of `docs/start/certificates.md`, and compares the messages.
 
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use etcdtop::sandbox::SandboxOptions;
 
-use crate::common::certs::TestCerts;
-use crate::common::certs::acceptor;
+use crate::common::certs::{TestCerts, acceptor};
 use crate::common::repository::pages::page;
-use crate::common::run::RunOutput;
-use crate::common::run::run;
-use crate::common::run::run_blocking;
+use crate::common::run::{RunOutput, run, run_blocking};
 use crate::support::cluster::TestCluster;
 
 /// Reads the messages in the table.

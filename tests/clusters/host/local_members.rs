@@ -1,18 +1,14 @@
 //! Members on the host of etcdtop: their values, the proof of their process, and a disk that is too full for a defragmentation.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
 use std::process::Stdio;
 
 use etcdtop::host::binaries::Binaries;
-use etcdtop::model::Bytes;
-use etcdtop::model::ClusterEvidence;
-use etcdtop::model::Endpoint;
+use etcdtop::model::{Bytes, ClusterEvidence, Endpoint};
 use etcdtop::ops::EngineTimeouts;
-use etcdtop::ops::plan::DefragOptions;
-use etcdtop::ops::plan::PlanRequest;
+use etcdtop::ops::plan::{DefragOptions, PlanRequest};
 use etcdtop::sandbox::SandboxOptions;
 use tempfile::TempDir;
 
@@ -22,12 +18,9 @@ use crate::common::pty::Pty;
 use crate::common::run::json;
 use crate::common::wait_for;
 use crate::common::watch::PollWatch;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::binaries;
+use crate::support::cluster::{NEWEST, TestCluster, binaries};
 use crate::support::operate;
-use crate::support::operate::dialer;
-use crate::support::operate::fill;
+use crate::support::operate::{dialer, fill};
 
 /// The first member of a cluster, in its own mount namespace. Its disk, config file and log do not exist outside, as in a container.
 struct ContainedMember {

@@ -7,8 +7,7 @@ use etcdtop::sandbox::free_ports;
 
 use crate::common::host_files::host;
 use crate::common::wait_for;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::binaries;
+use crate::support::cluster::{NEWEST, binaries};
 
 #[tokio::test]
 async fn config_file_of_a_real_etcd_wins_over_its_flags_and_environment() {

@@ -1,37 +1,24 @@
 //! Who is named for the writes that a real API server has made. `tools/scripts/record-kubernetes-writes` has recorded them.
 
-use std::collections::BTreeMap;
-use std::collections::HashMap;
-use std::io::BufRead;
-use std::io::BufReader;
+use std::collections::{BTreeMap, HashMap};
+use std::io::{BufRead, BufReader};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use etcd_client::AlarmAction;
-use etcd_client::AlarmOptions;
-use etcd_client::AlarmType;
-use etcd_client::Client;
-use etcdtop::kubernetes::Attribution;
-use etcdtop::kubernetes::PreviousValue;
-use etcdtop::kubernetes::attribute_write;
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client};
+use etcdtop::kubernetes::{Attribution, PreviousValue, attribute_write};
 use flate2::read::GzDecoder;
 use itertools::Itertools;
-use serde_json::Value;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
+use super::{TEMP_DIR, options, put_all, run};
 use crate::common::job::JobHost;
 use crate::common::pty::Pty;
 use crate::common::wait_timeout;
 use crate::docs::fields::check_documented;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
 use crate::support::writes::client;
-use super::TEMP_DIR;
-use super::options;
-use super::put_all;
-use super::run;
 
 struct RealWrite {
     key: String,

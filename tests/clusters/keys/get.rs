@@ -1,26 +1,15 @@
 //! `get` and `snapshot get` on real clusters, with values that a real API server wrote.
 
-use etcdtop::protobuf::bytes_field;
-use etcdtop::protobuf::varint_field;
+use etcdtop::protobuf::{bytes_field, varint_field};
 use etcdtop::sandbox::SandboxOptions;
-use tokio::time::Duration;
-use tokio::time::Instant;
-use tokio::time::sleep;
+use tokio::time::{Duration, Instant, sleep};
 
-use crate::common::clean_command;
+use super::kubernetes_objects::{ENCRYPTED_KIND, read_with_kubectl, real_object};
 use crate::common::pty::Pty;
-use crate::common::run::RunOutput;
-use crate::common::run::json;
-use crate::common::run::program;
-use crate::common::run::run;
-use crate::common::wait_for;
-use crate::common::wait_timeout;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::fast_election_args;
+use crate::common::run::{RunOutput, json, program, run};
+use crate::common::{clean_command, wait_for, wait_timeout};
+use crate::support::cluster::{TestCluster, fast_election_args};
 use crate::support::writes::client;
-use super::kubernetes_objects::ENCRYPTED_KIND;
-use super::kubernetes_objects::read_with_kubectl;
-use super::kubernetes_objects::real_object;
 
 /// Repeats the put if a slow disk makes it fail. Returns its revision.
 pub async fn put(cluster: &TestCluster, key: &str, value: &[u8]) -> i64 {

@@ -1,18 +1,14 @@
 //! `get --history` on real clusters.
 
 use etcdtop::sandbox::SandboxOptions;
-use futures_util::StreamExt;
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use itertools::Itertools;
 use serde_json::Value;
 
+use super::get::{assert_fails, get, put};
 use crate::common::run::json;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{TestCluster, test_each_version};
 use crate::support::writes::client;
-use super::get::assert_fails;
-use super::get::get;
-use super::get::put;
 
 async fn start(version: Option<&str>) -> TestCluster {
     let version = version.map(Into::into);

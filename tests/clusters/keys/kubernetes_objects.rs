@@ -1,20 +1,14 @@
 //! Compares the decoders with what a real API server returned for the same values. `tools/scripts/record-kubernetes` makes the data.
 
-use std::io::BufRead;
-use std::io::BufReader;
+use std::io::{BufRead, BufReader};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use etcdtop::kubernetes::DecodedValue;
-use etcdtop::kubernetes::decode;
-use etcdtop::kubernetes::decode_object;
-use etcdtop::kubernetes::make_manifest;
-use etcdtop::kubernetes::to_yaml;
+use etcdtop::kubernetes::{DecodedValue, decode, decode_object, make_manifest, to_yaml};
 use etcdtop::model::text::printable_lines;
 use flate2::read::GzDecoder;
 use itertools::Itertools;
-use serde_json::Value;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::common::clean_command;
 use crate::support::tools::tool;

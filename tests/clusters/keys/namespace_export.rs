@@ -1,29 +1,22 @@
 //! `snapshot get --namespace`, with the changes that a real API server and its controllers wrote while they created and
 //! deleted a namespace. `tools/scripts/record-namespace` makes the data.
 
-use std::io::BufRead;
-use std::io::BufReader;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use etcdtop::kubernetes::DecodedValue;
-use etcdtop::kubernetes::decode;
+use etcdtop::kubernetes::{DecodedValue, decode};
 use etcdtop::sandbox::SandboxOptions;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use itertools::Itertools;
-use serde_json::Value;
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::common::run::RunOutput;
-use crate::common::run::json;
-use crate::common::run::run;
+use super::get::{assert_fails, put};
+use crate::common::run::{RunOutput, json, run};
 use crate::common::wait_for;
 use crate::support::cluster::TestCluster;
-use super::get::assert_fails;
-use super::get::put;
 
 const ENCRYPTION: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/kubernetes/encryption.yaml");
 const EVERYTHING: [&str; 3] = ["--show-secret", "--encryption-config", ENCRYPTION];

@@ -1,26 +1,18 @@
 //! Looking at a busy cluster costs little, and changes nothing.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-use std::time::Instant;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use etcd_client::Client;
-use etcd_client::Txn;
-use etcd_client::TxnOp;
+use etcd_client::{Client, Txn, TxnOp};
 use tokio::task::JoinHandle;
 
+use super::{options, pod, run};
 use crate::common::job::JobHost;
 use crate::common::pty::Pty;
 use crate::common::wait_for;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
 use crate::support::writes::client;
-use super::options;
-use super::pod;
-use super::run;
 
 const GAUGES: [&str; 4] = [
     "etcd_debugging_mvcc_watcher_total",

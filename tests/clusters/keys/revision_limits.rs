@@ -2,18 +2,13 @@
 
 use std::time::Duration;
 
-use etcd_client::Client;
-use etcd_client::CompactionOptions;
-use etcd_client::GetOptions;
-use etcd_client::WatchOptions;
+use etcd_client::{Client, CompactionOptions, GetOptions, WatchOptions};
 use etcdtop::model::Revision;
-use etcdtop::model::keys::revisions::RevisionRange;
-use etcdtop::model::keys::revisions::RevisionZone;
+use etcdtop::model::keys::revisions::{RevisionRange, RevisionZone};
 use etcdtop::sandbox::SandboxOptions;
 
 use crate::common::wait_timeout;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{TestCluster, test_each_version};
 
 /// Starts a watch at the revision `from`. Returns the revisions of the first events, or the compact revision if etcd cancels
 /// the watch. The result is empty if no event arrives within `wait`.

@@ -3,15 +3,12 @@
 use etcdtop::model::Bytes;
 use etcdtop::sandbox::SandboxOptions;
 
+use super::writers::{hot_loop, recorded_keys};
+use super::{TEMP_DIR, options};
 use crate::common::pty::Pty;
 use crate::common::wait_for;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{NEWEST, TestCluster};
 use crate::support::writes::client;
-use super::TEMP_DIR;
-use super::options;
-use super::writers::hot_loop;
-use super::writers::recorded_keys;
 
 pub fn wait_for_watchers(cluster: &TestCluster, count: u32) {
     wait_for(&format!("{count} watchers"), || {

@@ -1,32 +1,22 @@
 //! The watch that counts writes: exact numbers, its limit, a member that hangs, and recordings.
 
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use etcd_client::Client;
-use etcd_client::DeleteOptions;
+use etcd_client::{Client, DeleteOptions};
 use etcdtop::etcd::Dialer;
-use etcdtop::keys::KeyReader;
-use etcdtop::keys::WriteTally;
-use etcdtop::keys::WriteWatcher;
+use etcdtop::keys::{KeyReader, WriteTally, WriteWatcher};
 use etcdtop::model::MemberState;
 use etcdtop::model::keys::WriteReport;
 use rustix::process::Signal;
 use tokio::task::JoinSet;
 
+use super::{options, pod, put_all, run};
 use crate::common::job::JobHost;
 use crate::common::process::send;
-use crate::common::wait_for_async;
-use crate::common::wait_timeout;
 use crate::common::watch::PollWatch;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
+use crate::common::{wait_for_async, wait_timeout};
+use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
 use crate::support::writes::client;
-use super::options;
-use super::pod;
-use super::put_all;
-use super::run;
 
 /// Also returns the index of the watched member.
 async fn start_watch(cluster: &TestCluster) -> (PollWatch, WriteWatcher, usize) {

@@ -1,11 +1,10 @@
 //! The state and the log of a pod explain why its member is down.
 
-use serde_json::Value;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::Laptop;
 use crate::common::wait_for;
 use crate::support::cluster::TestCluster;
-use super::Laptop;
 
 const DIAGNOSE: &str = "plugin -n db -l app=etcd diagnose --for 0s -o json";
 const LOST_DATA: &str = r#"{"level":"fatal","ts":"2026-01-02T03:04:05.1Z","msg":"discovery failed","error":"member 1 has already been bootstrapped"}"#;

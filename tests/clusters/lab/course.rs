@@ -1,24 +1,19 @@
 //! The course in a terminal of 80x24, the way to a first etcd, and the sources of the debriefs.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::os::unix::fs::symlink;
-use std::path::Path;
-use std::path::PathBuf;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use etcdtop::lab::course::CourseProgress;
-use etcdtop::lab::course::lessons;
+use etcdtop::lab::course::{CourseProgress, lessons};
 use etcdtop::lab::scenarios::TABLE;
 use etcdtop::lab::texts::CodeSource;
 
+use super::{lab, terminate_during_cleanup};
 use crate::common::pty::Pty;
 use crate::support::capacity::reserve_blocking;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::binaries;
+use crate::support::cluster::{NEWEST, binaries};
 use crate::support::wrapped_etcd::WrappedEtcd;
-use super::lab;
-use super::terminate_during_cleanup;
 
 fn start_course(state: &Path, env: &[(&str, &str)]) -> Pty {
     let env = [&[("XDG_STATE_HOME", state.to_str().unwrap())], env].concat();

@@ -1,9 +1,9 @@
 //! `make demo`: each key that README.md names has a visible effect.
 
+use super::sandbox::choose;
 use crate::common::pty::Pty;
 use crate::support::capacity::reserve_blocking;
 use crate::support::wrapped_etcd::WrappedEtcd;
-use super::sandbox::choose;
 
 /// The size in use and the db size of each member on the Overview, in MiB.
 fn sizes(screen: &str) -> Vec<(f64, f64)> {

@@ -2,27 +2,24 @@
 
 use std::fs;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use etcdtop::host::binaries::cache_directory;
 use etcdtop::model::RaftIndex;
 use etcdtop::sandbox::SandboxOptions;
-use etcdtop::snapshot::RaftLog;
-use etcdtop::snapshot::WalTail;
+use etcdtop::snapshot::{RaftLog, WalTail};
 use futures_util::future::join_all;
 use itertools::Itertools;
 use serde::Deserialize;
 
+use super::course::choose_action;
+use super::directories;
 use crate::common::process::members;
 use crate::common::pty::Pty;
 use crate::support::capacity::reserve_blocking;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{NEWEST, TestCluster};
 use crate::support::wrapped_etcd::WrappedEtcd;
-use super::course::choose_action;
-use super::directories;
 
 const FIRST_FILE: &str = "0000000000000000-0000000000000000.wal";
 const MANY_PUTS: u64 = 6_000;

@@ -3,41 +3,27 @@
 use std::time::Duration;
 
 use etcdtop::etcd::Dialer;
-use etcdtop::lab::LabController;
-use etcdtop::lab::Load;
-use etcdtop::lab::LoadKind;
-use etcdtop::lab::actions::COLOR_KEY;
-use etcdtop::lab::actions::DiagramKind;
-use etcdtop::lab::actions::LabAction;
-use etcdtop::lab::actions::MemberSlot;
-use etcdtop::lab::actions::PRICE_KEY;
-use etcdtop::lab::actions::SlotAssignment;
+use etcdtop::lab::actions::{COLOR_KEY, DiagramKind, LabAction, MemberSlot, PRICE_KEY, SlotAssignment};
 use etcdtop::lab::scenario::ScenarioCluster;
 use etcdtop::lab::scenarios::TABLE;
 use etcdtop::lab::session::LabSession;
-use etcdtop::lab::view::ActionChoice;
-use etcdtop::lab::view::CoachView;
 use etcdtop::lab::view::diagram::Diagram;
+use etcdtop::lab::view::{ActionChoice, CoachView};
+use etcdtop::lab::{LabController, Load, LoadKind};
 use etcdtop::model::ConnectionFlags;
-use etcdtop::model::cluster::verdict::VerdictKind;
-use etcdtop::model::cluster::verdict::assess_cluster;
-use etcdtop::poll::ClusterPoller;
-use etcdtop::poll::HUNG_TIMEOUT;
-use etcdtop::poll::LocalOptions;
-use etcdtop::poll::PollOptions;
+use etcdtop::model::cluster::verdict::{VerdictKind, assess_cluster};
+use etcdtop::poll::{ClusterPoller, HUNG_TIMEOUT, LocalOptions, PollOptions};
 use etcdtop::sandbox::free_ports;
 use fastrand::Rng;
 use tokio::time::timeout;
 
+use super::{directories, lab_processes};
 use crate::common::process::members;
 use crate::common::pty::Pty;
 use crate::common::run::program;
-use crate::support::capacity::reserve;
-use crate::support::capacity::reserve_blocking;
+use crate::support::capacity::{reserve, reserve_blocking};
 use crate::support::cluster::NEWEST;
 use crate::support::wrapped_etcd::WrappedEtcd;
-use super::directories;
-use super::lab_processes;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 const RANDOM_ACTIONS: usize = 20;

@@ -6,23 +6,16 @@ use etcdtop::host::binaries::cache_directory;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::common::process::child_with_name;
-use crate::common::process::children;
-use crate::common::process::is_alive;
-use crate::common::process::members;
-use crate::common::process::send;
+use super::directories;
+use crate::common::process::{child_with_name, children, is_alive, members, send};
 use crate::common::pty::Pty;
 use crate::common::run::run_with;
 use crate::common::wait_for;
 use crate::support::capacity::reserve_blocking;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::binaries;
-use crate::support::host::HostCommand;
-use crate::support::host::TestHost;
+use crate::support::cluster::{NEWEST, TestCluster, binaries};
+use crate::support::host::{HostCommand, TestHost};
 use crate::support::tools::require_ignored;
 use crate::support::wrapped_etcd::WrappedEtcd;
-use super::directories;
 
 const LAB: [&str; 5] = ["lab", "--members", "1", "--load", "none"];
 const DASHBOARD: &str = "HEALTHY";

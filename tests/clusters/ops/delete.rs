@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use etcd_client::Client;
-use etcd_client::GetOptions;
-use etcd_client::Txn;
-use etcd_client::TxnOp;
+use etcd_client::{Client, GetOptions, Txn, TxnOp};
 use etcdtop::model::Bytes;
 use etcdtop::sandbox::SandboxOptions;
 use itertools::Itertools;
@@ -13,17 +10,13 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::common::held_call::HeldCall;
-use crate::common::job::JobHost;
-use crate::common::job::RunningProgram;
+use crate::common::job::{JobHost, RunningProgram};
 use crate::common::process::send;
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::ProxyFault;
+use crate::common::proxy::{FaultProxy, ProxyFault};
 use crate::common::pty::Pty;
 use crate::common::run::json;
 use crate::common::wait_timeout;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
 use crate::support::operate::fill;
 
 const DELETE_JOBS: [&str; 4] = ["delete", "jobs/", "--prefix", "--yes"];

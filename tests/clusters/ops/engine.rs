@@ -4,35 +4,18 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use etcdtop::config::Secret;
-use etcdtop::etcd::ConnectionOptions;
-use etcdtop::etcd::Credentials;
-use etcdtop::etcd::Dialer;
-use etcdtop::model::Bytes;
-use etcdtop::model::Endpoint;
-use etcdtop::model::VerdictKind;
-use etcdtop::ops::AccessMode;
-use etcdtop::ops::EngineTimeouts;
-use etcdtop::ops::OperationEvent;
-use etcdtop::ops::confirm;
-use etcdtop::ops::journal::JournalWriter;
-use etcdtop::ops::journal::OperationOutcome;
-use etcdtop::ops::journal::StepOutcome;
-use etcdtop::ops::plan::DefragOptions;
-use etcdtop::ops::plan::PlanRequest;
-use etcdtop::ops::plan::VerifyLevel;
+use etcdtop::etcd::{ConnectionOptions, Credentials, Dialer};
+use etcdtop::model::{Bytes, Endpoint, VerdictKind};
+use etcdtop::ops::journal::{OperationOutcome, StepOutcome};
+use etcdtop::ops::plan::{DefragOptions, PlanRequest, VerifyLevel};
+use etcdtop::ops::{AccessMode, EngineTimeouts, OperationEvent, confirm};
 use etcdtop::sandbox::SandboxOptions;
 
 use crate::common::held_call::HeldCall;
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::ProxyFault;
+use crate::common::proxy::{FaultProxy, ProxyFault};
 use crate::common::watch::PollWatch;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::behind_proxies;
-use crate::support::cluster::test_each_version;
-use crate::support::operate::dialer;
-use crate::support::operate::fill;
-use crate::support::operate::plan;
-use crate::support::operate::run;
+use crate::support::cluster::{TestCluster, behind_proxies, test_each_version};
+use crate::support::operate::{dialer, fill, plan, run};
 
 /// Two calls of `Defragment` time out. The member is defragmented only during the second one, so only that step is done.
 async fn time_out_defragmentation(version: &str) {

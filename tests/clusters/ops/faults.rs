@@ -2,44 +2,23 @@
 //! must be correct, and no file or lock may be left behind.
 
 use std::any::Any;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use etcdtop::etcd::Dialer;
 use etcdtop::etcd::http::HttpConnection;
-use etcdtop::model::Bytes;
-use etcdtop::model::ClusterEvidence;
-use etcdtop::model::Endpoint;
-use etcdtop::model::MemberId;
-use etcdtop::model::MemberState;
-use etcdtop::model::Revision;
+use etcdtop::model::{Bytes, ClusterEvidence, Endpoint, MemberId, MemberState, Revision};
 use etcdtop::ops::EngineTimeouts;
-use etcdtop::ops::journal::Journal;
-use etcdtop::ops::journal::OperationOutcome;
-use etcdtop::ops::journal::StepOutcome;
-use etcdtop::ops::plan::DefragOptions;
-use etcdtop::ops::plan::KeepRevisions;
-use etcdtop::ops::plan::Plan;
-use etcdtop::ops::plan::PlanRequest;
-use etcdtop::ops::plan::StepAction;
-use etcdtop::ops::plan::VerifyLevel;
+use etcdtop::ops::journal::{Journal, OperationOutcome, StepOutcome};
+use etcdtop::ops::plan::{DefragOptions, KeepRevisions, Plan, PlanRequest, StepAction, VerifyLevel};
 use etcdtop::sandbox::SandboxOptions;
 
 use crate::common::held_call::HeldCall;
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::ProxyFault;
-use crate::common::proxy::peer_proxies;
-use crate::common::wait_for_async;
-use crate::common::wait_timeout;
+use crate::common::proxy::{FaultProxy, ProxyFault, peer_proxies};
 use crate::common::watch::PollWatch;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::behind_proxies;
-use crate::support::cluster::fast_election_args;
-use crate::support::operate::OperationResult;
-use crate::support::operate::fill;
-use crate::support::operate::plan;
-use crate::support::operate::run_with_events;
+use crate::common::{wait_for_async, wait_timeout};
+use crate::support::cluster::{TestCluster, behind_proxies, fast_election_args};
+use crate::support::operate::{OperationResult, fill, plan, run_with_events};
 use crate::support::stalled_defragmentation::StalledDefragmentation;
 
 /// How long a fault lasts.

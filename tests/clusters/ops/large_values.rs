@@ -6,8 +6,7 @@ use etcdtop::sandbox::SandboxOptions;
 use crate::common::job::JobHost;
 use crate::common::run::json;
 use crate::support::cluster::TestCluster;
-use crate::support::writes::client;
-use crate::support::writes::put_unless_full;
+use crate::support::writes::{client, put_unless_full};
 
 async fn start(quota_mib: u64) -> (TestCluster, JobHost) {
     let options =

@@ -2,28 +2,16 @@
 
 use std::time::Duration;
 
-use etcd_client::Client;
-use etcd_client::GetOptions;
-use etcd_client::PutOptions;
+use etcd_client::{Client, GetOptions, PutOptions};
 use etcdtop::model::ClusterId;
-use etcdtop::ops::AccessMode;
-use etcdtop::ops::ConfirmedPlan;
-use etcdtop::ops::Engine;
-use etcdtop::ops::EngineTimeouts;
-use etcdtop::ops::OperationEvent;
-use etcdtop::ops::Progress;
-use etcdtop::ops::confirm;
 use etcdtop::ops::engine::live_cluster::LiveCluster;
-use etcdtop::ops::journal::Journal;
-use etcdtop::ops::journal::OperationOutcome;
-use etcdtop::ops::lock;
-use etcdtop::ops::lock::ClusterLock;
-use etcdtop::ops::lock::KEY;
-use etcdtop::ops::lock::LockError;
+use etcdtop::ops::journal::{Journal, OperationOutcome};
 use etcdtop::ops::lock::value::LockValue;
-use etcdtop::ops::plan::DefragOptions;
-use etcdtop::ops::plan::PlanId;
-use etcdtop::ops::plan::PlanRequest;
+use etcdtop::ops::lock::{ClusterLock, KEY, LockError};
+use etcdtop::ops::plan::{DefragOptions, PlanId, PlanRequest};
+use etcdtop::ops::{
+    AccessMode, ConfirmedPlan, Engine, EngineTimeouts, OperationEvent, Progress, confirm, lock,
+};
 use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -33,16 +21,12 @@ use tokio::time::timeout;
 use crate::cli::headless::wait_for_message;
 use crate::common::job::JobHost;
 use crate::common::process::send;
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::ProxyFault;
+use crate::common::proxy::{FaultProxy, ProxyFault};
 use crate::common::run::json;
-use crate::common::wait_for_async;
-use crate::common::wait_timeout;
 use crate::common::watch::PollWatch;
+use crate::common::{wait_for_async, wait_timeout};
 use crate::support::cluster::TestCluster;
-use crate::support::operate::dialer;
-use crate::support::operate::fill;
-use crate::support::operate::plan;
+use crate::support::operate::{dialer, fill, plan};
 
 /// Short enough to expire during a test.
 const TTL: Duration = Duration::from_secs(6);

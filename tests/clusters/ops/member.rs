@@ -1,8 +1,6 @@
 //! `etcdtop member` on real clusters. New members start with the flags that etcdtop prints.
 
-use etcd_client::AlarmAction;
-use etcd_client::AlarmOptions;
-use etcd_client::AlarmType;
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
 use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -11,12 +9,8 @@ use crate::common::job::JobHost;
 use crate::common::process::send;
 use crate::common::proxy::free_port;
 use crate::common::pty::Pty;
-use crate::common::wait_for;
-use crate::common::wait_timeout;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::stable_leader_args;
-use crate::support::cluster::test_each_version;
+use crate::common::{wait_for, wait_timeout};
+use crate::support::cluster::{NEWEST, TestCluster, stable_leader_args, test_each_version};
 use crate::support::writes::client;
 
 pub fn options(version: &str, members: usize) -> SandboxOptions {

@@ -9,39 +9,23 @@ mod single_member;
 
 use std::fs;
 use std::fs::Permissions;
-use std::os::unix::fs::MetadataExt;
-use std::os::unix::fs::PermissionsExt;
-use std::os::unix::fs::chown;
-use std::os::unix::fs::symlink;
-use std::path::Path;
-use std::path::PathBuf;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
+use std::path::{Path, PathBuf};
 
-use etcd_client::Client;
-use etcd_client::WatchOptions;
+use etcd_client::{Client, WatchOptions};
 use etcdtop::host::binaries::Binaries;
 use etcdtop::sandbox::SandboxOptions;
-use rustix::fs::CWD;
-use rustix::fs::RenameFlags;
-use rustix::fs::renameat_with;
-use rustix::process::Signal;
-use rustix::process::geteuid;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::process::{Signal, geteuid};
 use tempfile::TempDir;
 
-use crate::common::process::install;
-use crate::common::process::send;
+use crate::common::process::{install, send};
 use crate::common::pty::Pty;
-use crate::common::run::RunOutput;
-use crate::common::run::json;
-use crate::common::run::run_with;
-use crate::common::wait_for;
-use crate::common::wait_timeout;
+use crate::common::run::{RunOutput, json, run_with};
+use crate::common::{wait_for, wait_timeout};
 use crate::docs::fields::check_documented;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::binaries;
-use crate::support::cluster::test_each_version;
-use crate::support::restore_hosts::Hosts;
-use crate::support::restore_hosts::NAMESPACE;
+use crate::support::cluster::{NEWEST, TestCluster, binaries, test_each_version};
+use crate::support::restore_hosts::{Hosts, NAMESPACE};
 
 const POD: &str = include_str!("../../data/etcd-pod.yaml");
 

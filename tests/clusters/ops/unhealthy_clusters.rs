@@ -2,31 +2,20 @@
 
 use std::time::Duration;
 
-use etcd_client::AlarmAction;
-use etcd_client::AlarmOptions;
-use etcd_client::AlarmType;
-use etcd_client::Client;
-use etcd_client::PutOptions;
-use etcdtop::model::Bytes;
-use etcdtop::model::MemberView;
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client, PutOptions};
+use etcdtop::model::{Bytes, MemberView};
 use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::cli::headless::leader_name;
-use crate::cli::headless::wait_for_message;
+use crate::cli::headless::{leader_name, wait_for_message};
 use crate::common::held_call::HeldCall;
 use crate::common::job::JobHost;
 use crate::common::process::send;
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::ProxyFault;
-use crate::common::proxy::endpoints_of;
+use crate::common::proxy::{FaultProxy, ProxyFault, endpoints_of};
 use crate::common::wait_timeout;
 use crate::common::watch::PollWatch;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::behind_proxies;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{NEWEST, TestCluster, behind_proxies, test_each_version};
 use crate::support::learner::Learner;
 use crate::support::operate::fill;
 

@@ -1,17 +1,13 @@
 //! Calls whose response is lost, on a cluster without `/metrics`. No counter shows their outcome.
 
-use etcd_client::AlarmAction;
-use etcd_client::AlarmType;
-use etcd_client::Client;
+use etcd_client::{AlarmAction, AlarmType, Client};
 use etcdtop::sandbox::SandboxOptions;
 
 use crate::common::held_call::HeldCall;
 use crate::common::job::JobHost;
-use crate::common::proxy::ProxyFault;
-use crate::common::proxy::endpoints_of;
+use crate::common::proxy::{ProxyFault, endpoints_of};
 use crate::common::wait_for_async;
-use crate::support::cluster::behind_proxies;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{behind_proxies, test_each_version};
 use crate::support::operate::fill;
 use crate::support::stalled_defragmentation::StalledDefragmentation;
 

@@ -6,18 +6,13 @@ use std::collections::BTreeMap;
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::Value;
 
+use super::{manifests, units};
 use crate::common::certs::TestCerts;
 use crate::common::process::install;
 use crate::common::repository::read;
-use crate::common::run::RunOutput;
-use crate::common::run::json;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::binaries;
-use crate::support::host::HostCommand;
-use crate::support::host::TestHost;
-use super::manifests;
-use super::units;
+use crate::common::run::{RunOutput, json};
+use crate::support::cluster::{NEWEST, TestCluster, binaries};
+use crate::support::host::{HostCommand, TestHost};
 
 const PKI: &str = "/etc/kubernetes/pki/etcd";
 

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
@@ -11,12 +10,7 @@ use etcdtop::host::binaries::cache_directory;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::common::repository::all_understood;
-use crate::common::repository::files;
-use crate::common::repository::flag;
-use crate::common::repository::is_setting;
-use crate::common::repository::root;
-use crate::common::repository::seconds;
+use crate::common::repository::{all_understood, files, flag, is_setting, root, seconds};
 use crate::common::run::run_successfully;
 use crate::support::tools::tool;
 

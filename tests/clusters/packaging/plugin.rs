@@ -1,11 +1,10 @@
-//! The kubectl plugin: `kubectl etcdtop` runs the same program, and has completions.
+//! kubectl finds the plugin and its completions.
 
 use std::path::Path;
 use std::process::Command;
 
 use crate::common::clean_command;
-use crate::common::run::installed;
-use crate::common::run::run_successfully;
+use crate::common::run::{install_plugin, run_successfully};
 use crate::support::tools::tool;
 
 /// A command with this directory at the start of its `PATH`.
@@ -27,7 +26,7 @@ fn candidates(directory: &Path, typed: &[&str]) -> (Vec<String>, String) {
 
 #[test]
 fn kubectl_gets_completions() {
-    let directory = installed();
+    let directory = install_plugin();
     let complete = |typed: &[&str]| candidates(directory.path(), typed);
     assert_eq!(complete(&["sta"]), (vec!["status".into()], ":4".into()));
     let (commands, _) = complete(&["snapshot", ""]);
@@ -49,7 +48,7 @@ fn kubectl_gets_completions() {
 #[test]
 #[ignore = "make test-all: kubectl"]
 fn kubectl_runs_the_plugin() {
-    let (directory, kubectl) = (installed(), tool("kubectl"));
+    let (directory, kubectl) = (install_plugin(), tool("kubectl"));
     let version = run_successfully(with_path(&kubectl, directory.path()).args(["etcdtop", "--version"]));
     assert_eq!(version, format!("etcdtop {}\n", env!("CARGO_PKG_VERSION")));
     let words = run_successfully(with_path(&kubectl, directory.path()).args([

@@ -5,11 +5,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::common::repository::files;
-use crate::common::repository::name;
 use crate::common::repository::units::units;
-use crate::common::run::output_text;
-use crate::common::run::program;
+use crate::common::repository::{files, name};
+use crate::common::run::{output_text, program};
 use crate::support::tools::in_path;
 
 /// The environment and the arguments of a service with one command. `file` are the settings in its environment file.

@@ -1,19 +1,13 @@
 //! Endpoints that are not the client URL of a member: load balancers, tunnels, the gRPC proxy of etcd and its metrics port.
 
-use std::process::Child;
-use std::process::Command;
-use std::process::Stdio;
+use std::process::{Child, Command, Stdio};
 
 use etcdtop::model::Endpoint;
 use etcdtop::sandbox::SandboxOptions;
 
 use crate::common::job::JobHost;
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::ProxyFault;
-use crate::common::proxy::free_port;
-use crate::common::run::json;
-use crate::common::run::run_blocking;
-use crate::common::run::run_with_slow_clock;
+use crate::common::proxy::{FaultProxy, ProxyFault, free_port};
+use crate::common::run::{json, run_blocking, run_with_slow_clock};
 use crate::common::wait_for;
 use crate::support::cluster::TestCluster;
 

@@ -1,21 +1,14 @@
 //! The verdict for clusters with network faults and alarms.
 
 use etcdtop::etcd::ConnectionOptions;
-use etcdtop::model::AlarmKind;
-use etcdtop::model::Bytes;
-use etcdtop::model::Endpoint;
-use etcdtop::model::MemberState;
-use etcdtop::model::VerdictKind;
 use etcdtop::model::cluster::verdict::assess_cluster;
+use etcdtop::model::{AlarmKind, Bytes, Endpoint, MemberState, VerdictKind};
 use etcdtop::sandbox::SandboxOptions;
 
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::ProxyFault;
-use crate::common::run::json;
-use crate::common::run::run;
+use crate::common::proxy::{FaultProxy, ProxyFault};
+use crate::common::run::{json, run};
 use crate::common::watch::PollWatch;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{TestCluster, test_each_version};
 use crate::support::operate::fill;
 
 /// Fills the database up to its quota. On 3.5, etcdtop reads the quota from `/metrics`, and on 3.7 from `Status`.

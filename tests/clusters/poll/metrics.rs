@@ -7,19 +7,15 @@ use std::process::Command;
 
 use etcdtop::diagnose::RuleId;
 use etcdtop::diagnose::signals::all_signals;
-use etcdtop::etcd::ConnectionOptions;
-use etcdtop::etcd::Dialer;
 use etcdtop::etcd::http::HttpConnection;
-use etcdtop::etcd::metrics;
+use etcdtop::etcd::{ConnectionOptions, Dialer, metrics};
 use etcdtop::host::binaries::cache_directory;
 use etcdtop::model::MetricsSample;
 use etcdtop::prometheus::METRICS;
 use etcdtop::sandbox::SandboxOptions;
 use itertools::Itertools;
 
-use crate::common::tables::metrics::MetricRow;
-use crate::common::tables::metrics::TABLE;
-use crate::common::tables::metrics::rows_of;
+use crate::common::tables::metrics::{MetricRow, TABLE, rows_of};
 use crate::common::wait_timeout;
 use crate::support::cluster::TestCluster;
 

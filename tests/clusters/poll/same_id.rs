@@ -4,13 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use etcd_client::Client;
-use etcdtop::model::ClusterEvidence;
-use etcdtop::model::Conflict;
-use etcdtop::ops::AccessMode;
-use etcdtop::ops::confirm;
+use etcdtop::model::{ClusterEvidence, Conflict};
 use etcdtop::ops::lock::ClusterLock;
-use etcdtop::ops::plan::DefragOptions;
-use etcdtop::ops::plan::PlanRequest;
+use etcdtop::ops::plan::{DefragOptions, PlanRequest};
+use etcdtop::ops::{AccessMode, confirm};
 use etcdtop::sandbox::SandboxOptions;
 use etcdtop::snapshot::SnapshotMetadata;
 use rustix::process::Signal;
@@ -19,19 +16,12 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::common::process::send;
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::free_port;
+use crate::common::proxy::{FaultProxy, free_port};
 use crate::common::pty::Pty;
-use crate::common::run::RunOutput;
-use crate::common::run::json;
-use crate::common::run::run_blocking;
-use crate::common::run::run_with;
+use crate::common::run::{RunOutput, json, run_blocking, run_with};
 use crate::common::watch::PollWatch;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::operate::dialer;
-use crate::support::operate::fill;
-use crate::support::operate::plan;
+use crate::support::cluster::{NEWEST, TestCluster};
+use crate::support::operate::{dialer, fill, plan};
 
 /// A single member never connects to its peer URL.
 const PEER: &str = "127.0.0.1:1";

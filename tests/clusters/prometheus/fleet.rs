@@ -8,18 +8,12 @@ use etcdtop::recording::Recording;
 use jiff::Timestamp;
 use serde_json::Value;
 
+use super::{ClusterChoice, SERVERS, read_past, replay_last_hour, start_with};
 use crate::common::pty::Pty;
 use crate::common::recordings::events;
 use crate::common::run::etcdtop;
 use crate::support::cluster::TestCluster;
-use crate::support::series::GeneratedSeries;
-use crate::support::series::MemberMetrics;
-use crate::support::series::ServerKind;
-use super::ClusterChoice;
-use super::SERVERS;
-use super::read_past;
-use super::replay_last_hour;
-use super::start_with;
+use crate::support::series::{GeneratedSeries, MemberMetrics, ServerKind};
 
 const HOSTILE: &str = "x\u{1b}]0;evil\u{7}\u{202e}\\\"} or up{a=\\\"\\\\";
 

@@ -6,17 +6,11 @@ use etcdtop::recording::Recording;
 use itertools::Itertools;
 use jiff::Timestamp;
 
+use super::{ClusterChoice, SERVERS, read_past, replay_last_hour, start_with};
 use crate::common::pty::Pty;
 use crate::common::recordings::events;
 use crate::support::cluster::TestCluster;
-use crate::support::series::GeneratedSeries;
-use crate::support::series::MemberMetrics;
-use crate::support::series::ServerKind;
-use super::ClusterChoice;
-use super::SERVERS;
-use super::read_past;
-use super::replay_last_hour;
-use super::start_with;
+use crate::support::series::{GeneratedSeries, MemberMetrics, ServerKind};
 
 const HOUR: i64 = 3_600;
 /// m2 is down for three scrapes from this time on, in seconds before the end. That is much shorter than a step of a range query.

@@ -1,9 +1,6 @@
 //! Prometheus beside a real cluster: a server that is slow or fails.
 
-use std::io::BufRead;
-use std::io::Write;
 use std::net::TcpListener;
-use std::os::unix::fs::PermissionsExt;
 
 use crate::common::pty::Pty;
 use crate::support::cluster::TestCluster;

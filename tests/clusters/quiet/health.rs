@@ -4,19 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use etcdtop::diagnose::Finding;
-use etcdtop::lab::Load;
-use etcdtop::lab::LoadKind;
+use etcdtop::lab::{Load, LoadKind};
 use etcdtop::model::Severity;
 use etcdtop::sandbox::SandboxOptions;
 
-use crate::common::diagnosis_watch::diagnosis_watch;
-use crate::common::diagnosis_watch::name_of;
-use crate::common::proxy::ProxyFault;
-use crate::common::proxy::peer_proxies;
-use crate::common::run::json;
-use crate::common::run::run_blocking;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
+use crate::common::diagnosis_watch::{diagnosis_watch, name_of};
+use crate::common::proxy::{ProxyFault, peer_proxies};
+use crate::common::run::{json, run_blocking};
+use crate::support::cluster::{TestCluster, test_each_version};
 
 /// Checks 25 views of a healthy cluster under load for findings above a note. `make soak` checks this for longer.
 async fn check_healthy_cluster(version: &str) {

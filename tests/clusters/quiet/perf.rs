@@ -7,17 +7,13 @@ use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::common::job::JobHost;
-use crate::common::job::RunningProgram;
+use crate::common::job::{JobHost, RunningProgram};
 use crate::common::process::send;
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::ProxyFault;
+use crate::common::proxy::{FaultProxy, ProxyFault};
 use crate::common::run::json;
-use crate::common::wait_for;
-use crate::common::wait_for_async;
+use crate::common::{wait_for, wait_for_async};
 use crate::docs::fields::check_documented;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{NEWEST, TestCluster};
 
 const PREFIX: &str = "etcdtop/check-perf/";
 

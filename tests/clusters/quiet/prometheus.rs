@@ -6,22 +6,15 @@ use etcdtop::model::Bytes;
 use etcdtop::recording::Recording;
 use etcdtop::sandbox::SandboxOptions;
 use jiff::Timestamp;
-use serde_json::Value;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::common::pty::Pty;
 use crate::common::recordings::events;
 use crate::common::wait_for;
-use crate::prometheus::ClusterChoice;
-use crate::prometheus::SERVERS;
 use crate::prometheus::fleet::diagnose;
-use crate::prometheus::read_past;
-use crate::prometheus::start_with;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::series::GeneratedSeries;
-use crate::support::series::MetricsServer;
-use crate::support::series::request;
+use crate::prometheus::{ClusterChoice, SERVERS, read_past, start_with};
+use crate::support::cluster::{NEWEST, TestCluster};
+use crate::support::series::{GeneratedSeries, MetricsServer, request};
 
 /// Returns the lowest number of scrapes of any member between two times.
 fn scrapes_between(server: &MetricsServer, from: Timestamp, to: Timestamp) -> usize {

@@ -4,17 +4,13 @@ use std::process::Command;
 
 use etcdtop::sandbox::SandboxOptions;
 use itertools::Itertools;
-use serde_json::Value;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::common::job::JobHost;
-use crate::common::wait_for;
-use crate::common::wait_timeout;
+use crate::common::{wait_for, wait_timeout};
 use crate::diagnose::upgrades::wait_for_version;
 use crate::docs::fields::check_documented;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::binaries;
-use crate::support::cluster::fast_election_args;
+use crate::support::cluster::{TestCluster, binaries, fast_election_args};
 
 const CHECK: [&str; 4] =
     ["upgrade-check", "--command-timeout=60s", "--temp-dir", env!("CARGO_TARGET_TMPDIR")];

@@ -2,28 +2,19 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use etcdtop::sandbox::SandboxOptions;
-use etcdtop::sandbox::free_ports;
-use etcdtop::snapshot::SnapshotMetadata;
-use etcdtop::snapshot::read_snapshot;
-use jiff::SignedDuration;
-use jiff::Timestamp;
+use etcdtop::sandbox::{SandboxOptions, free_ports};
+use etcdtop::snapshot::{SnapshotMetadata, read_snapshot};
+use jiff::{SignedDuration, Timestamp};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::common::bare_command;
-use crate::common::process::install;
-use crate::common::process::is_alive;
-use crate::common::process::send;
+use crate::common::process::{install, is_alive, send};
 use crate::common::pty::Pty;
-use crate::common::run::RunOutput;
-use crate::common::run::json;
-use crate::common::run::run_with;
-use crate::common::wait_for;
+use crate::common::run::{RunOutput, json, run_with};
+use crate::common::{bare_command, wait_for};
 use crate::support::cluster::TestCluster;
 use crate::support::tools::tool;
 

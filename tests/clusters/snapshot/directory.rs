@@ -1,30 +1,17 @@
 //! The snapshot directory on the command line and in the dashboard, with snapshots of a real cluster.
 
-use std::path::Path;
-use std::path::PathBuf;
-use std::process::Command;
-use std::process::Stdio;
-use std::time::Duration;
-use std::time::Instant;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 use etcdtop::snapshot::SnapshotMetadata;
 use rustix::process::Signal;
-use serde_json::Value;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::common::clean_command;
-use crate::common::process::child_with_name;
-use crate::common::process::is_alive;
-use crate::common::process::send;
-use crate::common::process::wait_for_process;
-use crate::common::process::wait_until_stopped;
+use crate::common::process::{child_with_name, is_alive, send, wait_for_process, wait_until_stopped};
 use crate::common::proxy::ProxyFault;
-use crate::common::run::RunOutput;
-use crate::common::run::json as stdout_json;
-use crate::common::run::program;
-use crate::common::run::run_with;
-use crate::common::wait_for;
-use crate::common::wait_timeout;
+use crate::common::run::{RunOutput, json as stdout_json, program, run_with};
+use crate::common::{clean_command, wait_for, wait_timeout};
 use crate::dashboard::operations::OperationTest;
 use crate::support::cluster::TestCluster;
 use crate::support::operate::fill;

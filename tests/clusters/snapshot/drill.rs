@@ -1,29 +1,18 @@
 //! Restore drills: drills that succeed, drills that cannot run, and access to the restored etcd.
 
-use std::path::Path;
-use std::path::PathBuf;
-use std::process::Child;
-use std::process::Stdio;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Stdio};
 
 use etcdtop::drill::ExpectedContents;
 use etcdtop::etcd::Dialer;
 use etcdtop::sandbox::SandboxOptions;
-use etcdtop::snapshot::Snapshot;
-use etcdtop::snapshot::SnapshotMetadata;
-use etcdtop::snapshot::verify_fast;
+use etcdtop::snapshot::{Snapshot, SnapshotMetadata, verify_fast};
 use rustix::process::Signal;
 
-use crate::common::clean_command;
-use crate::common::process::children;
-use crate::common::process::send;
-use crate::common::process::wait_until_stopped;
-use crate::common::run::RunOutput;
-use crate::common::run::program;
-use crate::common::run::run;
-use crate::common::run::run_with;
-use crate::common::wait_for;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::binaries;
+use crate::common::process::{children, send, wait_until_stopped};
+use crate::common::run::{RunOutput, program, run, run_with};
+use crate::common::{clean_command, wait_for};
+use crate::support::cluster::{TestCluster, binaries};
 use crate::support::operate::fill;
 use crate::support::wrapped_etcd::WrappedEtcd;
 

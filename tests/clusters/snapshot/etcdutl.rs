@@ -5,14 +5,10 @@ use std::process::Command;
 
 use etcdtop::host::binaries::TESTED_VERSIONS;
 use etcdtop::sandbox::SandboxOptions;
-use serde_json::Value;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::common::run::json as stdout_json;
-use crate::common::run::run;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::binaries;
+use crate::common::run::{json as stdout_json, run};
+use crate::support::cluster::{NEWEST, TestCluster, binaries};
 
 /// The output of `etcdutl snapshot status`. etcd 3.4 has the command in etcdctl.
 fn etcdutl_status(version: &str, file: &Path) -> Value {

@@ -2,21 +2,17 @@
 
 use std::fs;
 use std::io::Write;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use etcdtop::snapshot::SnapshotMetadata;
 use itertools::Itertools;
 
 use crate::common::bare_command;
-use crate::common::fake::FakeEtcd;
-use crate::common::fake::FakeReplies;
+use crate::common::fake::{FakeEtcd, FakeReplies};
 use crate::common::job::JobHost;
 use crate::common::pty::Pty;
-use crate::common::run::json;
-use crate::common::run::program;
-use crate::common::run::run;
+use crate::common::run::{json, program, run};
 use crate::support::cluster::TestCluster;
 
 const FILE: &[u8] = include_bytes!("../../data/snapshot-3.7.db");

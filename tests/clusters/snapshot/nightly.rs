@@ -4,20 +4,13 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use etcd_client::Client;
-use etcd_client::GetOptions;
-use etcd_client::LeaseGrantOptions;
-use etcd_client::PutOptions;
-use etcd_client::Txn;
-use etcd_client::TxnOp;
-use jiff::SignedDuration;
-use jiff::Timestamp;
+use etcd_client::{Client, GetOptions, LeaseGrantOptions, PutOptions, Txn, TxnOp};
+use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use crate::common::clock::MovedClock;
 use crate::support::cluster::TestCluster;
-use crate::support::restore_hosts::Hosts;
-use crate::support::restore_hosts::NAMESPACE;
+use crate::support::restore_hosts::{Hosts, NAMESPACE};
 
 const CRONTAB: &str = include_str!("../../../assets/cron/etcdtop");
 /// The retention policy in the included cron file. `kept_nights` computes the same result.

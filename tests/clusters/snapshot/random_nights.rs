@@ -5,9 +5,7 @@
 use std::fs;
 use std::path::Path;
 
-use etcd_client::CompactionOptions;
-use etcd_client::DeleteOptions;
-use etcd_client::GetOptions;
+use etcd_client::{CompactionOptions, DeleteOptions, GetOptions};
 use etcdtop::ops::newest_good_snapshot;
 use etcdtop::snapshot::list;
 use fastrand::Rng;

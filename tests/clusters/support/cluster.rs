@@ -1,24 +1,18 @@
 //! Real clusters for tests. If an etcd binary is missing, the error says how to install it.
 
-use std::io::Read;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 use std::sync::Arc;
 
 use etcdtop::host::binaries::Binaries;
-use etcdtop::sandbox::Sandbox;
-use etcdtop::sandbox::SandboxMember;
-use etcdtop::sandbox::SandboxOptions;
+use etcdtop::sandbox::{Sandbox, SandboxMember, SandboxOptions};
 use serde_json::Value;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWriteExt;
 use tokio::sync::OnceCell;
 
+use super::capacity::{Reservation, reserve};
 use crate::common::proxy::FaultProxy;
 use crate::common::run::program;
-use super::capacity::Reservation;
-use super::capacity::reserve;
 
 /// The only version of etcd that `make test` needs.
 pub const NEWEST: &str = "3.7";
@@ -240,7 +234,9 @@ impl TestCluster {
     /// Waits until each member has applied all earlier writes. etcdtop saves the snapshot of a follower, which may lack them.
     /// The health check of etcdctl is a linearizable read on each member. It fails while an alarm is raised.
     pub fn wait_for_followers(&self) {
-        crate::common::wait_for("each member to apply all writes", || self.try_etcdctl(&["endpoint", "health"]).ok());
+        crate::common::wait_for("each member to apply all writes", || {
+            self.try_etcdctl(&["endpoint", "health"]).ok()
+        });
     }
 
     /// The index of a follower. Stopping it causes no election.

@@ -1,15 +1,12 @@
 //! A container for packaging tests: a root directory with the files, owners and permissions of a real host.
 
-use std::os::unix::fs::PermissionsExt;
-use std::os::unix::fs::chown;
-use std::path::Path;
-use std::path::PathBuf;
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::common::run::RunOutput;
-use crate::common::run::program;
+use crate::common::run::{RunOutput, program};
 
 /// A shell script that mounts the system directories into the root directory, changes to it and runs `setpriv`. The first three
 /// arguments are the root directory, the path of etcdtop in it, and the real path of etcdtop. `setpriv` gets the others.

@@ -1,14 +1,11 @@
 //! Adds a learner to a lab cluster.
 
-use std::process::Child;
-use std::process::Command;
-use std::process::Stdio;
+use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
+use super::cluster::{DEFAULT_ARGS, TestCluster};
 use crate::common::proxy::free_port;
-use super::cluster::DEFAULT_ARGS;
-use super::cluster::TestCluster;
 
 /// A learner with the name `m4`. Its etcd process is killed when this is dropped.
 pub struct Learner {

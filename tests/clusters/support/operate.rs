@@ -4,28 +4,18 @@ use std::path::Path;
 
 use etcdtop::etcd::Dialer;
 use etcdtop::model::ClusterEvidence;
-use etcdtop::ops::AccessMode;
-use etcdtop::ops::Engine;
-use etcdtop::ops::EngineTimeouts;
-use etcdtop::ops::OperationEvent;
-use etcdtop::ops::Progress;
-use etcdtop::ops::confirm;
 use etcdtop::ops::engine::live_cluster::LiveCluster;
-use etcdtop::ops::journal::Journal;
-use etcdtop::ops::journal::OperationOutcome;
-use etcdtop::ops::journal::StepOutcome;
-use etcdtop::ops::journal::history;
 use etcdtop::ops::journal::history::OperationHistory;
-use etcdtop::ops::plan::Plan;
-use etcdtop::ops::plan::PlanRequest;
-use etcdtop::ops::plan::planner;
+use etcdtop::ops::journal::{Journal, OperationOutcome, StepOutcome, history};
 use etcdtop::ops::plan::planner::PlanInput;
+use etcdtop::ops::plan::{Plan, PlanRequest, planner};
+use etcdtop::ops::{AccessMode, Engine, EngineTimeouts, OperationEvent, Progress, confirm};
 use etcdtop::poll::PollHandle;
 use tokio::sync::watch;
 
-use crate::common::watch::PollWatch;
 use super::cluster::TestCluster;
 use super::writes::put_unless_full;
+use crate::common::watch::PollWatch;
 
 pub fn dialer(cluster: &TestCluster) -> Dialer {
     Dialer::new(cluster.access().clone(), &cluster.endpoints()).unwrap()

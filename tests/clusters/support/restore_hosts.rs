@@ -7,13 +7,9 @@ use std::process::Output;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::common::clean_command;
-use crate::common::run::program;
-use crate::common::run::run_with;
-use crate::common::wait_for;
-use crate::common::wait_timeout;
-use super::cluster::TestCluster;
-use super::cluster::binaries;
+use super::cluster::{TestCluster, binaries};
+use crate::common::run::{program, run_with};
+use crate::common::{clean_command, wait_for, wait_timeout};
 
 pub const NAMESPACE: &str = "/registry/namespaces/default";
 

@@ -2,21 +2,15 @@
 
 use std::fs;
 
-use etcd_client::Client;
-use etcd_client::PutOptions;
-use etcd_client::Txn;
-use etcd_client::TxnOp;
+use etcd_client::{Client, PutOptions, Txn, TxnOp};
 use etcdtop::sandbox::SandboxOptions;
-use etcdtop::snapshot::SnapshotMetadata;
-use etcdtop::snapshot::read_snapshot;
+use etcdtop::snapshot::{SnapshotMetadata, read_snapshot};
 use itertools::Itertools;
 use tempfile::TempDir;
 
-use crate::common::bare_command;
+use super::cluster::{TestCluster, fast_election_args};
 use crate::common::run::program;
-use crate::common::wait_timeout;
-use super::cluster::TestCluster;
-use super::cluster::fast_election_args;
+use crate::common::{bare_command, wait_timeout};
 
 /// A single member, and the current directory of the commands.
 pub struct SavingHost {

@@ -1,16 +1,13 @@
 //! Generated metrics of etcd, and real servers that store them. The benchmark uses this file too.
 
 use std::fmt::Write as _;
-use std::io::Read;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use etcdtop::lab::LabPrometheus;
-use etcdtop::lab::find_tool;
+use etcdtop::lab::{LabPrometheus, find_tool};
 use etcdtop::sandbox::free_ports;
 use tempfile::TempDir;
 

@@ -2,15 +2,12 @@
 
 use std::fs;
 use std::fs::File;
-use std::process::Child;
-use std::process::Command;
-use std::process::Stdio;
+use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
-use crate::common::wait_for;
-use crate::common::wait_for_async;
 use super::cluster::TestCluster;
+use crate::common::{wait_for, wait_for_async};
 
 const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tools/staging/services/slow_defrag.c");
 

@@ -1,11 +1,10 @@
 //! Stops a defragmentation inside etcd, so that a test can cause a fault in the middle of it.
 
-use etcd_client::Client;
-use etcd_client::SnapshotStreaming;
+use etcd_client::{Client, SnapshotStreaming};
 
+use super::cluster::TestCluster;
 use crate::common::held_call::HeldCall;
 use crate::common::wait_for_async;
-use super::cluster::TestCluster;
 
 /// The member has created its new file, and does not replace the old one until this is dropped.
 ///

@@ -6,8 +6,8 @@ use etcdtop::host::binaries::cache_directory;
 
 /// Panics unless ignored tests are running. So `make test` cannot depend on this tool, even if the machine has it.
 pub fn require_ignored(tool: &str) {
-    let is_rest = std::env::args().any(|arg| arg == "--ignored" || arg == "--include-ignored");
-    assert!(is_rest, "make test has no {tool}: mark this test with #[ignore]");
+    let runs_ignored = std::env::args().any(|arg| arg == "--ignored" || arg == "--include-ignored");
+    assert!(runs_ignored, "make test has no {tool}: mark this test with #[ignore]");
 }
 
 /// Searches for a program in `PATH`.

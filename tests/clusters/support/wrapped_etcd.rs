@@ -6,12 +6,9 @@ use std::os::unix::fs::symlink;
 use itertools::Itertools;
 use tempfile::TempDir;
 
+use super::cluster::{DEFAULT_ARGS, NEWEST, binaries, stable_leader_args};
 use crate::common::process::install;
 use crate::common::pty::Pty;
-use super::cluster::DEFAULT_ARGS;
-use super::cluster::NEWEST;
-use super::cluster::binaries;
-use super::cluster::stable_leader_args;
 
 /// A cache with only the newest etcd, whose programs are started by scripts.
 pub struct WrappedEtcd(TempDir);

@@ -1,13 +1,10 @@
 //! Writes keys, for tests that need data or load.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-use std::time::Instant;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use etcd_client::Client;
-use etcd_client::KvClient;
+use etcd_client::{Client, KvClient};
 use etcdtop::sandbox::Sandbox;
 
 pub async fn client(cluster: &Sandbox) -> Client {

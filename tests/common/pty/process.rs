@@ -1,17 +1,11 @@
 //! Starts a program in a pseudo terminal and reads its output. The programs in `tools/` use this file too.
 
-use std::io::Read;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
-use color_eyre::Report;
-use color_eyre::Result;
-use portable_pty::Child;
-use portable_pty::CommandBuilder;
-use portable_pty::MasterPty;
-use portable_pty::PtySize;
-use portable_pty::native_pty_system;
+use color_eyre::{Report, Result};
+use portable_pty::{Child, CommandBuilder, MasterPty, PtySize, native_pty_system};
 
 /// The program is killed when this is dropped.
 #[allow(dead_code)] // tests and tools read different fields

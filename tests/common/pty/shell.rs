@@ -1,8 +1,7 @@
 //! Starts the dashboard from an interactive shell.
 
+use super::{DETECT_PASTES, Pty};
 use crate::common::run::program;
-use super::DETECT_PASTES;
-use super::Pty;
 
 pub const IGNORED: &str = "this looks like pasted text and is ignored";
 

@@ -1,9 +1,5 @@
 //! Finds the commands of a page and the options in the comments before them.
 
-use std::io::BufRead;
-use std::io::Read;
-use std::os::unix::process::ExitStatusExt;
-
 use super::pages::pages;
 use super::words::split;
 
@@ -123,3 +119,10 @@ pub const STATES: &[&str] = &[
     "tls",
     "tunnel",
 ];
+
+/// The blocks for a state, in the order of pages and lines.
+pub fn blocks_for(state: &str) -> Vec<CommandBlock> {
+    let found: Vec<_> = all().into_iter().filter(|b| b.state.as_deref() == Some(state)).collect();
+    assert!(!found.is_empty(), "no page has a block in the state {state}");
+    found
+}

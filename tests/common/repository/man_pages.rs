@@ -2,10 +2,9 @@
 
 use std::fs;
 
-use crate::common::clean_command;
-use crate::common::run::program;
-use crate::common::run::run_successfully;
 use super::name;
+use crate::common::clean_command;
+use crate::common::run::{program, run_successfully};
 
 pub fn pages() -> Vec<(String, String)> {
     let directory = tempfile::tempdir().unwrap();

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use super::files;
-use super::name;
+use super::{files, name};
 
 /// A unit file. Each setting has its section, name and value.
 pub struct SystemdUnit {

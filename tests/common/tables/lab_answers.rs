@@ -1,65 +1,20 @@
 //! A right and a wrong answer for each scenario. The tests play them, and `docs/reference/scenarios.md` lists them.
 
-use etcdtop::lab::actions::COLOR_KEY;
-use etcdtop::lab::actions::LabAction;
-use etcdtop::lab::actions::LabAction::AddLearner;
-use etcdtop::lab::actions::LabAction::AddVoter;
-use etcdtop::lab::actions::LabAction::CutOff;
-use etcdtop::lab::actions::LabAction::DeleteKey;
-use etcdtop::lab::actions::LabAction::DeleteReports;
-use etcdtop::lab::actions::LabAction::DestroyAllDisks;
-use etcdtop::lab::actions::LabAction::DestroyDisk;
-use etcdtop::lab::actions::LabAction::Diagnose;
-use etcdtop::lab::actions::LabAction::DisarmByHand;
-use etcdtop::lab::actions::LabAction::Elect;
-use etcdtop::lab::actions::LabAction::Kill;
-use etcdtop::lab::actions::LabAction::Put;
-use etcdtop::lab::actions::LabAction::PutKey;
-use etcdtop::lab::actions::LabAction::PutMany;
-use etcdtop::lab::actions::LabAction::RecoverQuorum;
-use etcdtop::lab::actions::LabAction::Remove;
-use etcdtop::lab::actions::LabAction::Renew;
-use etcdtop::lab::actions::LabAction::RepairNetwork;
-use etcdtop::lab::actions::LabAction::Restart;
-use etcdtop::lab::actions::LabAction::Shop;
-use etcdtop::lab::actions::LabAction::ShutDown;
-use etcdtop::lab::actions::LabAction::Start;
-use etcdtop::lab::actions::LabAction::StartAll;
-use etcdtop::lab::actions::LabAction::StartLockHolder;
-use etcdtop::lab::actions::LabAction::StopLockHolder;
-use etcdtop::lab::actions::LabAction::StopOperator;
-use etcdtop::lab::actions::LabAction::StopReader;
-use etcdtop::lab::actions::LabAction::TracePut;
-use etcdtop::lab::actions::LabAction::Upgrade;
-use etcdtop::lab::actions::LabAction::UpgradeCheck;
-use etcdtop::lab::actions::LabAction::WakeConsumer;
-use etcdtop::lab::actions::MemberSlot;
-use etcdtop::lab::actions::MemberSlot::A;
-use etcdtop::lab::actions::MemberSlot::B;
-use etcdtop::lab::actions::MemberSlot::C;
-use etcdtop::lab::actions::PRICE_KEY;
-use etcdtop::lab::actions::SHORT_KEY;
-use etcdtop::lab::actions::ShopRequest;
+use etcdtop::lab::actions::LabAction::{
+    AddLearner, AddVoter, CutOff, DeleteKey, DeleteReports, DestroyAllDisks, DestroyDisk, Diagnose,
+    DisarmByHand, Elect, Kill, Put, PutKey, PutMany, RecoverQuorum, Remove, Renew, RepairNetwork, Restart,
+    Shop, ShutDown, Start, StartAll, StartLockHolder, StopLockHolder, StopOperator, StopReader, TracePut,
+    Upgrade, UpgradeCheck, WakeConsumer,
+};
+use etcdtop::lab::actions::MemberSlot::{A, B, C};
+use etcdtop::lab::actions::{COLOR_KEY, LabAction, MemberSlot, PRICE_KEY, SHORT_KEY, ShopRequest};
 use etcdtop::lab::scenario::Scenario;
 
-use AnswerStep::AddMember;
-use AnswerStep::Compact;
-use AnswerStep::Defragment;
-use AnswerStep::Disarm;
-use AnswerStep::HangLeader;
-use AnswerStep::MoveLeader;
-use AnswerStep::PrintedCommands;
-use AnswerStep::Read;
-use AnswerStep::Recover;
-use AnswerStep::RemoveLearner;
-use AnswerStep::ReplaceMember;
-use AnswerStep::ResumeHung;
-use AnswerStep::RollingDefrag;
-use AnswerStep::RunAction;
-use AnswerStep::Shell;
-use AnswerStep::Snapshot;
-use AnswerStep::TryAction;
-use AnswerStep::WaitForGoal;
+use AnswerStep::{
+    AddMember, Compact, Defragment, Disarm, HangLeader, MoveLeader, PrintedCommands, Read, Recover,
+    RemoveLearner, ReplaceMember, ResumeHung, RollingDefrag, RunAction, Shell, Snapshot, TryAction,
+    WaitForGoal,
+};
 
 /// A key of the dashboard with its plan confirmed, or an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

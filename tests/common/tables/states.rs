@@ -88,19 +88,116 @@ const UNREACHABLE: ClusterState = ClusterState {
 
 pub const STATES: [ClusterState; 16] = [
     HEALTHY,
-    ClusterState { name: "follower-hung", description: "A follower is stopped with SIGSTOP.", suspended: &[Follower], advice: HUNG, ..DEGRADED },
-    ClusterState { name: "follower-down", description: "The process of a follower has ended.", killed: &[Follower], advice: START, ..DEGRADED },
-    ClusterState { name: "leader-hung", description: "The leader is stopped; another member leads.", suspended: &[Leader], advice: HUNG, ..DEGRADED },
-    ClusterState { name: "leader-down", description: "The process of the leader has ended; another member leads.", killed: &[Leader], advice: START, ..DEGRADED },
-    ClusterState { name: "two-hung", description: "Two of three members are stopped.", suspended: &[Follower, OtherFollower], ..QUORUM_LOST },
-    ClusterState { name: "two-down", description: "The processes of two of three members have ended.", killed: &[Leader, Follower], ..QUORUM_LOST },
-    ClusterState { name: "one-hung-one-down", description: "One member is stopped, the process of another has ended.", suspended: &[Leader], killed: &[Follower], ..QUORUM_LOST },
-    ClusterState { name: "all-down", description: "Every process has ended.", killed: &[Leader, Follower, OtherFollower], advice: "nothing listens there: if etcd runs, correct --endpoints", ..UNREACHABLE },
-    ClusterState { name: "all-hung", description: "Every member is stopped.", suspended: &[Leader, Follower, OtherFollower], ..UNREACHABLE },
-    ClusterState { name: "two-hung-one-down", description: "The process of one member has ended, and two members are stopped.", suspended: &[Follower, OtherFollower], killed: &[Leader], ..UNREACHABLE },
-    ClusterState { name: "nospace", description: "The database is full: more was written than the quota allows.", extra_fault: ExtraFault::Full, kind: VerdictKind::ReadOnly, rule: Some(RuleId::AlarmNospace), verdict: "READ-ONLY (NOSPACE)", advice: "R: compact, defragment each member, then disarm the alarm", ..HEALTHY },
-    ClusterState { name: "corrupt", description: "etcd has found different data and raised CORRUPT without naming a member.", extra_fault: ExtraFault::Corrupt, kind: VerdictKind::Corrupt, rule: Some(RuleId::AlarmCorrupt), verdict: "CORRUPT", advice: "H: find the member with different data", ..HEALTHY },
-    ClusterState { name: "unstarted-learner", description: "A learner was added and never started.", extra_fault: ExtraFault::Added { learner: true }, rule: Some(RuleId::Learner), verdict: "HEALTHY", advice: "start it, or remove it", ..HEALTHY },
-    ClusterState { name: "unstarted-voter", description: "A fourth voter was added and never started.", extra_fault: ExtraFault::Added { learner: false }, verdict: "DEGRADED 3/4", advice: "start it, or remove it", ..DEGRADED },
-    ClusterState { name: "unstarted-voter-one-down", description: "A fourth voter was added and never started, and the process of a member has ended.", killed: &[Follower], extra_fault: ExtraFault::Added { learner: false }, verdict: "QUORUM LOST 2 of 4 voters respond", ..QUORUM_LOST },
+    ClusterState {
+        name: "follower-hung",
+        description: "A follower is stopped with SIGSTOP.",
+        suspended: &[Follower],
+        advice: HUNG,
+        ..DEGRADED
+    },
+    ClusterState {
+        name: "follower-down",
+        description: "The process of a follower has ended.",
+        killed: &[Follower],
+        advice: START,
+        ..DEGRADED
+    },
+    ClusterState {
+        name: "leader-hung",
+        description: "The leader is stopped; another member leads.",
+        suspended: &[Leader],
+        advice: HUNG,
+        ..DEGRADED
+    },
+    ClusterState {
+        name: "leader-down",
+        description: "The process of the leader has ended; another member leads.",
+        killed: &[Leader],
+        advice: START,
+        ..DEGRADED
+    },
+    ClusterState {
+        name: "two-hung",
+        description: "Two of three members are stopped.",
+        suspended: &[Follower, OtherFollower],
+        ..QUORUM_LOST
+    },
+    ClusterState {
+        name: "two-down",
+        description: "The processes of two of three members have ended.",
+        killed: &[Leader, Follower],
+        ..QUORUM_LOST
+    },
+    ClusterState {
+        name: "one-hung-one-down",
+        description: "One member is stopped, the process of another has ended.",
+        suspended: &[Leader],
+        killed: &[Follower],
+        ..QUORUM_LOST
+    },
+    ClusterState {
+        name: "all-down",
+        description: "Every process has ended.",
+        killed: &[Leader, Follower, OtherFollower],
+        advice: "nothing listens there: if etcd runs, correct --endpoints",
+        ..UNREACHABLE
+    },
+    ClusterState {
+        name: "all-hung",
+        description: "Every member is stopped.",
+        suspended: &[Leader, Follower, OtherFollower],
+        ..UNREACHABLE
+    },
+    ClusterState {
+        name: "two-hung-one-down",
+        description: "The process of one member has ended, and two members are stopped.",
+        suspended: &[Follower, OtherFollower],
+        killed: &[Leader],
+        ..UNREACHABLE
+    },
+    ClusterState {
+        name: "nospace",
+        description: "The database is full: more was written than the quota allows.",
+        extra_fault: ExtraFault::Full,
+        kind: VerdictKind::ReadOnly,
+        rule: Some(RuleId::AlarmNospace),
+        verdict: "READ-ONLY (NOSPACE)",
+        advice: "R: compact, defragment each member, then disarm the alarm",
+        ..HEALTHY
+    },
+    ClusterState {
+        name: "corrupt",
+        description: "etcd has found different data and raised CORRUPT without naming a member.",
+        extra_fault: ExtraFault::Corrupt,
+        kind: VerdictKind::Corrupt,
+        rule: Some(RuleId::AlarmCorrupt),
+        verdict: "CORRUPT",
+        advice: "H: find the member with different data",
+        ..HEALTHY
+    },
+    ClusterState {
+        name: "unstarted-learner",
+        description: "A learner was added and never started.",
+        extra_fault: ExtraFault::Added { learner: true },
+        rule: Some(RuleId::Learner),
+        verdict: "HEALTHY",
+        advice: "start it, or remove it",
+        ..HEALTHY
+    },
+    ClusterState {
+        name: "unstarted-voter",
+        description: "A fourth voter was added and never started.",
+        extra_fault: ExtraFault::Added { learner: false },
+        verdict: "DEGRADED 3/4",
+        advice: "start it, or remove it",
+        ..DEGRADED
+    },
+    ClusterState {
+        name: "unstarted-voter-one-down",
+        description: "A fourth voter was added and never started, and the process of a member has ended.",
+        killed: &[Follower],
+        extra_fault: ExtraFault::Added { learner: false },
+        verdict: "QUORUM LOST 2 of 4 voters respond",
+        ..QUORUM_LOST
+    },
 ];

@@ -1,10 +1,7 @@
 //! Which settings a command reads, and where it sends a password.
 
-use std::io::BufRead;
-
 use crate::common::pty::Pty;
-use crate::common::run::run;
-use crate::common::run::run_with;
+use crate::common::run::{run, run_with};
 
 #[test]
 fn password_is_not_sent_over_plain_http_beside_https() {

@@ -7,27 +7,19 @@ use std::process::Command;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use etcd_client::proto::PbMember;
-use etcd_client::proto::PbMemberListResponse;
-use etcd_client::proto::PbStatusResponse;
+use etcd_client::proto::{PbMember, PbMemberListResponse, PbStatusResponse};
 use etcdtop::model::text::is_dangerous;
 use etcdtop::recording::Recording;
 use rustix::process::Signal;
-use serde_json::Value;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use crate::common::fake::FakeEtcd;
-use crate::common::fake::FakeReplies;
-use crate::common::fake::header;
+use crate::common::fake::{FakeEtcd, FakeReplies, header};
 use crate::common::job::JobHost;
 use crate::common::process::send;
 use crate::common::pty::Pty;
 use crate::common::recordings::views;
-use crate::common::run::RunOutput;
-use crate::common::run::json as document;
-use crate::common::run::run;
-use crate::common::run::run_with;
+use crate::common::run::{RunOutput, json as document, run, run_with};
 use crate::common::wait_for_async;
 
 /// Text that tries to write to the clipboard, clear the screen, reverse text, start a new line, and run a command.

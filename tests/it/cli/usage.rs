@@ -1,20 +1,14 @@
 //! Help, wrong usage and unreachable clusters: output and exit codes.
 
-use std::io::BufRead;
 use std::process::Stdio;
 
 use etcdtop::cli::Cli;
 use serde_json::Value;
-use tokio::io::AsyncBufReadExt;
 
 use crate::common::clean_command;
 use crate::common::job::JobHost;
 use crate::common::proxy::free_port;
-use crate::common::run::json;
-use crate::common::run::program;
-use crate::common::run::run;
-use crate::common::run::run_blocking;
-use crate::common::run::run_with;
+use crate::common::run::{json, program, run, run_blocking, run_with};
 
 #[test]
 fn wrong_usage_exits_2_and_names_the_argument() {

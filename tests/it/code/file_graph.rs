@@ -7,18 +7,10 @@ use std::path::Path;
 use itertools::Itertools;
 use petgraph::algo::tarjan_scc;
 use petgraph::graphmap::DiGraphMap;
-use syn::Attribute;
-use syn::Expr;
-use syn::ExprMethodCall;
-use syn::ImplItem;
-use syn::ItemImpl;
-use syn::ItemMod;
-use syn::ItemUse;
-use syn::Type;
-use syn::UseTree;
-use syn::Visibility;
-use syn::visit;
 use syn::visit::Visit;
+use syn::{
+    Attribute, Expr, ExprMethodCall, ImplItem, ItemImpl, ItemMod, ItemUse, Type, UseTree, Visibility, visit,
+};
 
 /// `x.rs` and `x/` are one entry. Tests do not count.
 const MAX_ENTRIES: usize = 15;
@@ -198,7 +190,7 @@ impl FileGraph {
         found
     }
 
-    /// The top of `src` has the layers, which `architecture.rs` checks.
+    /// The top of `src` has the layers, which `modules.rs` checks.
     fn crowded_directories(&self) -> Vec<String> {
         let mut crowded = Vec::new();
         for (module, file) in &self.0 {

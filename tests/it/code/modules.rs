@@ -1,8 +1,7 @@
 //! Which module may use which.
 
 use std::fs;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Each module and the modules that it can use. `dashboard` means its files that are not in one of its modules below.
 const MODULES: &[(&str, &str)] = &[

@@ -2,13 +2,9 @@
 
 use rustix::process::Signal;
 
-use crate::common::process::children;
-use crate::common::process::send;
-use crate::common::process::wait_until_stopped;
-use crate::common::pty::DETECT_PASTES;
-use crate::common::pty::Pty;
-use crate::common::pty::shell::IGNORED;
-use crate::common::pty::shell::dashboard_in_shell;
+use crate::common::process::{children, send, wait_until_stopped};
+use crate::common::pty::shell::{IGNORED, dashboard_in_shell};
+use crate::common::pty::{DETECT_PASTES, Pty};
 
 fn dashboard() -> Pty {
     let p = Pty::with_env(80, 24, &["--endpoints", "127.0.0.1:1,127.0.0.1:2,127.0.0.1:3"], &[DETECT_PASTES]);

@@ -1,13 +1,8 @@
 //! Records and replays in a terminal.
 
-use std::os::unix::fs::PermissionsExt;
-
-use etcdtop::dashboard::state::Message;
-
 use crate::common::pty::Pty;
 use crate::common::recordings::STORED;
-use crate::common::recordings::wait_for_exit;
-use crate::common::run::etcdtop;
+use crate::common::run::{etcdtop, wait_for_exit};
 
 #[test]
 fn replay_seeks_and_plays_in_a_terminal() {

@@ -23,7 +23,8 @@ fn only_panic_of_drawing_thread_restores_terminal() {
         panic!("drawing panic");
     }
     let program = std::env::current_exe().unwrap();
-    let args = ["--exact", "--nocapture", "dashboard::terminal::only_panic_of_drawing_thread_restores_terminal"];
+    let args =
+        ["--exact", "--nocapture", "dashboard::terminal::only_panic_of_drawing_thread_restores_terminal"];
     let mut p = Pty::program(80, 24, program.to_str().unwrap(), &args, &[(CHILD, "1")]);
     // Another thread switches to the alternate screen, which hides earlier output.
     p.wait_for("the alternate screen", || p.is_acquired().then_some(()));

@@ -9,9 +9,7 @@ use flate2::write::GzEncoder;
 use itertools::Itertools;
 
 use crate::common::bare_command;
-use crate::common::run::json;
-use crate::common::run::program;
-use crate::common::run::run;
+use crate::common::run::{json, program, run};
 
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/logs");
 

@@ -6,26 +6,16 @@
 use std::io::Read;
 use std::time::Duration;
 
-use etcdtop::diagnose::Diagnoser;
-use etcdtop::diagnose::Finding;
-use etcdtop::diagnose::Sources;
 use etcdtop::diagnose::history::ClusterHistory;
 use etcdtop::diagnose::history::series::calls;
 use etcdtop::diagnose::signals::Subject;
+use etcdtop::diagnose::{Diagnoser, Finding, Sources};
 use etcdtop::etcd::metrics::parse;
-use etcdtop::model::ClusterEvidence;
-use etcdtop::model::ClusterId;
-use etcdtop::model::ClusterView;
-use etcdtop::model::MemberId;
-use etcdtop::model::MemberState;
-use etcdtop::model::MemberStatus;
-use etcdtop::model::MemberView;
-use etcdtop::model::RaftIndex;
-use etcdtop::model::Revision;
-use etcdtop::model::Role;
-use etcdtop::model::Severity;
-use etcdtop::model::Term;
 use etcdtop::model::metrics::GrpcMethod;
+use etcdtop::model::{
+    ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, MemberStatus, MemberView, RaftIndex,
+    Revision, Role, Severity, Term,
+};
 use itertools::Itertools;
 use jiff::Timestamp;
 

@@ -3,8 +3,7 @@
 use clap::error::ErrorKind;
 use etcdtop::cli::Cli;
 
-use crate::common::repository::blocks::all;
-use crate::common::repository::blocks::blocks_of;
+use crate::common::repository::blocks::{all, blocks_of};
 use crate::common::repository::pages::pages;
 use crate::common::repository::words::split;
 

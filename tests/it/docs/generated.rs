@@ -5,8 +5,8 @@ use std::fs;
 use etcdtop::dashboard::state::ActionId;
 use etcdtop::dashboard::state::keymap::ACTIONS;
 
-use crate::code::modules::root;
 use super::sections;
+use crate::code::modules::root;
 
 /// Reads a page of `docs/` and replaces the table that has the same first line as `table`.
 fn with_table(name: &str, table: &str) -> String {
@@ -33,10 +33,7 @@ fn generated_pages_are_current() {
         ("reference/values.md", with_sections("reference/values.md", &sections::values())),
         ("guides/changes.md", with_table("guides/changes.md", &etcdtop::ops::plan::hazards::markdown())),
         ("guides/course.md", with_sections("guides/course.md", &super::lab_pages::course())),
-        (
-            "reference/scenarios.md",
-            with_sections("reference/scenarios.md", &super::lab_pages::scenarios()),
-        ),
+        ("reference/scenarios.md", with_sections("reference/scenarios.md", &super::lab_pages::scenarios())),
         ("reference/messages.md", with_sections("reference/messages.md", &sections::messages())),
         (
             "reference/etcd-settings.md",

@@ -2,9 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::common::repository::pages::directory;
-use crate::common::repository::pages::page;
-use crate::common::repository::pages::pages;
+use crate::common::repository::pages::{directory, page, pages};
 
 #[test]
 fn each_page_is_in_the_index() {

@@ -1,21 +1,14 @@
 //! Generates the scenarios in `docs/reference/scenarios.md` and the lessons in `docs/guides/course.md` from their tables.
 
-use etcdtop::lab::actions::LabAction;
-use etcdtop::lab::actions::SlotAssignment;
-use etcdtop::lab::course::PARTS;
-use etcdtop::lab::course::format_paragraphs;
-use etcdtop::lab::course::lessons;
+use etcdtop::lab::actions::{LabAction, SlotAssignment};
+use etcdtop::lab::course::{PARTS, format_paragraphs, lessons};
 use etcdtop::lab::scenario::Scenario;
 use etcdtop::lab::scenarios::TABLE;
-use etcdtop::lab::texts::CodeSource;
-use etcdtop::lab::texts::DebriefParagraph;
-use etcdtop::lab::texts::ScenarioTexts;
+use etcdtop::lab::texts::{CodeSource, DebriefParagraph, ScenarioTexts};
 use itertools::Itertools;
 
-use crate::common::tables::lab_answers::AnswerStep;
-use crate::common::tables::lab_answers::AnswerStep::RunAction;
-use crate::common::tables::lab_answers::AnswerStep::TryAction;
-use crate::common::tables::lab_answers::answers_of;
+use crate::common::tables::lab_answers::AnswerStep::{RunAction, TryAction};
+use crate::common::tables::lab_answers::{AnswerStep, answers_of};
 
 pub fn scenarios() -> String {
     let mut out = String::new();

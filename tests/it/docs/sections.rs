@@ -1,25 +1,20 @@
 //! Generates the sections of three pages from the tables of rules and values. The dashboard shows the same texts with `e`.
 
-use etcdtop::advice::causes::CauseKind;
-use etcdtop::advice::causes::Remedy;
+use etcdtop::advice::causes::{CauseKind, Remedy};
 use etcdtop::advice::next_step::Reader;
-use etcdtop::diagnose::Direction;
-use etcdtop::diagnose::Onset;
-use etcdtop::diagnose::RULE_GROUPS;
 use etcdtop::diagnose::signals::all_signals;
+use etcdtop::diagnose::{Direction, Onset, RULE_GROUPS};
 use etcdtop::glossary::GLOSSARY;
 use etcdtop::host::log::messages::texts_of;
 use etcdtop::model::ConnectionFlags;
 use etcdtop::model::installation::InstallationKind;
 use etcdtop::model::log::Cause;
-use etcdtop::model::version::known_defects::DEFECTS;
-use etcdtop::model::version::known_defects::Defect;
+use etcdtop::model::version::known_defects::{DEFECTS, Defect};
 use etcdtop::ops::table::StepKind;
 use itertools::Itertools;
 use strum::IntoEnumIterator;
 
-use crate::common::tables::metrics::TABLE;
-use crate::common::tables::metrics::rows_of;
+use crate::common::tables::metrics::{TABLE, rows_of};
 
 /// Lists every rule and the known defects of etcd, for `docs/reference/findings.md`. The list below each rule is written by hand.
 pub fn findings() -> String {

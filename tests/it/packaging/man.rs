@@ -2,9 +2,7 @@
 
 use crate::common::clean_command;
 use crate::common::repository::man_pages::pages;
-use crate::common::run::output_text;
-use crate::common::run::program;
-use crate::common::run::run_successfully;
+use crate::common::run::{output_text, program, run_successfully};
 
 /// The text of a section, unformatted.
 fn section<'a>(page: &'a str, heading: &str) -> &'a str {

@@ -1,16 +1,13 @@
-//! The kubectl plugin: `kubectl etcdtop` runs the same program, and has completions.
+//! The kubectl plugin: `kubectl etcdtop` runs the same program.
 
 use std::path::Path;
 
 use crate::common::clean_command;
-use crate::common::run::installed;
-use crate::common::run::output_text;
-use crate::common::run::program;
-use crate::common::run::run_successfully;
+use crate::common::run::{install_plugin, output_text, program, run_successfully};
 
 #[test]
 fn help_of_the_plugin_names_kubectl() {
-    let directory = installed();
+    let directory = install_plugin();
     let plugin = directory.path().join("kubectl-etcdtop");
     let help = run_successfully(clean_command(&plugin).args(["snapshot", "save", "--help"]));
     assert!(help.contains("Usage: kubectl etcdtop snapshot save"), "{help}");
@@ -25,7 +22,7 @@ fn help_of_the_plugin_names_kubectl() {
 
 #[test]
 fn plugin_output_matches_etcdtop() {
-    let directory = installed();
+    let directory = install_plugin();
     let plugin = directory.path().join("kubectl-etcdtop");
     for args in [&["--version"][..], &["completions", "bash"], &["man"], &["lab", "--list"]] {
         assert_eq!(

@@ -2,16 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::common::repository::all_understood;
-use crate::common::repository::flag;
-use crate::common::repository::is_setting;
-use crate::common::repository::read;
-use crate::common::repository::seconds;
-use crate::common::repository::understood;
-use crate::common::repository::units::SystemdUnit;
-use crate::common::repository::units::expanded;
-use crate::common::repository::units::split_words;
-use crate::common::repository::units::units;
+use crate::common::repository::units::{SystemdUnit, expanded, split_words, units};
+use crate::common::repository::{all_understood, flag, is_setting, read, seconds, understood};
 
 /// The settings in the template of the environment file. They are comments there, which start with `#: `.
 fn template() -> BTreeMap<String, String> {

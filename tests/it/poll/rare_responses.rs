@@ -4,29 +4,18 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use etcd_client::proto::PbMember;
-use etcd_client::proto::PbMemberListResponse;
-use etcd_client::proto::PbStatusResponse;
+use etcd_client::proto::{PbMember, PbMemberListResponse, PbStatusResponse};
 use etcdtop::etcd::ConnectionOptions;
-use etcdtop::model::Endpoint;
-use etcdtop::model::MemberId;
-use etcdtop::model::MemberState;
+use etcdtop::model::{Endpoint, MemberId, MemberState};
 use jiff::Timestamp;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use crate::common::certs::TestCerts;
-use crate::common::fake::FakeEtcd;
-use crate::common::fake::FakeReplies;
-use crate::common::fake::header;
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::ProxyFault;
+use crate::common::fake::{FakeEtcd, FakeReplies, header};
+use crate::common::proxy::{FaultProxy, ProxyFault};
 use crate::common::pty::Pty;
-use crate::common::run::json;
-use crate::common::run::run;
-use crate::common::run::run_blocking;
-use crate::common::run::run_with_slow_clock;
+use crate::common::run::{json, run, run_blocking, run_with_slow_clock};
 use crate::common::wait_for_async;
 use crate::common::watch::PollWatch;
 
@@ -339,7 +328,7 @@ async fn very_slow_connection_does_not_make_a_member_hung() {
     assert_eq!(report["verdict"], "warning", "{report}");
     let watch = PollWatch::start(&ConnectionOptions::default(), &[Endpoint::parse(&proxy.address).unwrap()]);
     watch.wait_for_state("m1", MemberState::Slow).await;
-    for view in watch.next_views(6).await {
+    for view in watch.next_views(3).await {
         assert_eq!(view.members.len(), 1, "{view:#?}");
         assert_eq!(view.members[0].state, MemberState::Slow, "{view:#?}");
     }

@@ -1,27 +1,18 @@
 //! Invalid and unusual responses of `/metrics`: missing, incomplete, huge, slow, hostile, of another member, or with
 //! a wrong clock.
 
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use etcd_client::proto::PbMember;
-use etcd_client::proto::PbMemberListResponse;
-use etcd_client::proto::PbStatusResponse;
-use etcdtop::etcd::ConnectionOptions;
-use etcdtop::etcd::Dialer;
-use etcdtop::model::ConnectionFlags;
-use etcdtop::model::Endpoint;
-use etcdtop::poll::ClusterPoller;
-use etcdtop::poll::PollOptions;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWriteExt;
+use etcd_client::proto::{PbMember, PbMemberListResponse, PbStatusResponse};
+use etcdtop::etcd::{ConnectionOptions, Dialer};
+use etcdtop::model::{ConnectionFlags, Endpoint};
+use etcdtop::poll::{ClusterPoller, PollOptions};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 use crate::common::diagnosis_watch::DiagnosisWatch;
-use crate::common::fake::FakeEtcd;
-use crate::common::fake::FakeReplies;
-use crate::common::fake::header;
+use crate::common::fake::{FakeEtcd, FakeReplies, header};
 use crate::common::job::JobHost;
 use crate::common::wait_timeout;
 

@@ -1,8 +1,6 @@
 //! The recording that is included in the program.
 
-use etcdtop::recording::Cursor;
-use etcdtop::recording::Recording;
-use etcdtop::recording::RecordingEntry;
+use etcdtop::recording::{Cursor, Recording, RecordingEntry};
 use serde_json::Value;
 
 use crate::common::recordings::events;

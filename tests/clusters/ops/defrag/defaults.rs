@@ -5,20 +5,13 @@ use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::cli::headless::leader_name;
-use crate::cli::headless::wait_for_message;
+use crate::cli::headless::{leader_name, wait_for_message};
 use crate::common::held_call::HeldCall;
 use crate::common::job::JobHost;
-use crate::common::process::send;
-use crate::common::process::wait_for_process;
-use crate::common::proxy::FaultProxy;
-use crate::common::proxy::ProxyFault;
-use crate::common::proxy::endpoints_of;
-use crate::common::proxy::free_port;
+use crate::common::process::{send, wait_for_process};
+use crate::common::proxy::{FaultProxy, ProxyFault, endpoints_of, free_port};
 use crate::common::run::json;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::behind_proxies;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{TestCluster, behind_proxies, test_each_version};
 use crate::support::operate::fill;
 
 const NIGHTLY: &[&str] = &["defrag", "--yes", "--rule", "dbFragmented"];

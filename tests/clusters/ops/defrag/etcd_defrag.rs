@@ -4,13 +4,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use etcdtop::lab::Load;
-use etcdtop::lab::LoadKind;
+use etcdtop::lab::{Load, LoadKind};
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::Value;
 
-use crate::common::certs::CertPair;
-use crate::common::certs::TestCerts;
+use crate::common::certs::{CertPair, TestCerts};
 use crate::common::job::JobHost;
 use crate::support::cluster::TestCluster;
 

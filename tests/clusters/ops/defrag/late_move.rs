@@ -8,15 +8,11 @@ use serde_json::Value;
 
 use crate::common::certs::TestCerts;
 use crate::common::held_call::HeldCall;
-use crate::common::job::JobHost;
-use crate::common::job::RunningProgram;
+use crate::common::job::{JobHost, RunningProgram};
 use crate::common::proxy::endpoints_of;
 use crate::common::run::json;
-use crate::common::wait_for_async;
-use crate::common::wait_timeout;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::behind_proxies;
+use crate::common::{wait_for_async, wait_timeout};
+use crate::support::cluster::{NEWEST, TestCluster, behind_proxies};
 use crate::support::operate::fill;
 use crate::support::slow_defragmentation::SlowDefragmentation;
 use crate::support::stalled_defragmentation::StalledDefragmentation;

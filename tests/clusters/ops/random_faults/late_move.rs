@@ -1,7 +1,6 @@
 //! A leader whose defragmentation is unexpectedly slow, so that etcdtop moves the leader during that step.
 
-use std::collections::HashMap;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,11 +8,10 @@ use etcd_client::Client;
 use serde_json::Value;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use crate::support::slow_defragmentation::SlowDefragmentation;
 use super::site::Site;
+use crate::support::slow_defragmentation::SlowDefragmentation;
 
 const STALL: Duration = Duration::from_secs(5);
 /// In seconds. etcdtop moves late only to save a lease.

@@ -1,18 +1,16 @@
 //! Runs one step of a sequence, like a user who confirms every plan that is not blocked.
 
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use etcd_client::AlarmAction;
 use serde_json::Value;
 use tokio::time::timeout_at;
 
-use crate::common::proxy::free_port;
-use super::Operation;
-use super::Step;
 use super::late_move::SlowLeader;
 use super::site::Site;
 use super::writers::DELETED_PREFIX;
+use super::{Operation, Step};
+use crate::common::proxy::free_port;
 
 /// While a command runs, the user checks the quorum and repairs all faults at this interval. A command may wait for that.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(1);

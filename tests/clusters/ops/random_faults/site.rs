@@ -1,28 +1,19 @@
 //! The hosts of a cluster, and the checks. Both use only etcd's own API, and never what etcdtop reports.
 
 use std::collections::HashSet;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use etcd_client::AlarmAction;
-use etcd_client::AlarmOptions;
-use etcd_client::AlarmType;
-use etcd_client::Client;
-use etcd_client::GetOptions;
-use etcd_client::Member;
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client, GetOptions, Member};
 use etcdtop::sandbox::SandboxOptions;
 use futures_util::future::join_all;
 use itertools::Itertools;
-use tokio::time::sleep;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use crate::common::job::JobHost;
-use crate::common::wait_for_async;
-use crate::common::wait_timeout;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::fast_election_args;
 use super::Fault;
 use super::writers::Writers;
+use crate::common::job::JobHost;
+use crate::common::{wait_for_async, wait_timeout};
+use crate::support::cluster::{TestCluster, fast_election_args};
 
 /// A call that times out proves nothing, and is repeated.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,15 +1,12 @@
 //! One client for each member. Each writes new keys, and remembers what etcd has acknowledged.
 
-use std::collections::BTreeMap;
-use std::collections::HashSet;
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use etcd_client::Client;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// `delete` gets this prefix.
 pub const DELETED_PREFIX: &str = "a/";

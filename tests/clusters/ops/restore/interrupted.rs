@@ -5,15 +5,11 @@ use std::fs;
 use etcdtop::sandbox::SandboxOptions;
 use rustix::process::Signal;
 
+use super::{POD, RestoreHost, restore_directories, retry};
 use crate::common::process::compile_library;
 use crate::common::pty::Pty;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{NEWEST, TestCluster};
 use crate::support::restore_hosts::NAMESPACE;
-use super::POD;
-use super::RestoreHost;
-use super::restore_directories;
-use super::retry;
 
 const PODS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 const READY: &str = "the new data is ready, but not in place";

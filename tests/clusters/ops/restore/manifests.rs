@@ -2,9 +2,7 @@
 
 use std::fs;
 
-use super::ALONE;
-use super::POD;
-use super::RestoreHost;
+use super::{ALONE, POD, RestoreHost};
 
 const NAME: &str = "    - --name=m1\n";
 

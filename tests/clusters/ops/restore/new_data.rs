@@ -2,27 +2,20 @@
 
 use std::fs;
 
-use etcd_client::AlarmAction;
-use etcd_client::AlarmType;
-use etcd_client::Client;
+use etcd_client::{AlarmAction, AlarmType, Client};
 use etcdtop::advice::installation::Procedure;
 use etcdtop::advice::next_step::NextStep;
 use etcdtop::model::ConnectionFlags;
-use etcdtop::model::installation::Installation;
-use etcdtop::model::installation::InstallationKind;
+use etcdtop::model::installation::{Installation, InstallationKind};
 use serde_json::json;
 use strum::IntoEnumIterator;
 
-use crate::common::run::json;
-use crate::common::run::run_with;
+use super::single_member::SingleMember;
+use super::{ALONE, POD, RestoreHost, etcdutl};
+use crate::common::run::{json, run_with};
 use crate::support::cluster::NEWEST;
 use crate::support::operate::fill;
 use crate::support::restore_hosts::NAMESPACE;
-use super::ALONE;
-use super::POD;
-use super::RestoreHost;
-use super::etcdutl;
-use super::single_member::SingleMember;
 
 async fn connect(member: &SingleMember) -> Client {
     Client::connect([member.cluster.endpoints_text()], None).await.unwrap()

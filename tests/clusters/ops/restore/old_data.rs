@@ -4,21 +4,14 @@ use std::fs;
 use std::path::Path;
 
 use etcdtop::sandbox::SandboxOptions;
-use rustix::fs::XattrFlags;
-use rustix::fs::getxattr;
-use rustix::fs::setxattr;
+use rustix::fs::{XattrFlags, getxattr, setxattr};
 use rustix::process::Signal;
 
+use super::single_member::SingleMember;
+use super::{POD, RestoreHost, restore_directories, retry};
 use crate::common::process::compile_library;
 use crate::common::run::run_with;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use crate::support::cluster::test_each_version;
-use super::POD;
-use super::RestoreHost;
-use super::restore_directories;
-use super::retry;
-use super::single_member::SingleMember;
+use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_of_one_member_does_not_split_a_cluster_of_three() {

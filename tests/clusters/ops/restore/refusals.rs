@@ -3,20 +3,12 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use rustix::fs::FlockOperation;
-use rustix::fs::flock;
+use rustix::fs::{FlockOperation, flock};
 use rustix::process::geteuid;
 
-use crate::common::clean_command;
-use crate::common::no_directory;
-use crate::common::run::RunOutput;
-use crate::common::run::program;
-use crate::common::run::run_with;
-use super::ALONE;
-use super::POD;
-use super::RestoreHost;
-use super::restore_directories;
-use super::set_mode;
+use super::{ALONE, POD, RestoreHost, restore_directories, set_mode};
+use crate::common::run::{RunOutput, program, run_with};
+use crate::common::{clean_command, no_directory};
 
 /// Runs the command of a refusal. It must not need quotes.
 fn follow(host: &RestoreHost, refusal: &RunOutput, more: &str) -> RunOutput {

@@ -5,14 +5,10 @@ use std::process::Output;
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::Value;
 
-use crate::common::clean_command;
-use crate::common::run::json;
-use crate::common::run::program;
-use crate::common::wait_timeout;
-use crate::support::cluster::NEWEST;
-use crate::support::cluster::TestCluster;
-use super::RestoreHost;
-use super::retry;
+use super::{RestoreHost, retry};
+use crate::common::run::{json, program};
+use crate::common::{clean_command, wait_timeout};
+use crate::support::cluster::{NEWEST, TestCluster};
 
 pub struct SingleMember {
     pub cluster: TestCluster,
