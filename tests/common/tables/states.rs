@@ -179,7 +179,7 @@ pub const STATES: [ClusterState; 16] = [
         name: "unstarted-learner",
         description: "A learner was added and never started.",
         extra_fault: ExtraFault::Added { learner: true },
-        rule: Some(RuleId::Learner),
+        rule: Some(RuleId::MemberNotServing),
         verdict: "HEALTHY",
         advice: "start it, or remove it",
         ..HEALTHY

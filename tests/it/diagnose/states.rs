@@ -1,6 +1,6 @@
 //! The verdict and the first finding for recordings of real clusters. `tools/scripts/record-states` makes them.
 
-use etcdtop::diagnose::{Diagnoser, Diagnosis, Sources};
+use etcdtop::diagnose::{Diagnoser, Sources};
 use etcdtop::recording::Recording;
 
 use crate::common::recordings::views;
@@ -15,26 +15,24 @@ pub fn table() -> String {
     table
 }
 
-fn last_diagnosis(recording: &Recording) -> Diagnosis {
-    let mut diagnoser = Diagnoser::default();
-    let mut last = None;
-    for view in views(recording) {
-        last = Some(diagnoser.follow(&view, &Sources::default()));
-    }
-    last.unwrap()
-}
-
 #[test]
 fn each_recorded_state_has_its_verdict_and_first_finding() {
-    let mut wrong = Vec::new();
     for version in ["3.4", "3.5", "3.6", "3.7"] {
         for state in &STATES {
-            let diagnosis = last_diagnosis(&Recording::open(&state.recording(version)).unwrap());
-            let found = (diagnosis.verdict.kind, diagnosis.findings.first().map(|finding| finding.key.rule));
-            if found != (state.kind, state.rule) {
-                wrong.push(format!("{} on {version}: {found:?}", state.name));
+            let views = views(&Recording::open(&state.recording(version)).unwrap());
+            let (last, earlier) = views.split_last().unwrap();
+            let mut diagnoser = Diagnoser::default();
+            for view in earlier {
+                diagnoser.follow(view, &Sources::default());
             }
+            let diagnosis = diagnoser.follow(last, &Sources::default());
+            let rule = diagnosis.findings.first().map(|finding| finding.key.rule);
+            assert_eq!(
+                (diagnosis.verdict.kind, rule, last.responding_voter_count()),
+                (state.kind, state.rule, 3 - state.suspended.len() - state.killed.len()),
+                "{} on {version}",
+                state.name
+            );
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
 }
