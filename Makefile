@@ -52,7 +52,7 @@ test: rust ## run cargo test, and each operation, screen and promise on the newe
 	@tools/scripts/run-tests test
 
 test-guards: rust ## run the tests of data, quorum and secrets that are slow, or need test hosts or an older etcd; needs Debian and root
-	@$(call fetch-during,all,$(CARGO) test --locked --lib --test clusters --test hosts --no-run)
+	@$(call fetch-during,all,$(CARGO) test --locked --lib --test it --test clusters --test hosts --no-run)
 	@tools/scripts/fetch-hosts-tools hosts
 	@tools/scripts/run-tests test-guards
 
@@ -76,7 +76,7 @@ test-kubernetes: dist ## run the tests on a real kubeadm control plane; needs De
 test-dist: dist ## install, run and remove the files of make dist on old and empty systems; needs Debian and root
 	@tools/scripts/fetch-tools etcd-3.7
 	@tools/scripts/fetch-hosts-tools dist
-	@$(CARGO) test --locked --test hosts -- --ignored dist::
+	@$(CARGO) test --locked --test hosts -- --ignored --test-threads=2 dist::
 
 # With --all-targets, cargo leaves out the targets that have `test = false`, even if they are named.
 lint: rust ## check formatting and lints, also of the fuzz targets

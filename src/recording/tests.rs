@@ -67,7 +67,7 @@ fn cursor_can_seek_to_any_record() {
 fn incomplete_file_is_read_to_its_end() {
     let entries = &SAMPLE[..12];
     let bytes = encode(entries);
-    let mut cuts = Vec::from_iter(0..frame::first_line().len());
+    let mut cuts = (0..frame::first_line().len()).collect::<Vec<_>>();
     let mut start = cuts.len();
     // All cuts inside a payload are alike.
     while let Some(header) = frame::RecordHeader::read(&bytes[start..]) {

@@ -1,7 +1,7 @@
 //! Tests on real etcd. `make test` fetches it and runs them.
 //!
-//! A test with `#[ignore]` is slow, or needs root, an older etcd or another tool. `make test-all` runs all of these,
-//! and `.ci/run` runs those in `guards.txt`.
+//! A test with `#[ignore]` is slow, or needs root, an older etcd or another tool. Its reason names
+//! the make target that runs it: `make test-guards` or `make test-all`.
 
 #![allow(clippy::unwrap_used)] // the panic of `unwrap` names the line of the test
 

@@ -123,7 +123,7 @@ impl System {
 }
 
 #[test]
-#[ignore = "make test-dist"]
+#[ignore = "make test-dist: packages"]
 fn deb_works_on_debian() {
     let system = System::start("cp -a /tools/debian/. .");
     let install = format!("apt-get install -y --reinstall /packages/etcdtop_{VERSION}-1_amd64.deb");
@@ -140,7 +140,7 @@ fn deb_works_on_debian() {
 }
 
 #[test]
-#[ignore = "make test-dist"]
+#[ignore = "make test-dist: packages"]
 fn rpm_works_with_glibc_2_17() {
     let system = System::with_busybox("cp -a /tools/glibc-2.17/x86_64-conda-linux-gnu/sysroot/. .");
     let dynamic =
@@ -167,7 +167,7 @@ fn rpm_works_with_glibc_2_17() {
 }
 
 #[test]
-#[ignore = "make test-dist"]
+#[ignore = "make test-dist: packages"]
 fn install_script_works_with_only_busybox_and_refuses_a_changed_archive() {
     let system = System::with_busybox("");
     let changed = system.try_run(
@@ -191,7 +191,7 @@ fn install_script_works_with_only_busybox_and_refuses_a_changed_archive() {
 }
 
 #[test]
-#[ignore = "make test-dist"]
+#[ignore = "make test-dist: packages"]
 fn arm64_program_works_under_qemu() {
     let system = System::with_busybox("cp /tools/qemu-user-static/root/usr/bin/qemu-aarch64-static .");
     system.run(&format!("tar -xzf /packages/etcdtop-{VERSION}-aarch64-unknown-linux-gnu.tar.gz -C /tmp"));
@@ -199,7 +199,7 @@ fn arm64_program_works_under_qemu() {
 }
 
 #[test]
-#[ignore = "make test-dist"]
+#[ignore = "make test-dist: packages"]
 fn files_of_the_release_agree_with_each_other() {
     let file = |name: &str| repository_file("target/packages").join(name);
     let sums = fs::read_to_string(file("SHA256SUMS")).unwrap();

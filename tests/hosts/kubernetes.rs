@@ -17,13 +17,13 @@ use crate::{column, wait_for};
 const MIB: u64 = 1 << 20;
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn one_node_is_detected_and_has_only_notes_at_rest() {
     check_detection_at_rest(&ControlPlane::start(1).nodes);
 }
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn three_nodes_have_only_notes_after_the_join_and_after_an_upgrade() {
     let control_plane = ControlPlane::start(3);
     check_detection_at_rest(&control_plane.nodes);
@@ -32,31 +32,31 @@ fn three_nodes_have_only_notes_after_the_join_and_after_an_upgrade() {
 }
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn cron_jobs_do_their_work_on_one_node() {
     check_cron_jobs(&ControlPlane::start(1).nodes);
 }
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn cron_jobs_do_their_work_on_three_nodes() {
     check_cron_jobs(&ControlPlane::start(3).nodes);
 }
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn restore_of_one_node_brings_back_the_old_objects() {
     check_restore(&ControlPlane::start(1).nodes);
 }
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn restore_of_three_nodes_brings_back_the_old_objects() {
     check_restore(&ControlPlane::start(3).nodes);
 }
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn kubeconfig_is_enough_on_a_laptop() {
     let control_plane = ControlPlane::start(3);
     let (nodes, laptop) = (&control_plane.nodes, &control_plane.start_laptop());
@@ -67,7 +67,7 @@ fn kubeconfig_is_enough_on_a_laptop() {
 }
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn stateful_set_is_repaired_as_printed_after_a_lost_quorum_and_after_lost_data() {
     let control_plane = ControlPlane::start(3);
     let (nodes, laptop) = (&control_plane.nodes, &control_plane.start_laptop());
@@ -77,26 +77,26 @@ fn stateful_set_is_repaired_as_printed_after_a_lost_quorum_and_after_lost_data()
 }
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn real_clients_are_named_only_on_evidence() {
     writers::check_writers(&ControlPlane::start(3).nodes);
 }
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn deleted_namespace_comes_back_with_its_data() {
     namespace::check_deleted_namespace(&ControlPlane::start(3).nodes);
 }
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn prometheus_scrapes_each_member_and_keeps_a_stopped_one() {
     prometheus::check_scrape(&ControlPlane::start(3).nodes);
 }
 
 /// Follows the comment in `assets/kubernetes/secret/kustomization.yaml`.
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn cron_job_without_root_saves_a_snapshot_in_its_volume() {
     let control_plane = ControlPlane::start(1);
     let node = &control_plane.nodes[0];
@@ -120,7 +120,7 @@ fn cron_job_without_root_saves_a_snapshot_in_its_volume() {
 }
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn expired_certificate_and_damaged_wal_are_repaired_as_printed() {
     let control_plane = ControlPlane::start(1);
     let node = &control_plane.nodes[0];
@@ -160,7 +160,7 @@ fn expired_certificate_and_damaged_wal_are_repaired_as_printed() {
 }
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn members_of_three_nodes_are_repaired_as_printed() {
     let control_plane = ControlPlane::start(3);
     let [cp1, _, cp3] = control_plane.nodes.as_slice() else { unreachable!() };
@@ -199,7 +199,7 @@ fn members_of_three_nodes_are_repaired_as_printed() {
 }
 
 #[test]
-#[ignore = "needs Kubernetes: make test-kubernetes"]
+#[ignore = "make test-kubernetes: Kubernetes"]
 fn quorum_of_three_nodes_is_recovered_and_the_others_join_as_printed() {
     let control_plane = ControlPlane::start(3);
     let (cp1, others) = control_plane.nodes.split_first().unwrap();

@@ -55,7 +55,7 @@ fn wait_for_within<T>(limit: Duration, what: &str, mut check: impl FnMut() -> Re
         match check() {
             Ok(value) => return value,
             Err(state) => {
-                assert!(Instant::now() < deadline, "timed out after {limit:?} waiting for {what}: {state}")
+                assert!(Instant::now() < deadline, "timed out after {limit:?} waiting for {what}: {state}");
             }
         }
         // Each check starts processes, which must not take the CPU from the servers.

@@ -57,7 +57,7 @@ fn expect_key_in_e3(host: &Host) {
 }
 
 #[test]
-#[ignore = "needs downloads and cgroup v1: make test-kubernetes"]
+#[ignore = "make test-kubernetes: downloads and cgroup v1"]
 fn member_of_compose_is_repaired_beside_an_equal_project() {
     let cluster = engine_hosts();
     let host = &cluster.hosts[0];
@@ -104,7 +104,7 @@ fn member_of_compose_is_repaired_beside_an_equal_project() {
 }
 
 #[test]
-#[ignore = "needs downloads and cgroup v1: make test-kubernetes"]
+#[ignore = "make test-kubernetes: downloads and cgroup v1"]
 fn member_under_podman_is_repaired_and_gets_new_clusters() {
     let cluster = engine_hosts();
     let host = &cluster.hosts[0];
@@ -150,7 +150,7 @@ fn check_new_clusters(host: &Host, name: &str, flags: &str, [stop, start]: [&str
 }
 
 #[test]
-#[ignore = "needs downloads and cgroup v1: make test-kubernetes"]
+#[ignore = "make test-kubernetes: downloads and cgroup v1"]
 fn container_gets_a_new_cluster_from_its_data_and_from_a_snapshot() {
     let cluster = engine_hosts();
     let host = &cluster.hosts[0];
@@ -180,7 +180,7 @@ fn systemd_hosts() -> EtcdHosts {
 }
 
 #[test]
-#[ignore = "needs systemd in /usr and cgroup v1: make test-kubernetes"]
+#[ignore = "make test-kubernetes: systemd in /usr and cgroup v1"]
 fn member_under_real_systemd_gets_a_new_cluster_from_its_data_and_from_a_snapshot() {
     let cluster = systemd_hosts();
     let [m1, m2, m3] = &cluster.hosts;
@@ -196,7 +196,7 @@ fn member_under_real_systemd_gets_a_new_cluster_from_its_data_and_from_a_snapsho
 }
 
 #[test]
-#[ignore = "needs systemd in /usr and cgroup v1: make test-kubernetes"]
+#[ignore = "make test-kubernetes: systemd in /usr and cgroup v1"]
 fn member_under_real_systemd_is_repaired_from_its_journal() {
     let cluster = systemd_hosts();
     let m3 = &cluster.hosts[2];
@@ -219,7 +219,7 @@ fn member_under_real_systemd_is_repaired_from_its_journal() {
 }
 
 #[test]
-#[ignore = "needs downloads and cgroup v1: make test-kubernetes"]
+#[ignore = "make test-kubernetes: downloads and cgroup v1"]
 fn watchdog_of_systemd_is_found_in_the_journal() {
     crate::allow_slow_programs();
     let mut cluster = EtcdHosts::start_on(with_cgroups, "", 1);

@@ -11,7 +11,7 @@ mod code;
 mod dashboard;
 mod diagnose;
 mod docs;
-mod host_settings;
+mod host;
 mod journal;
 mod packaging;
 mod poll;

@@ -36,15 +36,13 @@ use tokio::time::{Instant, timeout};
 
 use crate::common::run::program;
 use crate::common::tables::lab_answers::{AnswerStep, answers_of};
-use crate::common::{XDG_DIRECTORIES, bare_command};
+use crate::common::{XDG_DIRECTORIES, bare_command, wait_timeout};
 use crate::support::capacity::reserve;
 use crate::support::cluster::{NEWEST, binaries};
 
 /// The number of scenarios that run at the same time. Each one has three members.
 const JOBS: usize = 3;
-/// Timeout for a symptom or a goal. Long enough for a busy machine.
-const STEP_TIMEOUT: Duration = Duration::from_secs(180);
-/// How long to repeat a plan that is refused. On a busy machine a member may not respond for a moment.
+/// How long to wait for the checks of a plan to pass. The step before it may have started a member or an election.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to check that a wrong answer does not solve the scenario.
 const WRONG_ANSWER_TIME: Duration = Duration::from_secs(7);
@@ -240,7 +238,7 @@ impl ScenarioPlayer {
         what: &str,
         is_done: impl FnMut(&CoachView) -> bool,
     ) -> Result<CoachView, String> {
-        let waited = timeout(STEP_TIMEOUT, self.coach.wait_for(is_done)).await;
+        let waited = timeout(wait_timeout(), self.coach.wait_for(is_done)).await;
         match waited.map(|coach| coach.map(|c| c.clone())) {
             Ok(Ok(coach)) => Ok(coach),
             Ok(Err(_)) => Err("the lab has ended".into()),
@@ -301,7 +299,7 @@ impl ScenarioPlayer {
             AnswerStep::WaitForGoal => {
                 self.steps += 1;
                 let (steps, mut progress) = (self.steps, self.session.progress.clone());
-                let waited = timeout(STEP_TIMEOUT, progress.wait_for(|p| p.finished_steps >= steps)).await;
+                let waited = timeout(wait_timeout(), progress.wait_for(|p| p.finished_steps >= steps)).await;
                 return waited.map(drop).map_err(|_| {
                     let coach = describe_coach(&self.coach.borrow());
                     format!("the goal of step {steps} is not reached: {coach}")
@@ -362,7 +360,7 @@ impl ScenarioPlayer {
             return plan.await;
         }
         // The plan itself waits for the learner without a limit.
-        let both = timeout(STEP_TIMEOUT, try_join(plan, self.start_learner())).await;
+        let both = timeout(wait_timeout(), try_join(plan, self.start_learner())).await;
         both.map_err(|_| format!("timed out: {}", describe_coach(&self.coach.borrow())))?.map(drop)
     }
 
@@ -389,7 +387,7 @@ impl ScenarioPlayer {
     }
 
     async fn run_printed_commands(&self) -> Result<(), String> {
-        let deadline = Instant::now() + STEP_TIMEOUT;
+        let deadline = Instant::now() + wait_timeout();
         while Instant::now() < deadline {
             let text = self.run_in_shell("").await?;
             if text.contains(&format!("Step {} of", self.steps + 1)) {
@@ -423,7 +421,7 @@ impl ScenarioPlayer {
             self.run_action(action).await?;
             let changed =
                 views.wait_for(|view| view.member(id).is_some_and(|m| m.state.is_healthy() == is_healthy));
-            if timeout(STEP_TIMEOUT, changed).await.is_err() {
+            if timeout(wait_timeout(), changed).await.is_err() {
                 return Err(format!("after the lesson, this has no effect: {}", choice.title));
             }
         }
@@ -438,7 +436,7 @@ impl ScenarioPlayer {
         let mut progress = self.session.progress.clone();
         let before = progress.borrow().finished_actions;
         self.session.run_action(choice);
-        match timeout(STEP_TIMEOUT, progress.wait_for(|p| p.finished_actions > before)).await {
+        match timeout(wait_timeout(), progress.wait_for(|p| p.finished_actions > before)).await {
             Ok(Ok(progress)) if progress.refused.is_none() => {}
             Ok(Ok(progress)) => {
                 return Err(format!("refused: {}", progress.refused.as_deref().unwrap_or_default()));
@@ -452,7 +450,7 @@ impl ScenarioPlayer {
         let is_down = |view: &Arc<ClusterEvidence>| {
             view.members.iter().any(|m| m.name.raw() == name && !m.state.is_responding())
         };
-        let view = self.poll.handle().refresh(PollScope::Status, STEP_TIMEOUT, is_down).await;
+        let view = self.poll.handle().refresh(PollScope::Status, wait_timeout(), is_down).await;
         view.map(drop).ok_or_else(|| format!("{name} was stopped and still responds"))
     }
 
@@ -473,7 +471,7 @@ impl ScenarioPlayer {
         let running = launch(Box::pin(running).await.map_err(|e| e.to_string())?, EngineTimeouts::default());
         // If the sender of stop requests were dropped, the operation would stop.
         let (mut events, _progress, _stop) = (running.events, running.progress, running.stop);
-        while timeout(STEP_TIMEOUT, events.recv())
+        while timeout(wait_timeout(), events.recv())
             .await
             .map_err(|_| "the operation makes no progress")?
             .is_some()

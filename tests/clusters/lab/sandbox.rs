@@ -21,11 +21,11 @@ use super::{directories, lab_processes};
 use crate::common::process::members;
 use crate::common::pty::Pty;
 use crate::common::run::program;
+use crate::common::wait_timeout;
 use crate::support::capacity::{reserve, reserve_blocking};
 use crate::support::cluster::NEWEST;
 use crate::support::wrapped_etcd::WrappedEtcd;
 
-const TIMEOUT: Duration = Duration::from_secs(180);
 const RANDOM_ACTIONS: usize = 20;
 
 async fn start(members: usize, version: &str) -> (LabSession, ClusterPoller) {
@@ -63,7 +63,7 @@ async fn run(
         choice.is_some()
     });
     drop(
-        timeout(TIMEOUT, offered)
+        timeout(wait_timeout(), offered)
             .await
             .unwrap_or_else(|error| panic!("the menu does not have the action: {error}"))
             .unwrap(),
@@ -72,7 +72,7 @@ async fn run(
     session.coach.borrow().all_choices().for_each(check_command);
     println!("{}", choice.title);
     session.run_action(choice);
-    let finished = timeout(TIMEOUT, progress.wait_for(|now| now.finished_actions > before)).await;
+    let finished = timeout(wait_timeout(), progress.wait_for(|now| now.finished_actions > before)).await;
     finished.unwrap_or_else(|error| panic!("the action does not finish: {error}")).unwrap().refused.clone()
 }
 
@@ -84,7 +84,8 @@ async fn run_offered(session: &LabSession, action: LabAction) {
 
 async fn wait_for_verdict(poller: &ClusterPoller, kind: VerdictKind) {
     let mut views = poller.views();
-    let is_reached = timeout(TIMEOUT, views.wait_for(|view| assess_cluster(view).kind == kind)).await.is_ok();
+    let is_reached =
+        timeout(wait_timeout(), views.wait_for(|view| assess_cluster(view).kind == kind)).await.is_ok();
     assert!(is_reached, "not {kind:?}: {:?}", assess_cluster(&views.borrow()));
 }
 
@@ -149,7 +150,7 @@ async fn check_random_actions(members: usize, version: &str, first: Option<LabAc
     run_offered(&session, LabAction::RepairAll).await;
     let mut coach = session.coach.clone();
     drop(
-        timeout(TIMEOUT, coach.wait_for(|view| view.choices.is_empty()))
+        timeout(wait_timeout(), coach.wait_for(|view| view.choices.is_empty()))
             .await
             .unwrap_or_else(|error| panic!("a fault is left: {error}")),
     );
@@ -210,7 +211,7 @@ async fn sandbox_follows_a_compaction_and_a_new_member_of_another_client() {
     let event = coach.wait_for(
         |view| matches!(&view.diagram, Some(Diagram::Reads(reads)) if reads[0].watch.revision().is_some()),
     );
-    drop(timeout(TIMEOUT, event).await.expect("the watch gets no event"));
+    drop(timeout(wait_timeout(), event).await.expect("the watch gets no event"));
 
     run_offered(&session, LabAction::Show(DiagramKind::Write)).await;
     let url = format!("http://127.0.0.1:{}", free_ports(1).unwrap()[0]);
@@ -220,14 +221,14 @@ async fn sandbox_follows_a_compaction_and_a_new_member_of_another_client() {
         let options = etcd_client::MemberAddOptions::new().with_is_learner();
         let id = client.member_add([url.clone()], Some(options)).await.unwrap().member().unwrap().id();
         let offered = coach.wait_for(|view| view.all_choices().any(|choice| *choice == join));
-        drop(timeout(TIMEOUT, offered).await.expect("the menu does not have the new member"));
+        drop(timeout(wait_timeout(), offered).await.expect("the menu does not have the new member"));
         run_offered(&session, LabAction::RepairAll).await;
         let joined = coach.wait_for(|view| view.choices.is_empty());
-        drop(timeout(TIMEOUT, joined).await.expect("the new member is not healthy"));
+        drop(timeout(wait_timeout(), joined).await.expect("the new member is not healthy"));
         let traced = coach.wait_for(
             |view| matches!(&view.diagram, Some(Diagram::Write(write)) if write.members.len() == 2),
         );
-        drop(timeout(TIMEOUT, traced).await.expect("the diagram does not have the new member"));
+        drop(timeout(wait_timeout(), traced).await.expect("the diagram does not have the new member"));
         if round == 1 {
             run_offered(&session, LabAction::FillQuota).await;
             run_offered(&session, LabAction::FreeSpace).await;

@@ -233,7 +233,7 @@ fn jobs_run_on_tainted_control_planes() {
 }
 
 #[test]
-#[ignore = "make test-all: kubectl"]
+#[ignore = "make test-guards: kubectl"]
 fn containers_have_minimal_rights() {
     for cronjob in cronjobs(base()).into_iter().chain(cronjobs(secret())) {
         assert_eq!(pod(cronjob)["automountServiceAccountToken"], false);
@@ -259,7 +259,7 @@ fn containers_have_minimal_rights() {
 
 /// The jobs need three files of kubeadm. They must not have the key of the authority.
 #[test]
-#[ignore = "make test-all: kubectl"]
+#[ignore = "make test-guards: kubectl"]
 fn base_mounts_only_three_kubeadm_files() {
     for cronjob in cronjobs(base()) {
         assert_eq!(pod(cronjob)["hostNetwork"], true);

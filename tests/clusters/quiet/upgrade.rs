@@ -110,7 +110,7 @@ async fn expect(host: &JobHost, flags: &[&str], code: i32, names: &str) -> Value
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: older etcd"]
+#[ignore = "make test-guards: older etcd"]
 async fn member_from_before_a_restore_is_named_until_it_is_repaired() {
     let (mut cluster, host) = start(1).await;
     expect(&host, &[], 2, "patch_too_old no_backup").await;
@@ -156,7 +156,7 @@ async fn member_that_was_upgraded_before_the_repair_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: older etcd"]
+#[ignore = "make test-guards: older etcd"]
 async fn promoted_learners_are_named_until_they_are_repaired() {
     let (mut cluster, host) = start(1).await;
     for expected in ["patch_too_old no_backup", "patch_too_old no_backup role_changes"] {
@@ -208,7 +208,7 @@ async fn promoted_learners_are_named_until_they_are_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: older etcd"]
+#[ignore = "make test-guards: older etcd"]
 async fn v2_keys_are_named_until_they_are_deleted() {
     let (mut cluster, host) = start(1).await;
     let v2 = |cluster: &TestCluster, args: &[&str]| {

@@ -128,7 +128,7 @@ async fn second_directory_holds_the_fullest_copy_and_the_latest_two() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: rclone"]
+#[ignore = "make test-guards: rclone"]
 async fn remote_holds_the_fullest_copy_and_the_latest_two() {
     let host = SavingHost::new().await;
     std::os::unix::fs::symlink(tool("rclone"), host.directory.path().join("rclone")).unwrap();

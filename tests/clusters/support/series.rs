@@ -162,7 +162,7 @@ impl MetricsServer {
 fn wait_for_import(url: &str, samples: usize) {
     let export =
         "GET /api/v1/export/csv?format=__value__&start=1&end=4000000000&match%5B%5D=%7B__name__!%3D%22%22%7D";
-    let deadline = Instant::now() + Duration::from_secs(600);
+    let deadline = Instant::now() + Duration::from_secs(600); // the benchmarks import 5,000 clusters;
     loop {
         let found = request(url, export, "").lines().count();
         // The index of each day can be later than the samples.

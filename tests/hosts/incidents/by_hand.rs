@@ -126,7 +126,6 @@ fn torn_transaction_is_reverted_with_bbolt_and_no_key_is_lost() {
 }
 
 #[test]
-#[ignore = "make test-all: variant"]
 fn new_member_is_told_to_move_its_separate_wal_too() {
     let cluster = stopped_cluster();
     let [m1, m2, _] = &cluster.hosts;

@@ -5,7 +5,7 @@ use crate::host::downloaded;
 use crate::wait_for;
 
 #[test]
-#[ignore = "needs kubeadm: make test-kubernetes"]
+#[ignore = "make test-kubernetes: kubeadm"]
 fn expired_server_and_peer_certificates_are_renewed_as_printed() {
     crate::allow_slow_programs();
     let cluster = EtcdHosts::start_on(|host| host.program(downloaded("kubernetes/bin/kubeadm")), "", 0);

@@ -144,7 +144,7 @@ async fn wait_for_turn(args: &[&str]) {
 
 /// A host that reaches only its own member cannot renew the lock while that member is defragmented.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: slow"]
+#[ignore = "make test-guards: slow"]
 async fn lock_outlasts_the_stall_of_a_hidden_follower_and_the_next_host_waits() {
     let (cluster, advertised) = behind_proxies(SandboxOptions::default()).await;
     let leader = leader_name(&cluster);

@@ -127,7 +127,7 @@ async fn leader_stays_if_the_flag_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: root"]
+#[ignore = "make test-guards: root"]
 async fn leader_stays_if_a_certificate_authenticates_without_a_password() {
     let certs = TestCerts::new();
     let cluster =

@@ -79,7 +79,7 @@ async fn restore_with_wal_directory(version: &str) {
     assert_eq!(fs::read_dir(member.host.path(&old)).unwrap().count(), 1);
 }
 
-test_each_version!(separate_wal_directory_is_replaced_too, restore_with_wal_directory);
+test_each_version!(separate_wal_directory_is_replaced_too, restore_with_wal_directory, guard);
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-guards: slow"]
@@ -123,7 +123,7 @@ fn wal_directory_of_a_static_pod_is_found_on_the_host() {
 
 /// The kernel stores the label also without SELinux.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: root"]
+#[ignore = "make test-guards: root"]
 async fn new_data_gets_the_selinux_labels_of_the_old_data() {
     const LABELS: [&str; 2] = ["system_u:object_r:container_file_t:s0\0", "system_u:object_r:var_lib_t:s0\0"];
     let label = |path: &Path| {

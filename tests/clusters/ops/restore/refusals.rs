@@ -111,7 +111,7 @@ fn run_after_mount(host: &RestoreHost, script: &str, flags: &str) -> (Option<i32
 }
 
 #[test]
-#[ignore = "make test-all: user namespaces"]
+#[ignore = "make test-guards: user namespaces"]
 fn only_a_real_lack_of_space_refuses_a_restore() {
     let host = RestoreHost::without_cluster();
     for (size, code, says) in
@@ -128,7 +128,7 @@ fn only_a_real_lack_of_space_refuses_a_restore() {
 }
 
 #[test]
-#[ignore = "make test-all: user namespaces"]
+#[ignore = "make test-guards: user namespaces"]
 fn dry_run_finds_manifests_that_cannot_be_moved() {
     let host = RestoreHost::without_cluster();
     fs::write(host.path("etcd.yaml"), POD.replace("HOST_PATH", host.path("data").to_str().unwrap())).unwrap();
