@@ -15,7 +15,7 @@ use rustix::process::Signal;
 
 use crate::common::process::{child_with_name, children, is_alive, members, send};
 use crate::common::pty::Pty;
-use crate::common::{clean_command, wait_for};
+use crate::common::{clean_command, wait_for, wait_timeout};
 use crate::support::capacity::{Reservation, reserve_blocking};
 use crate::support::cluster::TestCluster;
 use crate::support::wrapped_etcd::WrappedEtcd;
@@ -222,7 +222,7 @@ fn round_trips_mark_only_the_slow_member() {
     let mut p = etcd.pty(120, 40, &["lab", "slow-member", "--seed", "0"], &[]);
     p.wait("hints left");
     p.keys("2");
-    p.wait_until("a warning only at the second value", |screen| {
+    p.wait_within(3 * wait_timeout(), "a warning only at the second value", |screen| {
         let row = screen.lines().find(|row| row.contains("round trip p99")).unwrap_or_default();
         let before_mark = row.split('▲').next().unwrap_or_default();
         let values = before_mark.split(' ').filter(|word| ["ms", "s"].contains(word)).count();

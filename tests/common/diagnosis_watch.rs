@@ -25,6 +25,8 @@ pub struct DiagnosisWatch {
     pub ended: Vec<Finding>,
     pub view: Arc<ClusterEvidence>,
     signals: Vec<Reading>,
+    /// A test raises this for a state that needs more than 40 s by design.
+    pub timeout: Duration,
 }
 
 impl DiagnosisWatch {
@@ -51,6 +53,7 @@ impl DiagnosisWatch {
             ended: Vec::new(),
             view: Arc::default(),
             signals: Vec::new(),
+            timeout: wait_timeout(),
         }
     }
 
@@ -88,7 +91,7 @@ impl DiagnosisWatch {
     }
 
     pub async fn wait_until(&mut self, what: &str, is_reached: impl Fn(&Self) -> bool) {
-        let deadline = Instant::now() + wait_timeout();
+        let deadline = Instant::now() + self.timeout;
         while !is_reached(self) {
             assert!(Instant::now() < deadline, "timed out waiting for {what}: {:#?}", self.findings);
             self.next_view().await;
@@ -101,7 +104,7 @@ impl DiagnosisWatch {
             rule.parse::<RuleId>().is_ok() || all_signals().any(|s| s.name == rule),
             "no rule or signal {rule}"
         );
-        let deadline = Instant::now() + wait_timeout();
+        let deadline = Instant::now() + self.timeout;
         loop {
             self.next_view().await;
             if let Some(f) = self.findings.iter().find(|f| name_of(f) == rule && is_expected(f)) {
@@ -117,7 +120,7 @@ impl DiagnosisWatch {
 
     /// Polls until the rule has no finding.
     pub async fn wait_resolved(&mut self, rule: &str) {
-        let deadline = Instant::now() + wait_timeout();
+        let deadline = Instant::now() + self.timeout;
         while self.findings.iter().any(|f| name_of(f) == rule) {
             self.next_view().await;
             assert!(Instant::now() < deadline, "{rule} still has a finding: {:#?}", self.findings);
@@ -126,7 +129,7 @@ impl DiagnosisWatch {
 
     /// Polls until all members are healthy and have metrics.
     pub async fn wait_healthy(&mut self) -> Arc<ClusterEvidence> {
-        let deadline = Instant::now() + wait_timeout();
+        let deadline = Instant::now() + self.timeout;
         loop {
             let view = self.next_view().await;
             let is_ready = |m: &etcdtop::model::MemberView| m.state.is_healthy() && m.metrics.is_some();

@@ -226,7 +226,12 @@ impl Pty {
 
     /// Waits until `check` returns true for the screen. `what` is for the error message.
     pub fn wait_until(&self, what: &str, check: impl Fn(&str) -> bool) -> String {
-        let deadline = Instant::now() + wait_timeout();
+        self.wait_within(wait_timeout(), what, check)
+    }
+
+    /// Like [`Self::wait_until`], for a state that needs more than 40 s by design.
+    pub fn wait_within(&self, limit: Duration, what: &str, check: impl Fn(&str) -> bool) -> String {
+        let deadline = Instant::now() + limit;
         loop {
             let has_ended = self.process.reader.is_finished();
             let screen = self.screen();

@@ -161,6 +161,8 @@ async fn burst_ends_and_its_values_agree_with_prometheus_and_etcdctl() {
         json["data"]["result"][0]["value"][1].as_str()?.parse().ok()
     };
     let mut watch = diagnosis_watch(&cluster);
+    // Both rates cover 30 s, and begin only when the reads are steady.
+    watch.timeout *= 2;
     watch.wait_healthy().await;
     let mut client = client(&cluster).await;
     puts(&client, 16, 1, 1 << 20).await;

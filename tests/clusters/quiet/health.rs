@@ -48,6 +48,8 @@ async fn only_the_slow_peer_connections_are_found() {
     let cluster = TestCluster::start(SandboxOptions { peers, ..SandboxOptions::default() }).await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
+    // etcd measures a round trip only every 30 s, and a finding needs several.
+    diagnosis_watch.timeout *= 3;
     // The proxy delays requests and responses.
     proxies[2].set(ProxyFault::Delay(Duration::from_millis(100)));
     let is_about_m3 = |f: &Finding| f.severity == Severity::Warning && f.line().contains("m3");

@@ -272,7 +272,12 @@ async fn invalid_snapshot_stream_is_an_error() {
     let digest = |bytes: &[u8]| ring::digest::digest(&ring::digest::SHA256, bytes).as_ref().to_vec();
     let (chunk, other) = (vec![7_u8; 32 << 10], vec![8_u8; 32 << 10]);
     let with_snapshot = |snapshot| FakeReplies { snapshot, ..replies() };
+    // The checksum is right, and the file opens. Only the verification of its pages finds the damage.
+    let stored = include_bytes!("../../data/snapshot-3.6.db");
+    let mut damaged = stored[..stored.len() - 32].to_vec();
+    damaged[5 * 4096] ^= 1;
     let cases = [
+        (with_snapshot(vec![damaged.clone(), digest(&damaged)]), "an invalid database"),
         (with_snapshot(vec![]), "without its checksum"),
         (with_snapshot(vec![chunk.clone(), other.clone()]), "without its checksum"),
         (with_snapshot(vec![chunk.clone(), digest(&other)]), "does not match what the member sent"),
