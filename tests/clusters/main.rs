@@ -3,7 +3,7 @@
 //! A test with `#[ignore]` is slow, or needs root, an older etcd or another tool. Its reason names
 //! the make target that runs it: `make test-guards` or `make test-all`.
 
-#![allow(clippy::unwrap_used)] // the panic of `unwrap` names the line of the test
+#![allow(clippy::unwrap_used, clippy::expect_used)] // their panic names the line of the test
 
 #[path = "../common/mod.rs"]
 mod common;
