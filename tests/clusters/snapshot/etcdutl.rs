@@ -130,36 +130,6 @@ async fn fill_all_buckets(cluster: &TestCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: slow"]
-async fn million_changes_are_counted_as_in_etcdutl() {
-    const PUTS: usize = 1_000_000;
-    let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
-    let mut tasks = tokio::task::JoinSet::new();
-    for worker in 0..8_usize {
-        let endpoint = cluster.endpoints_text();
-        tasks.spawn(async move {
-            let mut client = etcd_client::Client::connect([endpoint], None).await.unwrap();
-            for batch in (worker..PUTS / 100).step_by(8) {
-                let key = |i: usize| format!("/k/{:05}", (batch * 7_919 + i) % 10_000);
-                let puts: Vec<_> =
-                    (0..100).map(|i| etcd_client::TxnOp::put(key(i), format!("{batch}"), None)).collect();
-                client.txn(etcd_client::Txn::new().and_then(puts)).await.unwrap();
-            }
-        });
-    }
-    while let Some(done) = tasks.join_next().await {
-        done.unwrap();
-    }
-    cluster.etcdctl(&["del", "--prefix", "/k/000"]);
-    let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join("million.db");
-    cluster.etcdctl(&["snapshot", "save", file.to_str().unwrap()]);
-    let status = check_snapshot(&file, &TESTED_VERSIONS, "a million changes");
-    assert_eq!(status["totalKey"], json!(9_900), "{status}");
-    assert!(status["totalEntries"].as_u64().unwrap() > PUTS as u64, "{status}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-all: older etcd"]
 async fn status_of_3_4_snapshots_is_the_same_as_of_etcdutl() {
     check_release("3.4").await;
@@ -356,5 +326,40 @@ fn verify_finds_damage_that_etcdutl_misses() {
     println!("missed by etcdutl: {missed:?}");
     for what in ["a byte of a value", "the checksum", "no checksum"] {
         assert!(missed.contains(&what), "{missed:?}");
+    }
+}
+
+/// The writes, the restores and the drill use all cores.
+mod quiet {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "make test-all: slow"]
+    async fn million_changes_are_counted_as_in_etcdutl() {
+        const PUTS: usize = 1_000_000;
+        let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
+        let mut tasks = tokio::task::JoinSet::new();
+        for worker in 0..8_usize {
+            let endpoint = cluster.endpoints_text();
+            tasks.spawn(async move {
+                let mut client = etcd_client::Client::connect([endpoint], None).await.unwrap();
+                for batch in (worker..PUTS / 100).step_by(8) {
+                    let key = |i: usize| format!("/k/{:05}", (batch * 7_919 + i) % 10_000);
+                    let puts: Vec<_> =
+                        (0..100).map(|i| etcd_client::TxnOp::put(key(i), format!("{batch}"), None)).collect();
+                    client.txn(etcd_client::Txn::new().and_then(puts)).await.unwrap();
+                }
+            });
+        }
+        while let Some(done) = tasks.join_next().await {
+            done.unwrap();
+        }
+        cluster.etcdctl(&["del", "--prefix", "/k/000"]);
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("million.db");
+        cluster.etcdctl(&["snapshot", "save", file.to_str().unwrap()]);
+        let status = check_snapshot(&file, &TESTED_VERSIONS, "a million changes");
+        assert_eq!(status["totalKey"], json!(9_900), "{status}");
+        assert!(status["totalEntries"].as_u64().unwrap() > PUTS as u64, "{status}");
     }
 }
