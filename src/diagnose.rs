@@ -26,8 +26,10 @@ pub use finding::life::{Episode, Life, LifeStage};
 pub use finding::measurement::{Direction, Measurement, Unit};
 pub use finding::statement::{MemberGroup, NamedMember, Part, Statement};
 pub use finding::{Finding, FindingKey, Layer, MemberKey, Onset, Pane, RuleId, SizeThreshold};
+pub use finding::{FindingKind, Hazard, OutageRole};
 pub use recent::{RecentEvent, list_recent_events};
 pub use rules::RULE_GROUPS;
+pub use tracker::changes::FindingChange;
 pub use verdict::summary;
 
 #[cfg(test)]

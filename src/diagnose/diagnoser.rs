@@ -7,12 +7,13 @@ use itertools::Itertools;
 use jiff::{SignedDuration, Timestamp};
 
 use super::evidence::{Evidence, Sources};
-use super::finding::Finding;
+use super::finding::{Finding, FindingKey};
 use super::history::ClusterHistory;
 use super::incident::{combine, fold_ended_outages, merge};
 use super::readings::{Reading, ReadingCache, read_signals};
 use super::rules::all_rules;
 use super::tracker::FindingTracker;
+use super::tracker::changes::{FindingChange, ReportedFindings};
 use super::verdict::{final_verdict, verdict};
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, Verdict};
@@ -24,6 +25,8 @@ const JUST_ENDED: Duration = Duration::from_secs(5 * 60);
 #[derive(Clone, Debug)]
 pub struct Diagnosis {
     pub verdict: Verdict,
+    /// The findings that the reason of the verdict quotes.
+    pub reasons: Vec<FindingKey>,
     /// The findings that have not ended. The worst is first.
     pub findings: Vec<Finding>,
     /// The findings that have ended in the last hour. They do not count for the verdict.
@@ -57,6 +60,7 @@ pub struct Diagnoser {
     pub history: ClusterHistory,
     readings: ReadingCache,
     tracker: FindingTracker,
+    reported: ReportedFindings,
 }
 
 impl Diagnoser {
@@ -87,12 +91,8 @@ impl Diagnoser {
         let mut found = run_rules(&input);
         self.tracker.delay(&mut found, &input);
         let findings = track(&mut self.tracker, found, &input);
-        Diagnosis {
-            verdict: verdict(view, &findings),
-            findings,
-            ended: merge(view, self.tracker.ended()),
-            signals,
-        }
+        let (verdict, reasons) = verdict(view, &findings);
+        Diagnosis { verdict, reasons, findings, ended: merge(view, self.tracker.ended()), signals }
     }
 
     /// Diagnoses the last view, which must be in the history.
@@ -102,18 +102,18 @@ impl Diagnoser {
         let input = Evidence { view, history: &self.history, sources, signals: &signals };
         let mut tracker = self.tracker.clone();
         let findings = track(&mut tracker, run_rules(&input), &input);
-        Diagnosis {
-            verdict: final_verdict(view, &findings),
-            findings,
-            ended: merge(view, tracker.ended()),
-            signals,
-        }
+        let (verdict, reasons) = final_verdict(view, &findings);
+        Diagnosis { verdict, reasons, findings, ended: merge(view, tracker.ended()), signals }
     }
 
-    /// Returns the newest state of a finding of an earlier view, also if another problem hides it now.
-    /// The result is `None` for advice, which has no end.
-    pub fn follow_up(&self, finding: &Finding) -> Option<Finding> {
-        self.tracker.follow_up(finding)
+    /// Returns what has started, changed and ended since the last call, the ends first.
+    /// `findings` are those of the last [`Self::follow`]. Only those with `is_wanted` are reported.
+    pub(crate) fn take_changes(
+        &mut self,
+        findings: &[Finding],
+        is_wanted: fn(&Finding) -> bool,
+    ) -> Vec<(FindingChange, Finding)> {
+        self.reported.update(&self.tracker, findings, is_wanted)
     }
 
     /// Returns the problems that planned work or a worse problem hides. Plans still warn of them.

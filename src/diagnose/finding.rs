@@ -1,5 +1,7 @@
 //! Problems that a rule found: what is wrong, where, the evidence, and the next step.
 
+mod hazard;
+mod kind;
 pub mod life;
 pub mod measurement;
 mod member_key;
@@ -8,6 +10,8 @@ pub mod statement;
 use itertools::Itertools;
 use jiff::Timestamp;
 
+pub use self::hazard::Hazard;
+pub use self::kind::{FindingKind, OutageRole};
 use self::life::{Life, LifeStage};
 use self::measurement::Measurement;
 pub use self::member_key::MemberKey;
@@ -16,9 +20,9 @@ use crate::advice::next_step::NextStep;
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::Cause;
 use crate::model::units::{age, time_between};
-use crate::model::{MemberId, Severity};
+use crate::model::{AlarmKind, ClusterView, Conflict, MemberId, MemberView, Severity};
 
-/// Names the kind of a finding.
+/// Names the rule of a finding.
 /// JSON and the documentation use these names in snake case, so they must not change.
 ///
 /// `Interrupted`, `Prometheus`, `Recording` and `Settings` have no rule.
@@ -89,40 +93,6 @@ impl RuleId {
     pub fn as_str(self) -> &'static str {
         self.into()
     }
-
-    /// Returns whether the cluster commits nothing, or does not respond at all.
-    pub const fn is_outage(self) -> bool {
-        matches!(self, Self::Unreachable | Self::QuorumLost | Self::NoLeader)
-    }
-
-    /// Returns whether its notes are about how the cluster is set up, and not about its state now.
-    const fn is_about_setup(self) -> bool {
-        matches!(
-            self,
-            Self::ApiServerSetting
-                | Self::NoBackup
-                | Self::QuotaSetting
-                | Self::SettingUnfit
-                | Self::TlsSetting
-                | Self::VoterCount
-        )
-    }
-
-    /// Returns the first layer that such a problem disturbs.
-    const fn layer(self) -> Option<Layer> {
-        match self {
-            Self::LocalMemberDown | Self::RestartLoop | Self::PeerCertificateWrong | Self::PeerPortClosed => {
-                Some(Layer::Process)
-            }
-            Self::Unreachable
-            | Self::QuorumLost
-            | Self::NoLeader
-            | Self::MemberNotServing
-            | Self::MemberDefragmented => Some(Layer::Raft),
-            Self::AlarmCorrupt | Self::AlarmNospace => Some(Layer::Requests),
-            _ => None,
-        }
-    }
 }
 
 /// The order from cause to effect.
@@ -186,6 +156,8 @@ pub enum SizeThreshold {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
     pub key: FindingKey,
+    pub kind: FindingKind,
+    pub role: Option<OutageRole>,
     pub severity: Severity,
     /// The problem with its values, in one line.
     pub statement: Statement,
@@ -198,13 +170,14 @@ pub struct Finding {
     pub evidence: Vec<String>,
     /// The cause, in the terms of the table of log messages.
     pub cause: Option<Cause>,
+    /// The contradiction in the polls that it reports. The verdict can have the same line.
+    pub conflict: Option<Conflict>,
     /// `None` if it is neither the cause nor the effect of delays.
     pub layer: Option<Layer>,
     /// The highest severity that it can explain in the layers after its own.
     pub explains_up_to: Option<Severity>,
     /// The problem has lasted since this time, or longer.
     pub since: Option<Timestamp>,
-    pub onset: Onset,
     /// Whether it is advice that needs no action today. Screens only count it.
     pub can_wait: bool,
     pub life: Life,
@@ -241,6 +214,8 @@ impl Finding {
         let statement = statement.into();
         Self {
             key,
+            kind: FindingKind::Other,
+            role: None,
             severity,
             past_statement: statement.clone(),
             statement,
@@ -249,11 +224,11 @@ impl Finding {
             pane: Pane::Explanation,
             evidence: Vec::new(),
             cause: None,
-            layer: rule.layer(),
+            conflict: None,
+            layer: None,
             explains_up_to: Some(if severity > Severity::Note { Severity::Critical } else { severity }),
             since: None,
-            onset: Onset::Immediate,
-            can_wait: severity == Severity::Note && rule.is_about_setup(),
+            can_wait: false,
             life: Life::default(),
             signal: None,
             members: member.map(MemberKey::Id).into_iter().collect(),
@@ -296,19 +271,48 @@ impl Finding {
         self.merged.extend_from_slice(part.parts());
     }
 
-    /// Returns whether an authority has expired, so that no certificate of it is valid.
-    pub(crate) fn is_expired_authority(&self) -> bool {
-        self.key.rule == RuleId::CertificateExpires && self.cause == Some(Cause::PeerCertificateInvalid)
+    /// Returns whether the cluster commits nothing, or does not respond at all.
+    pub(crate) fn is_outage(&self) -> bool {
+        self.role == Some(OutageRole::Outage)
+    }
+
+    /// Returns whether it says that the cluster or a member does not serve.
+    pub(crate) const fn is_unavailability(&self) -> bool {
+        matches!(self.role, Some(OutageRole::Outage | OutageRole::MissingMember))
+    }
+
+    pub(crate) const fn is_member_down(&self) -> bool {
+        matches!(self.role, Some(OutageRole::MissingMember | OutageRole::LocalCause))
+    }
+
+    /// Returns whether members or the cluster fail. Other critical findings, such as slow disks or failing
+    /// requests, can be a consequence of the problem that an operation repairs.
+    pub(crate) fn is_failure(&self) -> bool {
+        self.role.is_some() && !self.is_alternative() || self.kind == FindingKind::Alarm(AlarmKind::Corrupt)
     }
 
     /// Returns whether it is another way out of the incident of an earlier finding.
     pub fn is_alternative(&self) -> bool {
-        self.key.rule == RuleId::QuorumRecovery
+        self.role == Some(OutageRole::LastResort)
     }
 
     /// Returns whether it only says that another tool defragments one member.
     pub(crate) fn is_single_defragmentation(&self) -> bool {
-        self.key.rule == RuleId::MemberDefragmented && self.members.len() < 2
+        self.kind == FindingKind::Defragmentation && self.members.len() < 2
+    }
+
+    /// Returns whether it is about each of `members`. An empty list gives false.
+    pub(crate) fn is_about_all(&self, members: &[MemberKey]) -> bool {
+        !members.is_empty() && members.iter().all(|m| self.members.contains(m))
+    }
+
+    pub(crate) fn is_about_any(&self, members: &[MemberKey]) -> bool {
+        members.iter().any(|m| self.members.contains(m))
+    }
+
+    /// Returns the rows of [`Self::members`].
+    pub(crate) fn rows<'a>(&self, view: &'a ClusterView) -> Vec<&'a MemberView> {
+        view.members.iter().filter(|m| self.members.contains(&MemberKey::of(m))).collect()
     }
 
     /// Returns whether it is more than a note.
@@ -318,7 +322,7 @@ impl Finding {
 
     /// Returns whether it comes from a signal or a log, which know their own times.
     pub(crate) const fn has_own_times(&self) -> bool {
-        matches!(self.key.rule, RuleId::UnusualSignal | RuleId::LogWarning)
+        matches!(self.kind, FindingKind::Signal | FindingKind::Log)
     }
 
     /// Returns whether it has a start and an end. Advice and totals without a time only disappear.

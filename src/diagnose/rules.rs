@@ -1,7 +1,8 @@
 //! The rules. Each is a pure function of the evidence and the signals, and reads no other rule.
 //!
 //! A rule is an entry in `RULES` of its file and a variant of `RuleId`.
-//! The dashboard and `docs/reference/findings.md` use the texts and the chart of that entry.
+//! The tracker, the incident, plans, screens and `docs/reference/findings.md` read that entry, and name no
+//! rule.
 
 mod data;
 mod keys;
@@ -17,6 +18,7 @@ mod unusual;
 mod versions;
 
 use self::rule::Rule;
+use super::finding::Finding;
 
 /// The rules of one file, and their heading in `docs/reference/findings.md`.
 #[derive(Debug)]
@@ -54,4 +56,11 @@ pub static RULE_GROUPS: &[RuleGroup] = &[
 
 pub(super) fn all_rules() -> impl Iterator<Item = &'static Rule> {
     RULE_GROUPS.iter().flat_map(|group| group.rules)
+}
+
+impl Finding {
+    /// Returns the row of its rule.
+    pub(crate) fn rule(&self) -> &'static Rule {
+        all_rules().find(|rule| rule.id == self.key.rule).unwrap_or(&Rule::DEFAULT)
+    }
 }

@@ -395,7 +395,7 @@ fn tls_error_is_one_finding_with_its_remedy() {
 fn only_defragmentation_by_another_client_is_a_warning() {
     let view = with_state(clean(), 1, MemberState::Defragmenting, "being defragmented for 3 s");
     let found = diagnosed(&view);
-    assert_eq!(verdict(&view, &found).reason, "m2 does not respond: another client defragments it");
+    assert_eq!(verdict(&view, &found).0.reason, "m2 does not respond: another client defragments it");
     let ours = Sources { defragmented_by_us: view.members[1].id, ..Sources::default() };
     assert_eq!(findings_after(&view, &ClusterHistory::default(), ours), []);
 }
@@ -406,7 +406,7 @@ fn response_slower_than_the_election_timeout_is_a_finding() {
     let took = |millis| {
         let mut view = with_state(clean(), 1, MemberState::Slow, "Status took long");
         view.members[1].latency = Some(Duration::from_millis(millis));
-        verdict(&view, &diagnosed(&view)).kind
+        verdict(&view, &diagnosed(&view)).0.kind
     };
     assert_eq!((took(700), took(1_500)), (VerdictKind::Healthy, VerdictKind::Warning));
 }
@@ -418,7 +418,7 @@ fn running_removed_member_is_reported() {
     let found = diagnosed(&view);
     let removed = found.iter().find(|f| f.key.rule.as_str() == "stray_endpoint").unwrap();
     assert_eq!(removed.next.to_string(), "stop it, and remove it from --endpoints");
-    assert_eq!(verdict(&view, &found).kind, VerdictKind::Warning);
+    assert_eq!(verdict(&view, &found).0.kind, VerdictKind::Warning);
 }
 
 /// The dashboard must have a key for every action of a finding.

@@ -1,6 +1,7 @@
 //! Follows findings from their start to their end.
 
 mod absence;
+pub mod changes;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +11,6 @@ use jiff::{SignedDuration, Timestamp};
 use self::absence::{AbsenceReason, explain_absence};
 use super::evidence::Evidence;
 use super::finding::life::{Episode, Life, LifeStage};
-use super::finding::statement::{Part, statement};
 use super::finding::{Finding, Onset, RuleId};
 use crate::advice::next_step::{Action, NextStep};
 use crate::model::Severity;
@@ -130,12 +130,10 @@ impl TrackedProblem {
             observations: Vec::new(),
             ..self.worst.clone()
         };
-        // The member may have hung in one episode, and crashed in another.
-        if finding.key.rule == RuleId::MemberNotServing && self.life.current_episodes().len() > 1 {
-            finding.past_statement = statement![
-                Part::Members(finding.statement.members().cloned().collect::<Vec<_>>().into()),
-                " became unhealthy"
-            ];
+        if let Some(past) = finding.rule().past_of_episodes
+            && self.life.current_episodes().len() > 1
+        {
+            finding.past_statement = past.to_statement(&finding.statement);
         }
         match self.life.stage {
             LifeStage::Ended => finding.next = NextStep::default(),
@@ -172,7 +170,7 @@ impl FindingTracker {
         let now = input.view.at;
         let known = std::mem::take(&mut self.onsets);
         found.retain(|finding| {
-            if finding.onset == Onset::Immediate || !finding.life.is_lasting() {
+            if finding.rule().onset == Onset::Immediate || !finding.life.is_lasting() {
                 return true;
             }
             let key = (finding.key.rule, finding.key.subject.clone());
@@ -324,7 +322,7 @@ impl FindingTracker {
 
     /// Returns the newest state of a finding that was shown earlier, also if it is hidden now.
     /// The result is `None` if it cannot end, or if a worse finding has replaced it.
-    pub(super) fn follow_up(&self, finding: &Finding) -> Option<Finding> {
+    fn follow_up(&self, finding: &Finding) -> Option<Finding> {
         let own = &finding.parts()[0];
         let same = self.problems.iter().filter(|problem| own.can_end() && problem.is_about(own));
         let problem = same

@@ -10,7 +10,7 @@ use itertools::Itertools;
 use self::from_3_5::MIN_3_5;
 use super::diagnoser::Diagnoser;
 use super::evidence::{LatestSnapshot, Sources};
-use super::finding::{Finding, RuleId};
+use super::finding::{Finding, FindingKind};
 use crate::advice::next_step::{Action, NextStep};
 use crate::model::cluster::upgrade::{cluster_version, downgrade_target, minor_of, release_of};
 use crate::model::member::join_labels;
@@ -27,11 +27,7 @@ pub use self::from_3_5::{MemberLists, MemberStores, V2Store, members_to_read};
 const MIN_3_6: Release = Release(3, 6, 11);
 
 fn add_finding(check: &mut UpgradeCheck, view: &ClusterEvidence, f: Finding) {
-    let name = if f.key.rule == RuleId::VersionsDiffer && f.key.subject.is_some() {
-        "downgrade"
-    } else {
-        f.key.rule.as_str()
-    };
+    let name = if f.kind == FindingKind::Downgrade { "downgrade" } else { f.key.rule.as_str() };
     let line = itertools::join([&f.line()].into_iter().chain(&f.observations), "; ");
     check.add(name, f.severity, line, f.next.with_flags(&view.connection));
 }
@@ -54,25 +50,27 @@ pub fn check_upgrade(
     if sources.backup == LatestSnapshot::Unknown {
         backup.not_checked.push("the cluster id is unknown, or the snapshot directory cannot be read".into());
     }
-    for f in Diagnoser::once(view, sources).findings {
-        match f.key.rule {
+    let findings = Diagnoser::once(view, sources).findings;
+    let upgrade = findings.iter().find(|f| f.kind == FindingKind::Upgrade).map(|f| f.key.rule.as_str());
+    for f in findings {
+        match f.kind {
             // The note about a restore drill has a subject.
-            RuleId::NoBackup if f.key.subject.is_none() => {
+            FindingKind::Backup if f.key.subject.is_none() => {
                 let next = NextStep::with_action("save a snapshot", Action::SaveSnapshot);
                 add_finding(&mut backup, view, Finding { severity: Severity::Warning, next, ..f });
             }
             _ if f.severity == Severity::Note => {}
-            RuleId::VersionsDiffer if f.key.subject.is_some() => {
+            FindingKind::Downgrade => {
                 add_finding(&mut versions, view, Finding { severity: Severity::Critical, ..f });
             }
-            RuleId::VersionsDiffer | RuleId::VersionKnownBad => add_finding(&mut versions, view, f),
+            FindingKind::Upgrade | FindingKind::Defect => add_finding(&mut versions, view, f),
             _ => add_finding(&mut health, view, f),
         }
     }
     add_release_notes(&mut versions, view);
     let mut checks = vec![health, versions, backup];
     checks.extend(target.into_iter().flat_map(|target| check_members(view, target, evidence)));
-    // The rule `versions_differ` knows nothing of the other checks, and may advise to go on.
+    // The finding about a running upgrade knows nothing of the other checks, and may advise to go on.
     let next = if checks.iter().any(|check| check.severity() == Some(Severity::Critical)) {
         "resolve the critical findings before you upgrade another member"
     } else if checks.iter().any(|check| !check.not_checked.is_empty()) {
@@ -80,9 +78,7 @@ pub fn check_upgrade(
     } else {
         return checks;
     };
-    for f in
-        checks.iter_mut().flat_map(|c| &mut c.findings).filter(|f| f.name == RuleId::VersionsDiffer.as_str())
-    {
+    for f in checks.iter_mut().flat_map(|c| &mut c.findings).filter(|f| Some(f.name) == upgrade) {
         f.next = next.into();
     }
     checks

@@ -1,69 +1,82 @@
 //! The verdict follows the state of the members and the worst finding.
 
-use super::finding::{Finding, Layer, RuleId};
+use super::finding::{Finding, FindingKey, FindingKind, Layer};
 use crate::model::cluster::fleet::ClusterSummary;
 use crate::model::cluster::verdict::assess_cluster;
 use crate::model::log::Cause;
-use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Severity, Verdict, VerdictKind};
+use crate::model::{
+    ClusterEvidence, ClusterView, Conflict, MemberState, MemberView, Severity, Verdict, VerdictKind,
+};
 
-/// `findings` has the worst one first.
-pub(super) fn verdict(view: &ClusterEvidence, findings: &[Finding]) -> Verdict {
+/// Returns the verdict, and the findings that its reason quotes. `findings` has the worst one first.
+pub(super) fn verdict(view: &ClusterEvidence, findings: &[Finding]) -> (Verdict, Vec<FindingKey>) {
     let state = assess_cluster(view);
+    let conflicts = quoted_conflicts(view, state.kind, findings);
     match state.kind {
         VerdictKind::Healthy | VerdictKind::Warning | VerdictKind::Degraded => {}
         // Only the member list is missing.
         VerdictKind::Connecting if view.has_responses() && !view.has_member_in(MemberState::Connecting) => {}
-        VerdictKind::Unreachable => return name_cause(state, findings),
-        _ => return state,
+        VerdictKind::Unreachable => return name_cause(state.kind, findings).unwrap_or((state, conflicts)),
+        _ => return (state, conflicts),
     }
     let is_degraded = state.kind == VerdictKind::Degraded;
     let mut critical = findings.iter().filter(|f| f.severity == Severity::Critical);
     if let Some(f) = critical.find(|f| !(is_degraded && is_about_failed_member(view, f))) {
-        return Verdict::new(VerdictKind::Critical, f.line());
+        return quote(VerdictKind::Critical, f);
     }
     if is_degraded && let Some(reason) = describe_missing_majority(view) {
         let critical = Verdict::new(VerdictKind::Critical, format!("{reason}; {}", state.reason));
-        return name_cause(critical, findings);
+        return name_cause(critical.kind, findings).unwrap_or((critical, conflicts));
     }
     match findings.first() {
         Some(f) if state.kind == VerdictKind::Healthy && f.severity > Severity::Note => {
-            Verdict::new(VerdictKind::Warning, f.line())
+            quote(VerdictKind::Warning, f)
         }
-        _ => state,
+        _ => (state, conflicts),
     }
+}
+
+fn quote(kind: VerdictKind, finding: &Finding) -> (Verdict, Vec<FindingKey>) {
+    (Verdict::new(kind, finding.line()), vec![finding.key.clone()])
+}
+
+/// Returns the findings about the conflicts that [`assess_cluster`] has in its reason.
+fn quoted_conflicts(view: &ClusterEvidence, state: VerdictKind, findings: &[Finding]) -> Vec<FindingKey> {
+    let quoted = findings.iter().filter(|f| match &f.conflict {
+        Some(Conflict::Proxy { endpoint }) => {
+            state == VerdictKind::Warning && view.blocking_proxy() == Some(endpoint)
+        }
+        Some(_) => state == VerdictKind::Degraded,
+        None => false,
+    });
+    quoted.map(|f| f.key.clone()).collect()
 }
 
 /// Members at their limit of open files only look hung, so their states would mislead.
 /// So would the TLS errors after an authority has expired.
-fn name_cause(state: Verdict, findings: &[Finding]) -> Verdict {
-    match findings.first() {
-        Some(f) if f.cause == Some(Cause::TooFewFiles) || f.is_expired_authority() => {
-            Verdict::new(state.kind, f.line())
-        }
-        _ => state,
-    }
+fn name_cause(kind: VerdictKind, findings: &[Finding]) -> Option<(Verdict, Vec<FindingKey>)> {
+    let f = findings.first()?;
+    (f.cause == Some(Cause::TooFewFiles) || f.kind == FindingKind::ExpiredAuthority).then(|| quote(kind, f))
 }
 
 /// The verdict of a command that waits no longer.
-pub(super) fn final_verdict(view: &ClusterEvidence, findings: &[Finding]) -> Verdict {
-    let verdict = verdict(view, findings);
-    match verdict.kind {
-        VerdictKind::Connecting if view.has_responses() => {
-            Verdict::new(VerdictKind::Degraded, verdict.reason)
-        }
-        VerdictKind::Connecting => Verdict::new(VerdictKind::Unreachable, verdict.reason),
-        _ => verdict,
-    }
+pub(super) fn final_verdict(view: &ClusterEvidence, findings: &[Finding]) -> (Verdict, Vec<FindingKey>) {
+    let (verdict, reasons) = verdict(view, findings);
+    let kind = match verdict.kind {
+        VerdictKind::Connecting if view.has_responses() => VerdictKind::Degraded,
+        VerdictKind::Connecting => VerdictKind::Unreachable,
+        _ => return (verdict, reasons),
+    };
+    (Verdict::new(kind, verdict.reason), reasons)
 }
 
 /// Returns whether a finding is about the cause or the effects of a member that is down, which the other
 /// members can spare.
 fn is_about_failed_member(view: &ClusterView, f: &Finding) -> bool {
-    let has_other_data = matches!(f.key.rule, RuleId::SeparateCluster | RuleId::NotRestored);
     let mut members = f.members.iter().filter_map(|key| key.find(view));
     let are_down = !f.members.is_empty() && members.all(|m| !m.state.is_healthy());
     let may_be_effect = f.layer == Some(Layer::Network) || f.layer >= Some(Layer::Raft);
-    may_be_effect || are_down && !has_other_data
+    may_be_effect || are_down && f.kind != FindingKind::ForeignData
 }
 
 /// A member reports its leader for up to two election timeouts after the quorum was lost.
@@ -86,5 +99,5 @@ pub fn summary(view: &ClusterEvidence, findings: &[Finding]) -> ClusterSummary {
         let count = if rest.is_empty() { String::new() } else { format!(" (step 1 of {})", rest.len() + 1) };
         Some((f.line(), first.sentence() + &count))
     });
-    ClusterSummary::new(view, verdict(view, findings), advice)
+    ClusterSummary::new(view, verdict(view, findings).0, advice)
 }

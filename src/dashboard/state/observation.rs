@@ -40,8 +40,6 @@ pub struct Observation {
     pub findings_since: BTreeMap<FindingKey, Timestamp>,
     /// The findings that have ended in the last five minutes.
     pub ended_findings: Vec<Finding>,
-    /// The findings whose start is in the timeline, and whose end is not.
-    pub(super) announced_findings: Vec<Finding>,
     pub diagnoser: Diagnoser,
     pub readings: Vec<Reading>,
     /// From all sources, in the order of their ends.
@@ -82,7 +80,6 @@ impl Observation {
             findings: Vec::new(),
             findings_since: BTreeMap::new(),
             ended_findings: Vec::new(),
-            announced_findings: Vec::new(),
             diagnoser: Diagnoser::default(),
             readings: Vec::new(),
             defragmentations: Vec::new(),

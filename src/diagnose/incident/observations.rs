@@ -7,14 +7,13 @@ use std::time::Duration;
 use itertools::Itertools;
 
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::{Finding, Layer, MemberKey, Pane, RuleId};
+use crate::diagnose::finding::{Finding, Layer, Pane};
 use crate::diagnose::log::JudgedLog;
 use crate::diagnose::readings::Reading;
 use crate::model::host::clients::{ClientLoad, ClientOrder};
-use crate::model::log::Cause;
 use crate::model::log::entry::{RequestKind, SlowRequests};
 use crate::model::units::{latency, thousands, time_between};
-use crate::model::{Bytes, MemberState, MemberView};
+use crate::model::{Bytes, MemberView};
 
 /// The limit applies to the signals, and to the log of each member.
 const MAX_LINES: usize = 3;
@@ -34,7 +33,7 @@ pub(super) fn add_observations(input: &Evidence<'_>, findings: &mut [Finding]) {
 
 fn add_top_load(input: &Evidence<'_>, finding: &mut Finding) {
     let Pane::Clients(order) = finding.pane else { return };
-    let members = members_of(input, finding);
+    let members = finding.rows(input.view);
     // Slow requests can also come from a slow disk, so their line blames no client.
     let is_cause = finding.layer < Some(Layer::Raft);
     let clients = members.iter().flat_map(|m| input.view.known_clients(m).iter().map(move |c| (*m, c)));
@@ -106,8 +105,9 @@ fn add_unknown_cause(input: &Evidence<'_>, findings: &mut [Finding]) {
     if findings.iter().any(|f| f.is_problem() && f.life.is_lasting() && f.layer == Some(Layer::Process)) {
         return;
     }
-    let Some(finding) = findings.iter_mut().find(|f| is_symptom(input, f)) else { return };
-    let members = members_of(input, finding);
+    let mut problems = findings.iter_mut().filter(|f| f.is_problem() && f.life.is_lasting());
+    let Some(finding) = problems.find(|f| (f.rule().is_symptom)(f, input)) else { return };
+    let members = finding.rows(input.view);
     let mut observations = vec!["cause unknown".to_owned()];
     let unusual = input.signals.iter().filter(|r| r.severity().is_some() && r.signal.layer < Layer::Raft);
     for reading in
@@ -127,32 +127,4 @@ fn add_unknown_cause(input: &Evidence<'_>, findings: &mut [Finding]) {
         }
     }
     finding.observations.splice(..0, observations);
-}
-
-fn members_of<'a>(input: &Evidence<'a>, finding: &Finding) -> Vec<&'a MemberView> {
-    input.view.members.iter().filter(|m| finding.members.contains(&MemberKey::of(m))).collect()
-}
-
-/// Returns whether a finding says only that something fails or is slow, and not why.
-fn is_symptom(input: &Evidence<'_>, finding: &Finding) -> bool {
-    match finding.key.rule {
-        _ if !finding.is_problem() || !finding.life.is_lasting() => false,
-        RuleId::UnusualSignal | RuleId::LogWarning => finding.layer >= Some(Layer::Raft),
-        RuleId::MemberNotServing | RuleId::NoLeader | RuleId::Unreachable => {
-            let members = members_of(input, finding);
-            finding.cause.is_none_or(|cause| cause == Cause::NoLeader)
-                && !members.is_empty()
-                && members.iter().all(|m| fails_without_cause(input, m))
-        }
-        _ => false,
-    }
-}
-
-fn fails_without_cause(input: &Evidence<'_>, m: &MemberView) -> bool {
-    let is_quorum_stopped = input.view.outage().is_some() && input.view.has_member_in(MemberState::Refused);
-    match m.state {
-        _ if m.may_wait_for_peers() && is_quorum_stopped => false,
-        MemberState::Hung | MemberState::NoLeader | MemberState::Starting => input.stall_of(m).is_none(),
-        _ => false,
-    }
 }

@@ -4,23 +4,31 @@ use itertools::Itertools;
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{Finding, Layer, MemberKey, RuleId};
+use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole};
 use crate::model::member::join_labels;
-use crate::model::{ClusterEvidence, MemberState, MemberView, Severity};
+use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Severity};
 
-fn is_outage(finding: &Finding) -> bool {
-    finding.parts().iter().any(|part| part.key.rule.is_outage())
+fn includes_outage(finding: &Finding) -> bool {
+    finding.parts().iter().any(Finding::is_outage)
+}
+
+/// Returns the outage that a lasting finding states. A cause that only includes one gives `None`.
+fn stated_outage(view: &ClusterEvidence, finding: &Finding) -> Option<Outage> {
+    if finding.is_outage() { view.outage() } else { None }
 }
 
 /// Leaves one finding of an outage: its known cause, or else the outage with the steps for its members.
 /// In the order of the rules, causes come before the outage, and members after it.
 pub(super) fn fold_outage(view: &ClusterEvidence, findings: &mut Vec<Finding>) {
-    let Some(mut index) = findings.iter().position(|f| is_outage(f) && f.life.is_lasting()) else { return };
+    let Some(mut index) = findings.iter().position(|f| includes_outage(f) && f.life.is_lasting()) else {
+        return;
+    };
     let mut outage = findings.remove(index);
-    let missing = findings.extract_if(index.., |f| f.key.rule == RuleId::MemberNotServing).collect_vec();
+    let is_quorum_lost = matches!(stated_outage(view, &outage), Some(Outage::QuorumLost { .. }));
+    let missing = findings.extract_if(index.., |f| f.role == Some(OutageRole::MissingMember)).collect_vec();
     outage.next = outage.next.clone().then(advise_on_members(view, &outage, &missing));
     if let ([only], [_]) = (missing.as_slice(), view.members.as_slice())
-        && outage.key.rule == RuleId::Unreachable
+        && stated_outage(view, &outage) == Some(Outage::Unreachable)
         && outage.cause.is_none()
         && !outage.members.is_empty()
     {
@@ -31,7 +39,7 @@ pub(super) fn fold_outage(view: &ClusterEvidence, findings: &mut Vec<Finding>) {
         outage.add_observed_effect(member);
     }
     // Clients retry without a pause, which costs the last member CPU and memory.
-    if outage.key.rule == RuleId::QuorumLost {
+    if is_quorum_lost {
         for note in findings.extract_if(index.., |f| f.signal.is_some() && !f.is_problem()) {
             outage.add_effect(&note);
         }
@@ -45,7 +53,7 @@ pub(super) fn fold_outage(view: &ClusterEvidence, findings: &mut Vec<Finding>) {
         cause.add_observed_effect(&outage);
         // After a restart, a member answers no client until there is a quorum.
         let survivors = join_labels(view.responding().filter(|m| !cause.members.contains(&MemberKey::of(m))));
-        if outage.key.rule == RuleId::QuorumLost
+        if is_quorum_lost
             && has_whole_repair(&cause)
             && cause.next.copies().is_empty()
             && !survivors.is_empty()
@@ -73,7 +81,7 @@ fn is_cause_of(finding: &Finding, outage: &Finding) -> bool {
 
 /// The repair of the member of this host is chosen from all copies of the data. General steps could undo it.
 fn has_whole_repair(finding: &Finding) -> bool {
-    finding.key.rule == RuleId::LocalMemberDown || !finding.next.copies().is_empty()
+    finding.role == Some(OutageRole::LocalCause) || !finding.next.copies().is_empty()
 }
 
 /// Members with the same steps share them.
@@ -101,10 +109,10 @@ fn advise_on_members(view: &ClusterEvidence, outage: &Finding, missing: &[Findin
 }
 
 fn needs_own_steps(view: &ClusterEvidence, outage: &Finding, m: &MemberView) -> bool {
-    match outage.key.rule {
+    match stated_outage(view, outage) {
         _ if has_whole_repair(outage) => false,
         // Its steps already come from the states of all members, but do not say how to start one safely.
-        RuleId::Unreachable => {
+        Some(Outage::Unreachable) => {
             outage.cause.is_none() && m.state == MemberState::Refused || view.pod_report_of(m).is_some()
         }
         _ => true,
@@ -115,9 +123,8 @@ fn needs_own_steps(view: &ClusterEvidence, outage: &Finding, m: &MemberView) -> 
 pub(in crate::diagnose) fn fold_ended_outages(ended: &mut Vec<Finding>) {
     for index in (0..ended.len()).rev() {
         let part = ended.remove(index);
-        let is_member = matches!(part.key.rule, RuleId::MemberNotServing | RuleId::LocalMemberDown);
-        let mut outages = ended.iter_mut().filter(|f| is_outage(f) && f.life.overlaps(&part.life));
-        match outages.find(|f| is_member || is_outage(&part) && f.since <= part.since) {
+        let mut outages = ended.iter_mut().filter(|f| includes_outage(f) && f.life.overlaps(&part.life));
+        match outages.find(|f| part.is_member_down() || includes_outage(&part) && f.since <= part.since) {
             Some(outage) => outage.add_observed_effect(&part),
             None => ended.insert(index, part),
         }

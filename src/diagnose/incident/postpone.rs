@@ -2,9 +2,9 @@
 
 use crate::advice::next_step::Action;
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::{Finding, MemberKey, RuleId};
+use crate::diagnose::finding::Finding;
 use crate::model::member::join_labels;
-use crate::model::{AlarmKind, MemberState, MemberView};
+use crate::model::{AlarmKind, MemberState};
 
 pub(super) fn postpone_steps(input: &Evidence<'_>, finding: &mut Finding) {
     let view = input.view;
@@ -13,7 +13,7 @@ pub(super) fn postpone_steps(input: &Evidence<'_>, finding: &mut Finding) {
         finding.next.replace_from(index, later);
     }
     let failed: Vec<_> = view.voters().filter(|m| m.state.has_failed()).collect();
-    if !failed.is_empty() && has_restart_that_can_wait(finding, &failed) {
+    if !failed.is_empty() && (finding.rule().has_restart_that_can_wait)(finding, &failed) {
         let subject = if view.outage().is_some() { "the cluster".into() } else { join_labels(failed) };
         let wait = format!("first repair {subject}, and restart no other member until then");
         finding.next = finding.next.clone().after(wait);
@@ -54,17 +54,4 @@ fn postpone(input: &Evidence<'_>, action: &Action) -> Option<String> {
         return None;
     };
     Some(format!("{verb} when {condition}"))
-}
-
-/// Returns false if the finding may be the reason why a member has failed.
-fn has_restart_that_can_wait(finding: &Finding, failed: &[&MemberView]) -> bool {
-    match finding.key.rule {
-        RuleId::QuotaSetting | RuleId::VersionKnownBad => true,
-        RuleId::CertificateExpires => finding.measurement.is_some_and(|time_left| time_left.value > 0.0),
-        RuleId::SettingUnfit | RuleId::SettingUnused => {
-            !failed.iter().any(|m| finding.members.contains(&MemberKey::of(m)))
-        }
-        RuleId::TlsSetting | RuleId::UrlUnusable => finding.can_wait,
-        _ => false,
-    }
 }

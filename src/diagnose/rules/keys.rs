@@ -11,7 +11,7 @@ use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{Onset, Pane, RuleId};
+use crate::diagnose::finding::{Pane, RuleId};
 use crate::model::keys::{KeyGroup, KeyLevel, Summable, WriteCounts, WriteReport, WriterName, share};
 use crate::model::text::shortened;
 use crate::model::units::{age, percent, thousands, time_between};
@@ -24,18 +24,18 @@ pub const RULES: &[Rule] = &[
             write until the next compaction, so the db grows quickly. etcdtop names a writer only if the \
             write itself shows it in managedFields.",
         past: Past::Sentence("a few writers made many of the writes"),
-        onset: Onset::Immediate,
         pane: Pane::Keys,
         find: writers,
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::KeyUsage,
         meaning: "A list without pages holds all its objects in memory, several times. Many events mean \
             that something fails again and again. Each lease needs memory, and a proposal when it expires.",
         past: Past::Sentence("there were many events or unused leases"),
-        onset: Onset::Immediate,
         pane: Pane::Keys,
         find: key_usage,
+        ..Rule::DEFAULT
     },
 ];
 

@@ -4,26 +4,31 @@ use std::time::Duration;
 
 use itertools::Itertools;
 
-use super::rule::{FindingCollector, Past, Rule};
+use super::rule::{FindingCollector, Past, Rule, has_unhealthy_member, involved_members};
 use crate::advice::causes::CauseKind;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{Layer, MemberKey, Onset, Pane, RuleId};
+use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Pane, RuleId};
 use crate::diagnose::log::{JudgedLog, RecentGroup};
-use crate::model::Severity;
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::{Cause, Tally};
+use crate::model::{ClusterView, Severity};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::LogWarning,
     meaning: "etcd logs most problems itself. Lines from a start, a stop or a defragmentation do not \
         count, and neither do those about a peer, a leader or free space that is back.",
     past: Past::OfMembers("logged warnings"),
-    onset: Onset::Immediate,
     pane: Pane::Log,
     find: warnings,
+    kind: FindingKind::Log,
+    explains,
+    is_symptom: |f, _| f.layer >= Some(Layer::Raft),
+    is_hidden,
+    is_measured,
+    ..Rule::DEFAULT
 }];
 
 fn warnings(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -112,4 +117,24 @@ fn add_unknown(log: &JudgedLog<'_>, found: &mut FindingCollector) {
     let f = found.add_from_log(log, Severity::Note, line, next);
     f.can_wait = log.member.is_some_and(|m| m.state.is_healthy());
     f.evidence.extend(log.describe(&groups));
+}
+
+/// The log can say why a member exits, or cannot join.
+fn explains(cause: &Finding, effect: &Finding, _: &ClusterView) -> bool {
+    cause.layer == Some(Layer::Process)
+        && cause.is_about_all(&effect.members)
+        && effect.is_unavailability()
+        && effect.cause.is_none_or(|c| c == Cause::NoLeader)
+}
+
+/// A log that was read before the state of its member changed proves nothing.
+fn is_hidden(finding: &Finding, input: &Evidence<'_>) -> bool {
+    let members = involved_members(finding, input.view);
+    members.iter().any(|m| input.view.known_log(m).is_some_and(|log| log.read_at < m.since))
+        || has_unhealthy_member(finding, input)
+}
+
+fn is_measured(finding: &Finding, input: &Evidence<'_>) -> bool {
+    let members = involved_members(finding, input.view);
+    members.iter().all(|m| finding.peers.contains(&MemberKey::of(m)) || input.view.log_of(m).is_some())
 }

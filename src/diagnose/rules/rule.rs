@@ -6,10 +6,12 @@ use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::Measurement;
 use crate::diagnose::finding::statement::{MemberGroup, NamedMember, Part, Statement, statement};
-use crate::diagnose::finding::{Finding, MemberKey, Onset, Pane, RuleId};
+use crate::diagnose::finding::{
+    Finding, FindingKind, Hazard, Layer, MemberKey, Onset, OutageRole, Pane, RuleId,
+};
 use crate::diagnose::log::JudgedLog;
 use crate::model::host::local_etcd::LocalEtcd;
-use crate::model::{ClusterView, MemberId, MemberView, Severity};
+use crate::model::{ClusterView, MemberId, MemberState, MemberView, Severity};
 
 /// What a finding says after it has ended. A rule that knows more sets [`Finding::past_statement`].
 #[derive(Clone, Copy, Debug)]
@@ -21,7 +23,7 @@ pub enum Past {
 }
 
 impl Past {
-    fn to_statement(self, present: &Statement) -> Statement {
+    pub(crate) fn to_statement(self, present: &Statement) -> Statement {
         let members = present.members().cloned().collect_vec();
         match self {
             Self::Sentence(text) => match present.place() {
@@ -34,23 +36,91 @@ impl Past {
     }
 }
 
-/// One state or proven cause: the function that finds it, and its explanation.
+/// One state or proven cause: the function that finds it, and all that is special about its findings.
+/// A row names only the fields that differ from `Rule::DEFAULT`.
 #[derive(Debug)]
 pub struct Rule {
     pub id: RuleId,
     /// What it means, and what etcd does internally.
     pub meaning: &'static str,
     pub past: Past,
+    /// Replaces the past statement after several episodes, which may have had different causes.
+    pub(crate) past_of_episodes: Option<Past>,
     pub onset: Onset,
-    pub(super) pane: Pane,
     pub(super) find: fn(&Evidence<'_>, &mut FindingCollector),
+
+    // Each finding starts with these values. `find` can change them.
+    pub(super) pane: Pane,
+    pub(super) kind: FindingKind,
+    pub(super) role: Option<OutageRole>,
+    /// The first layer that such a problem disturbs.
+    pub(super) layer: Option<Layer>,
+    /// Whether its notes are about how the cluster is set up, and not about its state now. They can wait.
+    pub(super) is_about_setup: bool,
+
+    /// Whether its finding, the first argument, is the cause of the second, which then becomes a part of it.
+    /// Signals and logs also follow the order of [`Layer`].
+    pub(crate) explains: fn(&Finding, &Finding, &ClusterView) -> bool,
+    /// Whether its steps stay when another finding explains it.
+    pub(crate) keeps_steps: bool,
+    /// Whether a finding says only that something fails or is slow, and not why.
+    pub(crate) is_symptom: fn(&Finding, &Evidence<'_>) -> bool,
+    /// Whether its steps restart a member, and must wait for the repair of the given voters.
+    /// It is false if the finding may be the reason why they have failed.
+    pub(crate) has_restart_that_can_wait: fn(&Finding, &[&MemberView]) -> bool,
+
+    /// Whether a worse problem or planned work keeps the rule from finding a problem again.
+    pub(crate) is_hidden: fn(&Finding, &Evidence<'_>) -> bool,
+    /// Whether its source can be read. A problem ends only if it is measured, and not hidden.
+    pub(crate) is_measured: fn(&Finding, &Evidence<'_>) -> bool,
+
+    /// Whether the timeline already shows it as a change of members, verdict or alarms.
+    pub(crate) has_own_event: bool,
+    /// What it means for plans, from this severity on.
+    pub(crate) hazard: Option<(Hazard, Severity)>,
 }
 
 impl Rule {
+    /// Each rule sets `id`, `meaning`, `past` and `find`. The notices of etcdtop itself have this row.
+    pub(super) const DEFAULT: Self = Self {
+        id: RuleId::Settings,
+        meaning: "",
+        past: Past::Sentence(""),
+        past_of_episodes: None,
+        onset: Onset::Immediate,
+        find: |_, _| {},
+        pane: Pane::Explanation,
+        kind: FindingKind::Other,
+        role: None,
+        layer: None,
+        is_about_setup: false,
+        explains: |_, _, _| false,
+        keeps_steps: false,
+        is_symptom: |_, _| false,
+        has_restart_that_can_wait: |_, _| false,
+        is_hidden: has_unhealthy_member,
+        is_measured: |_, _| true,
+        has_own_event: false,
+        hazard: None,
+    };
+
     pub fn run(&'static self, input: &Evidence<'_>) -> Vec<Finding> {
         let mut found = FindingCollector { rule: self, list: Vec::new() };
         (self.find)(input, &mut found);
         found.list
+    }
+
+    /// Gives a new finding the values of this row.
+    pub(crate) fn complete(&self, finding: Finding) -> Finding {
+        Finding {
+            past_statement: self.past.to_statement(&finding.statement),
+            pane: self.pane,
+            kind: self.kind,
+            role: self.role,
+            layer: self.layer,
+            can_wait: self.is_about_setup && !finding.is_problem(),
+            ..finding
+        }
     }
 }
 
@@ -68,9 +138,8 @@ impl FindingCollector {
         line: impl Into<Statement>,
         next: impl Into<NextStep>,
     ) -> &mut Finding {
-        let mut finding = Finding::new(self.rule.id, id, severity, line, next, self.rule.meaning);
-        finding.past_statement = self.rule.past.to_statement(&finding.statement);
-        self.list.push(Finding { pane: self.rule.pane, onset: self.rule.onset, ..finding });
+        let finding = Finding::new(self.rule.id, id, severity, line, next, self.rule.meaning);
+        self.list.push(self.rule.complete(finding));
         let last = self.list.len() - 1;
         &mut self.list[last]
     }
@@ -138,6 +207,18 @@ fn join(view: &ClusterView, mut group: Vec<Finding>) -> Finding {
         joined.since = joined.since.into_iter().chain(f.since).min();
     }
     joined
+}
+
+/// Returns the members of a finding, its peers, and the members in its statement.
+pub fn involved_members<'a>(finding: &Finding, view: &'a ClusterView) -> Vec<&'a MemberView> {
+    let keys = [finding.members.clone(), finding.peers.clone(), finding.named_members()].concat();
+    view.members.iter().filter(|m| keys.contains(&MemberKey::of(m))).collect()
+}
+
+/// Most problems cannot be seen on a member that is unhealthy.
+pub fn has_unhealthy_member(finding: &Finding, input: &Evidence<'_>) -> bool {
+    let members = involved_members(finding, input.view);
+    members.iter().any(|m| !m.state.is_healthy() && m.state != MemberState::OutOfReach)
 }
 
 /// Returns a command such as `member remove m2`.

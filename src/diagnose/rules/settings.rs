@@ -15,9 +15,9 @@ use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{Onset, Pane, RuleId};
-use crate::model::Severity;
+use crate::diagnose::finding::{Finding, Hazard, MemberKey, Onset, RuleId};
 use crate::model::host::settings::IgnoreReason;
+use crate::model::{MemberView, Severity};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -27,9 +27,12 @@ pub const RULES: &[Rule] = &[
             They have the same ids and different keys. etcd cannot merge them: `etcdtop snapshot diff` \
             shows the keys that you must copy.",
         past: Past::OfMembers("ran as a cluster of one member"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: identity::started_alone,
+        explains: |_, effect, _| {
+            matches!(effect.key.rule, RuleId::PeerUrlDiffers | RuleId::SeparateCluster | RuleId::VoterCount)
+        },
+        hazard: Some((Hazard::Split, Severity::Critical)),
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::PeerUrlDiffers,
@@ -37,9 +40,9 @@ pub const RULES: &[Rule] = &[
             the URL in the member list. A member with a wrong one can seem healthy, but it gets no \
             snapshot, and new members cannot reach it.",
         past: Past::OfMembers("had another peer URL than the member list"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: identity::peer_url_differs,
+        hazard: Some((Hazard::UnsafeSetting, Severity::Warning)),
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::UrlUnusable,
@@ -47,8 +50,9 @@ pub const RULES: &[Rule] = &[
             wrong URL until they break. Behind NAT or a proxy, a note can be normal.",
         past: Past::OfMembers("had an unusable URL"),
         onset: Onset::Delayed,
-        pane: Pane::Explanation,
         find: urls::unusable,
+        has_restart_that_can_wait: |f, _| f.can_wait,
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::TlsSetting,
@@ -56,8 +60,10 @@ pub const RULES: &[Rule] = &[
             next restart. etcdtop assumes that all members trust the same authorities.",
         past: Past::OfMembers("had a wrong TLS setting"),
         onset: Onset::Delayed,
-        pane: Pane::Explanation,
         find: tls::problems,
+        is_about_setup: true,
+        has_restart_that_can_wait: |f, _| f.can_wait,
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::ApiServerSetting,
@@ -66,8 +72,9 @@ pub const RULES: &[Rule] = &[
             host.",
         past: Past::Sentence("the settings of the API server did not fit etcd"),
         onset: Onset::Delayed,
-        pane: Pane::Explanation,
         find: api_server::cannot_connect,
+        is_about_setup: true,
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::SettingUnused,
@@ -75,8 +82,9 @@ pub const RULES: &[Rule] = &[
             and variables. It reports no unknown key in that file.",
         past: Past::OfMembers("had settings that were not in effect"),
         onset: Onset::Delayed,
-        pane: Pane::Explanation,
         find: unused,
+        has_restart_that_can_wait: is_about_other_members,
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::SettingUnfit,
@@ -84,10 +92,16 @@ pub const RULES: &[Rule] = &[
             --initial-cluster cannot list two members with one name.",
         past: Past::OfMembers("had a quota or a name that did not fit"),
         onset: Onset::Delayed,
-        pane: Pane::Explanation,
         find: unfit,
+        is_about_setup: true,
+        has_restart_that_can_wait: is_about_other_members,
+        ..Rule::DEFAULT
     },
 ];
+
+fn is_about_other_members(finding: &Finding, failed: &[&MemberView]) -> bool {
+    !failed.iter().any(|m| finding.members.contains(&MemberKey::of(m)))
+}
 
 /// Returns a text such as `--name and 2 more`.
 fn describe_flags(names: &[&str]) -> String {

@@ -10,12 +10,12 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::{Part, Statement, statement};
-use crate::diagnose::finding::{Finding, MemberKey, Onset, Pane, RuleId};
+use crate::diagnose::finding::{Finding, FindingKind, Hazard, MemberKey, Pane, RuleId};
 use crate::model::host::local_etcd::CertificateRole;
 use crate::model::log::Cause;
 use crate::model::member::EXPIRES_SOON;
 use crate::model::units::time_between;
-use crate::model::{MemberId, Severity};
+use crate::model::{ClusterView, MemberId, MemberState, Severity};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -25,18 +25,24 @@ pub const RULES: &[Rule] = &[
             --trusted-ca-file only at its start, so a new authority needs a restart. etcdtop sees a peer \
             certificate only on the host of its member.",
         past: Past::Sentence("a certificate was about to expire, or had expired"),
-        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: certificates,
+        explains: |cause, effect, view| {
+            cause.kind == FindingKind::ExpiredAuthority && is_refused_certificate(view, effect)
+        },
+        has_restart_that_can_wait: |f, _| f.measurement.is_some_and(|time_left| time_left.value > 0.0),
+        hazard: Some((Hazard::Certificate, Severity::Critical)),
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::HandshakeFails,
         meaning: "etcd reads its certificate for each new connection. After a wrong certificate was \
             installed, open connections keep working, and each client fails when it connects again.",
         past: Past::OfMembers("failed new TLS connections"),
-        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: handshakes,
+        hazard: Some((Hazard::Certificate, Severity::Warning)),
+        ..Rule::DEFAULT
     },
 ];
 
@@ -127,6 +133,7 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
         let f = end.report(found, None, name.into(), installation.by_owner(next, manual.into()));
         f.key.subject = Some(authority.subject.to_string());
         if authority.not_after <= input.view.at {
+            f.kind = FindingKind::ExpiredAuthority;
             f.cause = Some(Cause::PeerCertificateInvalid);
         }
         let signed = known.clone().filter(|(_, c)| c.authority.as_ref() == Some(authority));
@@ -174,5 +181,29 @@ fn certificate_files(input: &Evidence<'_>, found: &mut FindingCollector) {
             f.members.extend(row.map(MemberKey::of));
         }
         f.evidence.push(format!("valid until {}", file.not_after));
+    }
+}
+
+fn is_refused_certificate(view: &ClusterView, finding: &Finding) -> bool {
+    use Cause::{
+        ClientCertificate, ClientDistrusts, OwnCertificateInvalid, PeerCertificateInvalid, PeerDistrust,
+    };
+    match finding.key.rule {
+        RuleId::LogWarning | RuleId::LocalMemberDown => matches!(
+            finding.cause,
+            Some(
+                ClientCertificate
+                    | ClientDistrusts
+                    | OwnCertificateInvalid
+                    | PeerCertificateInvalid
+                    | PeerDistrust
+            )
+        ),
+        RuleId::Unreachable => view.has_member_in(MemberState::Tls),
+        RuleId::MemberNotServing => {
+            finding.members.iter().all(|key| key.find(view).is_some_and(|m| m.state == MemberState::Tls))
+        }
+        RuleId::HandshakeFails => true,
+        _ => false,
     }
 }

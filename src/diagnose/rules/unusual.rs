@@ -8,8 +8,8 @@ use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::life::LifeStage;
 use crate::diagnose::finding::measurement::Measurement;
 use crate::diagnose::finding::statement::{MemberGroup, NamedMember, Part, Statement};
-use crate::diagnose::finding::{Finding, Layer, MemberKey, Onset, Pane, RuleId};
-use crate::diagnose::readings::{Reading, SignalProblem};
+use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Onset, Pane, RuleId};
+use crate::diagnose::readings::{Judgement, Reading, SignalProblem};
 use crate::diagnose::signals::{Signal, Subject, names};
 use crate::model::{ClusterView, MemberView, Severity};
 
@@ -20,6 +20,11 @@ pub const RULES: &[Rule] = &[Rule {
     onset: Onset::Delayed,
     pane: Pane::Signals,
     find: unusual_signals,
+    kind: FindingKind::Signal,
+    is_symptom: |f, _| f.layer >= Some(Layer::Raft),
+    is_hidden,
+    is_measured,
+    ..Rule::DEFAULT
 }];
 
 const MAX_CALLS: usize = 3;
@@ -203,4 +208,57 @@ fn faster_voter<'a>(input: &Evidence<'a>) -> Option<&'a MemberView> {
     });
     let (severity, fastest) = measured.min_by_key(|(severity, _)| *severity)?;
     (severity <= Some(Severity::Note)).then_some(fastest)
+}
+
+/// Returns the readings that can show the end of a finding.
+fn own_readings<'a>(finding: &Finding, input: &Evidence<'a>) -> Vec<&'a Reading> {
+    let Some((name, subject)) = &finding.signal else { return Vec::new() };
+    let ends = finding.members.iter().chain(&finding.peers).collect_vec();
+    let readings = input.signals.iter().filter(|reading| {
+        let is_same_subject = match &reading.subject {
+            Subject::Peer(id) => ends.contains(&&MemberKey::Id(*id)),
+            _ => reading.subject_label(input.view) == *subject,
+        };
+        reading.signal.name == *name && is_same_subject
+    });
+    let mut own = readings.filter(|r| r.signal.is_of_cluster() || ends.contains(&&r.member)).collect_vec();
+    // One member is enough to measure the cluster.
+    if own.iter().any(|r| r.signal.is_of_cluster() && r.judgement != Judgement::Unknown) {
+        own.retain(|r| r.judgement != Judgement::Unknown);
+    }
+    own
+}
+
+fn is_hidden(finding: &Finding, input: &Evidence<'_>) -> bool {
+    let own = own_readings(finding, input);
+    own.iter().any(|r| r.judgement == Judgement::Excused)
+        || is_measured(finding, input) && own.iter().any(|r| is_still_high(r, finding.severity))
+}
+
+/// Another member is worse, or the value has too few samples now.
+fn is_still_high(reading: &Reading, severity: Severity) -> bool {
+    let least = severity.min(Severity::Warning);
+    match &reading.problem {
+        _ if reading.is_since_start => false,
+        Some(problem) if problem.life.is_lasting() && problem.severity >= least => true,
+        _ => {
+            reading.signal.is_latency()
+                && !matches!(reading.subject, Subject::Peer(_))
+                && reading.signal.limits.severity(reading.number()) >= Some(least)
+        }
+    }
+}
+
+fn is_measured(finding: &Finding, input: &Evidence<'_>) -> bool {
+    let own = own_readings(finding, input);
+    !own.is_empty() && own.iter().all(|r| r.judgement != Judgement::Unknown && !may_be_stalled(r, input))
+}
+
+/// etcd counts a call when it ends, so a disk that has stopped shows no slow call.
+fn may_be_stalled(reading: &Reading, input: &Evidence<'_>) -> bool {
+    let Some(m) = reading.member.find(input.view) else { return false };
+    let has_waiting_writes = m.metrics.as_ref().is_some_and(|sample| sample.proposals_pending > Some(0));
+    reading.signal.is_latency()
+        && (!m.state.is_healthy()
+            || reading.now.is_none() && has_waiting_writes && reading.signal.layer == Layer::Disk)
 }

@@ -6,7 +6,7 @@ use itertools::Itertools;
 use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::next_step::{Action, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::{Onset, Pane, RuleId};
+use crate::diagnose::finding::{FindingKind, Pane, RuleId};
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::cluster::upgrade::{describe_order, members_below, release_of};
 use crate::model::version::known_defects::{DefectCondition, UPGRADE_TO_3_6, UPGRADE_TO_3_7, defects_of};
@@ -20,9 +20,10 @@ pub const RULES: &[Rule] = &[
             uses the features of the oldest version. Upgrade one member at a time, the leader last, and \
             only while all voters are healthy.",
         past: Past::Sentence("members ran different versions"),
-        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: versions_differ,
+        kind: FindingKind::Upgrade,
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::VersionKnownBad,
@@ -30,9 +31,11 @@ pub const RULES: &[Rule] = &[
             not change the data format: update one member at a time. The command upgrade-check lists the \
             other known defects.",
         past: Past::Sentence("members ran a release that can corrupt data"),
-        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: version_known_bad,
+        kind: FindingKind::Defect,
+        has_restart_that_can_wait: |_, _| true,
+        ..Rule::DEFAULT
     },
 ];
 
@@ -105,6 +108,7 @@ fn downgrade(input: &Evidence<'_>, found: &mut FindingCollector) {
         let f = found.add(Severity::Warning, None, line, next);
         f.past_statement = format!("a downgrade to {target} was in progress").into();
         f.key.subject = Some("downgrade".into());
+        f.kind = FindingKind::Downgrade;
         f.evidence = version_of_each(input).collect();
     }
 }

@@ -23,7 +23,8 @@ use crate::testing::{test_time, with_host, with_state};
 const HEALTHY: MemberState = MemberState::Ok;
 
 fn finding(rule: RuleId, member: u64, severity: Severity) -> Finding {
-    Finding::new(rule, Some(MemberId(member)), severity, rule.as_str(), "", "")
+    let finding = Finding::new(rule, Some(MemberId(member)), severity, rule.as_str(), "", "");
+    finding.rule().complete(finding)
 }
 
 fn rules(findings: &[Finding]) -> Vec<RuleId> {

@@ -256,7 +256,7 @@ fn changed_cluster_is_only_a_note_for_typed_endpoints() {
         let change = ClusterChange { before: record(Revision(334)), after: record(Revision(28)), is_alarm };
         let view = ClusterEvidence { change: Some(Arc::new(change)), ..clean() };
         assert_eq!(first(&view, RuleId::ClusterChanged).severity, severity);
-        assert_eq!(verdict(&view, &diagnosed(&view)).kind, kind);
+        assert_eq!(verdict(&view, &diagnosed(&view)).0.kind, kind);
     }
 }
 

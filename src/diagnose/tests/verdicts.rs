@@ -2,11 +2,11 @@
 
 use jiff::SignedDuration;
 
-use super::{clean, expires_in};
-use crate::diagnose::{Diagnoser, Sources};
+use super::{changed, clean, expires_in};
+use crate::diagnose::{Diagnoser, RuleId, Sources};
 use crate::model::VerdictKind::{Critical, Degraded, Healthy, Warning};
 use crate::model::member::SeparateCluster;
-use crate::model::{ClusterEvidence, Endpoint, MemberState, Revision, VerdictKind};
+use crate::model::{ClusterEvidence, Conflict, Endpoint, MemberState, Revision, Term, VerdictKind};
 use crate::testing::{cluster_without_findings, test_time, with_state};
 
 /// Asks as a command, as the dashboard and as the fleet do.
@@ -93,4 +93,24 @@ fn balancer_is_a_warning_only_if_the_members_advertise_it() {
         found.verdict.kind == Healthy && found.findings[0].line().contains("it is a load balancer"),
         "{found:?}"
     );
+}
+
+#[test]
+fn reasons_are_the_findings_that_the_verdict_quotes() {
+    let election = changed(|v| v.conflicts.push(Conflict::LeadersDiffer { term: Term(7) }));
+    for (view, expected) in [
+        (clean(), None),
+        (expires_in(20), Some(RuleId::CertificateExpires)),
+        (expires_in(3), Some(RuleId::CertificateExpires)),
+        (election, Some(RuleId::MembersDisagree)),
+    ] {
+        let diagnosis = Diagnoser::once(&view, &Sources::default());
+        assert_eq!(
+            diagnosis.reasons.iter().map(|key| key.rule).collect::<Vec<_>>(),
+            Vec::from_iter(expected)
+        );
+        for f in &diagnosis.findings {
+            assert_eq!(diagnosis.reasons.contains(&f.key), diagnosis.verdict.reason.contains(&f.line()));
+        }
+    }
 }

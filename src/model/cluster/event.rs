@@ -89,15 +89,23 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
     events
 }
 
+/// Returns whether the first event of [`diff_views`] is a new verdict with its reason.
+pub(crate) fn starts_with_reason(events: &[Event], verdict: &Verdict) -> bool {
+    let [first, others @ ..] = events else { return false };
+    first.kind == EventKind::Verdict && needs_reason(verdict, others)
+}
+
+/// Other events of the same time explain the verdict.
+/// But the cause of WARNING and CRITICAL is a finding, which may be older.
+fn needs_reason(verdict: &Verdict, other_events: &[Event]) -> bool {
+    !verdict.reason.is_empty()
+        && (other_events.is_empty() || matches!(verdict.kind, VerdictKind::Warning | VerdictKind::Critical))
+}
+
 fn verdict_event(view: &ClusterView, verdict: &Verdict, other_events: &[Event]) -> Event {
     let Verdict { kind, headline, reason } = verdict;
-    // Other events of the same time explain the verdict.
-    // But the cause of WARNING and CRITICAL is a finding, which may be older.
-    let is_explained = !matches!(kind, VerdictKind::Warning | VerdictKind::Critical)
-        && !other_events.is_empty()
-        || reason.is_empty();
     let line = match view.outage() {
-        _ if !is_explained => format!("{headline}: {reason}"),
+        _ if needs_reason(verdict, other_events) => format!("{headline}: {reason}"),
         Some(outage @ Outage::QuorumLost { .. }) => format!("{headline}: {outage}"),
         _ => headline.clone(),
     };

@@ -17,7 +17,7 @@ use super::{Plan, StepAction};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::Unit;
 use crate::diagnose::repair::advise_on_learner;
-use crate::diagnose::{Finding, MemberKey, RuleId};
+use crate::diagnose::{Finding, Hazard, MemberKey};
 use crate::model::cluster::verdict::conflict_line;
 use crate::model::log::Cause;
 use crate::model::member::join_labels;
@@ -26,36 +26,6 @@ use crate::model::{ClusterEvidence, ClusterView, Conflict, MemberId, MemberView,
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::member::checks::{listed, may_be_healthy_voter, member_at};
 use crate::ops::operations::move_leader::move_to_best_voter;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumIter, strum::Display)]
-enum Hazard {
-    #[strum(to_string = "a member has different data")]
-    DifferentData,
-    /// etcd's periodic check compares each follower with the leader, so its alarm names a good follower if
-    /// the leader is wrong.
-    #[strum(to_string = "data differs, and no hash check has named the member")]
-    UnknownDifference,
-    #[strum(to_string = "CORRUPT")]
-    Corrupt,
-    #[strum(to_string = "NOSPACE")]
-    NoSpace,
-    #[strum(to_string = "the cluster has lost data")]
-    LostData,
-    #[strum(to_string = "the cluster is split")]
-    Split,
-    #[strum(to_string = "the member of this host has an unsafe setting")]
-    UnsafeSetting,
-    #[strum(to_string = "a member does not listen at its peer URL")]
-    ClosedPeerUrl,
-    #[strum(to_string = "messages between members fail")]
-    PeerCut,
-    #[strum(to_string = "a certificate is refused or expires")]
-    Certificate,
-    #[strum(to_string = "a disk is full")]
-    FullDisk,
-    #[strum(to_string = "a disk is slow")]
-    SlowDisk,
-}
 
 /// The columns of the table, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumIter, strum::EnumCount, strum::Display)]
@@ -133,28 +103,12 @@ impl Hazard {
     /// Returns the hazard that a finding means.
     /// The other hazards come from the view, so that the engine can check them too.
     fn of(f: &Finding) -> Option<Self> {
-        let is_warning = f.severity >= Severity::Warning;
-        let is_critical = f.severity >= Severity::Critical;
-        match f.key.rule {
-            RuleId::UnusualSignal | RuleId::LogWarning if f.is_problem() => match f.cause? {
-                Cause::SlowDisk => Some(Self::SlowDisk),
-                Cause::PeerUnreachable => Some(Self::PeerCut),
-                _ => None,
-            },
-            RuleId::SeparateCluster
-            | RuleId::NotRestored
-            | RuleId::MembersDisagree
-            | RuleId::StartedAlone
-                if is_critical =>
-            {
-                Some(Self::Split)
-            }
-            RuleId::UnsafeSetting | RuleId::PeerUrlDiffers if is_warning => Some(Self::UnsafeSetting),
-            RuleId::CertificateExpires if is_critical => Some(Self::Certificate),
-            RuleId::HandshakeFails if is_warning => Some(Self::Certificate),
-            RuleId::DiskNearlyFull if is_critical => Some(Self::FullDisk),
-            _ => None,
-        }
+        let (hazard, min_severity) = match f.cause {
+            Some(Cause::SlowDisk) if f.has_own_times() => (Self::SlowDisk, Severity::Warning),
+            Some(Cause::PeerUnreachable) if f.has_own_times() => (Self::PeerCut, Severity::Warning),
+            _ => f.rule().hazard?,
+        };
+        (f.severity >= min_severity).then_some(hazard)
     }
 }
 

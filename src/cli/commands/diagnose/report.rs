@@ -20,7 +20,7 @@ use crate::config::Settings;
 use crate::dashboard::state::Keymap;
 use crate::diagnose::host_sections::HostRow;
 use crate::diagnose::readings::Reading;
-use crate::diagnose::{Diagnosis, Finding, NotRead, RecentEvent, RuleId, Sources, list_recent_events};
+use crate::diagnose::{Diagnosis, Finding, FindingKind, NotRead, RecentEvent, Sources, list_recent_events};
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::installation::InstallationKind;
 use crate::model::metrics::NOW;
@@ -79,7 +79,7 @@ impl<'k> DiagnosisReport<'k> {
         let diagnosis = collector.diagnose(sources);
         let (view, history) = (&collector.view, &collector.diagnoser.history);
         let recent = list_recent_events(view, history, &diagnosis, &collector.operations);
-        let Diagnosis { verdict, findings, ended, signals } = diagnosis;
+        let Diagnosis { verdict, findings, ended, signals, .. } = diagnosis;
         let mut members = view.members.iter().filter_map(|m| m.id);
         Self {
             keys,
@@ -222,7 +222,7 @@ impl<'k> DiagnosisReport<'k> {
         out += &format_findings(&self.view, &new, self.keys, explain);
         out += &client_access::format(&self.client_access);
         out += &self.format_this_host(ThisHost::find(&first.view).as_ref(), explain);
-        if new.iter().any(|f| f.key.rule == RuleId::UnusualSignal) {
+        if new.iter().any(|f| f.kind == FindingKind::Signal) {
             out += &format_signals(&self.view, &self.signals, false);
         }
         let mut recent = self.recent.clone();

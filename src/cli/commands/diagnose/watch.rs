@@ -19,24 +19,14 @@ use crate::cli::exit::Exit;
 use crate::cli::output::{indented, print, print_result};
 use crate::config::{OutputFormat, Settings};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{Diagnoser, Diagnosis, Finding, LifeStage, RuleId};
+use crate::diagnose::{Diagnosis, FindingChange};
 use crate::etcd::ConnectionOptions;
-use crate::model::{MemberState, Severity, VerdictKind};
+use crate::model::{MemberState, VerdictKind};
 use crate::ops::SnapshotLister;
 use crate::poll::{HostDemand, PollOptions};
 
 /// How often the snapshot directory is read.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
-
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, strum::Display)]
-#[serde(rename_all = "lowercase")]
-#[strum(serialize_all = "lowercase")]
-enum FindingChange {
-    Found,
-    Worse,
-    Better,
-    Over,
-}
 
 /// A line of `diagnose --watch -o jsonl`.
 #[derive(Serialize)]
@@ -53,7 +43,6 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
     let poll = collector.poll.handle();
     let mut views = collector.poll.views();
     let _host_task = poll.follow_host(HostDemand::Findings);
-    let mut shown: Vec<Finding> = Vec::new();
     let mut shown_verdict: Option<VerdictKind> = None;
     let lister = SnapshotLister::new(poll);
     let mut snapshot = latest_snapshot(settings, &collector.view, &lister).await;
@@ -74,7 +63,7 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
         if shown_verdict.replace(verdict.kind) != Some(verdict.kind) && format == OutputFormat::Table {
             print(&fit_to_terminal(&format!("{time}  {}\n", verdict_line(&verdict))))?;
         }
-        for (event, finding) in update_shown(&mut shown, findings, &collector.diagnoser) {
+        for (event, finding) in collector.diagnoser.take_changes(&findings, |_| true) {
             let next = match event {
                 FindingChange::Over => String::new(),
                 _ => format_steps(&view, &finding.next, keys) + &indented(&finding.observations),
@@ -92,66 +81,5 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
             return Err(eyre!("polling stopped after an internal error"));
         }
         collector.view = Arc::clone(&views.borrow_and_update());
-    }
-}
-
-/// Returns the findings that are new, have become worse or better, or have ended. A new value is not a change.
-/// `shown` keeps a finding until it ends, also while a worse problem hides it.
-fn update_shown(
-    shown: &mut Vec<Finding>,
-    findings: Vec<Finding>,
-    diagnoser: &Diagnoser,
-) -> Vec<(FindingChange, Finding)> {
-    let mut changes = Vec::new();
-    let mut open = Vec::new();
-    for old in shown.drain(..) {
-        match diagnoser.follow_up(&old) {
-            Some(now) if now.life.stage == LifeStage::Ended => changes.push((FindingChange::Over, now)),
-            Some(now) => open.push(Finding { key: now.key, ..old }),
-            None if findings.iter().flat_map(Finding::parts).any(|f| f.key == old.key) => open.push(old),
-            // A worse finding has replaced it.
-            None if old.parts()[0].can_end() => {}
-            None => changes.push((FindingChange::Over, old)),
-        }
-    }
-    for f in &findings {
-        match open.extract_if(.., |old| old.key == f.key).map(|old| weight(&old)).max() {
-            None => changes.push((FindingChange::Found, f.clone())),
-            Some(before) if before < weight(f) => changes.push((FindingChange::Worse, f.clone())),
-            Some(before) if before > weight(f) => changes.push((FindingChange::Better, f.clone())),
-            Some(_) => {}
-        }
-    }
-    *shown = [open, findings].concat();
-    changes
-}
-
-/// An incident also gets worse when another member fails in it, or when it becomes an outage.
-fn weight(finding: &Finding) -> (Severity, usize) {
-    let failures = finding
-        .parts()
-        .iter()
-        .filter(|part| part.key.rule.is_outage() || part.key.rule == RuleId::MemberNotServing);
-    (finding.severity, failures.map(|part| part.members.len().max(1)).sum())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::diagnose::Sources;
-    use crate::testing::{cluster_without_findings, with_state};
-
-    #[test]
-    fn member_that_fails_in_an_outage_is_a_change() {
-        let mut diagnoser = Diagnoser::default();
-        let mut shown = Vec::new();
-        for (responding, expected) in [(2, "found"), (2, ""), (1, "worse"), (2, "better")] {
-            let state = |i| if i < responding { MemberState::NoLeader } else { MemberState::Refused };
-            let view =
-                (0..5).fold(cluster_without_findings(5), |view, i| with_state(view, i, state(i), "why"));
-            let findings = diagnoser.follow(&view, &Sources::default()).findings;
-            let changes = update_shown(&mut shown, findings, &diagnoser);
-            assert_eq!(changes.first().map(|(change, _)| change.to_string()).unwrap_or_default(), expected);
-        }
     }
 }

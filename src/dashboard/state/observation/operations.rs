@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::dashboard::state::screen::Screen;
-use crate::diagnose::{FindingKey, RuleId};
+use crate::diagnose::FindingKey;
 use crate::ops::Plan;
 use crate::ops::journal::history::{OperationHistory, PastOperation};
 use crate::ops::journal::operation::Operation;
@@ -24,22 +24,6 @@ pub struct OperationsState {
     pub follow_up: OperationFollowUp,
     /// When the user has last closed the result of another tool's defragmentation.
     pub run_closed_at: Option<Timestamp>,
-}
-
-/// Returns whether members or the cluster fail. Other critical findings, such as slow disks or failing
-/// requests, can be a consequence of the problem that an operation repairs.
-pub fn is_outage(finding: &FindingKey) -> bool {
-    [
-        RuleId::LocalMemberDown,
-        RuleId::PeerCertificateWrong,
-        RuleId::PeerPortClosed,
-        RuleId::MemberNotServing,
-        RuleId::Unreachable,
-        RuleId::QuorumLost,
-        RuleId::NoLeader,
-        RuleId::AlarmCorrupt,
-    ]
-    .contains(&finding.rule)
 }
 
 /// The dashboard knows this after the last operation, and about the next one.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::advice::next_step::{Action, NextStep};
 use crate::dashboard::state::{ActionId, Observation};
-use crate::diagnose::RuleId;
+use crate::diagnose::FindingKind;
 use crate::model::{ClusterView, MemberState, MemberView};
 use crate::ops::journal::OperationOutcome;
 use crate::ops::plan::PlanRequest;
@@ -52,9 +52,9 @@ impl DemoGuide {
         self.done_steps += usize::from(is_step_done);
         self.has_stopped_member |= self.action().is_none() && shown.view.has_member_in(MemberState::Refused);
         // The guide asks for the snapshot last.
-        shown.findings.retain(|f| f.key.rule != RuleId::NoBackup);
+        shown.findings.retain(|f| f.kind != FindingKind::Backup);
         if self.action() == Some(ActionId::Compact) {
-            let fragmented = shown.findings.iter_mut().filter(|f| f.key.rule == RuleId::Fragmented);
+            let fragmented = shown.findings.iter_mut().filter(|f| f.kind == FindingKind::Fragmentation);
             // Keep other advice, such as to wait for a hung member.
             for finding in fragmented.filter(|f| f.next.action() == Some(&Action::Defragment)) {
                 finding.next =

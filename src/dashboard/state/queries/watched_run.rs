@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::dashboard::state::{Observation, Screen, State};
-use crate::diagnose::RuleId;
+use crate::diagnose::FindingKind;
 use crate::diagnose::history::defragmentations::MAX_MEMBER_PAUSE;
 use crate::model::Severity;
 use crate::model::cluster::defragmentation::Defragmentation;
@@ -67,7 +67,7 @@ impl WatchedRun {
             || shown
                 .findings
                 .iter()
-                .any(|f| f.severity == Severity::Critical && f.key.rule != RuleId::MemberDefragmented)
+                .any(|f| f.severity == Severity::Critical && f.kind != FindingKind::Defragmentation)
         {
             return None;
         }

@@ -6,9 +6,8 @@ use jiff::SignedDuration;
 
 use super::plan_dialog::recovery_plan;
 use crate::dashboard::state::State;
-use crate::dashboard::state::observation::operations::is_outage;
 use crate::dashboard::state::queries::watched_run::WatchedRun;
-use crate::diagnose::{Finding, FindingKey, RuleId};
+use crate::diagnose::{Finding, FindingKey, FindingKind};
 use crate::model::cluster::event::EventKind;
 use crate::model::units::{span, time_between};
 use crate::model::{AlarmKind, Bytes, MemberView, Severity, VerdictKind};
@@ -16,7 +15,7 @@ use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::operation::Operation;
 use crate::ops::plan::StepAction;
 
-const RULE: RuleId = RuleId::AlarmNospace;
+const NOSPACE: FindingKind = FindingKind::Alarm(AlarmKind::NoSpace);
 /// A full database raises the alarm again with the next write.
 const WATCH_TIME: Duration = Duration::from_secs(5 * 60);
 /// A view may be older than the end of the recovery, and still have its alarm.
@@ -25,7 +24,7 @@ const MAX_VIEW_DELAY: Duration = Duration::from_secs(2);
 const MAX_IN_USE: f64 = 0.6;
 
 pub(super) fn on_end(state: &mut State) {
-    let known_findings = critical_findings(state);
+    let known_findings = critical_findings(state).map(|f| f.key.clone()).collect();
     let Some(operation) = &state.shown.operations.operation else { return };
     let recovered_at = disarms_no_space(operation).then_some(state.shown.data_time);
     let follow_up = &mut state.shown.operations.follow_up;
@@ -39,27 +38,25 @@ fn disarms_no_space(operation: &Operation) -> bool {
         && actions.any(|action| matches!(action, StepAction::Disarm { alarm: AlarmKind::NoSpace, .. }))
 }
 
-fn critical_findings(state: &State) -> Vec<FindingKey> {
-    let findings = state.shown.findings.iter().flat_map(Finding::parts);
-    let critical = findings.filter(|f| f.severity == Severity::Critical);
-    critical.map(|f| f.key.clone()).collect()
+fn critical_findings(state: &State) -> impl Iterator<Item = &Finding> {
+    state.shown.findings.iter().flat_map(Finding::parts).filter(|f| f.severity == Severity::Critical)
 }
 
-/// An outage is new for each member. Any other finding is new only once for its rule.
-fn is_known(key: &FindingKey, known: &[FindingKey]) -> bool {
-    if is_outage(key) { known.contains(key) } else { known.iter().any(|old| old.rule == key.rule) }
+/// A failure is new for each member. Any other finding is new only once for its rule.
+fn is_known(f: &Finding, known: &[FindingKey]) -> bool {
+    if f.is_failure() { known.contains(&f.key) } else { known.iter().any(|old| old.rule == f.key.rule) }
 }
 
 /// The state has the findings and the verdict of a new view.
 pub(super) fn on_view(state: &mut State) {
     let is_running = state.shown.operations.running().is_some();
-    let critical = critical_findings(state);
-    let is_outdated = has_newer_run(state);
+    let critical: Vec<_> = critical_findings(state).map(|f| f.key.clone()).collect();
+    let known = &state.shown.operations.follow_up.known_findings;
+    let is_outdated = has_newer_run(state) || critical_findings(state).any(|f| !is_known(f, known));
     let follow_up = &mut state.shown.operations.follow_up;
     if !is_running {
         // An old success must not cover a new outage.
-        follow_up.is_read |=
-            is_outdated || critical.iter().any(|key| !is_known(key, &follow_up.known_findings));
+        follow_up.is_read |= is_outdated;
         follow_up.known_findings.retain(|key| critical.contains(key));
         watch_alarm(state);
     }
@@ -119,7 +116,7 @@ fn explain_return(state: &mut State) {
     let Some(since) = state.shown.operations.follow_up.alarm_returned_after else { return };
     let sizes = state.shown.view.members.iter().filter_map(DbSizes::of);
     let fullest = sizes.max_by(|a, b| a.in_use.share_of(a.quota).total_cmp(&b.in_use.share_of(b.quota)));
-    let Some(finding) = state.shown.findings.iter_mut().find(|f| f.key.rule == RULE && f.life.is_lasting())
+    let Some(finding) = state.shown.findings.iter_mut().find(|f| f.kind == NOSPACE && f.life.is_lasting())
     else {
         return;
     };

@@ -11,8 +11,8 @@ use jiff::SignedDuration;
 use super::{follow_up, list};
 use crate::advice::next_step::NextStep;
 use crate::dashboard::state::State;
-use crate::diagnose::{self, Diagnosis, Finding, FindingKey, LifeStage, RuleId, Sources};
-use crate::model::cluster::event::{EventKind, diff_views};
+use crate::diagnose::{self, Diagnosis, Finding, FindingChange, FindingKey, LifeStage, RuleId, Sources};
+use crate::model::cluster::event::{EventKind, diff_views, starts_with_reason};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::age;
 use crate::model::{ClusterEvidence, ClusterView, Event, Severity, UntrustedText};
@@ -58,7 +58,7 @@ pub(super) fn on_view(state: &mut State, mut view: Arc<ClusterEvidence>) {
 
     let diagnosis = diagnose_view(state, &view);
     state.shown.ended_findings = diagnosis.just_ended(view.at);
-    let Diagnosis { verdict, findings, signals, .. } = diagnosis;
+    let Diagnosis { verdict, reasons, findings, signals, .. } = diagnosis;
     state.shown.readings = signals;
     state.shown.defragmentations = state.shown.history().defragmentations.list(&view);
     state.shown.time_to_quota = diagnose::history::forecast::time_to_quota(&view, state.shown.history());
@@ -66,18 +66,22 @@ pub(super) fn on_view(state: &mut State, mut view: Arc<ClusterEvidence>) {
     let before = state.shown.before_gap.take().unwrap_or_else(|| Arc::clone(&state.shown.view));
     state.shown.before_gap = view.is_gap().then(|| Arc::clone(&before));
     let mut events = diff_views(&before, &view, (&state.shown.verdict, &verdict));
-    let ends = take_ended_findings(state, &view, &findings);
-    let appeared = announce_findings(state, &findings);
-    // Findings of the first view are not new.
-    if before.member_count() > 0 {
-        let reasons = findings_in_verdict_event(&events, &findings);
-        for f in appeared {
-            if reasons.contains(&&f.key) {
+    let has_reason = starts_with_reason(&events, &verdict);
+    let mut ends = Vec::new();
+    for (change, f) in state.shown.diagnoser.take_changes(&findings, needs_event) {
+        match change {
+            FindingChange::Over if f.life.stage == LifeStage::Ended => {
+                ends.push(finding_event(&view, &f.key, Severity::Note, format!("ended: {}", f.line())));
+            }
+            // Findings of the first view are not new.
+            _ if before.member_count() == 0 => {}
+            // The event of the verdict already has its line.
+            FindingChange::Found if has_reason && reasons.contains(&f.key) => {
                 events[0].member = f.key.member;
                 events[0].severity = events[0].severity.max(f.severity);
-            } else {
-                events.push(finding_event(&view, &f.key, f.severity, f.line()));
             }
+            FindingChange::Found => events.push(finding_event(&view, &f.key, f.severity, f.line())),
+            _ => {}
         }
     }
     for event in maintenance::defragmentation_events(&state.shown, &view) {
@@ -151,24 +155,6 @@ fn diagnose_view(state: &mut State, view: &ClusterEvidence) -> Diagnosis {
     diagnosis
 }
 
-/// Returns the finding that the event of a new verdict gives as its reason. It needs no event of its own.
-fn findings_in_verdict_event<'a>(events: &[Event], findings: &'a [Finding]) -> Vec<&'a FindingKey> {
-    let Some(event) = events.first().filter(|event| event.kind == EventKind::Verdict) else {
-        return Vec::new();
-    };
-    findings.iter().filter(|f| event.line.contains(&f.line())).map(|f| &f.key).collect()
-}
-
-/// The timeline already shows the findings of these rules as changes of members, verdict or alarms.
-const RULES_WITH_OWN_EVENTS: [RuleId; 6] = [
-    RuleId::MemberNotServing,
-    RuleId::Unreachable,
-    RuleId::QuorumLost,
-    RuleId::NoLeader,
-    RuleId::AlarmNospace,
-    RuleId::AlarmCorrupt,
-];
-
 pub(super) fn on_hash_check(state: &mut State, mut check: HashCheck) {
     for answer in &mut check.answers {
         if let Some(m) = state.shown.view.member(answer.member) {
@@ -191,37 +177,9 @@ const fn finding_event(view: &ClusterView, key: &FindingKey, severity: Severity,
     Event { at: view.at, severity, kind: EventKind::Finding, member: key.member, line }
 }
 
-/// Returns the findings that belong in the timeline, and are not in it yet.
-fn announce_findings<'a>(state: &mut State, findings: &'a [Finding]) -> Vec<&'a Finding> {
-    let announced = &mut state.shown.announced_findings;
-    let mut appeared = Vec::new();
-    for f in findings.iter().filter(|f| {
-        f.is_problem() && !f.is_single_defragmentation() && !RULES_WITH_OWN_EVENTS.contains(&f.key.rule)
-    }) {
-        if announced.extract_if(.., |old| old.key == f.key).count() == 0 {
-            appeared.push(f);
-        }
-        announced.push(f.clone());
-    }
-    appeared
-}
-
-/// Forgets the announced findings that have ended, and returns their events.
-fn take_ended_findings(state: &mut State, view: &ClusterView, findings: &[Finding]) -> Vec<Event> {
-    let mut events = Vec::new();
-    for old in std::mem::take(&mut state.shown.announced_findings) {
-        match state.shown.diagnoser.follow_up(&old) {
-            Some(now) if now.life.stage == LifeStage::Ended => {
-                events.push(finding_event(view, &now.key, Severity::Note, format!("ended: {}", now.line())));
-            }
-            Some(now) => state.shown.announced_findings.push(now),
-            None if findings.iter().flat_map(Finding::parts).any(|f| f.key == old.key) => {
-                state.shown.announced_findings.push(old);
-            }
-            None => {}
-        }
-    }
-    events
+/// Returns whether the start and the end of a finding belong in the timeline.
+fn needs_event(f: &Finding) -> bool {
+    f.is_problem() && !f.is_single_defragmentation() && !f.rule().has_own_event
 }
 
 /// Returns whether a round trip changed enough for the screen: by 5 ms, or by half and 0.3 ms.

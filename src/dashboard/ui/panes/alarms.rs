@@ -6,17 +6,17 @@ use crate::dashboard::state::keymap::action;
 use crate::dashboard::state::{State, action_of};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width};
 use crate::dashboard::ui::widgets::labels::possible_key;
-use crate::diagnose::RuleId;
+use crate::diagnose::FindingKind;
 use crate::model::AlarmKind;
 use crate::model::units::age;
 
 const TEXT_COLUMN: u16 = 10;
 
-/// Returns the raised alarms, the worst first, each with the rule that reports it.
-fn raised(state: &State) -> impl Iterator<Item = (AlarmKind, RuleId)> {
-    [(AlarmKind::Corrupt, RuleId::AlarmCorrupt), (AlarmKind::NoSpace, RuleId::AlarmNospace)]
+/// Returns the raised alarms, the worst first.
+fn raised(state: &State) -> impl Iterator<Item = AlarmKind> {
+    [AlarmKind::Corrupt, AlarmKind::NoSpace]
         .into_iter()
-        .filter(|(kind, _)| state.shown.view.alarm_member_ids(*kind).next().is_some())
+        .filter(|kind| state.shown.view.alarm_member_ids(*kind).next().is_some())
 }
 
 pub fn height(state: &State) -> u16 {
@@ -33,10 +33,10 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         let style = if is_known { theme.ok } else { theme.muted };
         canvas.text(area, TEXT_COLUMN, view.describe_no_alarms(), style);
     }
-    for (y, (kind, rule)) in (0..).zip(raised(state)) {
+    for (y, kind) in (0..).zip(raised(state)) {
         let line = row(area, y);
         canvas.shade(line, theme.band);
-        let finding = state.shown.findings.iter().find(|f| f.key.rule == rule);
+        let finding = state.shown.findings.iter().find(|f| f.kind == FindingKind::Alarm(kind));
         let action = finding.and_then(|f| action(action_of(&f.next)?));
         let key = action.and_then(|a| Some(format!("  {} {} ", possible_key(state, a.id)?, a.footer?)));
         let line = Rect { width: canvas.right(line, &key.unwrap_or_default(), theme.accent), ..line };

@@ -5,9 +5,9 @@ use ratatui::layout::Rect;
 use crate::dashboard::state::{ActionId, Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap};
 use crate::dashboard::ui::widgets::labels::possible_key;
-use crate::diagnose::RuleId;
+use crate::diagnose::FindingKind;
 use crate::model::units::{percent, thousands};
-use crate::model::{Bytes, ClusterView, Revision};
+use crate::model::{AlarmKind, Bytes, ClusterView, Revision};
 use crate::ops::Plan;
 use crate::ops::plan::{CheckResult, StepAction};
 
@@ -22,7 +22,8 @@ fn shown_plan(state: &State) -> Option<&Plan> {
     }
     let plan = operations.follow_up.recovery_plan.as_deref()?;
     // A worse problem has the first step then.
-    let is_first = state.shown.findings.first().is_some_and(|f| f.key.rule == RuleId::AlarmNospace);
+    let is_first =
+        state.shown.findings.first().is_some_and(|f| f.kind == FindingKind::Alarm(AlarmKind::NoSpace));
     (is_first || plan.refusal().is_none()).then_some(plan)
 }
 

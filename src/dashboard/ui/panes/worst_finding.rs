@@ -3,13 +3,12 @@
 use ratatui::layout::Rect;
 
 use crate::advice::next_step::{Action, NextStep, Reader};
-use crate::dashboard::state::observation::operations::is_outage;
 use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
 use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::dashboard::state::{ActionId, State, action_of};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16, top, width, wrap, wrap_to};
 use crate::dashboard::ui::widgets::labels::possible_key;
-use crate::diagnose::{Finding, MemberKey, RuleId};
+use crate::diagnose::{Finding, FindingKind, MemberKey};
 use crate::model::{ConnectionFlags, Severity};
 
 pub const INDENT: u16 = 3;
@@ -39,7 +38,7 @@ pub fn explained_finding(state: &State) -> Option<&Finding> {
 
 /// The operation may have removed the cause. Only the next poll shows that, and a signal needs even longer.
 fn replaces_result(state: &State, finding: &Finding) -> bool {
-    let is_current = finding.parts().iter().any(|part| is_outage(&part.key))
+    let is_current = finding.parts().iter().any(Finding::is_failure)
         || !has_unpolled_operation(state) && !finding.has_own_times();
     finding.severity == Severity::Critical && is_current
 }
@@ -55,7 +54,7 @@ pub fn is_being_repaired(state: &State, finding: &Finding) -> bool {
     if finding.is_single_defragmentation() {
         return WatchedRun::on_screen(state).is_some();
     }
-    (finding.key.rule == RuleId::Fragmented || finding.next.action() == Some(&Action::Defragment))
+    (finding.kind == FindingKind::Fragmentation || finding.next.action() == Some(&Action::Defragment))
         && shown_defragmentations(state)
             .is_some_and(|progress| progress.is_running || has_unpolled_operation(state))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::advice::next_step::{Action, Means, NextStep};
 use crate::diagnose::evidence::{Evidence, LatestSnapshot, MAX_SNAPSHOT_AGE};
 use crate::diagnose::finding::measurement::{Measurement, Unit};
-use crate::diagnose::finding::{Onset, Pane, RuleId};
+use crate::diagnose::finding::{FindingKind, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::Severity;
 use crate::model::text::{printable, quoted_path};
@@ -19,9 +19,11 @@ pub const RULES: &[Rule] = &[Rule {
         also finds the last snapshot that it saved from this host into another directory. Snapshots of \
         other tools count without a verification.",
     past: Past::Sentence("no recent, tested snapshot was known"),
-    onset: Onset::Immediate,
     pane: Pane::Snapshots,
     find: no_backup,
+    kind: FindingKind::Backup,
+    is_about_setup: true,
+    ..Rule::DEFAULT
 }];
 
 const MAX_DRILL_AGE: Duration = Duration::from_secs(30 * 24 * 3600);

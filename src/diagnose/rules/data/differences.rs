@@ -2,7 +2,7 @@
 
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{Onset, Pane, RuleId};
+use crate::diagnose::finding::{Hazard, RuleId};
 use crate::diagnose::repair::{advise_on_different_data, advise_on_two_clusters, list_members};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_with_id};
 use crate::model::cluster::hashes::HashCheckResult;
@@ -16,18 +16,19 @@ pub const RULES: &[Rule] = &[
             not, a read depends on the member that answers it. etcd does not repair this. The majority \
             can be the side that lacks writes. Without --member, etcdtop saves snapshots from the majority.",
         past: Past::Sentence("members had different data"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: data_differs,
+        explains: |cause, effect, _| effect.key.rule == RuleId::DataDiffers && cause.next == effect.next,
+        is_hidden: |_, input| input.view.voters().any(|m| !m.state.is_healthy() && !m.is_hidden()),
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::MembersDisagree,
         meaning: "A cluster has one member list, and a term has one leader. A member that reports another \
             one was removed, was restored alone, or is cut off.",
         past: Past::Sentence("members reported different leaders"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: members_disagree,
+        hazard: Some((Hazard::Split, Severity::Critical)),
+        ..Rule::DEFAULT
     },
 ];
 
@@ -43,11 +44,13 @@ fn members_disagree(input: &Evidence<'_>, found: &mut FindingCollector) {
                     .then(advise_on_two_clusters())
                     .with_copies(list_members(input.view));
                 let f = found.add(Severity::Critical, Some(*member), line, next);
+                f.conflict = Some(conflict.clone());
                 f.past_statement =
                     statement![member_with_id(input.view, *member), " had another member list"];
             }
             Conflict::LeadersDiffer { .. } => {
-                _ = found.add(Severity::Warning, None, line, "wait until the election ends");
+                let f = found.add(Severity::Warning, None, line, "wait until the election ends");
+                f.conflict = Some(conflict.clone());
             }
             _ => {}
         }
@@ -86,6 +89,7 @@ fn revisions_differ(input: &Evidence<'_>, found: &mut FindingCollector) {
         let Conflict::RevisionsDiffer { member } = conflict else { continue };
         let next = advise_on_different_data(input.view, input.sources.hashes);
         let f = found.add(Severity::Critical, *member, conflict_line(input.view, conflict), next);
+        f.conflict = Some(conflict.clone());
         if let Some(id) = *member {
             f.past_statement = statement![member_with_id(input.view, id), " had different data"];
         }

@@ -7,7 +7,7 @@ use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Action, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::{NamedMember, Part, Statement, statement};
-use crate::diagnose::finding::{Onset, Pane, RuleId};
+use crate::diagnose::finding::{FindingKind, Hazard, RuleId};
 use crate::diagnose::repair::{
     Repair, advise, advise_on_emptied_member, advise_on_lone_member, advise_on_old_members,
     advise_on_two_clusters, advise_remote_restore, choose_repair, diagnose_on, host_of, list_members,
@@ -31,18 +31,17 @@ pub const RULES: &[Rule] = &[
             directory is mounted. If the change is intended, run `etcdtop diagnose --accept-change`. A \
             restore by etcdtop does that on its host.",
         past: Past::Sentence("the cluster had lost data, or was replaced"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: changed,
+        is_hidden: |_, input| input.view.alarming_change().is_some(),
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::DataDeleted,
         meaning: "etcd keeps its files open, so it works for some time. The data is lost when the process \
             ends.",
         past: Past::OfMembers("ran with a deleted db"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: data_deleted,
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::SeparateCluster,
@@ -51,26 +50,27 @@ pub const RULES: &[Rule] = &[
             clients of each cluster then read and write other data, and the writes of one cluster are lost \
             when the two become one.",
         past: Past::Sentence("there were two separate clusters"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: separate,
+        kind: FindingKind::ForeignData,
+        hazard: Some((Hazard::Split, Severity::Critical)),
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::NotRestored,
         meaning: "A restore makes a new cluster. A member with the old data cannot join it.",
         past: Past::OfMembers("did not have the restored data"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: not_restored,
+        kind: FindingKind::ForeignData,
+        hazard: Some((Hazard::Split, Severity::Critical)),
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::Restored,
         meaning: "A restore gives the cluster a new id. So this note proves that etcd uses the restored \
             data. It ends when you delete the directory with the old data.",
         past: Past::OfMembers("kept the old data of a restore"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: restored,
+        ..Rule::DEFAULT
     },
 ];
 

@@ -12,7 +12,7 @@ use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{MemberKey, Onset, Pane, RuleId};
+use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole, Pane, RuleId};
 use crate::diagnose::repair::{
     ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise,
     advise_on_uncompared_member, advise_on_unknown_side, advise_revert, check_new_cluster, choose_repair,
@@ -33,7 +33,7 @@ use crate::model::host::repair::{DataOrigin, OwnData, OwnSetup, RepairEvidence};
 use crate::model::log::{Cause, LogError, LogEvent, LogReport};
 use crate::model::text::quoted_path;
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterEvidence, MemberState, MemberView, Revision, Severity};
+use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Revision, Severity};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::LocalMemberDown,
@@ -42,10 +42,26 @@ pub const RULES: &[Rule] = &[Rule {
         member with damaged or lost data needs new data: from the other members if they have a quorum, \
         else from the newest copy that this host knows.",
     past: Past::OfMembers("did not run, or could not join"),
-    onset: Onset::Immediate,
     pane: Pane::Log,
     find: member_down,
+    role: Some(OutageRole::LocalCause),
+    layer: Some(Layer::Process),
+    explains,
+    ..Rule::DEFAULT
 }];
+
+fn explains(cause: &Finding, effect: &Finding, _: &ClusterView) -> bool {
+    match effect.key.rule {
+        RuleId::Unreachable => effect.members.is_empty() || cause.is_about_any(&effect.members),
+        RuleId::QuorumRecovery => cause.next.steps().ends_with(effect.next.steps()),
+        RuleId::MemberNotServing
+        | RuleId::StrayEndpoint
+        | RuleId::PeerUrlDiffers
+        | RuleId::TlsSetting
+        | RuleId::UrlUnusable => cause.is_about_all(&effect.members),
+        _ => false,
+    }
+}
 
 /// Returns whether a row stands for the member of this host.
 /// A member that has never joined has a second row, for its endpoint.

@@ -10,23 +10,25 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{Onset, Pane, RuleId};
+use crate::diagnose::finding::{Finding, Layer, Pane, RuleId};
 use crate::diagnose::log::{JudgedLog, is_lost_peer};
 use crate::diagnose::readings::MAX_QUICK_RESTARTS;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::pods::PodReport;
 use crate::model::log::{Cause, LogEvent, LogReport};
 use crate::model::units::{age, time_between};
-use crate::model::{MemberState, Severity};
+use crate::model::{ClusterView, MemberState, Severity};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::RestartLoop,
     meaning: "The member looks healthy between the stops, but its clients lose their connections each \
         time. The finding ends when etcd has run three times as long as before.",
     past: Past::OfMembers("restarted again and again"),
-    onset: Onset::Immediate,
     pane: Pane::Log,
     find: restart_loops,
+    layer: Some(Layer::Process),
+    explains,
+    ..Rule::DEFAULT
 }];
 
 const MIN_RUNS: u64 = 3;
@@ -257,4 +259,18 @@ fn restart_loops(input: &Evidence<'_>, found: &mut FindingCollector) {
         f.evidence
             .extend(log.pod().iter().flat_map(|pod| &pod.events).map(|event| format!("event: {event}")));
     }
+}
+
+fn explains(cause: &Finding, effect: &Finding, view: &ClusterView) -> bool {
+    let is_effect = match effect.key.rule {
+        RuleId::LocalMemberDown => true,
+        // A member that hangs is not being restarted, and needs other steps.
+        RuleId::MemberNotServing => {
+            !effect.rows(view).iter().any(|m| m.state == MemberState::Hung && !m.may_wait_for_peers())
+        }
+        // A member that waits for missing voters is restarted because it never becomes ready.
+        RuleId::Unreachable => effect.cause.is_none(),
+        _ => false,
+    };
+    is_effect && cause.is_about_all(&effect.members)
 }

@@ -3,7 +3,7 @@
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{MemberKey, Onset, Pane, RuleId};
+use crate::diagnose::finding::{MemberKey, RuleId};
 use crate::diagnose::rules::quorum::pod;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details};
 use crate::diagnose::rules::settings::urls::local_client_urls;
@@ -17,26 +17,24 @@ pub const RULES: &[Rule] = &[
         meaning: "A gRPC proxy or a load balancer leads to any member, so etcdtop cannot show or change \
             each of them through it.",
         past: Past::Sentence("an endpoint was a proxy or a load balancer"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: shared_endpoints,
+        explains: |_, effect, _| matches!(effect.key.rule, RuleId::MemberOutOfReach | RuleId::MetricsMissing),
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::MemberOutOfReach,
         meaning: "A member that this host cannot reach may still work: there may be a tunnel, a load \
             balancer or a firewall. Its size, lag and latencies are unknown here.",
         past: Past::OfMembers("could not be reached from this host"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: out_of_reach,
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::StrayEndpoint,
         meaning: "The endpoint belongs to no member. etcdtop ignores it, because it never mixes clusters.",
         past: Past::Sentence("an endpoint belonged to no member"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: stray_endpoints,
+        ..Rule::DEFAULT
     },
 ];
 
@@ -46,7 +44,9 @@ fn shared_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
     for conflict in &view.conflicts {
         if let Conflict::Proxy { endpoint } = conflict {
             let severity = if view.blocking_proxy().is_some() { Severity::Warning } else { Severity::Note };
-            found.add(severity, None, proxy_line(endpoint), next).key.subject = Some(endpoint.to_string());
+            let f = found.add(severity, None, proxy_line(endpoint), next);
+            f.key.subject = Some(endpoint.to_string());
+            f.conflict = Some(conflict.clone());
         }
     }
     let hidden: Vec<_> = view.members.iter().filter(|m| m.state == MemberState::OutOfReach).collect();
@@ -149,6 +149,7 @@ fn other_cluster(input: &Evidence<'_>, found: &mut FindingCollector) {
             let f = found.add(Severity::Critical, None, line, input.view.other_cluster_advice());
             f.past_statement = format!("{endpoint} belonged to another cluster").into();
             f.key.subject = Some(endpoint.to_string());
+            f.conflict = Some(conflict.clone());
         }
     }
 }

@@ -15,6 +15,7 @@ pub const RULES: &[Rule] = &[Rule {
     onset: Onset::Delayed,
     pane: Pane::MemberDetails,
     find: missing,
+    ..Rule::DEFAULT
 }];
 
 fn missing(input: &Evidence<'_>, found: &mut FindingCollector) {

@@ -6,7 +6,7 @@ use super::peer_links::{LinkedMember, open_port_advice};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::{MemberGroup, NamedMember, Part, Statement, statement};
-use crate::diagnose::finding::{Finding, MemberKey, Onset, Pane, RuleId};
+use crate::diagnose::finding::{Finding, Layer, MemberKey, Onset, OutageRole, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::local_etcd::{CertificateRole, LocalEtcd};
 use crate::model::host::peer_probe::{CertificateState, PeerProbe, PortState};
@@ -21,9 +21,11 @@ pub const RULES: &[Rule] = &[
             copied from another host does not have it. etcd reads the file for each connection, so a new \
             certificate needs no restart.",
         past: Past::OfMembers("had a wrong peer certificate"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: wrong_certificates,
+        role: Some(OutageRole::PeerCause),
+        layer: Some(Layer::Process),
+        explains: |cause, effect, _| explains(cause, effect, RuleId::CertificateExpires),
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::PeerPortClosed,
@@ -32,10 +34,19 @@ pub const RULES: &[Rule] = &[
             purpose, so only the host of a member can be sure.",
         past: Past::OfMembers("could not be reached at the peer port"),
         onset: Onset::Delayed,
-        pane: Pane::Explanation,
         find: closed_ports,
+        role: Some(OutageRole::PeerCause),
+        layer: Some(Layer::Process),
+        explains: |cause, effect, _| explains(cause, effect, RuleId::StrayEndpoint),
+        ..Rule::DEFAULT
     },
 ];
+
+/// Members that cannot connect to each other do not serve. `same_fault` sees their fault from the outside.
+fn explains(cause: &Finding, effect: &Finding, same_fault: RuleId) -> bool {
+    cause.is_about_all(&effect.members)
+        && (effect.is_unavailability() || effect.is_alternative() || effect.key.rule == same_fault)
+}
 
 fn name((m, probe): &Probed<'_>) -> NamedMember {
     let label = if m.name.is_empty() { printable(probe.url.host()).into_owned() } else { m.label() };

@@ -4,7 +4,7 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{Onset, Pane, RuleId};
+use crate::diagnose::finding::{Pane, RuleId};
 use crate::diagnose::history::series::{after, average};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_command};
 use crate::diagnose::signals::names;
@@ -17,9 +17,10 @@ pub const RULES: &[Rule] = &[
         meaning: "A cluster needs a majority of its voters. So one voter tolerates no failure, and four \
             tolerate one, as three do.",
         past: Past::Sentence("the cluster had one voter, or an even number"),
-        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: voter_count,
+        is_about_setup: true,
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::Learner,
@@ -27,9 +28,9 @@ pub const RULES: &[Rule] = &[
             It is promoted when it has caught up. etcd accepts the promotion from 90% of the leader's \
             index on, which can be a million entries too early. So check its lag.",
         past: Past::OfMembers("had no vote"),
-        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: learners,
+        ..Rule::DEFAULT
     },
 ];
 

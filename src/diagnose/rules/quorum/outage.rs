@@ -8,7 +8,7 @@ use super::{missing_voters, pod};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{Finding, MemberKey, Onset, Pane, RuleId};
+use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole, Pane, RuleId};
 use crate::diagnose::repair::host_of;
 use crate::diagnose::rules::data::split::{self, unhealthy};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details, local_member};
@@ -18,14 +18,25 @@ use crate::model::member::join_labels;
 use crate::model::units::age;
 use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Outage, Severity, Term};
 
+const OUTAGE: Rule = Rule {
+    pane: Pane::Log,
+    role: Some(OutageRole::Outage),
+    layer: Some(Layer::Raft),
+    // It ends before all members are back.
+    is_hidden: |_, _| false,
+    has_own_event: true,
+    ..Rule::DEFAULT
+};
+
 pub const RULES: &[Rule] = &[
     Rule {
         id: RuleId::Unreachable,
         meaning: "This host cannot reach the cluster. The cluster may still work for other clients.",
         past: Past::Sentence("the cluster was unreachable"),
-        onset: Onset::Immediate,
-        pane: Pane::Log,
         find: unreachable,
+        explains: unreachable_explains,
+        is_symptom,
+        ..OUTAGE
     },
     Rule {
         id: RuleId::QuorumLost,
@@ -34,27 +45,33 @@ pub const RULES: &[Rule] = &[
             lost permanently, `etcdtop recover quorum` leads to a new cluster with the data of a member \
             that is left.",
         past: Past::Sentence("the quorum was lost"),
-        onset: Onset::Immediate,
-        pane: Pane::Log,
         find: quorum_lost,
+        explains: |_, effect, _| effect.key.rule == RuleId::NoLeader,
+        ..OUTAGE
     },
     Rule {
         id: RuleId::NoLeader,
         meaning: "An election takes about a second. If it does not end, the voters cannot reach each other \
             on their peer URLs, or their disks are too slow for the election timeout.",
         past: Past::Sentence("the cluster had no leader"),
-        onset: Onset::Immediate,
-        pane: Pane::Log,
         find: no_leader,
+        is_symptom,
+        ..OUTAGE
     },
     Rule {
         id: RuleId::MemberNotServing,
         meaning: "An unhealthy voter still counts for the quorum. The cluster works only while a majority \
             of the voters is healthy.",
         past: Past::OfMembers("did not serve"),
-        onset: Onset::Immediate,
         pane: Pane::Log,
         find: unhealthy_members,
+        // The member may have hung in one episode, and crashed in another.
+        past_of_episodes: Some(Past::OfMembers("became unhealthy")),
+        role: Some(OutageRole::MissingMember),
+        layer: Some(Layer::Raft),
+        is_symptom,
+        has_own_event: true,
+        ..Rule::DEFAULT
     },
 ];
 
@@ -361,4 +378,33 @@ fn member_evidence(view: &ClusterEvidence, m: &MemberView) -> Vec<String> {
     }
     evidence.extend(pod::evidence(view, m));
     evidence
+}
+
+fn unreachable_explains(cause: &Finding, effect: &Finding, _: &ClusterView) -> bool {
+    match effect.key.rule {
+        RuleId::NoLeader => true,
+        // These members only wait for their peers, or have the stall that the outage names.
+        RuleId::MemberNotServing => {
+            cause.is_about_all(&effect.members)
+                && (effect.cause == Some(Cause::NoLeader)
+                    || effect.cause.is_some() && effect.next == cause.next)
+        }
+        _ => false,
+    }
+}
+
+fn is_symptom(finding: &Finding, input: &Evidence<'_>) -> bool {
+    let members = finding.rows(input.view);
+    finding.cause.is_none_or(|cause| cause == Cause::NoLeader)
+        && !members.is_empty()
+        && members.iter().all(|m| fails_without_cause(input, m))
+}
+
+fn fails_without_cause(input: &Evidence<'_>, m: &MemberView) -> bool {
+    let is_quorum_stopped = input.view.outage().is_some() && input.view.has_member_in(MemberState::Refused);
+    match m.state {
+        _ if m.may_wait_for_peers() && is_quorum_stopped => false,
+        MemberState::Hung | MemberState::NoLeader | MemberState::Starting => input.stall_of(m).is_none(),
+        _ => false,
+    }
 }

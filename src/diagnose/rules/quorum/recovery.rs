@@ -5,7 +5,7 @@ use crate::advice::installation::Procedure;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::{Part, Statement, statement};
-use crate::diagnose::finding::{Onset, Pane, RuleId};
+use crate::diagnose::finding::{OutageRole, RuleId};
 use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair, repair_evidence};
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
@@ -17,9 +17,10 @@ pub const RULES: &[Rule] = &[Rule {
         be removed, and its URL cannot be changed. `etcdtop recover quorum` makes a new cluster from the \
         data of one member, which can be a learner.",
     past: Past::Sentence("voters were missing for a quorum"),
-    onset: Onset::Immediate,
-    pane: Pane::Explanation,
     find: quorum_recovery,
+    role: Some(OutageRole::LastResort),
+    is_hidden: |_, _| false,
+    ..Rule::DEFAULT
 }];
 
 const GONE: &str = "if the other voters are gone for good, the quorum cannot return";

@@ -4,7 +4,7 @@ use itertools::Itertools;
 
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::statement;
-use crate::diagnose::finding::{Onset, Pane, RuleId};
+use crate::diagnose::finding::{Hazard, RuleId};
 use crate::diagnose::repair::REMOVE_FORCE_FLAG;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, local_member};
 use crate::model::Severity;
@@ -15,9 +15,9 @@ pub const RULES: &[Rule] = &[Rule {
     meaning: "With --force-new-cluster, each start removes all other members, and \
             loses the writes that this member has missed.",
     past: Past::OfMembers("had an unsafe setting"),
-    onset: Onset::Immediate,
-    pane: Pane::Explanation,
     find: unsafe_settings,
+    hazard: Some((Hazard::UnsafeSetting, Severity::Warning)),
+    ..Rule::DEFAULT
 }];
 
 fn unsafe_settings(input: &Evidence<'_>, found: &mut FindingCollector) {

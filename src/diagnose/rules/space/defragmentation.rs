@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{MemberKey, Onset, Pane, RuleId};
+use crate::diagnose::finding::{FindingKind, Layer, MemberKey, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details};
 use crate::model::cluster::defragmentation::{Defragmentation, LONG_STALL};
 use crate::model::metrics::RECENT;
@@ -21,18 +21,19 @@ pub const RULES: &[Rule] = &[
         meaning: "A member responds to no client while it is being defragmented, but it still votes. Its \
             clients wait or use another member. If several voters are defragmented at once, they may find none.",
         past: Past::OfMembers("did not respond during a defragmentation by another client"),
-        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: running,
+        kind: FindingKind::Defragmentation,
+        layer: Some(Layer::Raft),
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::DefragmentedTooOften,
         meaning: "Each defragmentation blocks its member, also if it reclaims nothing. etcd uses the free \
             pages of its file again, so a defragmentation helps only if much of the file is free.",
         past: Past::Sentence("defragmentations kept blocking clients"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: repeated,
+        ..Rule::DEFAULT
     },
 ];
 

@@ -4,8 +4,8 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{Onset, Pane, RuleId};
-use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
+use crate::diagnose::finding::{Hazard, RuleId};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, has_unhealthy_member, involved_members};
 use crate::model::host::WAL_SEGMENT;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::log::Cause;
@@ -16,9 +16,11 @@ pub const RULES: &[Rule] = &[Rule {
     meaning: "The quota does not protect the disk. etcd needs 64 MB for each new segment of its log, and \
         exits when it cannot write. A defragmentation first copies what is in use into a second file.",
     past: Past::OfMembers("had little free disk space"),
-    onset: Onset::Immediate,
-    pane: Pane::Explanation,
     find: disk_space,
+    is_hidden: |f, input| input.history.is_in_maintenance() || has_unhealthy_member(f, input),
+    is_measured: |f, input| involved_members(f, input.view).iter().all(|m| input.view.data_disk(m).is_some()),
+    hazard: Some((Hazard::FullDisk, Severity::Critical)),
+    ..Rule::DEFAULT
 }];
 
 const LOW_SPACE: Bytes = Bytes(4 * WAL_SEGMENT.0);

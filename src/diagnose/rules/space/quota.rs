@@ -11,20 +11,29 @@ use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::SizeThreshold::{PercentOfDbSize, PercentOfQuota};
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::{MemberGroup, Part, statement};
-use crate::diagnose::finding::{MemberKey, Onset, Pane, RuleId};
+use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::history::forecast::{AHEAD, forecast};
-use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_with_id};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, has_unhealthy_member, member_with_id};
 use crate::diagnose::signals::thresholds::{
     self, IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING, to_share,
 };
 use crate::model::cluster::FULL_SHARE;
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
+use crate::model::host::clients::ClientOrder;
 use crate::model::log::Cause;
 use crate::model::member::join_labels;
 use crate::model::units::time_between;
-use crate::model::{Alarm, AlarmKind, Bytes, MemberView, Quota, Severity};
+use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, MemberView, Quota, Severity};
 
 const MAX_HASH_AGE: Duration = Duration::from_secs(60);
+
+const ALARM: Rule = Rule {
+    layer: Some(Layer::Requests),
+    // It ends also while the member that has raised it is down.
+    is_hidden: |_, _| false,
+    has_own_event: true,
+    ..Rule::DEFAULT
+};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -33,9 +42,10 @@ pub const RULES: &[Rule] = &[
             disarmed, which does not repair the data. A hash check shows which members differ, but not \
             which are right.",
         past: Past::Sentence("CORRUPT was raised"),
-        onset: Onset::Immediate,
         pane: Pane::MemberDetails,
         find: corrupt,
+        kind: FindingKind::Alarm(AlarmKind::Corrupt),
+        ..ALARM
     },
     Rule {
         id: RuleId::AlarmNospace,
@@ -44,9 +54,11 @@ pub const RULES: &[Rule] = &[
             can neither delete pods nor compact meanwhile, because both write a key first. So compact by \
             hand.",
         past: Past::Sentence("NOSPACE was raised"),
-        onset: Onset::Immediate,
         pane: Pane::Sizes(PercentOfQuota(100)),
         find: no_space,
+        kind: FindingKind::Alarm(AlarmKind::NoSpace),
+        explains: no_space_explains,
+        ..ALARM
     },
     Rule {
         id: RuleId::QuotaNearlyFull,
@@ -55,9 +67,10 @@ pub const RULES: &[Rule] = &[
             removes live keys: then delete keys, or raise the quota (etcd suggests at most 8 GiB). Raise \
             it where your installation keeps its settings, or the next upgrade can revert it.",
         past: Past::Sentence("the db was near its quota"),
-        onset: Onset::Immediate,
         pane: Pane::Sizes(PercentOfQuota(QUOTA_WARNING)),
         find: quota,
+        is_hidden: is_hidden_by_alarm,
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::QuotaSetting,
@@ -65,9 +78,10 @@ pub const RULES: &[Rule] = &[
             one member stops all writes. So the smallest quota counts for the cluster. etcd reads the flag \
             at its start. Above 8 GiB, a start, a snapshot and a defragmentation take long.",
         past: Past::Sentence("the quotas differed"),
-        onset: Onset::Immediate,
-        pane: Pane::Explanation,
         find: quota_settings,
+        is_about_setup: true,
+        has_restart_that_can_wait: |_, _| true,
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::QuotaSoon,
@@ -78,6 +92,9 @@ pub const RULES: &[Rule] = &[
         onset: Onset::Delayed,
         pane: Pane::Sizes(PercentOfQuota(100)),
         find: quota_soon,
+        explains: |_, effect, _| is_write_load(effect),
+        is_hidden: is_hidden_by_alarm,
+        ..Rule::DEFAULT
     },
     Rule {
         id: RuleId::Fragmented,
@@ -85,11 +102,32 @@ pub const RULES: &[Rule] = &[
             etcd uses free pages first, so a half empty file does not grow. It costs disk space, memory \
             and time for copies. etcd does not defragment learners.",
         past: Past::Sentence("the db was fragmented"),
-        onset: Onset::Immediate,
         pane: Pane::Sizes(PercentOfDbSize(IN_USE_WARNING)),
         find: fragmentation,
+        kind: FindingKind::Fragmentation,
+        is_hidden: |f, input| input.view.members.iter().any(is_fragmented) || has_unhealthy_member(f, input),
+        ..Rule::DEFAULT
     },
 ];
+
+fn no_space_explains(_: &Finding, effect: &Finding, _: &ClusterView) -> bool {
+    matches!(effect.key.rule, RuleId::QuotaSoon | RuleId::Fragmented | RuleId::RevisionsPileUp)
+        || is_write_load(effect)
+}
+
+fn is_write_load(finding: &Finding) -> bool {
+    finding.layer == Some(Layer::Load) && finding.pane == Pane::Clients(ClientOrder::Writes)
+}
+
+fn is_hidden_by_alarm(finding: &Finding, input: &Evidence<'_>) -> bool {
+    input.view.has_no_space() || has_unhealthy_member(finding, input)
+}
+
+/// The finding about the quota replaces the one about fragmentation.
+fn is_fragmented(m: &MemberView) -> bool {
+    let (Some(size), Some(in_use)) = (m.db_size(), m.in_use()) else { return false };
+    !m.learner && thresholds::fragmentation(size, in_use, m.quota().bytes()) == Some(Severity::Warning)
+}
 
 /// Returns `None` if the alarm is not raised.
 fn name_raisers(input: &Evidence<'_>, kind: AlarmKind) -> Option<Part> {

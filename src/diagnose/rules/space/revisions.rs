@@ -7,7 +7,7 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::statement::{Part, statement};
-use crate::diagnose::finding::{Onset, Pane, RuleId, SizeThreshold};
+use crate::diagnose::finding::{Pane, RuleId, SizeThreshold};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::diagnose::signals::names;
 use crate::model::host::{Retention, is_zero};
@@ -21,9 +21,12 @@ pub const RULES: &[Rule] = &[Rule {
         log (it cannot compact under a NOSPACE alarm). Otherwise etcd compacts with \
         --auto-compaction-retention. After a start, the first compaction comes after the retention time.",
     past: Past::Sentence("old revisions were not compacted"),
-    onset: Onset::Immediate,
     pane: Pane::Sizes(SizeThreshold::None),
     find: pile_up,
+    // Without its steps, NOSPACE would return after the recovery.
+    keeps_steps: true,
+    is_measured: |_, input| input.kept_revisions().is_some(),
+    ..Rule::DEFAULT
 }];
 
 const MAX_KEPT: u64 = 100_000;

@@ -1,0 +1,94 @@
+//! What has started, changed and ended between two views, for the timeline and for `diagnose --watch`.
+
+use serde::Serialize;
+
+use super::FindingTracker;
+use crate::diagnose::finding::Finding;
+use crate::diagnose::finding::life::LifeStage;
+use crate::model::Severity;
+
+/// What has happened to a finding. A new value is not a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, strum::Display)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
+pub enum FindingChange {
+    Found,
+    Worse,
+    Better,
+    /// A problem has ended, or advice is gone. Only the problem has [`LifeStage::Ended`].
+    Over,
+}
+
+/// An incident also gets worse when another member fails in it, or when it becomes an outage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Weight {
+    severity: Severity,
+    failures: usize,
+}
+
+impl Weight {
+    fn of(finding: &Finding) -> Self {
+        let failures = finding.parts().iter().filter(|part| part.is_unavailability());
+        Self { severity: finding.severity, failures: failures.map(|part| part.members.len().max(1)).sum() }
+    }
+}
+
+/// The findings whose start was reported, and whose end was not. They stay while a worse problem hides them.
+#[derive(Clone, Debug, Default)]
+pub struct ReportedFindings(Vec<(Finding, Weight)>);
+
+impl ReportedFindings {
+    /// Returns the changes since the last call, the ends first.
+    pub(in crate::diagnose) fn update(
+        &mut self,
+        tracker: &FindingTracker,
+        findings: &[Finding],
+        is_wanted: fn(&Finding) -> bool,
+    ) -> Vec<(FindingChange, Finding)> {
+        let mut changes = Vec::new();
+        for (old, weight) in std::mem::take(&mut self.0) {
+            match tracker.follow_up(&old) {
+                Some(now) if now.life.stage == LifeStage::Ended => changes.push((FindingChange::Over, now)),
+                Some(now) => self.0.push((now, weight)),
+                None if findings.iter().flat_map(Finding::parts).any(|f| f.key == old.key) => {
+                    self.0.push((old, weight));
+                }
+                // A worse finding has replaced it.
+                None if old.parts()[0].can_end() => {}
+                None => changes.push((FindingChange::Over, old)),
+            }
+        }
+        for f in findings.iter().filter(|f| is_wanted(f)) {
+            let weight = Weight::of(f);
+            match self.0.extract_if(.., |(old, _)| old.key == f.key).map(|(_, before)| before).max() {
+                None => changes.push((FindingChange::Found, f.clone())),
+                Some(before) if before < weight => changes.push((FindingChange::Worse, f.clone())),
+                Some(before) if before > weight => changes.push((FindingChange::Better, f.clone())),
+                Some(_) => {}
+            }
+            self.0.push((f.clone(), weight));
+        }
+        changes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::FindingChange::{Better, Found, Worse};
+    use crate::diagnose::{Diagnoser, Sources};
+    use crate::model::MemberState;
+    use crate::testing::{cluster_without_findings, with_state};
+
+    #[test]
+    fn member_that_fails_in_an_outage_is_a_change() {
+        let mut diagnoser = Diagnoser::default();
+        for (responding, expected) in [(2, Some(Found)), (2, None), (1, Some(Worse)), (2, Some(Better))] {
+            let state = |i| if i < responding { MemberState::NoLeader } else { MemberState::Refused };
+            let view =
+                (0..5).fold(cluster_without_findings(5), |view, i| with_state(view, i, state(i), "why"));
+            let findings = diagnoser.follow(&view, &Sources::default()).findings;
+            let changes = diagnoser.take_changes(&findings, |_| true);
+            assert_eq!(changes.first().map(|(change, _)| *change), expected);
+        }
+    }
+}
