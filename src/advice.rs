@@ -7,6 +7,7 @@ pub mod causes;
 pub(crate) mod cluster;
 pub mod commands;
 pub mod copy_table;
+pub mod guide;
 pub mod installation;
 mod local_etcd;
 pub mod next_step;

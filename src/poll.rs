@@ -19,7 +19,7 @@ pub(crate) mod survey;
 
 pub(crate) use endpoint::metrics_scraper::scrape_once;
 pub(crate) use handle::confirm_hidden;
-pub use handle::{PollHandle, PollScope};
+pub use handle::{PlanProbes, PollHandle, PollScope};
 pub use host::reading::HostDemand;
 pub use local::LocalOptions;
 pub(crate) use memory::remembered_installation;

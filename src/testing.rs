@@ -16,7 +16,7 @@ use crate::model::host::{CpuWait, DataDisk, HostMemory, MemberHost, StorageFlags
 use crate::model::metrics::Histogram;
 use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterEvidence, ClusterId, ClusterView, Endpoint, MemberId, MemberState,
-    MemberStatus, MemberView, MetricsSample, RaftIndex, Revision, Role, Term,
+    MemberStatus, MemberView, MetricsSample, Part, RaftIndex, Revision, Role, Term, sentence,
 };
 use crate::ops::journal::operation::Operation;
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation};
@@ -298,11 +298,11 @@ pub(crate) fn sample_coach_view() -> CoachView {
         choices: vec![
             ActionChoice {
                 title: "continue m2".into(),
-                command: "kill -CONT $(pidof etcd)   (on m2)".into(),
+                command: "$ kill -CONT $(pidof etcd)   (on m2)".into(),
             },
             ActionChoice {
                 title: "start m2 again".into(),
-                command: "systemctl restart etcd   (on m2)".into(),
+                command: "$ systemctl restart etcd   (on m2)".into(),
             },
         ],
         groups: Vec::new(),
@@ -499,16 +499,22 @@ pub(crate) fn running_defrag() -> Operation {
 
 /// The cluster lock of a rolling defragmentation on another host. `announcement` is JSON.
 pub(crate) fn lock_of_alice(plan: &str, since: Timestamp, announcement: &str) -> LockStatus {
+    let title = sentence!("Rolling defragmentation{}", Part::Cluster("prod-eu1".into()));
     let holder = LockHolder {
         user: "alice".into(),
         host: "cp2".into(),
         process: 7,
-        title: "Rolling defragmentation of prod-eu1".into(),
+        title: title.to_string(),
         since,
         cluster: ClusterId(1),
         plan: PlanId(plan.into()),
     };
-    let record = LockRecord::new(holder, Some("defragment m2"), serde_json::from_str(announcement).unwrap());
+    let record = LockRecord::new(
+        holder,
+        &title,
+        Some(&"defragment m2".into()),
+        serde_json::from_str(announcement).unwrap(),
+    );
     LockStatus::Held(Box::new(OtherOperation::from_lock(LockValue::Readable(Box::new(record)))))
 }
 

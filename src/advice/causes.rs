@@ -7,10 +7,10 @@ use serde::Deserialize;
 
 use super::installation::Procedure;
 use super::next_step::NextStep;
-use crate::model::Severity;
 use crate::model::installation::Installation;
 use crate::model::log::entry::LogEntry;
 use crate::model::log::{Cause, WarningGroup};
+use crate::model::{Part, Sentence, Severity, sentence};
 
 #[expect(clippy::expect_used, reason = "the file is part of the program, and a test reads it")]
 static ROWS: LazyLock<BTreeMap<Cause, CauseRow>> = LazyLock::new(|| {
@@ -26,14 +26,11 @@ impl Cause {
 
     /// Returns the next step, or `None` if it depends on the other members.
     pub fn advice(self, installation: &Installation) -> Option<NextStep> {
-        let row = installation.row();
         match &self.row().remedy {
-            Remedy::OnPeer(steps) if row.can_inspect_host => {
+            Remedy::OnPeer(steps) if installation.row().can_inspect_host => {
                 Some(join_steps(steps).then(installation.diagnose_advice("the host of that member")))
             }
-            Remedy::OnHost(steps) | Remedy::OnPeer(steps) => {
-                Some(join_steps(steps).map_texts(|text| text.replace("{file_limit}", row.file_limit)))
-            }
+            Remedy::OnHost(steps) | Remedy::OnPeer(steps) => Some(installation.steps(join_steps(steps), &[])),
             Remedy::MayReplace(steps) => {
                 let manual = installation.manual(Procedure::Replace).map(NextStep::from);
                 Some(join_steps(steps).then(manual.unwrap_or_default()))
@@ -98,12 +95,19 @@ pub enum CauseStep {
 
 pub(crate) fn join_steps(steps: &[CauseStep]) -> NextStep {
     let steps = steps.iter().map(|step| match step {
-        CauseStep::Advice(text) => NextStep::from(text.as_str()),
+        CauseStep::Advice(text) => NextStep::from(with_flags(text)),
         CauseStep::Shell { host: None, text, shell } => NextStep::shell(text, shell),
         CauseStep::Shell { host: Some(host), text, shell } => NextStep::shell(text, shell).on(host),
         CauseStep::Etcdtop { text, etcdtop } => NextStep::etcdtop(text, etcdtop),
     });
     steps.fold(NextStep::default(), NextStep::then)
+}
+
+/// A step in the table names a flag of etcd as `{--data-dir}`.
+fn with_flags(template: &str) -> Sentence {
+    let Some((before, rest)) = template.split_once("{--") else { return template.into() };
+    let (flag, after) = rest.split_once('}').unwrap_or((rest, ""));
+    sentence!("{before}{}{}", Part::Flag(flag.into()), with_flags(after))
 }
 
 /// Kind of repair that an error needs.

@@ -6,17 +6,12 @@ use super::next_step::NextStep;
 use crate::model::endpoint::is_loopback_url;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::keys::revisions::format_revision;
-use crate::model::member::join_labels;
-use crate::model::{Bytes, ClusterEvidence, Conflict, Endpoint, MemberView};
+use crate::model::{Bytes, ClusterEvidence, Conflict, Endpoint, MemberView, Part, Sentence, sentence};
 
 impl MemberView {
     /// Returns what to do about an error of TLS or kubectl, or about an untrusted server.
     pub(crate) fn remedy_advice(&self) -> Option<NextStep> {
-        let remedy = self.remedy.as_ref()?;
-        if self.remedy_steps.is_empty() {
-            return Some(remedy.to_string().into());
-        }
-        Some(self.remedy_steps.iter().map(ToString::to_string).fold(NextStep::default(), NextStep::then))
+        self.remedy_steps.iter().map(|step| NextStep::from(step.to_string())).reduce(NextStep::then)
     }
 }
 
@@ -62,20 +57,20 @@ impl ClusterEvidence {
     }
 
     /// Names the best copy of the data that is known without the files of a host.
-    pub(crate) fn describe_newest_member(&self) -> Option<String> {
+    pub(crate) fn describe_newest_member(&self) -> Option<Sentence> {
         let revisions = self.responding().filter_map(|m| Some((m, m.status.as_ref()?.revision)));
         let (m, revision) = revisions.max_by_key(|(m, revision)| (*revision, !m.learner))?;
         let revision = format_revision(revision);
-        Some(format!("of the members that respond, {} has the newest data (revision {revision})", m.label()))
+        Some(sentence!("of the members that respond, {} has the newest data (revision {revision})", m))
     }
 
     /// Returns where and how `diagnose --log` gets the log of a member.
-    pub(crate) fn log_check_advice(&self, m: &MemberView) -> String {
+    pub(crate) fn log_check_advice(&self, m: &MemberView) -> Sentence {
         let installation = self.installation_of(m);
         let row = if m.is_in_pod() { InstallationKind::StatefulSet.row() } else { installation.row() };
         let place = if row.can_inspect_host { "on the host of" } else { "for" };
         let command = self.log_command(&installation, row.print_log);
-        format!("{place} {}: {command}", m.label())
+        sentence!("{place} {}: {}", m, Part::Command(command))
     }
 
     /// Returns whether the member seems to be on this host, even if its settings were not found.
@@ -140,17 +135,18 @@ impl ClusterEvidence {
         }
     }
 
+    /// Names the setting in the text for [`Self::quota_advice`]. Not every installation has it as a flag.
+    pub(crate) fn quota_flag_or(&self, words: &'static str) -> &'static str {
+        if self.installation().kind == InstallationKind::Unknown { "--quota-backend-bytes" } else { words }
+    }
+
     /// Adds the place of the setting to an advice that changes the quota.
     pub(crate) fn quota_advice(&self, advice: impl Into<NextStep>) -> NextStep {
         let installation = self.installation();
         if installation.kind == InstallationKind::Unknown {
             return advice.into();
         }
-        let advice = advice.into().map_texts(|text| {
-            text.replace("same --quota-backend-bytes", "same quota")
-                .replace("--quota-backend-bytes", "the quota")
-        });
-        advice.then(format!(
+        advice.into().then(format!(
             "to change the quota, {}",
             installation.flag_advice("quota-backend-bytes", "BYTES")
         ))
@@ -161,9 +157,12 @@ impl ClusterEvidence {
     pub(crate) fn advise_larger_quota(&self, size: Bytes) -> Option<NextStep> {
         let largest = self.responding().filter_map(|m| m.quota().bytes()).max()?;
         let smaller = self.responding().filter(|m| m.quota().bytes().is_some_and(|quota| quota < largest));
-        let names = join_labels(smaller);
-        let advice =
-            format!("set --quota-backend-bytes of {names} to {largest} as on the others, and restart it");
+        let names = Sentence::from_members(smaller);
+        let advice = sentence!(
+            "set {} of {} to {largest} as on the others, and restart it",
+            self.quota_flag_or("the quota"),
+            &names
+        );
         (size.share_of(largest) < 0.8).then(|| self.quota_advice(advice))
     }
 
@@ -196,14 +195,16 @@ fn peer_host(m: &MemberView) -> Option<String> {
 
 /// Returns the command for the hosts of hidden voters.
 /// Unlike `recover nospace`, it also works after the alarm has ended.
-pub fn advise_on_hidden(view: &ClusterEvidence) -> String {
+pub fn advise_on_hidden(view: &ClusterEvidence) -> Sentence {
     let hidden = view.voters().filter(|m| m.is_hidden()).collect_vec();
     let arguments = if view.has_no_space() { "defrag --auto-disarm" } else { "defrag" };
     let urls = hidden.iter().filter_map(|m| m.client_urls.first());
     let commands =
-        urls.map(|url| view.connection.etcdtop_at(&url.to_string(), arguments)).unique().join(", then ");
-    format!(
-        "this host cannot reach {}. On each of their hosts, one at a time, run: {commands}",
-        join_labels(hidden)
+        urls.map(|url| view.connection.etcdtop_at(&url.to_string(), arguments)).unique().map(Part::Command);
+    let commands = Sentence::join(commands, ", then ");
+    sentence!(
+        "this host cannot reach {}. On each of their hosts, one at a time, run: {}",
+        Sentence::from_members(hidden),
+        commands
     )
 }

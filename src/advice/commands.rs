@@ -94,17 +94,6 @@ impl ConnectionFlags {
     }
 }
 
-/// Whether a message has a command with connection flags or `sudo`.
-pub(crate) fn has_connection_flags(text: &str) -> bool {
-    const PROGRAMS: [&str; 3] = ["etcdtop", "etcdctl", "kubectl"];
-    text.split(' ').tuple_windows().any(|(word, next)| match word.trim_start_matches('(') {
-        // `kubectl exec` has `--` before the program.
-        "sudo" | "--" => PROGRAMS.contains(&next),
-        word if PROGRAMS.contains(&word) => next.starts_with("--") && next.contains('='),
-        word => word.starts_with("ETCDCTL_") && word.contains('='),
-    })
-}
-
 impl KubeContext {
     /// Returns a command line of kubectl for the user.
     /// The caller quotes values in `arguments` with [`shell_quoted`].
@@ -156,20 +145,5 @@ mod tests {
         let user = ConnectionFlag { name: "user", value: "root".into(), is_variable: false };
         let line = cluster.etcdctl(Some("pod/etcd-1:2379"), &[user]);
         assert!(line.contains(" exec -it etcd-1 ") && line.ends_with(" -- etcdctl --cacert=/ca"), "{line}");
-    }
-
-    #[test]
-    fn only_commands_with_sudo_or_flags_count() {
-        for (text, expected) in [
-            ("first (sudo etcdtop defrag)", true),
-            ("sudo ETCDCTL_DISCOVERY_SRV='' etcdctl defrag", true),
-            ("kubectl etcdtop --context=a defrag", true),
-            ("run kubectl exec p -c etcd -- etcdctl defrag", true),
-            ("kubectl --context='a b' delete pod c", true),
-            ("etcdctl del --prefix=x", false),
-            ("use sudo if etcdtop cannot read it", false),
-        ] {
-            assert_eq!(has_connection_flags(text), expected, "{text}");
-        }
     }
 }

@@ -19,6 +19,8 @@ pub(crate) mod word_check;
 use std::path::Path;
 
 use super::next_step::NextStep;
+use crate::advice::guide::GuideLine;
+use crate::model::Part;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::text::{printable, quoted_path, shell_quoted};
 
@@ -89,9 +91,18 @@ impl Installation {
         filled + rest
     }
 
+    /// Replaces the placeholders in a line of a guide. See [`Self::fill`].
+    pub(crate) fn fill_line(&self, line: &GuideLine<&str>, values: &[(&str, &str)]) -> GuideLine {
+        match line {
+            GuideLine::Code(command) => GuideLine::Code(Part::Command(self.fill(command, values)).into()),
+            GuideLine::Text(text) => GuideLine::Text(self.fill(text, values).into()),
+        }
+    }
+
     fn value(&self, name: &str, values: &[(&str, &str)]) -> Option<String> {
         let value = match name {
             "kind" => return Some(self.kind.to_string()),
+            "file_limit" => return Some(self.row().file_limit.into()),
             "compose" => return Some(printable(self.compose.as_deref()?).into_owned()),
             "kubectl" => return Some(printable(self.kubectl.as_deref().unwrap_or("kubectl")).into_owned()),
             "data_dir" => {
@@ -111,7 +122,7 @@ impl Installation {
 
     /// Replaces the placeholders in steps. See [`Self::fill`].
     pub fn steps(&self, steps: impl Into<NextStep>, values: &[(&str, &str)]) -> NextStep {
-        steps.into().map_texts(|text| self.fill(text, values))
+        steps.into().fill(|text| self.fill(text, values))
     }
 
     /// Returns the state after the user has followed [`Self::stop_advice`].

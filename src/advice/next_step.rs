@@ -8,11 +8,8 @@ use std::fmt;
 use itertools::Itertools;
 
 use super::copy_table::CopyRow;
-use crate::model::ConnectionFlags;
-use crate::model::text::shell_quoted;
-
-/// The start of a line with a command in [`NextStep::lines`].
-pub const COMMAND_INDENT: &str = "       ";
+use crate::model::text::{printable, shell_quoted};
+use crate::model::{ConnectionFlags, Part, Sentence, sentence};
 
 /// Something that etcdtop does: with a key on the dashboard, or with a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,8 +69,29 @@ pub enum Means {
     /// See [`ConnectionFlags::etcdtop_on_host`].
     EtcdtopOnHost(String),
     Etcdctl(String),
-    /// A whole command line of another program, or the address of a manual.
+    /// A whole command line of another program.
     Shell(String),
+    /// The address of a manual.
+    Link(&'static str),
+}
+
+/// A row of a numbered list of steps. [`Display`](fmt::Display) indents and escapes it for a shell.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StepRow {
+    /// The number of a step, and its sentence.
+    Text(String),
+    Command(String),
+    Link(&'static str),
+}
+
+impl fmt::Display for StepRow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text(text) => write!(f, "  {}", printable(text)),
+            Self::Command(command) => write!(f, "       {}", printable(command)),
+            Self::Link(url) => write!(f, "       {url}"),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -89,9 +107,9 @@ pub enum Reader<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Instruction {
     /// Text such as `m2, m3` or `its host`. `None` for the host on which etcdtop runs.
-    pub host: Option<String>,
+    pub host: Option<Sentence>,
     /// One sentence of at most 20 words, in lower case, without a full stop and without a command.
-    pub text: String,
+    pub text: Sentence,
     pub means: Means,
     /// Whether the step is to read the log of etcd.
     is_about_log: bool,
@@ -116,25 +134,36 @@ impl Instruction {
             Means::EtcdtopOnHost(arguments) => flags.etcdtop_on_host(arguments),
             Means::Etcdctl(arguments) => Some(flags.etcdctl(arguments)),
             Means::Shell(command) => Some(command.clone()),
+            Means::Link(url) => Some((*url).to_owned()),
+        }
+    }
+
+    /// Returns the row below the text of this step, if there is one.
+    pub fn command_row(&self, flags: &ConnectionFlags) -> Option<StepRow> {
+        match self.means {
+            Means::Link(url) => Some(StepRow::Link(url)),
+            _ => self.command(flags).map(StepRow::Command),
         }
     }
 
     /// Returns the text with its host: `on m2, stop etcd`.
-    pub fn sentence(&self) -> String {
+    pub fn sentence(&self) -> Sentence {
         match &self.host {
-            Some(host) => format!("on {host}, {}", self.text),
+            Some(host) => sentence!("on {}, {}", host, &self.text),
             None => self.text.clone(),
         }
     }
 
     /// Returns the step in one line. A command is at the end, so that the user can copy it.
-    pub fn print(&self, reader: Reader<'_>, flags: &ConnectionFlags) -> String {
+    pub fn print(&self, reader: Reader<'_>, flags: &ConnectionFlags) -> Sentence {
         let sentence = self.sentence();
-        match (self.action(), reader, self.command(flags)) {
-            (Some(_), Reader::Dashboard { key: Some(key) }, _) => format!("press {key}: {sentence}"),
+        match (self.action(), reader, self.command(flags).map(Part::Command)) {
+            (Some(_), Reader::Dashboard { key: Some(key) }, _) => {
+                sentence!("press {}: {}", Part::Key(key.into()), sentence)
+            }
             (Some(_), Reader::Dashboard { key: None }, _) | (.., None) => sentence,
-            (Some(_), Reader::Shell, Some(command)) => format!("{sentence}. Run: {command}"),
-            (None, _, Some(command)) => format!("{sentence}: {command}"),
+            (Some(_), Reader::Shell, Some(command)) => sentence!("{}. Run: {}", sentence, command),
+            (None, _, Some(command)) => sentence!("{}: {}", sentence, command),
         }
     }
 }
@@ -185,7 +214,7 @@ impl From<&FixedStep> for Instruction {
             FixedMeans::Etcdtop(arguments) if step.host.is_none() => Means::Etcdtop(arguments.into()),
             FixedMeans::Etcdtop(arguments) => Means::Shell(format!("etcdtop {arguments}")),
         };
-        Self { host: step.host.map(String::from), text: step.text.into(), means, is_about_log: false }
+        Self { host: step.host.map(Sentence::from), text: step.text.into(), means, is_about_log: false }
     }
 }
 
@@ -200,7 +229,7 @@ pub struct NextStep {
 
 impl NextStep {
     /// Returns one step. See [`Instruction::text`].
-    pub fn new(text: impl Into<String>, means: Means) -> Self {
+    pub fn new(text: impl Into<Sentence>, means: Means) -> Self {
         Self {
             steps: vec![Instruction { host: None, text: text.into(), means, is_about_log: false }],
             copies: Vec::new(),
@@ -209,37 +238,51 @@ impl NextStep {
 
     /// Returns a step that etcdtop can do.
     /// `text` must start with what the action does, because a key is printed before it.
-    pub(crate) fn with_action(text: impl Into<String>, action: Action) -> Self {
+    pub(crate) fn with_action(text: impl Into<Sentence>, action: Action) -> Self {
         Self::new(text, Means::Action(action))
     }
 
     /// Returns a step with a command line of another program, which is already quoted.
-    pub fn shell(text: impl Into<String>, command: impl Into<String>) -> Self {
+    pub fn shell(text: impl Into<Sentence>, command: impl Into<String>) -> Self {
         Self::new(text, Means::Shell(command.into()))
     }
 
     /// Returns a step with a command of etcdtop, which gets the connection flags of this run.
-    pub fn etcdtop(text: impl Into<String>, arguments: impl Into<String>) -> Self {
+    pub fn etcdtop(text: impl Into<Sentence>, arguments: impl Into<String>) -> Self {
         Self::new(text, Means::Etcdtop(arguments.into()))
     }
 
-    /// Changes each text, and each command of another program.
+    /// Replaces the placeholders in steps from a table, also in the commands of other programs.
     #[must_use]
-    pub(crate) fn map_texts(mut self, mut change: impl FnMut(&str) -> String) -> Self {
+    pub(super) fn fill(mut self, fill: impl Fn(&str) -> String) -> Self {
         for step in &mut self.steps {
-            step.text = change(&step.text);
             if let Means::Shell(command) = &mut step.means {
-                *command = change(command);
+                *command = fill(command);
             }
         }
+        self.map_parts(|part| if let Part::Words(words) = part { Part::Words(fill(&words)) } else { part })
+    }
+
+    /// See [`Sentence::map_parts`].
+    #[must_use]
+    pub(crate) fn map_parts(mut self, mut change: impl FnMut(Part) -> Part) -> Self {
+        for step in &mut self.steps {
+            step.text = std::mem::take(&mut step.text).map_parts(&mut change);
+        }
         self
+    }
+
+    /// Returns the names of the flags of etcd that the steps mention.
+    pub(crate) fn flags(&self) -> impl Iterator<Item = &str> {
+        let parts = self.steps.iter().flat_map(|step| step.text.parts());
+        parts.filter_map(|part| if let Part::Flag(name) = part { Some(name.as_str()) } else { None })
     }
 
     /// Fails unless each step is one sentence of at most 20 words.
     #[cfg(test)]
     #[track_caller]
     pub(crate) fn assert_short_steps(&self) {
-        for text in self.steps.iter().map(Instruction::sentence) {
+        for text in self.steps.iter().map(|step| step.sentence().to_string()) {
             assert!(text.split_whitespace().count() <= 20, "more than 20 words: {text}");
             let has_separator = ["; ", ". ", " $ "].iter().any(|separator| text.contains(separator));
             assert!(!has_separator && !text.ends_with('.'), "not one sentence: {text}");
@@ -279,9 +322,10 @@ impl NextStep {
 
     /// Sets the host of the steps that have none.
     #[must_use]
-    pub fn on(mut self, host: impl fmt::Display) -> Self {
+    pub fn on(mut self, host: impl Into<Sentence>) -> Self {
+        let host = host.into();
         for step in &mut self.steps {
-            step.host.get_or_insert_with(|| host.to_string());
+            step.host.get_or_insert_with(|| host.clone());
         }
         self
     }
@@ -289,9 +333,9 @@ impl NextStep {
     /// Puts a condition such as `if it exits` before the first step.
     /// A condition for several steps needs a step of its own.
     #[must_use]
-    pub(crate) fn only_if(mut self, condition: &str) -> Self {
+    pub(crate) fn only_if(mut self, condition: impl Into<Sentence>) -> Self {
         if let Some(first) = self.steps.first_mut() {
-            first.text = format!("{condition}, {}", first.text);
+            first.text = sentence!("{}, {}", condition, &first.text);
         }
         self
     }
@@ -319,7 +363,7 @@ impl NextStep {
     /// Writes `flags` into the commands, for code that prints the steps and does not know the cluster.
     #[must_use]
     pub fn with_flags(mut self, flags: &ConnectionFlags) -> Self {
-        for step in &mut self.steps {
+        for step in self.steps.iter_mut().filter(|step| !matches!(step.means, Means::Link(_))) {
             step.means = step.command(flags).map_or(Means::Advice, Means::Shell);
         }
         self
@@ -329,19 +373,19 @@ impl NextStep {
     #[must_use]
     pub(crate) fn with_label(mut self, choice: &str) -> Self {
         for step in &mut self.steps {
-            step.text = format!("for choice {choice}: {}", step.text);
+            step.text = sentence!("for choice {choice}: {}", &step.text);
         }
         self
     }
 
     /// Says which members the steps are for, where they stand among other steps.
     #[must_use]
-    pub(crate) fn for_members(mut self, names: &str) -> Self {
+    pub(crate) fn for_members(mut self, names: &Sentence) -> Self {
         let mut is_named = false;
         for step in &mut self.steps {
             match &mut step.host {
                 Some(host) => names.clone_into(host),
-                None if !is_named => step.text = format!("for {names}: {}", step.text),
+                None if !is_named => step.text = sentence!("for {}: {}", names, &step.text),
                 None => {}
             }
             // The Log screen may have only the log of another member.
@@ -376,28 +420,26 @@ impl NextStep {
 
     /// Returns the last command of etcdtop or etcdctl. The steps before it prepare for it.
     pub fn command(&self, flags: &ConnectionFlags) -> Option<String> {
-        let own = self.steps.iter().filter(|step| !matches!(step.means, Means::Shell(_)));
+        let own = self.steps.iter().filter(|step| !matches!(step.means, Means::Shell(_) | Means::Link(_)));
         own.rev().find_map(|step| step.command(flags))
     }
 
     /// Returns all steps in one line.
-    pub fn print(&self, reader: Reader<'_>, flags: &ConnectionFlags) -> String {
-        self.steps.iter().map(|step| step.print(reader, flags)).join("; ")
+    pub fn print(&self, reader: Reader<'_>, flags: &ConnectionFlags) -> Sentence {
+        Sentence::join(self.steps.iter().map(|step| step.print(reader, flags)), "; ")
     }
 
-    /// Returns the numbered steps for a shell. Each command has a line of its own.
-    pub fn lines(&self, flags: &ConnectionFlags) -> Vec<String> {
-        let mut lines = Vec::new();
+    /// Returns the numbered steps. Each command has a row of its own.
+    pub fn rows(&self, flags: &ConnectionFlags) -> Vec<StepRow> {
+        let mut rows = Vec::new();
         for (number, step) in (1..).zip(&self.steps) {
-            let sentence = start_sentence(step.sentence());
-            match step.command(flags) {
-                Some(command) => {
-                    lines.extend([format!("  {number}. {sentence}:"), format!("{COMMAND_INDENT}{command}")]);
-                }
-                None => lines.push(format!("  {number}. {sentence}.")),
+            let sentence = start_sentence(step.sentence().to_string());
+            match step.command_row(flags) {
+                Some(command) => rows.extend([StepRow::Text(format!("{number}. {sentence}:")), command]),
+                None => rows.push(StepRow::Text(format!("{number}. {sentence}."))),
             }
         }
-        lines
+        rows
     }
 }
 
@@ -415,7 +457,8 @@ impl fmt::Display for NextStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let steps = self.steps.iter().map(|step| match &step.means {
             Means::Shell(command) => format!("{} ({command})", step.sentence()),
-            _ => step.sentence(),
+            Means::Link(url) => format!("{} ({url})", step.sentence()),
+            _ => step.sentence().to_string(),
         });
         write!(f, "{}", steps.format("; "))
     }
@@ -435,6 +478,12 @@ impl From<&str> for NextStep {
 
 impl From<String> for NextStep {
     fn from(advice: String) -> Self {
+        Self::new(advice, Means::Advice)
+    }
+}
+
+impl From<Sentence> for NextStep {
+    fn from(advice: Sentence) -> Self {
         Self::new(advice, Means::Advice)
     }
 }

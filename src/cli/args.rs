@@ -39,8 +39,7 @@ use crate::model::text::shell_quoted;
     version,
     about = "The terminal cockpit for etcd: shows what is wrong with a cluster, and fixes it one safe step \
         at a time",
-    after_help = "Without a command: the live dashboard.\n\
-        `etcdtop config show` shows each setting and where it comes from.",
+    after_help = after_help("etcdtop"),
     max_term_width = 110,
     // As in etcdctl, the last value of a repeated flag counts, so that scripts can append flags.
     args_override_self = true
@@ -201,8 +200,14 @@ fn with_program_name(grammar: clap::Command, program: Option<&OsStr>) -> clap::C
     if !is_plugin_name(program) {
         return grammar;
     }
-    let hint = grammar.get_after_help().map(|h| h.to_string().replace("`etcdtop ", "`kubectl etcdtop "));
-    grammar.bin_name("kubectl etcdtop").after_help(hint.unwrap_or_default())
+    grammar.bin_name("kubectl etcdtop").after_help(after_help("kubectl etcdtop"))
+}
+
+fn after_help(program: &str) -> String {
+    format!(
+        "Without a command: the live dashboard.\n\
+         `{program} config show` shows each setting and where it comes from."
+    )
 }
 
 /// Each command is in one group of `etcdtop -h`.

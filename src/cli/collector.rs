@@ -11,7 +11,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::connect::{poll_cluster, read_journal};
 use crate::config::Settings;
 use crate::diagnose::{Diagnoser, Diagnosis, Finding, NotRead, RecentEvent, Sources, list_not_read};
-use crate::model::text::printable;
 use crate::model::{ClusterEvidence, MemberId};
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation, read_lock};
 use crate::poll::{ClusterPoller, PollHandle, PollOptions};
@@ -119,7 +118,7 @@ impl Collector {
             .operations
             .iter()
             .filter(|past| running.is_none_or(|now| now.plan.as_ref() != Some(&past.plan)));
-        let past = past.filter_map(|past| Some((past.at?, printable(&past.title).into_owned())));
+        let past = past.filter_map(|past| Some((past.at?, past.title.to_string())));
         let now =
             running.map(|now| (now.since.unwrap_or(self.view.at), format!("{}, running now", now.title)));
         self.operations =

@@ -10,7 +10,7 @@ use itertools::Itertools;
 use super::global_args::GlobalArgs;
 use super::plugin;
 use super::runtime::DIRECTORY_TIMEOUT;
-use crate::cli::output::{fitted_sentence, terminal_width, warn_about_hung_mounts};
+use crate::cli::output::{fitted_sentence, terminal_width, warn_about_hung_mounts, write_stderr};
 use crate::config::{
     HostFiles, Inputs, Origin, OutputFormat, Settings, env, journal_directory, load, load_for_pods,
     load_without_cluster,
@@ -72,9 +72,7 @@ pub fn warn(settings: &Settings) {
             settings.endpoints.value.iter().join(","),
             path.display()
         );
-        for line in fitted_sentence(&text, terminal_width(std::io::stderr())).lines() {
-            stderr_line!("{line}");
-        }
+        write_stderr(&fitted_sentence(&printable(&text), terminal_width(std::io::stderr())));
     }
 }
 

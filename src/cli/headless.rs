@@ -27,7 +27,7 @@ use super::exit::Exit;
 use super::output;
 use super::runtime::{Deadline, deadline_after, run_async, unless_interrupted, wait_for_end};
 use crate::config::Settings;
-use crate::model::ClusterEvidence;
+use crate::model::{ClusterEvidence, Sentence, sentence};
 use crate::ops::EngineTimeouts;
 use crate::ops::engine::launch::{PreparedOperation, launch};
 use crate::ops::journal::operation::Operation;
@@ -151,8 +151,8 @@ async fn run_operation(
     let outcome = if printer.print_events(&mut signals, &mut running, deadline).await {
         match timeout(RELEASE_TIMEOUT, running.task).await {
             Ok(Ok(outcome)) => outcome,
-            Ok(Err(e)) => OperationOutcome::Unknown(format!("internal error: {e}")),
-            Err(e) => OperationOutcome::Unknown(format!("internal error: {e}")),
+            Ok(Err(e)) => OperationOutcome::Unknown(sentence!("internal error: {e}")),
+            Err(e) => OperationOutcome::Unknown(sentence!("internal error: {e}")),
         }
     } else {
         running.task.abort();
@@ -174,9 +174,13 @@ async fn run_operation(
 }
 
 /// Returns the exit code, the result and the reason for it.
-fn result_of(outcome: &OperationOutcome, signal: Option<u8>, has_started: bool) -> (Exit, RunResult, String) {
+fn result_of(
+    outcome: &OperationOutcome,
+    signal: Option<u8>,
+    has_started: bool,
+) -> (Exit, RunResult, Sentence) {
     let (exit, result) = match (outcome, signal) {
-        (OperationOutcome::Done, _) => return (Exit::Done, RunResult::Done, String::new()),
+        (OperationOutcome::Done, _) => return (Exit::Done, RunResult::Done, Sentence::default()),
         (OperationOutcome::Unknown(_), _) => (Exit::Unknown, RunResult::Unknown),
         (OperationOutcome::StoppedByUser(_), Some(number)) => (Exit::Signal(number), RunResult::Stopped),
         // A condition of the first step was not met in time.
@@ -186,5 +190,5 @@ fn result_of(outcome: &OperationOutcome, signal: Option<u8>, has_started: bool) 
             (Exit::Failed, RunResult::Failed)
         }
     };
-    (exit, result, outcome.to_string())
+    (exit, result, outcome.describe())
 }

@@ -21,12 +21,15 @@ use crate::snapshot::PruneResult;
 
 pub use self::error_reports::install_error_reports;
 pub use self::lines::{fits_width, fitted_sentence, indented, prefixed, terminal_width, wrap_note};
-pub use self::table::{MAX_NAME, fitted_table, or_dash, section, table};
+pub use self::table::{MAX_NAME, fitted_table, or_dash, section, table, table_lines};
 pub use self::threads::{
     OutputThread, flush, is_stderr_flushed, keep_signals, start, write_raw_stdout, write_stderr,
     write_stderr_last, write_stdout,
 };
 pub(super) use crate::model::keys::revisions::format_revision;
+
+/// The start of an error on standard error. `--all-contexts` reads the errors of its child processes.
+pub const ERROR_PREFIX: &str = "etcdtop: ";
 
 /// Prints lines on standard output, with control characters escaped.
 /// A closed pipe (`| head`) is not an error.
@@ -57,8 +60,8 @@ pub fn write_stderr_line(text: std::fmt::Arguments<'_>) {
 /// Prints a refusal with its steps on standard error, after `start`.
 pub fn write_refusal(start: &str, refusal: &Refusal) {
     stderr_line!("{start}{}", refusal.first_line());
-    for line in refusal.step_lines() {
-        stderr_line!("{line}");
+    for row in refusal.step_rows() {
+        stderr_line!("{row}");
     }
 }
 

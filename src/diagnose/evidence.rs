@@ -60,6 +60,8 @@ pub struct Sources<'a> {
     pub defragmented_by_us: Option<MemberId>,
     /// The lab injects its faults with signals, and its logs outlast their repair. So neither counts there.
     pub is_lab: bool,
+    /// Whether the guide of the demo asks for a compaction before the defragmentation.
+    pub compacts_first: bool,
 }
 
 /// The input of a rule.

@@ -4,8 +4,6 @@ mod hazard;
 mod kind;
 pub mod life;
 pub mod measurement;
-mod member_key;
-pub mod statement;
 
 use itertools::Itertools;
 use jiff::Timestamp;
@@ -14,13 +12,14 @@ pub use self::hazard::Hazard;
 pub use self::kind::{FindingKind, OutageRole};
 use self::life::{Life, LifeStage};
 use self::measurement::Measurement;
-pub use self::member_key::MemberKey;
-use self::statement::{MemberGroup, Statement};
 use crate::advice::next_step::NextStep;
+pub use crate::model::MemberKey;
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::Cause;
 use crate::model::units::{age, time_between};
-use crate::model::{AlarmKind, ClusterView, Conflict, MemberId, MemberView, Severity};
+use crate::model::{
+    AlarmKind, ClusterView, Conflict, MemberGroup, MemberId, MemberView, Sentence, Severity, sentence,
+};
 
 /// Names the rule of a finding.
 /// JSON and the documentation use these names in snake case, so they must not change.
@@ -160,14 +159,14 @@ pub struct Finding {
     pub role: Option<OutageRole>,
     pub severity: Severity,
     /// The problem with its values, in one line.
-    pub statement: Statement,
+    pub statement: Sentence,
     /// The same after the problem has ended: short, in the past tense, and without times.
-    pub past_statement: Statement,
+    pub past_statement: Sentence,
     pub measurement: Option<Measurement>,
     pub next: NextStep,
     pub pane: Pane,
     /// Values and thresholds, one line each.
-    pub evidence: Vec<String>,
+    pub evidence: Vec<Sentence>,
     /// The cause, in the terms of the table of log messages.
     pub cause: Option<Cause>,
     /// The contradiction in the polls that it reports. The verdict can have the same line.
@@ -187,7 +186,7 @@ pub struct Finding {
     pub meaning: &'static str,
     /// The evidence that is always printed: what the host has, or that the cause is unknown and what is
     /// unusual.
-    pub observations: Vec<String>,
+    pub observations: Vec<Sentence>,
     /// The top client and key range of a load. They are not in `statement`, because plans and recordings can
     /// quote that.
     pub top_load: Vec<String>,
@@ -205,7 +204,7 @@ impl Finding {
         rule: RuleId,
         member: Option<MemberId>,
         severity: Severity,
-        statement: impl Into<Statement>,
+        statement: impl Into<Sentence>,
         next: impl Into<NextStep>,
         meaning: &'static str,
     ) -> Self {
@@ -247,7 +246,7 @@ impl Finding {
 
     /// Makes another finding a part of this one, and a line of its evidence.
     pub(crate) fn add_effect(&mut self, effect: &Self) {
-        let lines = effect.parts().iter().map(|f| format!("explains: {}", f.line()));
+        let lines = effect.parts().iter().map(|f| sentence!("explains: {}", f.line()));
         self.evidence = self.evidence.drain(..).chain(lines).unique().collect();
         self.add_part(effect);
     }
@@ -335,35 +334,56 @@ impl Finding {
     }
 
     /// Returns the sentence. It has the value of now while the problem lasts, and otherwise its peak.
-    pub fn line(&self) -> String {
+    pub fn line(&self) -> Sentence {
         let mut line = match self.life.stage {
-            LifeStage::Lasting => {
-                self.statement.render(&self.measurement.map(|m| m.unit.format(m.value)).unwrap_or_default())
-            }
-            LifeStage::Recurring => self.past_line() + "; this keeps coming back",
-            LifeStage::Unknown => self.past_line() + "; unknown now",
+            LifeStage::Lasting => self.present_line(),
+            LifeStage::Recurring => self.past_line().with("; this keeps coming back"),
+            LifeStage::Unknown => self.past_line().with("; unknown now"),
             LifeStage::Ended => self.past_line(),
         };
         if let episodes @ [first, .., last] = self.life.current_episodes() {
-            line += &format!(" ({} episodes in {})", episodes.len(), age(time_between(first.from, last.to)));
+            line.push(format!(
+                " ({} episodes in {})",
+                episodes.len(),
+                age(time_between(first.from, last.to))
+            ));
         }
         line
     }
 
     /// Returns the sentence without its place and its times, and that place. A table has columns for those.
-    pub fn table_cells(&self) -> (String, Option<&MemberGroup>) {
-        let (statement, value) = if self.life.is_lasting() {
-            (&self.statement, self.measurement.map(|m| m.unit.format(m.value)))
+    pub fn table_cells(&self) -> (Sentence, Option<&MemberGroup>) {
+        let (line, statement) = if self.life.is_lasting() {
+            (self.present_line(), &self.statement)
         } else {
-            (&self.past_statement, self.measurement.map(|m| m.unit.format(m.peak)))
+            (self.past_line(), &self.past_statement)
         };
-        let text = statement.render_without_place(&value.unwrap_or_default());
-        ([&text].into_iter().chain(&self.top_load).join("; "), statement.place())
+        (self.with_top_load(line.without_place()), statement.place())
+    }
+
+    fn present_line(&self) -> Sentence {
+        self.statement
+            .clone()
+            .with_value(&self.measurement.map(|m| m.unit.format(m.value)).unwrap_or_default())
     }
 
     /// Returns the past statement with the worst value.
-    pub fn past_line(&self) -> String {
-        self.past_statement.render(&self.measurement.map(|m| m.unit.format(m.peak)).unwrap_or_default())
+    pub fn past_line(&self) -> Sentence {
+        let peak = self.measurement.map(|m| m.unit.format(m.peak)).unwrap_or_default();
+        self.past_statement.clone().with_value(&peak)
+    }
+
+    fn with_top_load(&self, line: Sentence) -> Sentence {
+        self.top_load.iter().fold(line, |line, top| line.with_detail("; ", top))
+    }
+
+    /// Adds a line to [`Self::evidence`].
+    pub(crate) fn add_evidence(&mut self, line: impl Into<Sentence>) {
+        self.evidence.push(line.into());
+    }
+
+    pub(crate) fn extend_evidence(&mut self, lines: impl IntoIterator<Item: Into<Sentence>>) {
+        self.evidence.extend(lines.into_iter().map(Into::into));
     }
 
     /// Returns the members in the statement. Merging and plans read `members` instead.
@@ -372,8 +392,8 @@ impl Finding {
     }
 
     /// Returns the line, with the top client and key range if they are known.
-    pub fn full_line(&self) -> String {
-        itertools::join([&self.line()].into_iter().chain(&self.top_load), "; ")
+    pub fn full_line(&self) -> Sentence {
+        self.with_top_load(self.line())
     }
 
     /// Returns whether it is about a load that goes on.

@@ -8,7 +8,6 @@ use jiff::Timestamp;
 
 use super::evidence::Evidence;
 use super::finding::life::{Episode, Life};
-use super::finding::statement::{NamedMember, Statement, statement};
 use super::readings::SETTLE_TIME;
 use super::repair::advise_on_unknown_side;
 use crate::advice::causes::{CauseKind, Remedy};
@@ -18,7 +17,7 @@ use crate::model::installation::Installation;
 use crate::model::log::{Cause, LogEvent, LogReport, Tally, WarningGroup};
 use crate::model::metrics::NOW;
 use crate::model::units::time_between;
-use crate::model::{MemberId, MemberState, MemberView, Severity};
+use crate::model::{MemberId, MemberState, MemberView, NamedMember, Sentence, Severity, sentence};
 
 const MAX_LOG_EVENT_AGE: Duration = Duration::from_secs(15 * 60);
 /// etcd repeats its warnings about a peer every 5 s, and those about a request every 7 s.
@@ -118,20 +117,20 @@ impl<'a> JudgedLog<'a> {
         advice
     }
 
-    pub fn headline(&self, cause: Cause) -> Statement {
+    pub fn headline(&self, cause: Cause) -> Sentence {
         let member = self.named_member();
         let text = cause.row().text.as_str();
         if is_lost_peer(cause) && !self.is_healthy() && self.report.has_leader == Some(false) {
-            return statement![member, " has no leader: ", text];
+            return sentence!("{} has no leader: {}", member, text);
         }
         // The table calls the member "it".
         let mut words = text.split_inclusive(' ');
         let start: String = words.take_while_ref(|word| !matches!(word.trim_end(), "it" | "its")).collect();
         match words.next() {
-            Some("its ") => statement![start, member, "'s ", words.join("")],
-            Some("it ") => statement![start, member, " ", words.join("")],
-            Some(_) => statement![start, member],
-            None => statement![member, " reports that ", text],
+            Some("its ") => sentence!("{}{}'s {}", start, member, words.join("")),
+            Some("it ") => sentence!("{}{} {}", start, member, words.join("")),
+            Some(_) => sentence!("{}{}", start, member),
+            None => sentence!("{} reports that {}", member, text),
         }
     }
 

@@ -46,7 +46,10 @@ impl RecentEvent {
 
     fn from_finding(finding: &Finding) -> Option<Self> {
         let extent = finding.life.extent()?;
-        Some(Self { first_at: extent.from, ..Self::new(extent.to, "ended".into(), finding.full_line()) })
+        Some(Self {
+            first_at: extent.from,
+            ..Self::new(extent.to, "ended".into(), finding.full_line().to_string())
+        })
     }
 }
 

@@ -383,7 +383,8 @@ fn first_next_step_depends_on_the_member_states() {
 fn tls_error_is_one_finding_with_its_remedy() {
     let reason = "the server's certificate is signed by an unknown authority: use --cacert with the right CA";
     let mut view = (0..3).fold(clean(), |view, i| with_state(view, i, MemberState::Tls, reason));
-    view.members[0].remedy = Some("use --cacert with the right CA".into());
+    view.members[0]
+        .set_remedy(Some("signed by an unknown authority".into()), &["use --cacert with the right CA"]);
     let found = diagnosed(&view);
     let critical: Vec<_> = found.iter().filter(|f| f.severity == Severity::Critical).collect();
     assert_eq!(critical.len(), 1, "{critical:#?}");

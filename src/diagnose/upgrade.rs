@@ -11,13 +11,12 @@ use self::from_3_5::MIN_3_5;
 use super::diagnoser::Diagnoser;
 use super::evidence::{LatestSnapshot, Sources};
 use super::finding::{Finding, FindingKind};
-use crate::advice::next_step::{Action, NextStep};
+use crate::advice::next_step::{Action, Means, NextStep};
 use crate::model::cluster::upgrade::{cluster_version, downgrade_target, minor_of, release_of};
-use crate::model::member::join_labels;
 use crate::model::version::flags::{FlagInUse, unsupported_flags};
 use crate::model::version::known_defects::{UPGRADE_TO_3_6, defects_of, is_supported, last_fix_for};
 use crate::model::version::{MinorVersion, Release, V3_5, V3_7};
-use crate::model::{ClusterEvidence, ClusterView, Severity};
+use crate::model::{ClusterEvidence, ClusterView, Part, Severity};
 
 pub use self::check::{UpgradeCheck, UpgradeFinding};
 pub use self::evidence::UpgradeEvidence;
@@ -124,15 +123,15 @@ fn check_versions(
         check.not_checked.push(format!("etcdtop knows the upgrades to 3.5, 3.6 and 3.7, not to {target}"));
     }
     for release in members.clone().filter_map(release_of).sorted().dedup() {
-        let labels = join_labels(members.clone().filter(|m| release_of(m) == Some(release)));
+        let labels = Part::members(members.clone().filter(|m| release_of(m) == Some(release)));
         let minor = MinorVersion::from(release);
         let subject = format!("{release} on {labels}");
         let required = [MIN_3_5, MIN_3_6].into_iter().find(|r| MinorVersion::from(*r).next() == target);
         if minor > target {
             let line = format!("{subject} is newer than {target}");
-            let next = NextStep::shell(
+            let next = NextStep::new(
                 format!("to go back to {target}, follow the manual"),
-                "https://etcd.io/docs/latest/downgrades/",
+                Means::Link("https://etcd.io/docs/latest/downgrades/"),
             )
             .after("correct --to");
             check.add("version_too_new", Severity::Critical, line, next);

@@ -5,7 +5,7 @@ use crate::model::cluster::fleet::ClusterSummary;
 use crate::model::cluster::verdict::assess_cluster;
 use crate::model::log::Cause;
 use crate::model::{
-    ClusterEvidence, ClusterView, Conflict, MemberState, MemberView, Severity, Verdict, VerdictKind,
+    ClusterEvidence, ClusterView, Conflict, MemberState, MemberView, Severity, Verdict, VerdictKind, sentence,
 };
 
 /// Returns the verdict, and the findings that its reason quotes. `findings` has the worst one first.
@@ -25,7 +25,7 @@ pub(super) fn verdict(view: &ClusterEvidence, findings: &[Finding]) -> (Verdict,
         return quote(VerdictKind::Critical, f);
     }
     if is_degraded && let Some(reason) = describe_missing_majority(view) {
-        let critical = Verdict::new(VerdictKind::Critical, format!("{reason}; {}", state.reason));
+        let critical = Verdict::new(VerdictKind::Critical, sentence!("{reason}; {}", state.reason));
         return name_cause(critical.kind, findings).unwrap_or((critical, conflicts));
     }
     match findings.first() {
@@ -94,10 +94,12 @@ fn describe_missing_majority(view: &ClusterView) -> Option<String> {
 
 /// Returns the row of a cluster in the fleet. Keys do not work there, so the next step has none.
 pub fn summary(view: &ClusterEvidence, findings: &[Finding]) -> ClusterSummary {
+    let (verdict, reasons) = verdict(view, findings);
     let advice = findings.first().filter(|f| f.severity > Severity::Note).and_then(|f| {
         let (first, rest) = f.next.steps().split_first()?;
         let count = if rest.is_empty() { String::new() } else { format!(" (step 1 of {})", rest.len() + 1) };
-        Some((f.line(), first.sentence() + &count))
+        let is_in_verdict = reasons.contains(&f.key) || f.is_unavailability() && f.cause.is_none();
+        Some(((!is_in_verdict).then(|| f.line()), first.sentence().with(count)))
     });
-    ClusterSummary::new(view, verdict(view, findings).0, advice)
+    ClusterSummary::new(view, verdict, advice)
 }

@@ -113,6 +113,16 @@ impl EtcdError {
         }
     }
 
+    /// Returns the start of a text that ends with its [`Self::remedy`].
+    pub(crate) fn without_remedy(&self) -> Option<String> {
+        match self {
+            Self::NotSent(error) => error.without_remedy(),
+            Self::Tls { reason, remedy: Some(_) } => Some(reason.clone()),
+            Self::UntrustedServer(error) => Some(error.to_string()),
+            _ => None,
+        }
+    }
+
     /// Returns whether the response was larger than the limit of the client, which is 4 MiB by default.
     pub(crate) fn is_too_large(&self) -> bool {
         matches!(self, Self::Rpc { code: Code::OutOfRange, message } if message.contains("length too large"))

@@ -192,9 +192,9 @@ pub enum ShopRequest {
 impl ShopRequest {
     fn choice(self, shop: &str) -> ActionChoice {
         let (title, command) = match self {
-            Self::Read => ("reads the stock", "etcdctl get lab/stock -w fields"),
-            Self::Put => ("sells with a put", "etcdctl put lab/stock N"),
-            Self::Txn => ("sells with a Txn", "etcdctl txn --interactive"),
+            Self::Read => ("reads the stock", "$ etcdctl get lab/stock -w fields"),
+            Self::Put => ("sells with a put", "$ etcdctl put lab/stock N"),
+            Self::Txn => ("sells with a Txn", "$ etcdctl txn --interactive"),
         };
         ActionChoice { title: format!("{shop} {title}"), command: command.into() }
     }
@@ -252,9 +252,9 @@ impl LabAction {
     pub fn choice(self, slots: &SlotAssignment) -> ActionChoice {
         let member = slots.name(self.member());
         let (title, command): (&str, &str) = match self {
-            Self::Put => ("put a key", "etcdctl put lab/hello world"),
-            Self::DeleteReports => ("delete the old reports", "etcdctl del --prefix lab/reports/"),
-            Self::DisarmByHand => ("disarm the alarm with etcdctl", "etcdctl alarm disarm"),
+            Self::Put => ("put a key", "$ etcdctl put lab/hello world"),
+            Self::DeleteReports => ("delete the old reports", "$ etcdctl del --prefix lab/reports/"),
+            Self::DisarmByHand => ("disarm the alarm with etcdctl", "$ etcdctl alarm disarm"),
             Self::RaiseQuota => (
                 "raise the quota to 64 MiB, one member at a time",
                 &format!("# on each host: --quota-backend-bytes=67108864; {RESTART} etcd"),
@@ -262,17 +262,19 @@ impl LabAction {
             Self::Start(_) => ("start {member}", &format!("# on {member}: {START} etcd")),
             Self::ShutDown(_) => ("stop {member}", &format!("# on {member}: {STOP} etcd")),
             Self::Restart(_) => ("restart {member}", &format!("# on {member}: {RESTART} etcd")),
-            Self::Elect(_) => ("make {member} the leader", "etcdctl move-leader <id of {member}>"),
+            Self::Elect(_) => ("make {member} the leader", "$ etcdctl move-leader <id of {member}>"),
             Self::RepairNetwork(_) => ("repair the network of {member}", "# on {member}: replace the cable"),
-            Self::Remove(_) => ("remove {member} from the cluster", "etcdctl member remove <id of {member}>"),
-            Self::AddVoter => ("add {member} as a voter", "etcdctl member add {member} --peer-urls=..."),
+            Self::Remove(_) => {
+                ("remove {member} from the cluster", "$ etcdctl member remove <id of {member}>")
+            }
+            Self::AddVoter => ("add {member} as a voter", "$ etcdctl member add {member} --peer-urls=..."),
             Self::AddLearner => {
-                ("add {member} as a learner", "etcdctl member add {member} --learner --peer-urls=...")
+                ("add {member} as a learner", "$ etcdctl member add {member} --learner --peer-urls=...")
             }
             Self::StartNew | Self::Join(_) => {
                 ("start {member} for the first time", "# on {member}: etcd --initial-cluster-state=existing")
             }
-            Self::Promote => ("promote {member}", "etcdctl member promote <id of {member}>"),
+            Self::Promote => ("promote {member}", "$ etcdctl member promote <id of {member}>"),
             Self::WakeConsumer => ("resume the consumer", &format!("# on its host: {START} consumer")),
             Self::DestroyAllDisks => (
                 "disaster: all members stop, and all disks are lost",
@@ -282,7 +284,7 @@ impl LabAction {
                 ("destroy the disk of {member}", &format!("# on {member}: {DELETE_DATA}"))
             }
             Self::StartAll => ("start every member", &format!("# on each host: {START} etcd")),
-            Self::UpgradeCheck => ("run upgrade-check", "etcdtop upgrade-check"),
+            Self::UpgradeCheck => ("run upgrade-check", "$ etcdtop upgrade-check"),
             Self::Upgrade(_) => {
                 ("upgrade {member}", &format!("# on {member}: install the new etcd; {RESTART} etcd"))
             }
@@ -296,15 +298,15 @@ impl LabAction {
                 (&format!("stop {name}"), &format!("# on its host: {STOP} {name}"))
             }
             Self::PutKey(key, value) => {
-                (&format!("set {key} to {value}"), &format!("etcdctl put {key} {value}"))
+                (&format!("set {key} to {value}"), &format!("$ etcdctl put {key} {value}"))
             }
-            Self::DeleteKey(key) => (&format!("delete {key}"), &format!("etcdctl del {key}")),
+            Self::DeleteKey(key) => (&format!("delete {key}"), &format!("$ etcdctl del {key}")),
             Self::PutMany(count) => {
-                let command = format!("for i in $(seq {count}); do etcdctl put lab/counter $i; done");
+                let command = format!("$ for i in $(seq {count}); do etcdctl put lab/counter $i; done");
                 return ActionChoice { title: format!("write {} times", thousands(count as u64)), command };
             }
             Self::Shop(shop, request) => return request.choice(SHOPS[shop]),
-            Self::TracePut => ("put a key", "etcdctl put lab/message hello-N"),
+            Self::TracePut => ("put a key", "$ etcdctl put lab/message hello-N"),
             Self::CutOff(_) => {
                 ("cut {member} off from the other members", "# on {member}: block the peer port 2380")
             }
@@ -334,7 +336,7 @@ impl LabAction {
             Self::SlowNetwork(_) => ("slow down the network of {member}", "# delay its peer traffic"),
             Self::SetLoad(kind) => describe_load(kind),
             Self::FillQuota => ("fill the quota", "# lower a large quota, then put until NOSPACE"),
-            Self::FreeSpace => ("free the space", "etcdctl del ...; compaction ...; defrag; alarm disarm"),
+            Self::FreeSpace => ("free the space", "$ etcdctl del ...; compaction ...; defrag; alarm disarm"),
             Self::RepairAll => ("repair all", "# repair each network, start each member, free the space"),
             Self::Show(kind) => describe_diagram(kind),
             Self::HideDiagram => ("hide the diagram", "# screen 7 as on a real cluster"),
@@ -393,13 +395,13 @@ const fn describe_diagram(kind: DiagramKind) -> (&'static str, &'static str) {
     match kind {
         DiagramKind::Logs => ("show the Raft log", "# on each host: etcd-dump-logs DATA_DIR"),
         DiagramKind::Write => ("show the way of one write", "# proposed, saved, committed, applied"),
-        DiagramKind::Reads => ("show three kinds of reads", "etcdctl get lab/price --consistency=s"),
-        DiagramKind::History => ("show the history of a key", "etcdtop get lab/color --history"),
-        DiagramKind::Leases => ("show a lock and its lease", "etcdctl lease timetolive ID --keys"),
+        DiagramKind::Reads => ("show three kinds of reads", "$ etcdctl get lab/price --consistency=s"),
+        DiagramKind::History => ("show the history of a key", "$ etcdtop get lab/color --history"),
+        DiagramKind::Leases => ("show a lock and its lease", "$ etcdctl lease timetolive ID --keys"),
         DiagramKind::Pages => {
             ("show the pages of a db file", "# on its host: bbolt pages DATA_DIR/member/snap/db")
         }
-        DiagramKind::Txn => ("show the transactions on a key", "etcdctl txn"),
+        DiagramKind::Txn => ("show the transactions on a key", "$ etcdctl txn"),
     }
 }
 

@@ -311,7 +311,7 @@ impl Coach {
         let Some(before) = self.now.clone() else { return };
         let verdicts = (assess_cluster(&before), assess_cluster(view));
         for event in diff_views(&before, view, (&verdicts.0, &verdicts.1)) {
-            self.add_change(view.at, event.line);
+            self.add_change(view.at, event.line.to_string());
         }
         for (name, now) in &observation.write_probes {
             let worked = self.observation.write_probes.get(name).is_none_or(|before| before.works);

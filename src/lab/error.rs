@@ -31,9 +31,9 @@ pub enum ActionError {
     /// The lab is not in the state that the action needs.
     #[error("{0}")]
     Impossible(&'static str),
-    /// A command of etcdtop itself has failed.
-    #[error("{}", .0.to_string().replace("etcdtop: refused: ", ""))]
-    Etcdtop(ChildError),
+    /// A command of etcdtop itself has failed, and has reported this reason.
+    #[error("{0}")]
+    Etcdtop(String),
     #[error(transparent)]
     Child(#[from] ChildError),
     #[error(transparent)]

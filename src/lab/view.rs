@@ -27,8 +27,8 @@ pub enum ScenarioState {
 pub struct ActionChoice {
     /// Text such as `start m2 again`.
     pub title: String,
-    /// Command that does the same. One for a host is a comment, such as `# on m2: sudo etcdtop diagnose`,
-    /// because in the shell of the lab it would reach a real etcd.
+    /// Command that does the same, after its prompt. One for a host is a comment, such as
+    /// `# on m2: sudo etcdtop diagnose`, because in the shell of the lab it would reach a real etcd.
     pub command: String,
 }
 

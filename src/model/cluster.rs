@@ -23,10 +23,11 @@ use super::endpoint::Endpoint;
 use super::host::local_etcd::LocalEtcd;
 use super::ids::{Bytes, ClusterId, MemberId, RaftIndex, Revision, Term};
 use super::keys::revisions::revisions_to_keep;
-use super::member::{MemberState, MemberView, Quota, Role, join_labels};
+use super::member::{MemberState, MemberView, Quota, Role};
 use super::metrics::totals::ClusterTotals;
 use super::status::{Alarm, AlarmKind};
 use super::text::UntrustedText;
+use crate::model::{Part, Sentence, sentence};
 
 /// Under NOSPACE, a db counts as full from this share of its quota on.
 /// The rest is room for writes until the user acts.
@@ -101,22 +102,28 @@ pub enum Outage {
     },
 }
 
-impl fmt::Display for Outage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let verb = match self {
-            Self::QuorumLost { responding: 1, .. } | Self::NoLeader { responding: 1, .. } => "responds",
-            _ => "respond",
+impl Outage {
+    pub(crate) fn describe(self) -> Sentence {
+        let count = |responding, voters| {
+            let verb = if responding == 1 { "responds" } else { "respond" };
+            sentence!("{responding} of {voters} voters {verb}")
         };
-        match *self {
-            Self::Unreachable => f.write_str("no member responds to this host"),
+        match self {
+            Self::Unreachable => "no member responds to this host".into(),
             Self::QuorumLost { responding, voters, quorum } => {
-                write!(f, "{responding} of {voters} voters {verb}, {quorum} are needed")
+                count(responding, voters).with_detail(", ", format!("{quorum} are needed"))
             }
-            Self::NoLeader { voters: 0, .. } => f.write_str("no responding member has a leader"),
+            Self::NoLeader { voters: 0, .. } => "no responding member has a leader".into(),
             Self::NoLeader { responding, voters } => {
-                write!(f, "{responding} of {voters} voters {verb}, none has a leader")
+                count(responding, voters).with_detail(", ", "none has a leader")
             }
         }
+    }
+}
+
+impl fmt::Display for Outage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.describe().fmt(f)
     }
 }
 
@@ -169,8 +176,8 @@ impl ClusterView {
         let verb = if self.responding().count() == 1 { "is" } else { "are" };
         Some(format!(
             "{} {verb} cut off, or {} are down",
-            join_labels(self.responding()),
-            join_labels(unseen)
+            Part::members(self.responding()),
+            Part::members(unseen)
         ))
     }
 
@@ -327,7 +334,11 @@ impl ClusterView {
 
     /// Returns the names of members that run but cannot be reached from this host, or an empty string.
     pub(crate) fn out_of_reach_names(&self) -> String {
-        join_labels(self.members.iter().filter(|m| m.state == MemberState::OutOfReach))
+        Part::members(self.out_of_reach()).to_string()
+    }
+
+    pub(crate) fn out_of_reach(&self) -> impl Iterator<Item = &MemberView> {
+        self.members.iter().filter(|m| m.state == MemberState::OutOfReach)
     }
 
     /// Returns the members that are out of reach only because etcdtop does not send them the password.
@@ -342,7 +353,7 @@ impl ClusterView {
     }
 
     /// Returns a member whose pod kubectl cannot reach.
-    /// Its `detail` and `remedy` are about Kubernetes, not about etcd.
+    /// Its `detail` and `remedy_steps` are about Kubernetes, not about etcd.
     pub(crate) fn unreached_pod(&self) -> Option<&MemberView> {
         self.members.iter().find(|m| m.state == MemberState::OutOfReach && m.is_in_pod())
     }
@@ -394,9 +405,10 @@ impl ClusterView {
         self.alarm_member_ids(kind).filter_map(|id| self.member(id)).filter(|m| m.listed)
     }
 
-    /// Returns the names of the members that raised the alarm, or an empty string.
-    pub(crate) fn alarm_members(&self, kind: AlarmKind) -> String {
-        self.alarm_member_ids(kind).map(|id| self.name_of(id)).sorted().join(", ")
+    /// Returns the names of the members that raised the alarm. It is empty without the alarm.
+    pub(crate) fn alarm_members(&self, kind: AlarmKind) -> Sentence {
+        let members = self.alarm_member_ids(kind).map(|id| self.named(id));
+        Sentence::join(members.sorted_by(|a, b| a.label().cmp(b.label())), ", ")
     }
 
     /// Returns unhealthy members, grouped by state, because members in the same state often have the same

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use itertools::Itertools;
 use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use strum::IntoStaticStr;
@@ -20,6 +19,7 @@ use super::metrics::MetricsSample;
 use super::status::{AlarmKind, MemberStatus};
 use super::text::{UntrustedText, shell_quoted};
 use super::units::time_between;
+use crate::model::{Sentence, sentence};
 
 /// Part that a member has in Raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, IntoStaticStr)]
@@ -289,10 +289,10 @@ pub struct MemberView {
     pub state: MemberState,
     /// Reason for the state, such as `accepts TCP, no response for 3 s`.
     pub detail: Option<UntrustedText>,
-    /// End of `detail` that says what to do about a TLS error, such as `use https://`.
+    /// `detail` without the `remedy_steps` at its end. `None` unless it has such an end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub remedy: Option<UntrustedText>,
-    /// The steps of `remedy`. Older recordings lack them.
+    pub reason: Option<UntrustedText>,
+    /// What to do about an error of TLS or kubectl, such as `use https://`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remedy_steps: Vec<UntrustedText>,
     /// Whether other members report a connection to the member.
@@ -350,15 +350,10 @@ pub const MAX_LAG: u64 = 1_000;
 /// The default of etcd's `--quota-backend-bytes`.
 pub const DEFAULT_QUOTA: Bytes = Bytes(2 << 30);
 
-/// Returns a text such as `m1, m3`. The result is empty if there is no member.
-pub fn join_labels<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> String {
-    members.into_iter().map(MemberView::label).join(", ")
-}
-
 impl MemberView {
     /// Without steps, the member has no remedy.
-    pub(crate) fn set_remedy(&mut self, steps: &[&str]) {
-        self.remedy = (!steps.is_empty()).then(|| steps.join("; ").into());
+    pub(crate) fn set_remedy(&mut self, reason: Option<String>, steps: &[&str]) {
+        self.reason = reason.map(UntrustedText::new);
         self.remedy_steps = steps.iter().copied().map(UntrustedText::from).collect();
     }
 
@@ -457,7 +452,8 @@ impl MemberView {
     /// With a remedy, the member may be healthy, and only etcdtop cannot use it.
     pub(crate) const fn is_down(&self) -> bool {
         use MemberState::{Hung, Refused, Restarting, Starting, Unreachable};
-        matches!(self.state, Hung | Refused | Restarting | Starting | Unreachable) && self.remedy.is_none()
+        matches!(self.state, Hung | Refused | Restarting | Starting | Unreachable)
+            && self.remedy_steps.is_empty()
     }
 
     /// Returns whether etcdtop reaches it through kubectl.
@@ -466,8 +462,8 @@ impl MemberView {
     }
 
     /// Returns its name and state as a clause, such as `m2 is hung`.
-    pub(crate) fn describe_state(&self) -> String {
-        format!("{} {}", self.label(), self.state.predicate(1))
+    pub(crate) fn describe_state(&self) -> Sentence {
+        sentence!("{} {}", self, self.state.predicate(1))
     }
 
     /// Returns whether it may be healthy although it does not respond here: it was not polled yet, or this

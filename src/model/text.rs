@@ -3,6 +3,9 @@
 //! An escape sequence in a member name could clear the screen, and a right-to-left mark could swap two names.
 //! It must not show the password in a URL either.
 
+pub(super) mod named_member;
+pub(crate) mod sentence;
+
 use std::borrow::Cow;
 use std::fmt;
 use std::path::Path;

@@ -28,6 +28,16 @@ pub fn time_between(earlier: Timestamp, later: Timestamp) -> Duration {
 /// Shows two decimals from 1 GiB on, one below 10 MiB, else none: `1.28 GiB`, `281 MiB`, `2.8 MiB`, `20 KiB`,
 /// `512 B`.
 pub fn bytes(n: u64) -> String {
+    let options = size_options(n);
+    humansize::format_size(n, options.decimal_zeroes(options.decimal_places))
+}
+
+/// Like [`bytes`], but a whole number has no decimals: `2 GiB`.
+pub fn round_bytes(n: u64) -> String {
+    humansize::format_size(n, size_options(n))
+}
+
+fn size_options(n: u64) -> FormatSizeOptions {
     const GIB: u64 = 1 << 30;
     const MIB: u64 = 1 << 20;
     let decimals = match n {
@@ -35,8 +45,7 @@ pub fn bytes(n: u64) -> String {
         MIB..10_000_000 => 1,
         _ => 0,
     };
-    let options = FormatSizeOptions::from(BINARY).decimal_places(decimals).decimal_zeroes(decimals);
-    humansize::format_size(n, options)
+    FormatSizeOptions::from(BINARY).decimal_places(decimals).decimal_zeroes(0)
 }
 
 /// Returns a text such as `1,285,023`.

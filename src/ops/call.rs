@@ -14,7 +14,9 @@ use super::outcome::StepOutcome;
 use super::plan::StepAction;
 use super::table::properties::LostResponse;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
-use crate::model::{ClusterEvidence, ClusterId, ClusterView, MemberId, MemberView, MetricsSample};
+use crate::model::{
+    ClusterEvidence, ClusterId, ClusterView, MemberId, MemberView, MetricsSample, Sentence, sentence,
+};
 use crate::poll::PollHandle;
 
 /// etcd gives up a move of the leader after an election timeout, and a proposal after 7 s (with the default
@@ -116,12 +118,12 @@ pub struct LostCall<'a> {
 }
 
 impl LostCall<'_> {
-    pub fn fail(&self, reason: &str) -> StepOutcome {
-        StepOutcome::Failed(format!("{}; {reason}", self.call.error))
+    pub fn fail(&self, reason: impl Into<Sentence>) -> StepOutcome {
+        StepOutcome::Failed(sentence!("{}; {}", self.call.error.to_string(), reason))
     }
 
     /// Returns `None` while etcd may still carry the call out.
-    pub fn fail_if_expired(&self, reason: &str) -> Option<StepOutcome> {
+    pub fn fail_if_expired(&self, reason: impl Into<Sentence>) -> Option<StepOutcome> {
         self.call.has_expired(self.at).then(|| self.fail(reason))
     }
 }

@@ -11,11 +11,12 @@ use super::operations::{compact, delete, disarm, hash_check, member, move_leader
 use super::outcome::{StepOutcome, StepStats};
 use super::plan::builder::{PlanBuilder, PlanError, name_to_type};
 use super::plan::conditions::{Condition, has_leader, is_back, is_raised};
+use super::plan::step_input::StepInput;
 use super::plan::{Plan, PlanRequest, StepAction};
 use super::table::StepKind;
 use crate::etcd::{Dialer, EtcdError};
 use crate::model::units::span;
-use crate::model::{ClusterEvidence, ClusterId, ClusterView};
+use crate::model::{ClusterEvidence, ClusterId, ClusterView, NamedMember};
 use crate::poll::PollHandle;
 
 /// Adds to a request what only the cluster knows, such as the number of keys to delete.
@@ -64,9 +65,10 @@ pub(super) fn add_steps(builder: &mut PlanBuilder<'_>, request: &PlanRequest) ->
 /// Returns the title of the dialog that asks for the confirmation.
 pub fn dialog_title(plan: &Plan) -> String {
     let cluster = &plan.cluster_name;
+    let member = plan.title.members().next().map(NamedMember::label);
     match &plan.request {
         PlanRequest::Defragment(DefragOptions { members, .. }) if members.len() == 1 => {
-            format!("Defragment {} of {cluster}", plan.member_name.as_deref().unwrap_or("one member"))
+            format!("Defragment {} of {cluster}", member.unwrap_or("one member"))
         }
         PlanRequest::Defragment(options) if options.members.is_empty() => {
             format!("Defragment all members of {cluster}")
@@ -76,15 +78,12 @@ pub fn dialog_title(plan: &Plan) -> String {
         PlanRequest::Snapshot { .. } => format!("Save a snapshot of {cluster}"),
         PlanRequest::RecoverNoSpace { .. } => format!("Recover {cluster} from NOSPACE"),
         PlanRequest::Delete(_) => format!("Delete keys of {cluster}"),
-        PlanRequest::Member(_) => format!("{} ({cluster})", plan.title.trim_end()),
-        PlanRequest::CheckPerf { .. } => plan.title.clone(),
+        PlanRequest::Member(_) => format!("{} ({cluster})", plan.title),
+        PlanRequest::CheckPerf { .. } => plan.title.to_string(),
         PlanRequest::HashCheck => format!("Compare the data of all members of {cluster}"),
         PlanRequest::Disarm => format!("Disarm the alarms of {cluster}"),
         PlanRequest::MoveLeader { .. } => {
-            format!(
-                "Move the leader of {cluster} to {}",
-                plan.member_name.as_deref().unwrap_or("another member")
-            )
+            format!("Move the leader of {cluster} to {}", member.unwrap_or("another member"))
         }
     }
 }
@@ -160,7 +159,7 @@ pub(super) fn remaining_request(
 }
 
 /// Returns what must be true right before the call of a step.
-pub(super) fn check_before(cluster: ClusterId, action: &StepAction, view: &ClusterEvidence) -> Condition {
+pub(super) fn check_before(cluster: ClusterId, action: &StepAction, view: &StepInput) -> Condition {
     match action {
         StepAction::Compact { revision } => compact::check_before(cluster, view, *revision),
         StepAction::Defragment { member } => defrag::checks::check_before(cluster, view, *member),
@@ -236,7 +235,7 @@ pub(super) fn resolve(action: &StepAction, lost: &LostCall<'_>) -> Option<StepOu
         StepAction::Member { change } => member::checks::resolve(lost, change),
         StepAction::Delete { .. } => delete::plan::resolve(lost),
         StepAction::CheckPerf { options } => {
-            Some(lost.fail(&format!("its keys expire within {}", span(options.max_ttl()))))
+            Some(lost.fail(format!("its keys expire within {}", span(options.max_ttl()))))
         }
         // No poll shows the outcome of these, so their `LostResponse` decides.
         StepAction::Snapshot { .. } | StepAction::HashCheck | StepAction::TestWrite { .. } => None,

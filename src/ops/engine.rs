@@ -27,10 +27,11 @@ use super::journal::JournalLine;
 use super::operations::defrag::checks::find_full_quota;
 use super::operations::defrag::forecast::StallForecast;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats, StopPoint, StopReason};
+use super::plan::step_input::StepInput;
 use super::plan::{DefragOptions, PlanRequest, StepAction};
 use super::table::properties::SafePoint;
 use crate::etcd::EtcdError;
-use crate::model::{ClusterEvidence, ClusterView};
+use crate::model::{ClusterEvidence, ClusterView, Sentence, sentence};
 
 pub use self::state::Engine;
 
@@ -71,9 +72,9 @@ impl<C: ClusterApi> Engine<'_, C> {
             self.plan.missing.extend(find_full_quota(&view, options));
         }
         if !self.plan.missing.is_empty() {
-            rolling.finish(OperationOutcome::CheckFailed(format!(
+            rolling.finish(OperationOutcome::CheckFailed(sentence!(
                 "done in part: {}",
-                self.plan.missing.join("; ")
+                Sentence::join(&self.plan.missing, "; ")
             )));
         }
         rolling.worst.unwrap_or(OperationOutcome::Done)
@@ -92,12 +93,14 @@ impl<C: ClusterApi> Engine<'_, C> {
             Err(WaitError::Skipped(end)) => (self.end_step(end, StepStats::default()).await, Duration::ZERO),
             Err(WaitError::TooLate(reason)) => {
                 self.skip(&reason).await;
-                rolling.finish(OperationOutcome::CheckFailed(format!("{reason}, before {title}")));
+                rolling.finish(OperationOutcome::CheckFailed(sentence!("{}, before {}", reason, title)));
                 return None;
             }
             Err(WaitError::TooLong(reason)) => {
                 self.skip(&reason).await;
-                rolling.worst.get_or_insert(OperationOutcome::CheckFailed(format!("{title}: {reason}")));
+                rolling
+                    .worst
+                    .get_or_insert(OperationOutcome::CheckFailed(sentence!("{}: {}", title, reason)));
                 return None;
             }
             Err(WaitError::Stopped(reason)) => return Some(self.stopped(reason, "before")),
@@ -115,11 +118,11 @@ impl<C: ClusterApi> Engine<'_, C> {
             }
             StepOutcome::NotNeeded(_) => return None,
             StepOutcome::Unknown(reason) => {
-                return Some(OperationOutcome::Unknown(format!("{title}: {reason}")));
+                return Some(OperationOutcome::Unknown(sentence!("{}: {}", title, reason)));
             }
             StepOutcome::Skipped(_) | StepOutcome::Failed(_) if is_optional => return None,
-            StepOutcome::Skipped(reason) => OperationOutcome::CheckFailed(format!("{title}: {reason}")),
-            StepOutcome::Failed(reason) => OperationOutcome::Failed(format!("{title}: {reason}")),
+            StepOutcome::Skipped(reason) => OperationOutcome::CheckFailed(sentence!("{}: {}", title, reason)),
+            StepOutcome::Failed(reason) => OperationOutcome::Failed(sentence!("{}: {}", title, reason)),
         };
         rolling.on_missed_step(missed, &self.plan, &self.steps[self.current..])
     }
@@ -136,7 +139,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             Ok((before, called)) => self.conclude(&before, called).await,
             Err(error) => {
                 if let WaitError::Stopped(reason) = &error {
-                    self.skip(&reason.to_string()).await;
+                    self.skip(&reason.to_string().into()).await;
                 }
                 Err(error)
             }
@@ -147,7 +150,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     async fn send(
         &mut self,
         mut prepared: PreparedStep<C::Target>,
-    ) -> Result<(Arc<ClusterEvidence>, CallResult), WaitError> {
+    ) -> Result<(Arc<StepInput>, CallResult), WaitError> {
         let deadline = self.cluster.clock() + self.prepare_timeout();
         loop {
             let PreparedStep { target, view, until } = prepared;
@@ -164,7 +167,7 @@ impl<C: ClusterApi> Engine<'_, C> {
                     return Ok((view, called));
                 }
                 if let Err(error @ EtcdError::NotReady { .. }) = &called.outcome {
-                    self.report_waiting(error.to_string());
+                    self.report_waiting(error.to_string().into());
                     self.cluster.sleep(self.timeouts.interval * 10).await;
                 }
                 self.pause(PollScope::Status).await;
@@ -184,7 +187,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             Ok(returned) => {
                 output = returned;
                 let failure = output.perf.as_ref().and_then(|perf| perf.failure());
-                failure.map_or(StepOutcome::Done, StepOutcome::Failed)
+                failure.map_or(StepOutcome::Done, |reason| StepOutcome::Failed(reason.into()))
             }
             Err(error) if error.is_compacted() => {
                 StepOutcome::NotNeeded("another client has already compacted this revision".into())
@@ -194,7 +197,7 @@ impl<C: ClusterApi> Engine<'_, C> {
                 let pending = PendingCall::new(&self.step().action, called.via, error, sent_at);
                 self.resolve_outcome(before, pending, &mut output).await
             }
-            Err(error) => StepOutcome::Failed(error.to_string()),
+            Err(error) => StepOutcome::Failed(error.to_string().into()),
         };
         let unavailable = took_ms.map_or(self.cluster.clock().saturating_sub(sent_at), Duration::from_millis);
         let answered = OperationEvent::StepAnswered { step: self.current, end: end.clone(), took_ms };
@@ -243,7 +246,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             Ok(_) | Err(WaitError::Skipped(_)) => return Ok((end, unavailable)),
             Err(WaitError::Stopped(reason)) => self.stopped(reason, "after"),
             Err(WaitError::NotMet(reason) | WaitError::TooLate(reason) | WaitError::TooLong(reason)) => {
-                OperationOutcome::CheckFailed(format!("after {}: {reason}", self.step().title))
+                OperationOutcome::CheckFailed(sentence!("after {}: {}", &self.step().title, reason))
             }
             Err(WaitError::Ended(end)) => end,
         };
@@ -256,23 +259,28 @@ impl<C: ClusterApi> Engine<'_, C> {
         before: &ClusterEvidence,
         after: &ClusterView,
         stall: Duration,
-    ) -> Option<String> {
+    ) -> Option<Sentence> {
         match self.choose_for_leader(before) {
-            Some(LeaderChoice::Stay(reason)) => return Some(format!("leader not moved ({reason})")),
+            Some(LeaderChoice::Stay(reason)) => return Some(sentence!("leader not moved ({reason})")),
             Some(LeaderChoice::MoveIfLate(leader)) => {
                 return Some(self.late_move.describe(leader, stall, after));
             }
             Some(LeaderChoice::Move(_)) | None => {}
         }
         match self.step().action {
-            StepAction::MoveLeader { .. } if self.is_move_before_defrag() => self.step().note.clone(),
+            StepAction::MoveLeader { .. } if self.is_move_before_defrag() => {
+                self.step().note.as_ref().map(Sentence::from)
+            }
             StepAction::Compact { .. } if self.pending().is_empty() => self.describe_freed(before, after),
             _ => None,
         }
     }
 
     fn stopped(&self, cause: StopReason, place: &str) -> OperationOutcome {
-        OperationOutcome::StoppedByUser(StopPoint { cause, place: format!("{place} {}", self.step().title) })
+        OperationOutcome::StoppedByUser(StopPoint {
+            cause,
+            place: sentence!("{place} {}", &self.step().title),
+        })
     }
 }
 

@@ -11,7 +11,7 @@ use super::outcome::{OperationOutcome, StepOutcome, StepStats, StopReason};
 use super::plan::Step;
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::units::{age, percent, quantity, thousands};
-use crate::model::{Bytes, MemberId};
+use crate::model::{Bytes, MemberId, Sentence};
 
 /// How far the running step is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +66,7 @@ pub enum OperationEvent {
     /// The engine waits for a condition before or after a step. The time starts again while a lag shrinks.
     Waiting {
         step: usize,
-        reason: String,
+        reason: Sentence,
     },
     StepStarted {
         step: usize,
@@ -80,7 +80,7 @@ pub enum OperationEvent {
     LeaderMoveSent {
         step: usize,
         to: MemberId,
-        title: String,
+        title: Sentence,
     },
     /// The call of a step is over. The engine still waits for the condition after it.
     StepAnswered {
@@ -104,9 +104,9 @@ pub enum OperationEvent {
 }
 
 impl OperationEvent {
-    /// Returns the fields for a line of the journal or of `-o jsonl`, as an object. Lines count steps from 1,
+    /// Returns the fields for a line of the journal, as an object. Lines count steps from 1,
     /// and have their own `at` and `event`.
-    pub(crate) fn to_fields(&self) -> serde_json::Result<Value> {
+    pub(super) fn to_fields(&self) -> serde_json::Result<Value> {
         let mut fields = serde_json::to_value(self)?[self.as_ref()].take();
         match self {
             Self::Reordered(_) => return Ok(json!({ "steps": fields })),

@@ -18,7 +18,7 @@ use super::plan::guard::ConfirmedPlan;
 use crate::advice::next_step::NextStep;
 use crate::etcd::lease::LOCK_TIMEOUT;
 use crate::etcd::{Connection, Dialer, EtcdError, LeaseId, LockResult, Permit};
-use crate::model::{ClusterEvidence, ConnectionFlags, MemberState, MemberView, Revision};
+use crate::model::{ClusterEvidence, ConnectionFlags, MemberState, MemberView, Revision, Sentence};
 use crate::os::time_since_boot;
 use crate::poll::PollHandle;
 use announcement::Announcement;
@@ -43,7 +43,7 @@ pub(in crate::ops) fn advise_on_held_lock(flags: &ConnectionFlags) -> NextStep {
     NextStep::shell(text, flags.etcdctl(&format!("del {KEY}"))).after(WAIT)
 }
 
-pub(super) fn refuse_held_lock(value: &LockValue, flags: &ConnectionFlags) -> Refusal {
+fn refuse_held_lock(value: &LockValue, flags: &ConnectionFlags) -> Refusal {
     Refusal::new(format!("another operation is running: {value}"), advise_on_held_lock(flags))
 }
 
@@ -64,6 +64,15 @@ pub enum LockError {
          the endpoints and tunnels"
     )]
     OtherCluster,
+}
+
+impl LockError {
+    pub(super) fn refusal(&self) -> Refusal {
+        match self {
+            Self::Held(value, flags) => refuse_held_lock(value, flags),
+            Self::NotWritten(_) | Self::OtherCluster => self.to_string().into(),
+        }
+    }
 }
 
 fn describe_write_error(error: &EtcdError) -> String {
@@ -115,6 +124,7 @@ struct LockState {
     poll: PollHandle,
     permit: Permit,
     holder: LockHolder,
+    title: Sentence,
     /// Operations of this host whose processes have ended. A killed process leaves its lock.
     ended: Vec<PlanId>,
     ttl: Duration,
@@ -157,6 +167,7 @@ impl ClusterLock {
             poll,
             permit: confirmed.permit(),
             holder: LockHolder::of_this_process(user, confirmed.plan()),
+            title: confirmed.plan().title.clone(),
             ended,
             ttl,
             lease: Mutex::new(None),
@@ -215,8 +226,9 @@ impl ClusterLock {
 
     /// Tells other processes which step runs next.
     /// The operation does not depend on it, so after a failure the next renewal of the lock tries again.
-    pub(crate) async fn announce(&self, step: &str, announcement: &Announcement) {
-        let record = LockRecord::new(self.state.holder.clone(), Some(step), announcement.clone());
+    pub(crate) async fn announce(&self, step: &Sentence, announcement: &Announcement) {
+        let record =
+            LockRecord::new(self.state.holder.clone(), &self.state.title, Some(step), announcement.clone());
         self.state.unwritten_value.send_replace(Some(record.into_json()));
         let _ = timeout(ANNOUNCE_TIMEOUT, Box::pin(self.state.write_step())).await;
     }
@@ -298,7 +310,8 @@ impl LockState {
     }
 
     async fn try_key(&self, connection: &Connection, ttl: Duration) -> Result<LockAttempt, EtcdError> {
-        let own = LockRecord::new(self.holder.clone(), None, Announcement::default()).into_json();
+        let own =
+            LockRecord::new(self.holder.clone(), &self.title, None, Announcement::default()).into_json();
         if let Some(revision) = self.revision.get()
             && !connection.had_lock(&own, *revision).await?
         {

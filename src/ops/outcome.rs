@@ -10,7 +10,7 @@ use super::operations::perf::report::PerfReport;
 use super::plan::{Step, StepAction};
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::units::{latency, short_duration};
-use crate::model::{Bytes, Severity};
+use crate::model::{Bytes, Sentence, Severity, sentence};
 use crate::snapshot::HeldSnapshot;
 
 /// How a step ended. Each text gives the reason.
@@ -19,35 +19,48 @@ use crate::snapshot::HeldSnapshot;
 pub enum StepOutcome {
     Done,
     /// The step was not done, or only in part.
-    Failed(String),
+    Failed(Sentence),
     /// The step may have been done: the response was lost, and polling the members did not show it.
-    Unknown(String),
+    Unknown(Sentence),
     /// Nothing was sent, because a condition was not met.
-    Skipped(String),
+    Skipped(Sentence),
     /// Nothing was sent, because there was nothing left to do.
-    NotNeeded(String),
+    NotNeeded(Sentence),
 }
 
 /// How an operation ended. Each text gives the reason.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OperationOutcome {
-    #[strum(to_string = "done")]
     Done,
     #[serde(rename = "stopped")]
-    #[strum(to_string = "stopped: {0}")]
     StoppedByUser(StopPoint),
     /// A condition before or after a step was not met.
-    #[strum(to_string = "stopped: {0}")]
-    CheckFailed(String),
-    #[strum(to_string = "failed: {0}")]
-    Failed(String),
-    #[strum(to_string = "outcome unknown: {0}")]
-    Unknown(String),
+    CheckFailed(Sentence),
+    Failed(Sentence),
+    Unknown(Sentence),
+}
+
+impl OperationOutcome {
+    pub fn describe(&self) -> Sentence {
+        match self {
+            Self::Done => "done".into(),
+            Self::StoppedByUser(StopPoint { cause, place }) => sentence!("stopped: {cause}, {}", place),
+            Self::CheckFailed(reason) => sentence!("stopped: {}", reason),
+            Self::Failed(reason) => sentence!("failed: {}", reason),
+            Self::Unknown(reason) => sentence!("outcome unknown: {}", reason),
+        }
+    }
+}
+
+impl fmt::Display for OperationOutcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.describe().fmt(f)
+    }
 }
 
 /// Returns a line such as `defragment m1: done, 1.28 GiB to 281 MiB, 2.1 s`.
-pub fn step_line(step: &Step, end: &StepOutcome, stats: &StepStats) -> String {
+pub fn step_line(step: &Step, end: &StepOutcome, stats: &StepStats) -> Sentence {
     let duration = stats.took_ms.map(|ms| latency(Duration::from_millis(ms)));
     match end {
         StepOutcome::Done => {
@@ -58,16 +71,18 @@ pub fn step_line(step: &Step, end: &StepOutcome, stats: &StepStats) -> String {
                 _ => String::new(),
             };
             let duration = duration.unwrap_or_else(|| "confirmed by polling".into());
-            let note = stats.note.as_ref().map_or_else(String::new, |note| format!(": {note}"));
-            format!("{}: done, {sizes}{duration}{note}", step.title)
+            let note = stats.note.as_ref().map_or_else(Sentence::default, |note| sentence!(": {}", note));
+            sentence!("{}: done, {sizes}{duration}{}", &step.title, note)
         }
         StepOutcome::Failed(reason) => {
             let duration = duration.map_or_else(String::new, |duration| format!(" after {duration}"));
-            let note = stats.note.as_ref().map_or_else(String::new, |note| format!("; {note}"));
-            format!("{}: failed{duration}: {reason}{note}", step.title)
+            let note = stats.note.as_ref().map_or_else(Sentence::default, |note| sentence!("; {}", note));
+            sentence!("{}: failed{duration}: {}{}", &step.title, reason, note)
         }
-        StepOutcome::Unknown(reason) => format!("{}: outcome unknown: {reason}", step.title),
-        StepOutcome::Skipped(reason) | StepOutcome::NotNeeded(reason) => format!("{}: {reason}", step.title),
+        StepOutcome::Unknown(reason) => sentence!("{}: outcome unknown: {}", &step.title, reason),
+        StepOutcome::Skipped(reason) | StepOutcome::NotNeeded(reason) => {
+            sentence!("{}: {}", &step.title, reason)
+        }
     }
 }
 
@@ -81,7 +96,7 @@ impl StepOutcome {
     }
 
     /// Returns a word such as `skipped`, and the reason if there is one.
-    pub fn describe(&self) -> (&'static str, Option<&str>) {
+    pub const fn describe(&self) -> (&'static str, Option<&Sentence>) {
         match self {
             Self::Done => ("done", None),
             Self::NotNeeded(reason) => ("not needed", Some(reason)),
@@ -101,7 +116,7 @@ pub struct StepStats {
     pub after: Option<Bytes>,
     /// Duration of the call in milliseconds; none if the response was lost.
     pub took_ms: Option<u64>,
-    pub note: Option<String>,
+    pub note: Option<Sentence>,
     /// A snapshot was saved to this file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<PathBuf>,
@@ -121,8 +136,8 @@ pub struct StepStats {
 }
 
 impl StepStats {
-    pub(in crate::ops) fn with_note(note: String) -> Self {
-        Self { note: Some(note), ..Self::default() }
+    pub(in crate::ops) fn with_note(note: impl Into<Sentence>) -> Self {
+        Self { note: Some(note.into()), ..Self::default() }
     }
 }
 
@@ -154,19 +169,13 @@ impl fmt::Display for StopReason {
 pub struct StopPoint {
     pub cause: StopReason,
     /// Position relative to a step, such as `before defragment m2`.
-    pub place: String,
+    pub place: Sentence,
 }
 
 impl StopPoint {
     /// Returns whether the program ended, and no user decided to stop.
     pub(in crate::ops) fn is_resumable(&self) -> bool {
         self.cause == StopReason::ProgramEnds
-    }
-}
-
-impl fmt::Display for StopPoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}, {}", self.cause, self.place)
     }
 }
 

@@ -10,19 +10,20 @@ pub(crate) mod guard;
 pub mod hazards;
 pub mod planner;
 pub mod run_options;
+pub(crate) mod step_input;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use self::conditions::Refusal;
 use self::run_options::RunOptions;
 use super::operations::defrag::forecast::StallForecast;
 use super::table::StepKind;
-use crate::model::{Bytes, ClusterEvidence, ClusterId, MemberId};
+use crate::advice::guide::GuideLine;
+use crate::model::{Bytes, ClusterEvidence, ClusterId, MemberId, NamedMember, Sentence};
 
 pub use super::operations::defrag::DefragOptions;
 pub use super::operations::snapshot::VerifyLevel;
@@ -33,10 +34,7 @@ pub use super::table::{KeepRevisions, PlanRequest, StepAction};
 pub struct Step {
     pub action: StepAction,
     /// Text such as `defragment m1`.
-    pub title: String,
-    /// The member that the step defragments.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub member_name: Option<String>,
+    pub title: Sentence,
     /// The expected duration of a call that has no forecast.
     #[serde(rename = "estimate")]
     pub fixed_estimate: Option<Duration>,
@@ -55,11 +53,10 @@ pub struct Step {
 }
 
 impl Step {
-    pub(super) fn new(action: StepAction, title: String, etcdctl: String) -> Self {
+    pub(super) fn new(action: StepAction, title: Sentence, etcdctl: String) -> Self {
         Self {
             action,
             title,
-            member_name: None,
             fixed_estimate: None,
             forecast: None,
             before: None,
@@ -67,6 +64,11 @@ impl Step {
             etcdctl,
             note: None,
         }
+    }
+
+    /// Returns `None` unless the step is a defragmentation.
+    pub(crate) fn defragmented_name(&self) -> Option<&NamedMember> {
+        self.action.defragmented_member().and(self.title.members().next())
     }
 
     /// Returns the expected duration of the call.
@@ -93,19 +95,19 @@ pub enum CheckResult {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreflightCheck {
     pub result: CheckResult,
-    pub line: String,
-    /// The parts of `line`. No file stores them, because only the confirmation needs them.
+    pub line: Sentence,
+    /// The reason and the steps of `line`. No file stores them, because only the confirmation needs them.
     #[serde(skip)]
     refusal: Option<Refusal>,
 }
 
 impl PreflightCheck {
-    pub fn new(result: CheckResult, line: impl Into<String>) -> Self {
+    pub fn new(result: CheckResult, line: impl Into<Sentence>) -> Self {
         Self { result, line: line.into(), refusal: None }
     }
 
     pub fn from_refusal(refusal: Refusal) -> Self {
-        Self { result: CheckResult::Block, line: refusal.to_string(), refusal: Some(refusal) }
+        Self { result: CheckResult::Block, line: refusal.line(), refusal: Some(refusal) }
     }
 
     /// Returns a warning whose steps are printed as a list.
@@ -115,8 +117,16 @@ impl PreflightCheck {
 
     /// Returns the text for people.
     pub fn message(&self) -> Refusal {
-        self.refusal.clone().unwrap_or_else(|| self.line.as_str().into())
+        self.refusal.clone().unwrap_or_else(|| self.line.clone().into())
     }
+}
+
+/// Writes checks with plain lines, for `-o json`.
+pub(crate) fn serialize_checks<S: Serializer>(
+    checks: &[PreflightCheck],
+    target: S,
+) -> Result<S::Ok, S::Error> {
+    target.collect_seq(checks.iter().map(|check| PreflightCheck::new(check.result, check.line.to_string())))
 }
 
 /// A command line of etcdctl that asks only this member.
@@ -158,24 +168,18 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub endpoints: String,
     /// Text such as `Rolling defragmentation of prod-eu1`.
-    pub title: String,
-    /// The member that the plan defragments alone, or makes the leader.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub member_name: Option<String>,
-    /// The full name for each short name in the texts of the plan and of its outcomes.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub full_names: BTreeMap<String, String>,
+    pub title: Sentence,
     /// What it does to the cluster, one sentence each.
-    pub consequences: Vec<String>,
+    pub consequences: Vec<Sentence>,
     pub steps: Vec<Step>,
     /// How the user starts a new member after it was added, line by line.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub instructions: Vec<String>,
+    pub instructions: Vec<GuideLine>,
     /// What is not done, and why: `m4: a learner cannot be defragmented`.
-    pub skipped: Vec<String>,
+    pub skipped: Vec<Sentence>,
     /// What the plan cannot do, each with its next step. The operation is then only done in part.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub missing: Vec<String>,
+    pub missing: Vec<Sentence>,
     pub checks: Vec<PreflightCheck>,
     /// The last hash check has named these members.
     /// No file stores them, because a resumed plan is made again.
@@ -185,7 +189,7 @@ pub struct Plan {
     #[serde(skip)]
     pub is_locked_out: bool,
     /// Why the name must be typed although no check warns.
-    pub confirm_reason: Option<String>,
+    pub confirm_reason: Option<Sentence>,
     pub confirm_name: String,
     pub after_failure: OnStepFailure,
     pub options: RunOptions,
@@ -193,8 +197,8 @@ pub struct Plan {
 
 impl Plan {
     /// Returns the lines of the checks that block the plan.
-    pub fn blocking_checks(&self) -> impl Iterator<Item = &str> {
-        self.checks.iter().filter(|c| c.result == CheckResult::Block).map(|c| c.line.as_str())
+    pub fn blocking_checks(&self) -> impl Iterator<Item = &Sentence> {
+        self.checks.iter().filter(|c| c.result == CheckResult::Block).map(|c| &c.line)
     }
 
     /// Returns the first check that blocks the plan.

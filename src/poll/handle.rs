@@ -32,6 +32,15 @@ pub enum PollScope {
     StatusAndMetrics,
 }
 
+/// What etcdtop asks only for a plan. No view has it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PlanProbes {
+    /// Members that respond, and do not listen at their peer URLs.
+    pub closed_peer_urls: Vec<MemberId>,
+    /// Whether the cluster has the keys of an API server.
+    pub has_kubernetes_keys: bool,
+}
+
 pub(super) enum PollCommand {
     Poll(PollScope),
     Interval(Duration),
@@ -90,8 +99,8 @@ impl PollHandle {
         view
     }
 
-    /// Asks whether the cluster has the keys of Kubernetes, unless that is known. Later views get the answer.
-    pub(crate) async fn find_kubernetes(&self) -> bool {
+    /// Asks whether the cluster has the keys of Kubernetes, unless that is known.
+    pub(crate) async fn find_kubernetes(&self) {
         let view = self.view();
         let voter = view.voters().filter(|m| m.state.is_healthy()).min_by_key(|m| m.latency);
         if self.kubernetes.answer().is_none()
@@ -99,7 +108,6 @@ impl PollHandle {
         {
             Box::pin(self.kubernetes.read(&connection)).await;
         }
-        self.kubernetes.answer() == Some(true)
     }
 
     /// Like [`Self::read_host`], with the logs of these members, or of the pods.
@@ -123,11 +131,15 @@ impl PollHandle {
         self.local.has_stalled()
     }
 
-    /// Adds to `view` the members that do not listen at their peer URLs.
-    pub(crate) async fn probe_peer_urls(&self, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-        self.local.probe_peer_urls(&view).await;
-        self.local.attach(Arc::make_mut(&mut view));
-        view
+    /// Looks for members that do not listen at their peer URLs.
+    pub(crate) async fn probe_peer_urls(&self, view: &ClusterEvidence) {
+        self.local.probe_peer_urls(view).await;
+    }
+
+    /// Returns the last results of [`Self::find_kubernetes`] and [`Self::probe_peer_urls`].
+    pub(crate) fn plan_probes(&self) -> PlanProbes {
+        let has_kubernetes_keys = self.kubernetes.answer() == Some(true);
+        PlanProbes { closed_peer_urls: self.local.closed_peer_urls(), has_kubernetes_keys }
     }
 
     /// Compares the cluster with earlier runs, and adds a change to `view`. All later views have it too.
@@ -153,6 +165,11 @@ impl PollHandle {
     /// Looks for new members that run as a separate cluster, until the returned task is dropped.
     pub(crate) fn follow_new_members(&self) -> JoinSet<()> {
         JoinSet::from_iter([self.local.clone().follow_new_members(self.views.clone())])
+    }
+
+    /// Returns what [`Self::follow_new_members`] has found.
+    pub(crate) fn separate_new_members(&self) -> Vec<MemberId> {
+        self.local.separate_new_members()
     }
 
     /// Reads the host, and compares the cluster with earlier runs, until the returned tasks are dropped.
@@ -267,15 +284,14 @@ fn has_polled_member(view: &ClusterView) -> bool {
     view.members.iter().any(|m| m.state != MemberState::Connecting)
 }
 
-/// Sets `is_confirmed` of each hidden member. `answered` is the result of [`PollHandle::ask_peer_ports`].
-pub(crate) fn confirm_hidden(view: &mut ClusterEvidence, answered: &[MemberId], now: Timestamp) {
-    for index in 0..view.members.len() {
-        let m = &view.members[index];
-        if !m.is_hidden() {
-            continue;
-        }
+/// Returns the hidden members that have just given a sign of life.
+/// `answered` is the result of [`PollHandle::ask_peer_ports`].
+pub(crate) fn confirm_hidden(view: &ClusterEvidence, answered: &[MemberId], now: Timestamp) -> Vec<MemberId> {
+    let mut confirmed = Vec::new();
+    for m in view.members.iter().filter(|m| m.is_hidden()) {
         let was_heard =
             view.of(m).heard_at.is_some_and(|at| at <= now && now.duration_since(at) <= MAX_MESSAGE_AGE);
-        view.of_mut(index).is_confirmed = was_heard || m.id.is_some_and(|id| answered.contains(&id));
+        confirmed.extend(m.id.filter(|id| was_heard || answered.contains(id)));
     }
+    confirmed
 }

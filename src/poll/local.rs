@@ -199,6 +199,14 @@ impl LocalPoller {
         self.evidence().has_stalled
     }
 
+    pub(super) fn closed_peer_urls(&self) -> Vec<MemberId> {
+        self.evidence().closed_peer_urls.clone()
+    }
+
+    pub(super) fn separate_new_members(&self) -> Vec<MemberId> {
+        self.evidence().separate_new_members.clone()
+    }
+
     pub(super) fn attach(&self, view: &mut ClusterEvidence) {
         let mut evidence = self.evidence();
         // The reply can come through a new tunnel, so the next inspection must find the member again.
@@ -220,8 +228,6 @@ impl LocalPoller {
         view.stored_totals.clone_from(&evidence.totals);
         view.peer_probes.clone_from(&evidence.peer_probes);
         view.peer_links.clone_from(&evidence.peer_links);
-        view.closed_peer_urls.clone_from(&evidence.closed_peer_urls);
-        view.separate_new_members.clone_from(&evidence.separate_new_members);
         view.hung_mounts = mounts::hung_mounts().iter().map(|hung| hung.to_string().into()).collect();
         view.lacks_local_etcd = evidence.lacks_etcd && view.hung_mounts.is_empty();
         view.members_at_own_address.clone_from(&evidence.members_at_own_address);

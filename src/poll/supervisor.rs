@@ -69,7 +69,6 @@ impl ClusterPoller {
             open: handle.open.clone(),
             host: handle.host.clone(),
             local: handle.local.clone(),
-            kubernetes: handle.kubernetes.clone(),
             reports_tx,
             reports,
             views,
@@ -128,7 +127,6 @@ struct Supervisor {
     open: OpenConnections,
     host: HostPoller,
     local: LocalPoller,
-    kubernetes: KubernetesProbe,
     reports_tx: mpsc::Sender<EndpointReport>,
     reports: mpsc::Receiver<EndpointReport>,
     views: watch::Sender<Arc<ClusterEvidence>>,
@@ -209,7 +207,6 @@ impl Supervisor {
         self.divergence.add_conflicts(&mut view);
         self.host.attach(&mut view);
         self.local.attach(&mut view);
-        view.has_kubernetes_keys = self.kubernetes.answer() == Some(true);
         let is_undecided = self.former_leaders.is_undecided(view.at)
             || self.divergence.is_undecided()
             || self.merger.awaits_messages(&view);

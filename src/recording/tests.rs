@@ -302,10 +302,9 @@ fn control_characters_of_a_hostile_recording_are_escaped() {
             // texts.
             _ => match entry {
                 RecordingEntry::Started(operation) => {
-                    for text in [&mut operation.plan.title, &mut operation.plan.cluster_name] {
-                        text.push_str(EVIL);
-                    }
-                    operation.steps[0].0.title.push_str(EVIL);
+                    operation.plan.title.push(EVIL);
+                    operation.plan.cluster_name.push_str(EVIL);
+                    operation.steps[0].0.title.push(EVIL);
                 }
                 RecordingEntry::Coach(view) => {
                     for text in [&mut view.title, &mut view.task, &mut view.choices[0].command] {

@@ -40,7 +40,7 @@ impl Allowed {
     /// Returns whether the finding is allowed after it has lasted for `duration`.
     pub fn covers(&self, finding: &Finding, duration: Duration) -> bool {
         finding.key.rule.as_str() == self.rule
-            && finding.line().contains(self.text)
+            && finding.line().to_string().contains(self.text)
             && finding.severity <= self.max_severity
             && duration <= self.max_duration
     }

@@ -50,7 +50,7 @@ impl Report {
             at.as_secs(),
             finding.severity.as_str(),
             finding.line(),
-            finding.evidence.join("; "),
+            itertools::join(&finding.evidence, "; "),
             if is_expected { "" } else { "  <- above a note" }
         ));
     }
@@ -59,7 +59,7 @@ impl Report {
 /// The text of a finding without its numbers, to detect a change.
 /// For example, "m3 refuses connections" and "m3 is hung" are different.
 fn summary(finding: &Finding) -> (Severity, String) {
-    let line = finding.line();
+    let line = finding.line().to_string();
     let headline = if finding.severity > Severity::Note { line.split(':').next() } else { None };
     let words = headline.unwrap_or_default().chars().filter(|c| c.is_alphabetic() || *c == ' ');
     (finding.severity, words.collect())

@@ -2,6 +2,7 @@
 
 use itertools::Itertools;
 
+use crate::advice::guide::GuideLine;
 use crate::advice::next_step::NextStep;
 use crate::model::host::local_etcd::{ContainerProblem, UnmountedFile};
 use crate::model::installation::Installation;
@@ -87,15 +88,14 @@ impl Installation {
     }
 
     /// Returns the lines that say how the member starts with new flags and without its data.
-    pub fn rejoin_guide(&self) -> Vec<String> {
+    pub fn rejoin_guide(&self) -> Vec<GuideLine> {
         let mut guide = Vec::new();
         for line in self.row().rejoin {
             guide.push(match &self.unmounted_data_dir {
-                Some(path) if line.contains("{data_dir}") => self.fill(
-                    "It has no volume, so a new container starts empty. Give it an empty volume at {path}.",
-                    &[("path", path)],
-                ),
-                _ => self.fill(line, &[]),
+                Some(path) if line.has_placeholder("{data_dir}") => {
+let text = "It has no volume, so a new container starts empty. Give it an empty volume at {path}.";
+self.fill_line(&GuideLine::Text(text), &[("path", path)]) }
+                _ => self.fill_line(line, &[]),
             });
         }
         guide

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::advice::next_step::{NextStep, Reader};
+use crate::advice::next_step::{Means, NextStep, Reader};
 use crate::model::ConnectionFlags;
 
 /// A repair that replaces data.
@@ -25,13 +25,13 @@ pub struct Manual {
 
 impl From<&Manual> for NextStep {
     fn from(manual: &Manual) -> Self {
-        Self::shell(format!("read the manual first: {}", manual.summary), manual.url)
+        Self::new(format!("read the manual first: {}", manual.summary), Means::Link(manual.url))
     }
 }
 
 impl fmt::Display for Manual {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&NextStep::from(self).print(Reader::Shell, &ConnectionFlags::default()))
+        NextStep::from(self).print(Reader::Shell, &ConnectionFlags::default()).fmt(f)
     }
 }
 

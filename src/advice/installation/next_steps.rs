@@ -5,6 +5,7 @@ use std::fmt::Display;
 use super::manuals::{Manual, Procedure};
 use super::row::Repairs;
 use crate::advice::next_step::{Means, NextStep};
+use crate::model::Sentence;
 use crate::model::host::local_etcd::CertificateFile;
 use crate::model::installation::{Installation, InstallationKind};
 
@@ -23,15 +24,15 @@ impl Installation {
     }
 
     /// Returns the step of a repair. The manual of a distribution takes the place of `means`.
-    pub fn repair_step(&self, procedure: Procedure, text: impl Display, means: Means) -> NextStep {
+    pub fn repair_step(&self, procedure: Procedure, text: impl Into<Sentence>, means: Means) -> NextStep {
         match self.manual(procedure) {
-            Some(manual) => NextStep::from(text.to_string()).then(manual),
-            None => NextStep::new(text.to_string(), means),
+            Some(manual) => NextStep::new(text, Means::Advice).then(manual),
+            None => NextStep::new(text, means),
         }
     }
 
     /// Returns the next step that finds the cause on other hosts. `host` is a text such as `each host`.
-    pub fn diagnose_advice(&self, host: impl Display) -> NextStep {
+    pub fn diagnose_advice(&self, host: impl Into<Sentence>) -> NextStep {
         if self.row().can_inspect_host {
             NextStep::shell("find the cause", "etcdtop diagnose").on(host)
         } else {

@@ -1,6 +1,7 @@
 //! The rows of installations on hosts where the user manages the members.
 
 use super::row::{InstallationRow, Repairs};
+use crate::advice::guide::GuideLine::{Code, Text};
 use crate::advice::next_step::FixedStep;
 
 /// Names no command, because a command of another kind can do harm.
@@ -21,7 +22,7 @@ pub(super) const UNKNOWN: InstallationRow = InstallationRow {
     start: &[FixedStep::advice("start it")],
     check_kubelet: None,
     set_flag: "set --{flag}={value}",
-    rejoin: &["For the exact commands, use --installation KIND."],
+    rejoin: &[Text("For the exact commands, use --installation KIND.")],
     rejoin_variables: Some("Or set these variables, without the flags:"),
     may_start_empty: true,
     remove_member: None,
@@ -44,7 +45,7 @@ pub(super) const PROCESS: InstallationRow = InstallationRow {
     stop: &[FixedStep::advice("stop the etcd process")],
     start: &[FixedStep::advice("start it with its former command line")],
     set_flag: "set --{flag}={value} in its command line",
-    rejoin: &["Set the flags in its command line, or in its --config-file if it has one."],
+    rejoin: &[Text("Set the flags in its command line, or in its --config-file if it has one.")],
     ..UNKNOWN
 };
 
@@ -60,9 +61,11 @@ pub(super) const SYSTEMD: InstallationRow = InstallationRow {
     start: &[FixedStep::shell("start it", "systemctl start {unit}")],
     set_flag: "set --{flag}={value} in ExecStart or {variable}={value} in the EnvironmentFile (not both)",
     rejoin: &[
-        "The flags belong in ExecStart. Stop etcd with systemctl stop {unit}. When its data is moved, start \
-         it:",
-        "  systemctl daemon-reload && systemctl enable --now {unit}",
+        Text(
+            "The flags belong in ExecStart. Stop etcd with systemctl stop {unit}. When its data is moved, \
+             start it:",
+        ),
+        Code("systemctl daemon-reload && systemctl enable --now {unit}"),
     ],
     rejoin_variables: Some("Or put these lines into its EnvironmentFile, without the flags:"),
     file_limit: "LimitNOFILE of its service",
@@ -74,9 +77,11 @@ pub(super) const SYSTEMD_TEMPLATE: InstallationRow = InstallationRow {
     stop: &[FixedStep::shell("find etcd's unit, and stop it", "systemctl list-units --all {unit}")],
     start: &[FixedStep::shell("find its unit, and start it", "systemctl list-units --all {unit}")],
     rejoin: &[
-        "The flags belong in ExecStart. Stop its unit. When its data is moved, enable and start that unit. \
-         This reloads and lists the units:",
-        "  systemctl daemon-reload && systemctl list-units --all {unit}",
+        Text(
+            "The flags belong in ExecStart. Stop its unit. When its data is moved, enable and start that \
+             unit. This reloads and lists the units:",
+        ),
+        Code("systemctl daemon-reload && systemctl list-units --all {unit}"),
     ],
     ..SYSTEMD
 };
@@ -97,9 +102,11 @@ pub(super) const KUBEADM: InstallationRow = InstallationRow {
     check_kubelet: Some(&[FixedStep::shell("check that the kubelet runs", "systemctl status kubelet")]),
     set_flag: "set --{flag}={value} in etcd.yaml and in the ConfigMap kubeadm-config",
     rejoin: &[
-        "Move /etc/kubernetes/manifests/etcd.yaml out of its directory to stop etcd. Set the flags under \
-         command, and move the file back.",
-        "kubeadm join adds its own member: to use it, stop any running plan and remove this member.",
+        Text(
+            "Move /etc/kubernetes/manifests/etcd.yaml out of its directory to stop etcd. Set the flags \
+             under command, and move the file back.",
+        ),
+        Text("kubeadm join adds its own member: to use it, stop any running plan and remove this member."),
     ],
     rejoin_variables: None,
     renew_certificates: &[FixedStep::shell("renew it", "kubeadm certs renew {certificate}")],
@@ -118,8 +125,8 @@ pub(super) const DOCKER: InstallationRow = InstallationRow {
     start: &[FixedStep::shell("start it", "{kind} start {container}")],
     set_flag: "set --{flag}={value} in the command of the container",
     rejoin: &[
-        "On the host, its data is in {data_dir}/member.",
-        "Create the container again with these flags. A restart does not change its flags.",
+        Text("On the host, its data is in {data_dir}/member."),
+        Text("Create the container again with these flags. A restart does not change its flags."),
     ],
     ..UNKNOWN
 };
@@ -129,9 +136,12 @@ pub(super) const COMPOSE: InstallationRow = InstallationRow {
     name: "Compose",
     set_flag: "set --{flag}={value} in the Compose file",
     rejoin: &[
-        "On the host, its data is in {data_dir}/member.",
-        "Set the flags or their variables (not both) in the Compose file. Then create the container again:",
-        "  {compose}",
+        Text("On the host, its data is in {data_dir}/member."),
+        Text(
+            "Set the flags or their variables (not both) in the Compose file. Then create the container \
+             again:",
+        ),
+        Code("{compose}"),
     ],
     ..DOCKER
 };

@@ -2,14 +2,15 @@
 
 use super::manuals;
 use super::row::{InstallationRow, Repairs};
+use crate::advice::guide::GuideLine::{Code, Text};
 use crate::advice::next_step::FixedStep;
 
-const ON_DELETE: &str = r#"  {kubectl} patch statefulset {stateful_set} -p '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'"#;
+const ON_DELETE: &str = r#"{kubectl} patch statefulset {stateful_set} -p '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'"#;
 /// Kubernetes cannot stop one pod of a `StatefulSet`, but the pod can get an image without etcd.
-const STOP: &str = "  {kubectl} set image pod/{pod} {container}=registry.k8s.io/pause:3.10";
+const STOP: &str = "{kubectl} set image pod/{pod} {container}=registry.k8s.io/pause:3.10";
 /// A pod that has lost its data needs this too: each failed start can write a WAL with the old member id.
-const MOVE_DATA: &str = r#"  echo {mounts} | {kubectl} debug {pod} --attach --profile=baseline --custom=/dev/stdin --image=busybox:1.37 -- sh -c 'for d; do mv -v "$d" "$d.old-$(date +%s)"; done' sh {directories}"#;
-const DELETE_POD: &str = "  {kubectl} delete pod {pod}";
+const MOVE_DATA: &str = r#"echo {mounts} | {kubectl} debug {pod} --attach --profile=baseline --custom=/dev/stdin --image=busybox:1.37 -- sh -c 'for d; do mv -v "$d" "$d.old-$(date +%s)"; done' sh {directories}"#;
+const DELETE_POD: &str = "{kubectl} delete pod {pod}";
 
 pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
     name: "a StatefulSet",
@@ -29,37 +30,61 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
     check_kubelet: None,
     set_flag: "set --{flag}={value} in the StatefulSet",
     rejoin: &[
-        "Keep Kubernetes from restarting the other pods:",
-        ON_DELETE,
-        "Set the initial cluster state to existing, as a flag or as a variable, not as both. The initial \
-         cluster must list exactly the members above. Change your own manifest too:",
-        "  {kubectl} edit statefulset {stateful_set}",
-        "If the pod does not exist, raise the replicas. Else stop its etcd, move the data on its volume \
-         aside, and get a new pod:",
-        STOP,
-        MOVE_DATA,
-        DELETE_POD,
-        "When all members are healthy, you can set the update strategy back. That restarts the other pods.",
+        Text("Keep Kubernetes from restarting the other pods:"),
+        Code(ON_DELETE),
+        Text(
+            "Set the initial cluster state to existing, as a flag or as a variable, not as both. The \
+             initial cluster must list exactly the members above. Change your own manifest too:",
+        ),
+        Code("{kubectl} edit statefulset {stateful_set}"),
+        Text(
+            "If the pod does not exist, raise the replicas. Else stop its etcd, move the data on its volume \
+             aside, and get a new pod:",
+        ),
+        Code(STOP),
+        Code(MOVE_DATA),
+        Code(DELETE_POD),
+        Text(
+            "When all members are healthy, you can set the update strategy back. That restarts the other \
+             pods.",
+        ),
     ],
     rejoin_variables: None,
     may_start_empty: true,
     remove_member: None,
     repairs: Repairs::Guided {
         restore: &[
-            "The volumes must outlive the pods: no emptyDir, and no whenScaled: Delete. Note the replicas, \
-             and stop all pods:",
-            "  {kubectl} scale statefulset {stateful_set} --replicas=0",
-            "For each member, start a pod of your own. Mount the data directory of that member at /data.",
-            "Copy {file} to /data/snapshot.db in each of these pods.",
-            "Check the names and URLs below against your StatefulSet. In each pod, run the line of its \
-             member with the image of etcd:",
-            "  etcdutl snapshot restore /data/snapshot.db --data-dir=/data/restored --name={name} \
-             --initial-advertise-peer-urls={peer_urls} --initial-cluster={members}",
-            "In each pod, put the new data in place with an image that has a shell. This keeps the old data:",
-            "  cd /data && test -d restored/member && (test ! -e member || mv member member.old-$(date \
-             +%s)) && mv restored/member .",
-            "If etcd has a --wal-dir, move its files aside. Then move the files of /data/member/wal there.",
-            "Give the files to the user of etcd. Delete your own pods, and set the replicas back.",
+            Text(
+                "The volumes must outlive the pods: no emptyDir, and no whenScaled: Delete. Note the \
+                 replicas, and stop all pods:",
+            ),
+            Code("{kubectl} scale statefulset {stateful_set} --replicas=0"),
+            Text(
+                "For each member, start a pod of your own. Mount the data directory of that member at \
+                 /data.",
+            ),
+            Text("Copy {file} to /data/snapshot.db in each of these pods."),
+            Text(
+                "Check the names and URLs below against your StatefulSet. In each pod, run the line of its \
+                 member with the image of etcd:",
+            ),
+            Code(
+                "etcdutl snapshot restore /data/snapshot.db --data-dir=/data/restored --name={name} \
+                 --initial-advertise-peer-urls={peer_urls} --initial-cluster={members}",
+            ),
+            Text(
+                "In each pod, put the new data in place with an image that has a shell. This keeps the old \
+                 data:",
+            ),
+            Code(
+                "cd /data && test -d restored/member && (test ! -e member || mv member member.old-$(date \
+                 +%s)) && mv restored/member .",
+            ),
+            Text(
+                "If etcd has a --wal-dir, move its files aside. Then move the files of /data/member/wal \
+                 there.",
+            ),
+            Text("Give the files to the user of etcd. Delete your own pods, and set the replicas back."),
         ],
     },
     renew_certificates: &[FixedStep::advice("renew it in the Secret that the pods mount")],

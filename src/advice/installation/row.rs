@@ -1,10 +1,10 @@
 //! The columns of the table of installations.
 
 use super::manuals::Manuals;
+use crate::advice::guide::GuideLine;
 use crate::advice::next_step::FixedStep;
 
-/// Lines for the user. A line that starts with two spaces is a command, or text to copy.
-pub type Guide = &'static [&'static str];
+pub type Guide = &'static [GuideLine<&'static str>];
 
 type Steps = &'static [FixedStep];
 

@@ -18,15 +18,15 @@ fn fixed_steps_give_connection_flags_only_to_commands_for_this_host() {
         FixedStep::etcdtop("look", "diagnose").on("m2"),
     ];
     let next = NextStep::from(STEPS);
-    assert_eq!(next.steps()[2].host.as_deref(), Some("m2"));
+    assert_eq!(next.steps()[2].host, Some("m2".into()));
     assert_eq!(
-        next.lines(&ConnectionFlags::of_endpoints("a:1")),
+        next.rows(&ConnectionFlags::of_endpoints("a:1")),
         [
-            "  1. Wait.",
-            "  2. Look:",
-            "       etcdtop --endpoints=a:1 status",
-            "  3. On m2, look:",
-            "       etcdtop diagnose"
+            StepRow::Text("1. Wait.".into()),
+            StepRow::Text("2. Look:".into()),
+            StepRow::Command("etcdtop --endpoints=a:1 status".into()),
+            StepRow::Text("3. On m2, look:".into()),
+            StepRow::Command("etcdtop diagnose".into()),
         ]
     );
 }

@@ -70,7 +70,7 @@ pub fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
     let mut first = None;
     let report = run_async(observe(&settings, access, args, &keys, Reach::ClusterAndHost, |report| {
         if format == OutputFormat::Table && std::io::stdout().is_terminal() {
-            print(&layout::fit_to_terminal(&report.format_first(args.explain)))?;
+            print(&report.format_first(args.explain))?;
             first = Some(report);
         } else if format == OutputFormat::Table {
             // A monitoring system takes the first line of the output for the result.
@@ -84,7 +84,7 @@ pub fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
         None => report.format(args.explain),
     };
     let details = if args.explain { report.format_details() } else { String::new() };
-    print_result(format, &layout::fit_to_terminal(&(text + &details)), &report.json())?;
+    print_result(format, &(text + &details), &report.json())?;
     Ok(report.exit())
 }
 

@@ -12,7 +12,7 @@ use itertools::Itertools;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use crate::advice::next_step::Reader;
+use crate::advice::next_step::{Reader, StepRow};
 use crate::cli::connect::{first_verdict, output_format, poll_cluster, settings_and_access, verdict_line};
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
@@ -96,7 +96,7 @@ struct KeyFindingJson {
     line: String,
     next: String,
     #[serde(skip)]
-    step_lines: Vec<String>,
+    steps: Vec<StepRow>,
 }
 
 pub fn run(global: &GlobalArgs, args: &KeysArgs) -> Result<Exit> {
@@ -240,9 +240,9 @@ fn findings(view: &ClusterEvidence, sources: &Sources<'_>) -> Vec<KeyFindingJson
         .map(|f| KeyFindingJson {
             name: f.key.rule.as_str(),
             severity: f.severity,
-            next: f.next.print(Reader::Shell, &view.connection),
-            step_lines: f.next.lines(&view.connection),
-            line: f.line(),
+            next: f.next.print(Reader::Shell, &view.connection).to_string(),
+            steps: f.next.rows(&view.connection),
+            line: f.line().to_string(),
         })
         .collect()
 }
@@ -250,6 +250,6 @@ fn findings(view: &ClusterEvidence, sources: &Sources<'_>) -> Vec<KeyFindingJson
 fn format_findings(findings: &[KeyFindingJson]) -> String {
     findings
         .iter()
-        .map(|f| format!("\n{}: {}\n{}\n", f.severity.as_str(), f.line, f.step_lines.join("\n")))
+        .map(|f| format!("\n{}: {}\n{}\n", f.severity.as_str(), f.line, f.steps.iter().join("\n")))
         .join("")
 }

@@ -13,9 +13,8 @@ use crate::cli::exit::Exit;
 use crate::cli::output::{self, or_dash, prefixed, print, print_json, table, warn_if_unwritten};
 use crate::cli::runtime::Interruption;
 use crate::config::{OutputFormat, Settings};
-use crate::model::ClusterId;
-use crate::model::text::printable;
 use crate::model::units::{bytes, latency};
+use crate::model::{ClusterId, Sentence, sentence};
 use crate::ops::StopReason;
 use crate::ops::journal::operation::Operation;
 use crate::ops::plan::conditions::Refusal;
@@ -128,7 +127,7 @@ impl CommandRun {
             NotStarted::DryRun => (Exit::Done, RunResult::Planned, "--dry-run: nothing was done".to_owned()),
             NotStarted::NoPlan(NothingToDo(reason)) => {
                 stderr_line!("etcdtop: nothing to do: {reason}");
-                (Exit::Done, RunResult::NothingToDo, reason)
+                (Exit::Done, RunResult::NothingToDo, reason.to_string())
             }
             NotStarted::RunsElsewhere(reason) => {
                 stderr_line!("etcdtop: skipped: {reason}");
@@ -179,14 +178,14 @@ impl CommandRun {
             cluster: &self.cluster,
             context: self.context.as_deref(),
             plan: plan.map(|p| &p.id),
-            title: plan.map(|p| p.title.as_str()),
+            title: plan.map(|p| p.title.to_string()),
             journal_error: self.operation.as_ref().and_then(|operation| operation.journal_error.as_deref()),
             started_at: self.started_at,
             finished_at: Timestamp::now(),
             seconds: (self.start.elapsed().as_secs_f64() * 1e3).round() / 1e3,
             reclaimed_bytes: report::reclaimed_bytes(&steps),
             steps,
-            skipped: plan.map_or(&[], |p| p.skipped.as_slice()),
+            skipped: plan.iter().flat_map(|p| &p.skipped).map(Sentence::to_string).collect(),
             removes: self.old_snapshots.files(),
             checks: plan.map_or(&[], |p| p.checks.as_slice()),
             perf: self.operation.as_ref().and_then(report::perf_report),
@@ -199,9 +198,9 @@ impl CommandRun {
         output::warn_about_hung_mounts();
         if let Some(message) = &self.last_line {
             let effect = self.effect.map(|effect| format!("{effect}: ")).unwrap_or_default();
-            let first = format!("etcdtop: {effect}{}", printable(&message.first_line()));
-            let mut lines = output::wrap_note(&first, self.plan.as_ref().and_then(note_width));
-            lines.extend(message.step_lines());
+            let first = sentence!("etcdtop: {effect}{}", message.first_line());
+            let mut lines = output::wrap_note(first, self.plan.as_ref().and_then(note_width));
+            lines.extend(message.step_rows().iter().map(ToString::to_string));
             output::write_stderr_last(&(lines.join("\n") + "\n"));
         }
     }
@@ -220,7 +219,7 @@ impl CommandRun {
 fn result_row(s: &StepJson<'_>) -> [String; 6] {
     let state = s.state.as_ref().replace('_', " ");
     let took = s.took_ms.map(|ms| latency(Duration::from_millis(ms)));
-    [s.step.to_string(), s.title.to_owned(), state, or_dash(s.before), or_dash(s.after), or_dash(took)]
+    [s.step.to_string(), s.title.clone(), state, or_dash(s.before), or_dash(s.after), or_dash(took)]
 }
 
 /// Returns the result as text: the plan of a dry run, otherwise the steps with their results.
@@ -243,7 +242,7 @@ fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String {
         return String::new();
     }
     let mut out = table(&["STEP", "WHAT", "RESULT", "BEFORE", "AFTER", "TOOK"], rows, &[0, 3, 4, 5]);
-    out += &prefixed("skipped: ", report.skipped);
+    out += &prefixed("skipped: ", &report.skipped);
     for note in run.operation.iter().flat_map(Operation::result_notes) {
         out.push_str(&format!("{note}\n"));
     }
@@ -261,12 +260,19 @@ fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String {
 mod tests {
     use super::*;
     use crate::ops::OperationEvent;
+    use crate::ops::journal::operation::StepState;
+    use crate::ops::outcome::{StepOutcome, StepStats};
     use crate::testing::{running_defrag, test_time};
 
     #[test]
-    fn json_of_a_successful_run_has_the_failure_of_the_journal() {
+    fn json_has_plain_texts_and_the_failure_of_the_journal() {
         let mut operation = running_defrag();
         operation.apply(OperationEvent::JournalFailed { reason: "disk full".into() }, test_time());
+        let text = operation.steps[0].0.title.clone();
+        operation.plan.skipped.push(text.clone());
+        operation.plan.checks[0].line = text.clone();
+        let stats = StepStats { note: Some(text.clone()), ..StepStats::default() };
+        operation.steps[0].1 = StepState::Ended(StepOutcome::Failed(text.clone()), stats);
         let run = CommandRun {
             command: "defrag",
             cluster: String::new(),
@@ -279,13 +285,18 @@ mod tests {
             exit: Exit::Done,
             last_line: None,
             effect: None,
-            plan: None,
+            plan: Some(operation.plan.clone()),
             is_plan_shown: false,
             operation: Some(operation),
             old_snapshots: OldSnapshots::default(),
             is_pruned: true,
             change: None,
         };
-        assert_eq!(serde_json::to_value(run.report()).unwrap()["journal_error"], "disk full");
+        let json = serde_json::to_value(run.report()).unwrap();
+        assert_eq!(json["journal_error"], "disk full");
+        assert_eq!(json["title"], "Rolling defragmentation of prod-eu1");
+        for field in ["/skipped/0", "/checks/0/line", "/steps/0/title", "/steps/0/reason", "/steps/0/note"] {
+            assert_eq!(*json.pointer(field).unwrap(), text.to_string(), "{field}");
+        }
     }
 }

@@ -16,7 +16,7 @@ use super::confirmation;
 use super::old_snapshots::OldSnapshots;
 use super::other_job::{self, read_history};
 use super::report::print_plan_jsonl;
-use super::text::{print_note, print_warnings, without_numbers};
+use super::text::{print_note, print_warnings};
 use crate::cli::connect::{PolledCluster, access, describe_change, is_reachable, output_format};
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
 use crate::config::{Settings, journal_directory, snapshot_dir};
@@ -25,7 +25,7 @@ use crate::dashboard::state::ActionId;
 use crate::diagnose::Diagnoser;
 use crate::etcd::Dialer;
 use crate::model::units::short_duration;
-use crate::model::{ClusterEvidence, ClusterView};
+use crate::model::{ClusterEvidence, ClusterView, Sentence, sentence};
 use crate::ops::engine::launch::{self, PreparedOperation, access_mode};
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::journal::other_operation::{LockStatus, read_lock};
@@ -91,7 +91,7 @@ pub(super) async fn confirm_plan(
     });
     let resume_key = keymap(settings).unwrap_or_default().first(ActionId::Resume);
     if !is_settled && let Some(warning) = interruption_warning(&history, &resume_key) {
-        print_note(&plan, &format!("etcdtop: warning: {warning}"));
+        print_note(&plan, sentence!("etcdtop: warning: {}", warning));
     }
     print_plan_jsonl(output_format(settings), &plan);
     run.plan = Some(plan.clone());
@@ -103,7 +103,7 @@ pub(super) async fn confirm_plan(
         Some(ConfirmError::NothingToDo(reason)) if plan.missing.is_empty() => {
             return Err(PlanError::NothingToDo(reason).into());
         }
-        Some(ConfirmError::NothingToDo(_)) => return Err(NotStarted::Failed(plan.missing.join("; "))),
+        Some(ConfirmError::NothingToDo(_)) => return Err(NotStarted::Failed(plan.missing.iter().join("; "))),
         Some(ConfirmError::Blocked(refusal)) => return Err(PlanError::Impossible(refusal).into()),
         Some(error) => return Err(PlanError::Impossible(error.to_string().into()).into()),
         None => {}
@@ -124,7 +124,7 @@ pub fn require_reachable(view: &ClusterView) -> Result<(), PlanError> {
     }
     let mut reasons = view.members.iter().map(|m| match &m.detail {
         Some(detail) => format!("{}: {detail}", m.describe_state()),
-        None => m.describe_state(),
+        None => m.describe_state().to_string(),
     });
     Err(PlanError::Unreachable(format!("no member responds: {}", reasons.join("; "))))
 }
@@ -139,7 +139,7 @@ pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, 
     let prepared = Activity::new("taking the locks").run(Box::pin(prepared)).await;
     let prepared = prepared.map_err(|e| NotStarted::Locked(e.refusal()))?;
     for warning in &prepared.warnings {
-        print_note(prepared.confirmed.plan(), &format!("etcdtop: warning: {warning}"));
+        print_note(prepared.confirmed.plan(), sentence!("etcdtop: warning: {}", warning));
     }
     // This process holds the lock, so partial files of interrupted snapshots are not in use.
     let removing = spawn_blocking(move || remove_stale_parts(&history));
@@ -180,7 +180,7 @@ async fn plan_when_steady(
     let mut views = poll.views();
     let lister = SnapshotLister::new(poll.handle());
     let mut until = Instant::now() + if command.args.run.dry_run { Duration::ZERO } else { STEADY_TIMEOUT };
-    let mut reported = String::new();
+    let mut reported = Sentence::default();
     let mut extra_polls = 0..LAG_POLLS;
     let mut can_wait_for_job = other_job::can_wait(command, request);
     loop {
@@ -210,10 +210,9 @@ async fn plan_when_steady(
         if !can_wait || !matches!(timeout_at(until, views.changed()).await, Ok(Ok(()))) {
             return Ok(made?);
         }
-        let words = without_numbers(&reason);
-        if reported != words {
+        if !reported.is_same_statement(&reason) {
             stderr_line!("etcdtop: waiting for up to {}: {reason}", short_duration(STEADY_TIMEOUT));
-            reported = words;
+            reported = reason;
         }
     }
 }
@@ -230,7 +229,9 @@ pub async fn add_host_evidence(
     }
     let inspecting = Box::pin(poll.inspect_host(Arc::clone(&view)));
     if request.is_member_operation() {
-        return poll.probe_peer_urls(inspecting.await).await;
+        let view = inspecting.await;
+        poll.probe_peer_urls(&view).await;
+        return view;
     }
     if request.properties().scope == Scope::Space && !view.out_of_reach_names().is_empty() {
         // The engine needs the peer certificate to ask hidden followers.
@@ -247,8 +248,8 @@ pub async fn add_host_evidence(
 }
 
 /// Reads what the forecast of a stall and its warning need.
-async fn add_stall_evidence(poll: &PollHandle, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-    Arc::make_mut(&mut view).has_kubernetes_keys = poll.find_kubernetes().await;
+async fn add_stall_evidence(poll: &PollHandle, view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+    poll.find_kubernetes().await;
     // The log of a pod needs another call of kubectl, which can take seconds.
     if view.connection.pods.is_some() {
         return view;
@@ -312,6 +313,7 @@ async fn plan(
     }
     let input = PlanInput {
         view: Arc::clone(view),
+        probes: poll.plan_probes(),
         findings: Diagnoser::findings_for_plan(view),
         cluster_name: settings.cluster_name(view.cluster_id),
         endpoints: settings.given_endpoints(),

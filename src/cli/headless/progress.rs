@@ -9,7 +9,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::report::{print_event_jsonl, print_jsonl};
-use super::text::{print_note, without_numbers};
+use super::text::{note_width, print_note, wrap_guide_line};
+use crate::advice::guide::GuideLine;
 use crate::cli::connect::output_format;
 use crate::cli::output;
 use crate::cli::runtime::{Deadline, wait_for_deadline};
@@ -17,6 +18,7 @@ use crate::config::{OnHangup, Settings};
 use crate::dashboard::ui::fit_columns;
 use crate::model::text::printable;
 use crate::model::units::age;
+use crate::model::{Sentence, sentence};
 use crate::ops::engine::launch::RunningOperation;
 use crate::ops::journal::operation::{Operation, StepState, current_estimate};
 use crate::ops::{OperationEvent, Progress, StopMode, StopReason, StopRequest};
@@ -44,10 +46,10 @@ pub(super) struct ProgressPrinter<'a> {
     is_terminal: bool,
     is_bar_shown: bool,
     /// The instructions of the plan, until they are printed.
-    instructions: Vec<String>,
+    instructions: Vec<GuideLine>,
     progress_printed_at: Option<Instant>,
-    /// The last reason for waiting that was printed, without its numbers.
-    waiting_reason: String,
+    /// The last reason for waiting that was printed.
+    waiting_reason: Sentence,
 }
 
 impl<'a> ProgressPrinter<'a> {
@@ -61,7 +63,7 @@ impl<'a> ProgressPrinter<'a> {
             is_terminal: output::activity_line::can_redraw(),
             is_bar_shown: false,
             progress_printed_at: None,
-            waiting_reason: String::new(),
+            waiting_reason: Sentence::default(),
         }
     }
 
@@ -96,7 +98,7 @@ impl<'a> ProgressPrinter<'a> {
                 limit = wait_for_deadline(deadline) => {
                     deadline = None;
                     let reason = StopReason::Timeout(limit);
-                    self.print_line(&format!("{reason}: not waiting any longer"));
+                    self.print_line(format!("{reason}: not waiting any longer"));
                     request_stop(stop, StopRequest { reason, mode: StopMode::Abandon });
                     stop_deadline.get_or_insert(Instant::now() + STOP_TIMEOUT);
                 },
@@ -139,7 +141,7 @@ impl<'a> ProgressPrinter<'a> {
                 INTERRUPT => "; press again to exit now, the outcome will be unknown",
                 _ => "; send the signal again to exit now, the outcome will be unknown",
             };
-            self.print_line(&format!("{reason}: stopping {point}{hint}"));
+            self.print_line(format!("{reason}: stopping {point}{hint}"));
         }
         request_stop(stop, StopRequest { reason, mode });
         mode
@@ -152,14 +154,13 @@ impl<'a> ProgressPrinter<'a> {
         let mut line = self.operation.describe_event(&event);
         match event {
             OperationEvent::Waiting { reason, .. } => {
-                let words = without_numbers(&reason);
-                if self.waiting_reason == words {
+                if self.waiting_reason.is_same_statement(&reason) {
                     line = None;
                 }
-                self.waiting_reason = words;
+                self.waiting_reason = reason;
             }
             OperationEvent::StepStarted { .. } => {
-                self.waiting_reason.clear();
+                self.waiting_reason = Sentence::default();
                 self.step_started_at = Instant::now();
             }
             // The command prints its own result.
@@ -167,12 +168,15 @@ impl<'a> ProgressPrinter<'a> {
             _ => {}
         }
         if let Some(line) = line {
-            self.print_line(&line);
+            self.print_line(line);
         }
         if self.operation.has_new_learner() {
-            for line in std::mem::take(&mut self.instructions) {
+            let width = note_width(&self.operation.plan);
+            for line in
+                std::mem::take(&mut self.instructions).iter().flat_map(|line| wrap_guide_line(line, width))
+            {
                 self.clear_bar();
-                print_note(&self.operation.plan, &line);
+                stderr_line!("{line}");
             }
         }
         if can_draw {
@@ -189,9 +193,10 @@ impl<'a> ProgressPrinter<'a> {
         }
     }
 
-    fn print_line(&mut self, text: &str) {
+    fn print_line(&mut self, text: impl Into<Sentence>) {
         self.clear_bar();
-        print_note(&self.operation.plan, &format!("{} {text}", Timestamp::now().strftime("%H:%M:%SZ")));
+        let time = Timestamp::now().strftime("%H:%M:%SZ");
+        print_note(&self.operation.plan, sentence!("{time} {}", text));
     }
 
     fn clear_bar(&mut self) {
@@ -205,9 +210,10 @@ impl<'a> ProgressPrinter<'a> {
             return;
         }
         let width = usize::from(output::terminal_width(std::io::stderr()).unwrap_or(80));
-        let bar = format_bar(&self.operation, self.step_started_at.elapsed(), self.settings.ascii.value);
+        let (bar, text) =
+            format_bar(&self.operation, self.step_started_at.elapsed(), self.settings.ascii.value);
         // A full line would wrap, and the next bar would be drawn in the wrong line.
-        let text = fit_bar(&printable(&bar), width.saturating_sub(1));
+        let text = fit_bar(&bar, &printable(&text), width.saturating_sub(1));
         output::write_stderr(&format!("\r{text}\x1b[K"));
         self.is_bar_shown = true;
     }
@@ -230,17 +236,14 @@ fn request_stop(stop: &watch::Sender<Option<StopRequest>>, request: StopRequest)
     }
 }
 
-/// Shortens a line of [`format_bar`]. It removes the bar first, because the text says more.
-fn fit_bar(line: &str, width: usize) -> String {
-    let fitting = fit_columns(line.chars(), width);
-    match line.split_once("] ") {
-        Some((_, text)) if fitting != line => fit_columns(text.chars(), width),
-        _ => fitting,
-    }
+/// Leaves out the bar if both do not fit, because the text says more.
+fn fit_bar(bar: &str, text: &str, width: usize) -> String {
+    let line = format!("{bar} {text}");
+    if fit_columns(line.chars(), width) == line { line } else { fit_columns(text.chars(), width) }
 }
 
-/// Returns a line such as `[████████············] 1/3  defragment m2  4 s of ~6 s`.
-fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> String {
+/// Returns the bar, and a text such as `1/3  defragment m2  4 s of ~6 s`.
+fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> (String, String) {
     let total = operation.steps.len().max(1);
     let ended = operation.steps.iter().filter(|(_, s)| matches!(s, StepState::Ended(..))).count();
     let mut share = 0.0;
@@ -272,7 +275,10 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> String
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     let full = (((ended as f64 + share) / total as f64 * BAR_WIDTH as f64) as usize).min(BAR_WIDTH);
     let (done, pending) = if ascii { ("#", ".") } else { ("█", "·") };
-    format!("[{}{}] {ended}/{total}  {text}", done.repeat(full), pending.repeat(BAR_WIDTH - full))
+    (
+        format!("[{}{}]", done.repeat(full), pending.repeat(BAR_WIDTH - full)),
+        format!("{ended}/{total}  {text}"),
+    )
 }
 
 #[cfg(test)]
@@ -308,17 +314,23 @@ mod tests {
     #[test]
     fn narrow_terminal_shows_the_text_without_the_bar() {
         let line = "[#...] 0/1  save  7 MiB";
-        assert_eq!([23, 22, 9].map(|width| fit_bar(line, width)), [line, "0/1  save  7 MiB", "0/1  save"]);
+        assert_eq!(
+            [23, 22, 9].map(|width| fit_bar("[#...]", "0/1  save  7 MiB", width)),
+            [line, "0/1  save  7 MiB", "0/1  save"]
+        );
     }
 
     #[test]
     fn progress_bar_shows_step_and_share() {
         let mut operation = running_defrag();
-        assert_eq!(format_bar(&operation, Duration::ZERO, true), "[....................] 0/3  ");
+        assert_eq!(
+            format_bar(&operation, Duration::ZERO, true),
+            ("[....................]".into(), "0/3  ".into())
+        );
         operation.apply(OperationEvent::StepStarted { step: 0, at: test_time() }, test_time());
-        let drawn = format_bar(&operation, Duration::from_secs(4), true);
+        let (bar, drawn) = format_bar(&operation, Duration::from_secs(4), true);
         assert!(
-            drawn.starts_with('[') && drawn.contains("0/3  defragment m") && drawn.ends_with("4 s"),
+            bar.starts_with('[') && drawn.contains("0/3  defragment m") && drawn.ends_with("4 s"),
             "{drawn}"
         );
     }

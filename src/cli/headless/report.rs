@@ -8,13 +8,13 @@ use serde_json::json;
 
 use crate::cli::output::{print_json, warn_if_unwritten};
 use crate::config::OutputFormat;
-use crate::model::{Bytes, ClusterId, MemberId};
+use crate::model::{Bytes, ClusterId, MemberId, Sentence};
 use crate::ops::OperationEvent;
 use crate::ops::journal::operation::{Operation, StepState};
 use crate::ops::operations::defrag::forecast::{ForecastSource, StallForecast};
 use crate::ops::operations::perf::report::PerfReport;
 use crate::ops::outcome::StepOutcome;
-use crate::ops::plan::{Plan, PlanId, PreflightCheck, Step, StepAction};
+use crate::ops::plan::{Plan, PlanId, PreflightCheck, Step, StepAction, serialize_checks};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -49,7 +49,7 @@ pub struct RunReport<'a> {
     pub context: Option<&'a str>,
     /// The id of the plan in the journal.
     pub plan: Option<&'a PlanId>,
-    pub title: Option<&'a str>,
+    pub title: Option<String>,
     /// Why the journal could not be written. That does not stop the operation.
     pub journal_error: Option<&'a str>,
     pub started_at: Timestamp,
@@ -59,10 +59,11 @@ pub struct RunReport<'a> {
     pub reclaimed_bytes: u64,
     pub steps: Vec<StepJson<'a>>,
     /// Skipped members, each with the reason.
-    pub skipped: &'a [String],
+    pub skipped: Vec<String>,
     /// Old snapshots that `snapshot save` removes first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub removes: Vec<&'a Path>,
+    #[serde(serialize_with = "serialize_checks")]
     pub checks: &'a [PreflightCheck],
     #[serde(skip_serializing_if = "Option::is_none")]
     pub perf: Option<&'a PerfReport>,
@@ -91,10 +92,10 @@ pub struct StepJson<'a> {
     pub(super) action: &'a StepAction,
     #[serde(rename = "action")]
     action_name: &'static str,
-    pub(super) title: &'a str,
+    pub(super) title: String,
     member_id: Option<MemberId>,
     pub(super) state: ReportedState,
-    reason: Option<&'a str>,
+    reason: Option<String>,
     /// In a plan this is the current db size.
     pub(super) before: Option<Bytes>,
     /// In a plan this db size is an estimate.
@@ -104,7 +105,7 @@ pub struct StepJson<'a> {
     #[serde(skip)]
     pub(super) forecast: Option<StallForecast>,
     forecast_source: Option<ForecastSource>,
-    note: Option<&'a str>,
+    note: Option<String>,
     file: Option<&'a Path>,
     etcdctl: &'a str,
 }
@@ -133,9 +134,10 @@ struct EventJson<'a, F> {
 struct PlanJson<'a> {
     cluster_id: ClusterId,
     plan: &'a PlanId,
-    title: &'a str,
+    title: String,
     steps: Vec<StepJson<'a>>,
-    skipped: &'a [String],
+    skipped: Vec<String>,
+    #[serde(serialize_with = "serialize_checks")]
     checks: &'a [PreflightCheck],
 }
 
@@ -148,7 +150,7 @@ fn planned_step(i: usize, step: &Step) -> StepJson<'_> {
         step: i + 1,
         action: &step.action,
         action_name: step.action.name(),
-        title: &step.title,
+        title: step.title.to_string(),
         member_id: step.action.member(),
         state: ReportedState::Planned,
         reason: None,
@@ -189,20 +191,19 @@ fn operation_step<'a>(i: usize, step: &'a Step, state: &'a StepState) -> StepJso
                 json.after = measured.after;
             }
             json.took_ms = measured.took_ms;
-            json.note = measured.note.as_deref();
+            json.note = measured.note.as_ref().map(Sentence::to_string);
             json.file = measured.file.as_deref();
             outcome
         }
     };
-    let (reported, reason) = match outcome {
-        StepOutcome::Done => (ReportedState::Done, None),
-        StepOutcome::Failed(reason) => (ReportedState::Failed, Some(reason.as_str())),
-        StepOutcome::Unknown(reason) => (ReportedState::Unknown, Some(reason.as_str())),
-        StepOutcome::Skipped(reason) => (ReportedState::Skipped, Some(reason.as_str())),
-        StepOutcome::NotNeeded(reason) => (ReportedState::NotNeeded, Some(reason.as_str())),
+    json.state = match outcome {
+        StepOutcome::Done => ReportedState::Done,
+        StepOutcome::Failed(_) => ReportedState::Failed,
+        StepOutcome::Unknown(_) => ReportedState::Unknown,
+        StepOutcome::Skipped(_) => ReportedState::Skipped,
+        StepOutcome::NotNeeded(_) => ReportedState::NotNeeded,
     };
-    json.state = reported;
-    json.reason = reason;
+    json.reason = outcome.describe().1.map(Sentence::to_string);
     json
 }
 
@@ -228,7 +229,8 @@ pub(super) fn print_jsonl(format: OutputFormat, event: &str, fields: impl Serial
 
 pub(super) fn print_plan_jsonl(format: OutputFormat, plan: &Plan) {
     let Plan { cluster, id, title, skipped, checks, .. } = plan;
-    let steps = planned_steps(plan);
+    let (title, steps) = (title.to_string(), planned_steps(plan));
+    let skipped = skipped.iter().map(Sentence::to_string).collect();
     print_jsonl(
         format,
         "planned",
@@ -236,23 +238,29 @@ pub(super) fn print_plan_jsonl(format: OutputFormat, plan: &Plan) {
     );
 }
 
-/// Prints the event's own fields, unless `docs/reference/json.md` promises others.
+/// Prints the fields that `docs/reference/json.md` promises.
 /// `operation` must have applied the event.
 pub(super) fn print_event_jsonl(format: OutputFormat, event: &OperationEvent, operation: &Operation) {
     let steps = operation_steps(operation);
     let fields = match event {
+        OperationEvent::Waiting { step, reason } => json!({ "step": step + 1, "reason": reason.to_string() }),
+        OperationEvent::LeaderMoveSent { step, to, title } => {
+            json!({ "step": step + 1, "to": to, "title": title.to_string() })
+        }
+        OperationEvent::JournalFailed { reason } => json!({ "reason": reason }),
         OperationEvent::StepStarted { step, .. } => {
             let Some(started) = steps.get(*step) else { return };
             json!({ "step": started.step, "title": started.title, "member_id": started.member_id })
         }
-        OperationEvent::Reordered(_) => json!({ "steps": steps.iter().map(|s| s.title).collect::<Vec<_>>() }),
+        OperationEvent::Reordered(_) => {
+            json!({ "steps": steps.iter().map(|s| &s.title).collect::<Vec<_>>() })
+        }
         OperationEvent::StepAnswered { step, took_ms, .. } => json!({ "step": step + 1, "took_ms": took_ms }),
         OperationEvent::StepEnded { step, .. } => {
             return print_jsonl(format, event.as_ref(), steps.get(*step));
         }
         // The report of the run is the last line.
         OperationEvent::Ended(_) => return,
-        _ => event.to_fields().unwrap_or_default(),
     };
     print_jsonl(format, event.as_ref(), fields);
 }

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use itertools::Itertools;
-
 use super::report::{StepJson, planned_steps};
+use crate::advice::guide::GuideLine;
 use crate::cli::output::{self, indented, or_dash, prefixed, table};
-use crate::model::text::printable;
 use crate::model::units::{age, latency, thousands};
+use crate::model::{Sentence, sentence};
 use crate::ops::operations::perf::report::{PerfReport, format_micros};
 use crate::ops::plan::{CheckResult, Plan, PreflightCheck, StepAction};
 use crate::ops::table::properties::Scope;
@@ -26,7 +25,8 @@ pub fn format_plan(plan: &Plan) -> String {
     let has_no_sizes = matches!(plan.request.properties().scope, Scope::Members | Scope::Load);
     if has_no_sizes && !plan.steps.is_empty() {
         let steps = (1..).zip(&plan.steps);
-        let rows = steps.map(|(i, s)| [i.to_string(), s.title.clone(), s.note.clone().unwrap_or_default()]);
+        let rows =
+            steps.map(|(i, s)| [i.to_string(), s.title.to_string(), s.note.clone().unwrap_or_default()]);
         out += &table(&["STEP", "WHAT", ""], rows, &[0]);
     } else if !plan.steps.is_empty() {
         out.push_str(&format_planned_steps(&planned_steps(plan)));
@@ -35,7 +35,7 @@ pub fn format_plan(plan: &Plan) -> String {
     out += &prefixed("not done: ", &plan.missing);
     if !plan.instructions.is_empty() && plan.blocking_checks().next().is_none() {
         out.push_str("When the member has been added:\n");
-        out += &indented(plan.instructions.iter().flat_map(|text| output::wrap_note(text, Some(width - 2))));
+        out += &indented(plan.instructions.iter().flat_map(|line| wrap_guide_line(line, Some(width - 2))));
     }
     out.push_str(&format_checks(&plan.checks, width));
     if let Some(reason) = &plan.confirm_reason {
@@ -56,8 +56,8 @@ pub fn format_checks(checks: &[PreflightCheck], width: u16) -> String {
             CheckResult::Block => "blocked",
         };
         let message = check.message();
-        let first = output::wrap_note(&printable(&message.first_line()), Some(width - 9));
-        for line in first.into_iter().chain(message.step_lines()) {
+        let first = output::wrap_note(message.first_line(), Some(width - 9));
+        for line in first.into_iter().chain(message.step_rows().iter().map(ToString::to_string)) {
             out.push_str(&format!("{result:>7}  {line}\n"));
             result = "";
         }
@@ -76,7 +76,7 @@ fn format_planned_steps(steps: &[StepJson<'_>]) -> String {
             Some(forecast) => Some(forecast.to_string()),
             None => s.took_ms.map(|ms| format!("~{}", latency(Duration::from_millis(ms)))),
         };
-        rows.push([s.step.to_string(), s.title.to_owned(), or_dash(s.before), after, or_dash(takes)]);
+        rows.push([s.step.to_string(), s.title.clone(), or_dash(s.before), after, or_dash(takes)]);
         is_compacted |= matches!(s.action, StepAction::Compact { .. });
     }
     table(&["STEP", "WHAT", "NOW", "AFTER", "TAKES"], rows, &[0, 2, 3])
@@ -88,7 +88,7 @@ pub(super) fn note_width(plan: &Plan) -> Option<u16> {
     if plan.request.is_member_operation() { output::terminal_width(std::io::stderr()) } else { None }
 }
 
-pub(super) fn print_note(plan: &Plan, text: &str) {
+pub(super) fn print_note(plan: &Plan, text: Sentence) {
     for line in output::wrap_note(text, note_width(plan)) {
         stderr_line!("{line}");
     }
@@ -115,13 +115,16 @@ pub(super) fn format_perf(report: &PerfReport) -> String {
 
 pub fn print_warnings(plan: &Plan) {
     for check in plan.checks.iter().filter(|check| check.result == CheckResult::Warn) {
-        print_note(plan, &format!("etcdtop: warning: {}", check.line));
+        print_note(plan, sentence!("etcdtop: warning: {}", &check.line));
     }
 }
 
-/// Returns a reason without its numbers, such as the seconds since the last response. Names like `m2` stay.
-pub(super) fn without_numbers(reason: &str) -> String {
-    reason.split(' ').filter(|word| !word.starts_with(|c: char| c.is_ascii_digit())).join(" ")
+/// Code stays on one line, so that it can be copied.
+pub(super) fn wrap_guide_line(line: &GuideLine, width: Option<u16>) -> Vec<String> {
+    match line {
+        GuideLine::Code(_) => vec![line.to_string()],
+        GuideLine::Text(text) => output::wrap_note(text, width),
+    }
 }
 
 #[cfg(test)]
@@ -140,8 +143,9 @@ mod tests {
 
     #[test]
     fn command_in_a_check_stays_on_one_line() {
-        let line = "remove the lock: ETCDCTL_ENDPOINTS=https://10.0.0.1:2379 etcdctl del etcdtop/lock";
-        let checks = [PreflightCheck::new(CheckResult::Block, line)];
+        let command = "ETCDCTL_ENDPOINTS=https://10.0.0.1:2379 etcdctl del etcdtop/lock";
+        let line = sentence!("remove the lock: {}", crate::model::Part::Command(command.into()));
+        let checks = [PreflightCheck::new(CheckResult::Block, &line)];
         assert_eq!(format_checks(&checks, 40), format!("blocked  {line}\n"));
     }
 }

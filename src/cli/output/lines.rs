@@ -5,8 +5,8 @@ use std::fmt::Display;
 use itertools::Itertools;
 use unicode_width::UnicodeWidthStr;
 
-use crate::advice::commands::has_connection_flags;
 use crate::model::text::{printable, wrap};
+use crate::model::{Part, Sentence};
 
 /// None unless the stream is a terminal that knows its size.
 pub fn terminal_width(stream: impl std::os::fd::AsFd) -> Option<u16> {
@@ -18,12 +18,14 @@ pub fn fits_width(text: &str, width: Option<u16>) -> bool {
     width.is_none_or(|width| text.lines().all(|line| line.width() <= width.into()))
 }
 
-/// Breaks a line between its words.
-/// A line that is indented or has a command with flags stays whole, so that it can be copied.
-pub fn wrap_note(text: &str, width: Option<u16>) -> Vec<String> {
+/// Breaks a line between its words. A line with a command stays whole, so that the user can copy it.
+pub fn wrap_note(text: impl Into<Sentence>, width: Option<u16>) -> Vec<String> {
+    let text = text.into();
+    let has_command = text.parts().iter().any(|part| matches!(part, Part::Command(_)));
+    let line = printable(&text.to_string()).into_owned();
     match width {
-        Some(width) if !text.starts_with(' ') && !has_connection_flags(text) => wrap(&printable(text), width),
-        _ => vec![text.to_owned()],
+        Some(columns) if !has_command && !fits_width(&line, width) => wrap(&line, columns),
+        _ => vec![line],
     }
 }
 

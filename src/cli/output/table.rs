@@ -5,7 +5,7 @@ use std::fmt::Display;
 use itertools::Itertools;
 use unicode_width::UnicodeWidthStr;
 
-use super::lines::fits_width;
+use super::lines::{fits_width, prefixed};
 use crate::model::text::{printable, shortened};
 
 /// The limit is in characters. A key can have a megabyte, and each row of its table would be as wide.
@@ -19,6 +19,15 @@ pub fn or_dash(value: Option<impl Display>) -> String {
 /// A table with two spaces between columns. `right` lists the columns that are aligned to the right.
 /// Cells are escaped, so a line feed in a name does not start a new row.
 pub fn table(head: &[&str], rows: impl IntoIterator<Item: AsRef<[String]>>, right: &[usize]) -> String {
+    prefixed("", table_lines(head, rows, right))
+}
+
+/// Returns the head of a [`table`], and one line for each row.
+pub fn table_lines(
+    head: &[&str],
+    rows: impl IntoIterator<Item: AsRef<[String]>>,
+    right: &[usize],
+) -> Vec<String> {
     let mut lines = vec![head.iter().map(ToString::to_string).collect_vec()];
     for row in rows {
         lines.push(row.as_ref().iter().map(|cell| printable(cell).into_owned()).collect());
@@ -29,13 +38,13 @@ pub fn table(head: &[&str], rows: impl IntoIterator<Item: AsRef<[String]>>, righ
             *width = cell.width().max(*width);
         }
     }
-    let mut out = String::new();
+    let mut out = Vec::new();
     for line in &lines {
         let mut cells = line.iter().zip(&widths).enumerate().map(|(column, (cell, width))| {
             let pad = " ".repeat(width - cell.width());
             if right.contains(&column) { format!("{pad}{cell}") } else { format!("{cell}{pad}") }
         });
-        out.extend([cells.join("  ").trim_end(), "\n"]);
+        out.push(cells.join("  ").trim_end().to_owned());
     }
     out
 }

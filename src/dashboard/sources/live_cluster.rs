@@ -348,6 +348,8 @@ impl<'a> ClusterSource<'a> {
                     if let Some(by) = self.clock.was_set() {
                         messages.extend([Message::Tick(Timestamp::now()), Message::ClockSet(by)]);
                     }
+                    let probes = self.poller.as_ref().map(|poller| poller.handle().plan_probes());
+                    messages.extend(probes.map(Message::Probes));
                     messages.push(Message::Recorded(RecordingEntry::View(view)));
                     return Ok(messages);
                 }

@@ -34,7 +34,7 @@ use crate::diagnose::{Finding, RuleId};
 use crate::model::cluster::event::EventKind;
 use crate::model::ids::cluster_name;
 use crate::model::keys::KeyGroup;
-use crate::model::{ClusterEvidence, ClusterId, MemberId, Revision, Severity};
+use crate::model::{ClusterEvidence, ClusterId, MemberId, Revision, Sentence, Severity};
 use crate::ops::journal::operation::Operation;
 use crate::ops::operations::delete::DeleteTarget;
 use mode::DashboardMode;
@@ -327,9 +327,10 @@ impl State {
     }
 
     /// Adds an event and also shows it at the bottom.
-    pub(super) fn announce(&mut self, severity: Severity, kind: EventKind, line: String) {
+    pub(super) fn announce(&mut self, severity: Severity, kind: EventKind, line: impl Into<Sentence>) {
+        let line = line.into();
         let toast = if severity > Severity::Note { ToastKind::Error } else { ToastKind::Info };
-        self.show_toast(toast, line.clone());
+        self.show_toast(toast, line.to_string());
         self.shown.add_event(severity, kind, line);
     }
 

@@ -20,6 +20,7 @@ use crate::model::{Bytes, Event};
 use crate::ops::Plan;
 use crate::ops::journal::other_operation::LockStatus;
 use crate::ops::operations::delete::{DeleteSize, DeleteTarget};
+use crate::poll::PlanProbes;
 use crate::recording::RecordingEntry;
 use crate::snapshot::{SavedSnapshot, SnapshotContents, SnapshotError};
 
@@ -54,6 +55,7 @@ pub enum Message {
     Replay(ReplayEvent),
     /// The cluster lock has changed.
     Lock(LockStatus),
+    Probes(PlanProbes),
     Fleet(Vec<ContextRow>),
     Keys(KeysEvent),
     Leases(LeaseResult),

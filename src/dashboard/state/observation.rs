@@ -21,7 +21,9 @@ use crate::model::cluster::verdict::assess_cluster;
 use crate::model::keys::leases::LeaseList;
 use crate::model::keys::revisions::RevisionRange;
 use crate::model::units::{age, time_between};
-use crate::model::{Bytes, ClusterEvidence, ClusterView, Event, MemberId, MemberView, Severity, Verdict};
+use crate::model::{
+    Bytes, ClusterEvidence, ClusterView, Event, MemberId, MemberView, Sentence, Severity, Verdict,
+};
 use keys::KeyData;
 use operations::OperationsState;
 use snapshot_directory::SnapshotDirectory;
@@ -74,6 +76,11 @@ pub struct Observation {
 }
 
 impl Observation {
+    /// Returns a text of an operation with the short names of this view. Files and the lock have full names.
+    pub(crate) fn plain_text(&self, text: impl Into<Sentence>) -> String {
+        text.into().with_short_names(&self.view).to_string()
+    }
+
     pub(super) fn new(view: Arc<ClusterEvidence>, interval: Duration) -> Self {
         Self {
             verdict: assess_cluster(&view),
@@ -123,7 +130,8 @@ impl Observation {
     }
 
     /// Adds an event of etcdtop itself to the timeline.
-    pub(super) fn add_event(&mut self, severity: Severity, kind: EventKind, line: String) {
+    pub(super) fn add_event(&mut self, severity: Severity, kind: EventKind, line: impl Into<Sentence>) {
+        let line = line.into();
         self.timeline.push_back(Event { at: self.data_time, severity, kind, member: None, line });
     }
 

@@ -73,7 +73,7 @@ impl ReplaySeeker {
         let newest_first = self.state.shown.timeline.iter().rev();
         let fresh: Vec<_> = newest_first.take_while(|e| self.last.as_ref() != Some(*e)).cloned().collect();
         for event in fresh.into_iter().rev() {
-            marks.push(ReplayMarker { at, severity: event.severity, line: event.line });
+            marks.push(ReplayMarker { at, severity: event.severity, line: event.line.to_string() });
         }
         self.last = self.state.shown.timeline.back().cloned();
         if self.checkpoints.last().is_none_or(|(at, _)| self.cursor.at() >= at + self.interval) {

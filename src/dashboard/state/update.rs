@@ -92,7 +92,7 @@ fn on_change(state: &mut State, msg: Message) {
         Message::Recorded(entry) => {
             on_entry(state, entry);
             if let Some(guide) = &mut state.session.demo {
-                guide.follow(&mut state.shown);
+                guide.follow(&state.shown);
             }
         }
         Message::Inspected(path, found) => snapshot_directory::on_contents(state, &path, found),
@@ -107,6 +107,7 @@ fn on_change(state: &mut State, msg: Message) {
         Message::Keys(event) => keys::on_event(state, event),
         Message::Leases(leases) => state.shown.leases = Some(leases),
         Message::Lock(lock) => state.shown.operations.lock = lock,
+        Message::Probes(probes) => state.shown.operations.probes = probes,
         Message::Fleet(rows) => fleet::on_rows(state, rows),
         Message::Prometheus(event) => prometheus::on_event(state, event),
         Message::ClockSet(by) => view::on_clock_set(state, by),

@@ -15,7 +15,7 @@ use crate::config::{OnHangup, Settings, state_directory};
 use crate::dashboard::display::Terminal;
 use crate::etcd::Dialer;
 use crate::lab;
-use crate::model::{ClusterEvidence, ClusterId};
+use crate::model::{ClusterEvidence, ClusterId, sentence};
 use crate::ops::engine::launch::{
     LaunchError, PreparedOperation, RunningOperation, access_mode, launch, prepare,
 };
@@ -170,7 +170,7 @@ impl OperationRunner {
                 let now = Timestamp::now();
                 let mut shown = Operation::new(prepared.confirmed.plan().clone(), now);
                 for warning in &prepared.warnings {
-                    shown.log.push(OperationLine::warning(now, format!("warning: {warning}")));
+                    shown.log.push(OperationLine::warning(now, sentence!("warning: {}", warning)));
                 }
                 let running = launch(prepared, EngineTimeouts::default());
                 if let Some(stop) = self.early_stop.take() {
@@ -228,7 +228,8 @@ impl OperationRunner {
                     operation.apply(event, Timestamp::now());
                 },
                 ended = &mut task => {
-                    let end = ended.unwrap_or_else(|e| OperationOutcome::Unknown(format!("internal error: {e}")));
+                    let end = ended
+                        .unwrap_or_else(|e| OperationOutcome::Unknown(sentence!("internal error: {e}")));
                     terminal.print_below(&format!("etcdtop: {end}"));
                     if let Some(operation) = operation.as_ref() {
                         self.update_reminders(operation, &end);
@@ -262,8 +263,8 @@ async fn next_of(running: &mut Option<RunningOperation>) -> RecordingEntry {
         Some(event) => event,
         // The engine has ended without an outcome, which is a defect of etcdtop.
         None => OperationEvent::Ended(OperationOutcome::Unknown(match (&mut it.task).await {
-            Ok(_) => "it exited without a message".to_owned(),
-            Err(e) => format!("internal error: {e}"),
+            Ok(_) => "it exited without a message".into(),
+            Err(e) => sentence!("internal error: {e}"),
         })),
     };
     if matches!(event, OperationEvent::Ended(_)) {

@@ -12,7 +12,7 @@ use crate::dashboard::state::message::RecordingEvent;
 use crate::dashboard::state::observation::keys::KeysEvent;
 use crate::dashboard::state::update::replay;
 use crate::dashboard::state::{Effect, Message, State};
-use crate::diagnose::{Finding, RuleId};
+use crate::diagnose::RuleId;
 use crate::keys::REPORT_SPAN;
 use crate::model::Bytes;
 use crate::model::keys::KeyReport;
@@ -212,7 +212,7 @@ fn meta(state: &State) -> RecordingMeta {
         read_only: state.session.read_only.clone(),
         lab: state.session.lab,
         interval_ms: u64::try_from(state.newest().interval.as_millis()).unwrap_or(u64::MAX),
-        notices: notices.map(Finding::line).collect(),
+        notices: notices.map(|notice| notice.line().to_string()).collect(),
         snapshots: state.session.snapshot_path.clone(),
         proof_key: state.session.proof_key.clone(),
         ..RecordingMeta::default()

@@ -10,6 +10,7 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use super::theme::{Glyphs, Theme};
 use crate::dashboard::state::frame::{ClickTarget, FrameLayout};
+use crate::model::Sentence;
 pub use crate::model::text::wrap;
 
 pub type StyledText = (String, Style);
@@ -165,12 +166,19 @@ impl<'a> ThemedBuffer<'a> {
 
     /// Draws a time, a mark and a text, which is shortened if `area` has too few rows. Returns the area
     /// below.
-    pub fn timed_text(&mut self, area: Rect, time: &str, mark: (&str, Style), text: &str) -> Rect {
+    pub fn timed_text(
+        &mut self,
+        area: Rect,
+        time: &str,
+        mark: (&str, Style),
+        text: impl Into<Sentence>,
+    ) -> Rect {
         let x = self.text(area, 1, time, self.theme.muted);
         let x = self.text(area, x + 1, mark.0, mark.1) + 1;
         let columns = area.width.saturating_sub(x + 1);
-        let lines = wrap_to(text, columns, area.height.max(1).into());
-        let lines: Vec<_> = lines.iter().map(|line| self.glyphs.fit_clauses(line, columns)).collect();
+        let rows = area.height.max(1);
+        let lines = wrap_to(&text.into().shorten(columns.saturating_mul(rows).into()), columns, rows.into());
+        let lines: Vec<_> = lines.iter().map(|line| self.glyphs.fit_words(line, columns)).collect();
         self.lines(area, x, &lines, self.theme.text)
     }
 
@@ -266,12 +274,17 @@ impl Glyphs {
         }
     }
 
-    /// Shortens a summary to the clauses that fit. If the first clause is too long, the text is cut.
-    pub fn fit_clauses(&self, text: &str, columns: u16) -> String {
-        let ends = [": ", "; ", ", ", ". ", " ("].into_iter().flat_map(|end| text.match_indices(end));
-        let starts = ends.map(|(at, _)| &text[..at]).filter(|start| ends_with_clause(start)).chain([text]);
-        let longest = starts.filter(|start| width(start) <= columns).max_by_key(|start| start.len());
-        self.fit(longest.unwrap_or(text), columns)
+    /// Leaves out the details that do not fit. It cuts only a headline that is too long.
+    pub fn fit_sentence(&self, sentence: &Sentence, columns: u16) -> String {
+        self.fit_words(&sentence.shorten(columns.into()), columns)
+    }
+
+    /// Like [`Self::fit`], but cuts between words, so that no number loses digits or its unit.
+    pub fn fit_words(&self, text: &str, columns: u16) -> String {
+        match wrap(text, columns.saturating_sub(1)).first() {
+            Some(start) if width(text) > columns => self.fit(&format!("{start}{}", self.ellipsis), columns),
+            _ => text.to_owned(),
+        }
     }
 
     /// Cuts the middle of a text. Long names often differ only at their ends.
@@ -298,14 +311,13 @@ impl Glyphs {
     }
 }
 
-/// A single word is only a label, as in `slow: get /registry/pods/`.
-fn ends_with_clause(text: &str) -> bool {
-    text.rsplit(": ").flat_map(|part| part.rsplit("; ")).next().is_some_and(|last| last.contains(' '))
-        && has_paired_brackets(text)
-}
-
-pub fn has_paired_brackets(text: &str) -> bool {
-    text.matches('(').count() == text.matches(')').count()
+/// Joins the first part by commas with as many of the next ones as fit into `columns`.
+pub fn join_fitting(parts: &[String], columns: u16) -> String {
+    let mut count = parts.len();
+    while count > 1 && width(&parts[..count].join(", ")) > columns {
+        count -= 1;
+    }
+    parts[..count].join(", ")
 }
 
 /// Returns the first characters that fit into `columns` of a terminal, without an ellipsis.

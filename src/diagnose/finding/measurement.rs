@@ -82,7 +82,8 @@ impl Unit {
         let number = self.format(value.number);
         match value.accuracy {
             // The first bucket has a round bound.
-            Accuracy::Below => format!("<{}", number.replace(".0 ", " ")),
+            Accuracy::Below if value.number < 0.01 => format!("<{} ms", (value.number * 1e4).round() / 10.0),
+            Accuracy::Below => format!("<{number}"),
             Accuracy::Exact => number,
             // 128 ms must not become 130 ms.
             Accuracy::Above if (0.1..1.0).contains(&value.number) => format!(">{:.0} ms", value.number * 1e3),

@@ -45,7 +45,7 @@ fn mark(row: &mut HostRow, reason: impl Into<String>) {
 fn describe_change(report: &FileReport, file: &DefiningFile, now: Timestamp, zone: &TimeZone) -> HostRow {
     let path = file.path.to_string();
     let Some(changed_at) = file.changed_at else {
-        return HostRow { is_marked: true, cells: vec![path, "does not exist".into()], details: Vec::new() };
+        return HostRow { is_marked: true, cells: vec![path, "does not exist".into()], ..HostRow::default() };
     };
     let mut time = format_time(changed_at, now, zone);
     let mut details = Vec::new();
@@ -69,7 +69,7 @@ fn describe_change(report: &FileReport, file: &DefiningFile, now: Timestamp, zon
             details.push("this is its ctime, which mv, cp -p, ln, chmod and chown change too".into());
         }
     }
-    HostRow { is_marked, cells: vec![path, time], details }
+    HostRow { is_marked, cells: vec![path, time], details, subject: None }
 }
 
 fn add_version(row: &mut HostRow, file: &DefiningFile, m: &MemberView) {

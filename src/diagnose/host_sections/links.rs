@@ -34,5 +34,5 @@ fn describe_link(view: &ClusterEvidence, link: &PeerLink) -> HostRow {
         LinkState::OnlyOutgoing => vec!["it has no connection to the peer port of this member".into()],
         LinkState::Open | LinkState::Closed | LinkState::Unknown => Vec::new(),
     };
-    HostRow { is_marked: link.has_problem(), cells, details }
+    HostRow { is_marked: link.has_problem(), cells, details, subject: None }
 }

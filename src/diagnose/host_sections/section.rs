@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde::Serialize;
 
-use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::host::local_etcd::{LocalEtcd, UnitState};
 use crate::model::units::{ago, time_between};
 use crate::model::{ClusterEvidence, MemberView};
 
@@ -26,6 +26,15 @@ pub struct HostRow {
     pub cells: Vec<String>,
     /// Sentences below the row.
     pub details: Vec<String>,
+    /// Identifies a row whose first cell has times or counts.
+    #[serde(skip)]
+    pub subject: Option<RowSubject>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RowSubject {
+    Service { is_responding: bool, has_process: bool, unit: Option<UnitState> },
+    LogEntry { pattern_hash: u64 },
 }
 
 /// Returns the etcd of this host if `m` is its row.

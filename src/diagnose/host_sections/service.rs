@@ -4,7 +4,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use super::section::{HostRow, HostSection, format_time, local_etcd};
+use super::section::{HostRow, HostSection, RowSubject, format_time, local_etcd};
 use crate::advice::installation::supervisor::member_places;
 use crate::model::host::local_etcd::{LocalEtcd, UnitState};
 use crate::model::installation::InstallationKind;
@@ -18,7 +18,12 @@ pub(super) fn describe_service(view: &ClusterEvidence, m: &MemberView, zone: &Ti
     if let Some(etcd) = local_etcd(view, m) {
         let text = format!("{}: {}", name_service(etcd), describe_state(view, m, etcd, zone));
         let details = describe_units(etcd).into_iter().chain(describe_proxy(etcd)).collect();
-        rows.push(HostRow { details, ..row(m, &text) });
+        let subject = RowSubject::Service {
+            is_responding: m.state.is_responding(),
+            has_process: etcd.has_process,
+            unit: etcd.supervisor.as_ref().map(|unit| unit.state),
+        };
+        rows.push(HostRow { details, subject: Some(subject), ..row(m, &text) });
     } else if view.lacks_local_etcd
         && m.state == MemberState::Refused
         && m.endpoint.as_ref().is_some_and(Endpoint::is_loopback)
@@ -44,7 +49,8 @@ pub(super) fn describe_last_errors(view: &ClusterEvidence, m: &MemberView, zone:
         if !counts.is_empty() {
             text += &format!(" ({counts})");
         }
-        section.rows.push(row(m, &text));
+        let subject = Some(RowSubject::LogEntry { pattern_hash: entry.pattern_hash });
+        section.rows.push(HostRow { subject, ..row(m, &text) });
     }
     if m.state.is_responding() {
         return section;
@@ -63,7 +69,7 @@ pub(super) fn describe_last_errors(view: &ClusterEvidence, m: &MemberView, zone:
 
 fn row(m: &MemberView, text: &str) -> HostRow {
     let is_marked = m.state.has_problem() && !m.state.is_healthy();
-    HostRow { is_marked, cells: vec![printable(text).into_owned()], details: Vec::new() }
+    HostRow { is_marked, cells: vec![printable(text).into_owned()], ..HostRow::default() }
 }
 
 fn describe_units(etcd: &LocalEtcd) -> Option<String> {

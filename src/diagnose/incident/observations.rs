@@ -13,7 +13,7 @@ use crate::diagnose::readings::Reading;
 use crate::model::host::clients::{ClientLoad, ClientOrder};
 use crate::model::log::entry::{RequestKind, SlowRequests};
 use crate::model::units::{latency, thousands, time_between};
-use crate::model::{Bytes, MemberView};
+use crate::model::{Bytes, MemberView, Sentence, sentence};
 
 /// The limit applies to the signals, and to the log of each member.
 const MAX_LINES: usize = 3;
@@ -27,7 +27,7 @@ pub(super) fn add_observations(input: &Evidence<'_>, findings: &mut [Finding]) {
     add_unknown_cause(input, findings);
     // These members have no rows, so nothing else shows that the cluster works.
     if let Some(first) = findings.first_mut() {
-        first.observations.extend(input.view.surveyed_quorum().map(|quorum| quorum.to_string()));
+        first.observations.extend(input.view.surveyed_quorum().map(|quorum| sentence!("{quorum}")));
     }
 }
 
@@ -66,7 +66,7 @@ fn add_top_load(input: &Evidence<'_>, finding: &mut Finding) {
         if !top.clients.is_empty() {
             observation += &format!(", from {}", top.clients.iter().join(", "));
         }
-        finding.observations.push(observation + ")");
+        finding.observations.push(sentence!("{observation})"));
         if is_cause {
             finding.top_load.push(format!("slow: {}", top.label()));
         }
@@ -91,13 +91,13 @@ fn is_main_client(input: &Evidence<'_>, finding: &Finding, client: &ClientLoad, 
 }
 
 /// The row may have got its name after its clients were read.
-fn describe_client(m: &MemberView, client: &ClientLoad) -> String {
+fn describe_client(m: &MemberView, client: &ClientLoad) -> Sentence {
     let mut values = Vec::from_iter(client.reads.map(|rate| format!("reads {rate}/s")));
     values.extend(client.writes.map(|rate| format!("writes {rate}/s")));
     if client.connections > 1 {
         values.push(format!("{} connections", thousands(client.connections)));
     }
-    format!("top client of {}: {}, {}", m.label(), client.name, values.join(", "))
+    sentence!("top client of {}: {}, {}", m, client.name.to_string(), values.join(", "))
 }
 
 /// Says once that a cause is unknown, below the worst finding that is only a symptom.
@@ -108,7 +108,7 @@ fn add_unknown_cause(input: &Evidence<'_>, findings: &mut [Finding]) {
     let mut problems = findings.iter_mut().filter(|f| f.is_problem() && f.life.is_lasting());
     let Some(finding) = problems.find(|f| (f.rule().is_symptom)(f, input)) else { return };
     let members = finding.rows(input.view);
-    let mut observations = vec!["cause unknown".to_owned()];
+    let mut observations = vec![Sentence::from("cause unknown")];
     let unusual = input.signals.iter().filter(|r| r.severity().is_some() && r.signal.layer < Layer::Raft);
     for reading in
         unusual.sorted_by_key(|r| Reverse(r.severity())).unique_by(|r| r.signal.name).take(MAX_LINES)
@@ -118,11 +118,11 @@ fn add_unknown_cause(input: &Evidence<'_>, findings: &mut [Finding]) {
     for log in members.into_iter().filter_map(|m| JudgedLog::from_member(input, m)) {
         // These messages have no text that a client has chosen.
         for recent in log.recent_groups().iter().take(MAX_LINES) {
-            observations.push(format!(
+            observations.push(sentence!(
                 "log of {}: {} ({})",
-                log.name,
+                log.named_member(),
                 recent.group.describe_message(),
-                recent.tally()
+                recent.tally().to_string()
             ));
         }
     }

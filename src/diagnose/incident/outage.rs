@@ -3,10 +3,8 @@
 use itertools::Itertools;
 
 use crate::advice::next_step::NextStep;
-use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole};
-use crate::model::member::join_labels;
-use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Severity};
+use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Part, Sentence, Severity, sentence};
 
 fn includes_outage(finding: &Finding) -> bool {
     finding.parts().iter().any(Finding::is_outage)
@@ -52,7 +50,8 @@ pub(super) fn fold_outage(view: &ClusterEvidence, findings: &mut Vec<Finding>) {
         }
         cause.add_observed_effect(&outage);
         // After a restart, a member answers no client until there is a quorum.
-        let survivors = join_labels(view.responding().filter(|m| !cause.members.contains(&MemberKey::of(m))));
+        let survivors =
+            Sentence::from_members(view.responding().filter(|m| !cause.members.contains(&MemberKey::of(m))));
         if is_quorum_lost
             && has_whole_repair(&cause)
             && cause.next.copies().is_empty()
@@ -60,13 +59,13 @@ pub(super) fn fold_outage(view: &ClusterEvidence, findings: &mut Vec<Finding>) {
         {
             cause
                 .observations
-                .push(format!("do not restart {survivors}: a snapshot is possible only while it runs"));
+                .push(sentence!("do not restart {}: a snapshot is possible only while it runs", &survivors));
         }
         outage = cause;
     }
     // A new cluster is the last resort in this outage, and no second problem.
     for last_resort in findings.iter_mut().filter(|f| f.is_alternative() && f.is_problem()) {
-        outage.statement.push(statement!["; ", last_resort.statement.clone()]);
+        outage.statement.push(sentence!("; {}", last_resort.statement.clone()));
         last_resort.severity = Severity::Note;
     }
     findings.insert(index, outage);
@@ -103,7 +102,7 @@ fn advise_on_members(view: &ClusterEvidence, outage: &Finding, missing: &[Findin
         if view.members.len() == 1 {
             return next.clone();
         }
-        all = all.then(next.clone().for_members(&join_labels(members)));
+        all = all.then(next.clone().for_members(&Part::members(members).into()));
     }
     all
 }

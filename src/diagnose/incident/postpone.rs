@@ -3,8 +3,7 @@
 use crate::advice::next_step::Action;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::Finding;
-use crate::model::member::join_labels;
-use crate::model::{AlarmKind, MemberState};
+use crate::model::{AlarmKind, MemberState, Sentence, sentence};
 
 pub(super) fn postpone_steps(input: &Evidence<'_>, finding: &mut Finding) {
     let view = input.view;
@@ -14,8 +13,9 @@ pub(super) fn postpone_steps(input: &Evidence<'_>, finding: &mut Finding) {
     }
     let failed: Vec<_> = view.voters().filter(|m| m.state.has_failed()).collect();
     if !failed.is_empty() && (finding.rule().has_restart_that_can_wait)(finding, &failed) {
-        let subject = if view.outage().is_some() { "the cluster".into() } else { join_labels(failed) };
-        let wait = format!("first repair {subject}, and restart no other member until then");
+        let subject =
+            if view.outage().is_some() { "the cluster".into() } else { Sentence::from_members(failed) };
+        let wait = sentence!("first repair {}, and restart no other member until then", subject);
         finding.next = finding.next.clone().after(wait);
     }
 }

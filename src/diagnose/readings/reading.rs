@@ -8,12 +8,14 @@ use jiff::Timestamp;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::finding::life::{Life, LifeStage};
 use crate::diagnose::finding::measurement::Unit;
-use crate::diagnose::finding::statement::{MemberGroup, NamedMember, Part, Statement, statement};
 use crate::diagnose::finding::{Layer, MemberKey};
 use crate::diagnose::signals::{Signal, Subject};
 use crate::model::metrics::quantity::{Accuracy, Quantity};
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView, Severity};
+use crate::model::{
+    ClusterEvidence, ClusterView, MemberGroup, MemberId, MemberView, NamedMember, Part, Sentence, Severity,
+    sentence,
+};
 
 /// One of the values of a reading.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -179,35 +181,39 @@ impl Reading {
     /// Returns a text such as `fsync takes 1.2 s`.
     pub fn describe(&self, view: &ClusterView) -> String {
         let subject = self.subject_label(view).unwrap_or_default().into();
-        self.statement(view, &subject, None).render(&self.signal.unit.format(self.number()))
+        self.statement(view, &subject, None).with_value(&self.signal.unit.format(self.number())).to_string()
     }
 
     /// Returns a text such as `fsync takes 1.2 s on m1`.
-    pub fn describe_with_member(&self, view: &ClusterView) -> String {
+    pub fn describe_with_member(&self, view: &ClusterView) -> Sentence {
         let subject = self.subject_label(view).unwrap_or_default().into();
         let place = self.member.find(view).map(|m| vec![NamedMember::of(m)].into());
-        self.statement(view, &subject, place).render(&self.signal.unit.format(self.number()))
+        self.statement(view, &subject, place).with_value(&self.signal.unit.format(self.number()))
     }
 
     /// Like [`Self::describe`], with the value that explains a stall.
     pub(crate) fn describe_stall(&self) -> String {
         let Some(value) = self.stall else { return String::new() };
-        self.fill(self.signal.text, value, "", &"".into()).render(&self.signal.unit.format(value.number))
+        self.fill(self.signal.text, value, "", &"".into())
+            .with_value(&self.signal.unit.format(value.number))
+            .to_string()
     }
 
     /// Returns a text such as `the leader changed 3 times`.
     pub(crate) fn describe_events(&self, view: &ClusterView, count: f64) -> String {
         let subject = self.subject_label(view).unwrap_or_default().into();
-        self.past_statement(Quantity::exact(count), &subject).render(&self.signal.unit.format(count))
+        self.past_statement(Quantity::exact(count), &subject)
+            .with_value(&self.signal.unit.format(count))
+            .to_string()
     }
 
     /// Returns the sentence about now. No member of `place` may have a higher value than this one.
     pub(crate) fn statement(
         &self,
         view: &ClusterView,
-        subject: &Statement,
+        subject: &Sentence,
         place: Option<MemberGroup>,
-    ) -> Statement {
+    ) -> Sentence {
         let Some(now) = self.now else { return format!("{} is unknown", self.signal.label()).into() };
         let unit = self.signal.unit;
         let end = match (self.remark, unit) {
@@ -229,33 +235,33 @@ impl Reading {
         };
         let Some(place) = place else { return self.fill(self.signal.text, now, "", subject).with(end) };
         let prefix = if place.members.len() > 1 { "up to " } else { "" };
-        statement![self.fill(self.signal.text, now, prefix, subject), Part::Place(place), end]
+        sentence!("{}{}{}", self.fill(self.signal.text, now, prefix, subject), Part::Place(place), end)
     }
 
     /// Like [`Self::statement`], in the past tense.
-    pub(crate) fn past_statement(&self, peak: Quantity, subject: &Statement) -> Statement {
+    pub(crate) fn past_statement(&self, peak: Quantity, subject: &Sentence) -> Sentence {
         if self.is_compared() {
-            return statement![self.signal.label(), " rose to ", Part::Value];
+            return sentence!("{} rose to {}", self.signal.label(), Part::VALUE);
         }
         self.fill(self.signal.past_text, peak, "up to ", subject)
     }
 
     /// Replaces the placeholders of a text of the signal. `prefix` stands before an exact value.
-    fn fill(&self, template: &str, value: Quantity, prefix: &str, subject: &Statement) -> Statement {
+    fn fill(&self, template: &str, value: Quantity, prefix: &str, subject: &Sentence) -> Sentence {
         let value = match (self.signal.unit, value.accuracy) {
             (Unit::Events, _) if (0.5..1.5).contains(&value.number) => "once".into(),
-            (Unit::Events, _) => statement![Part::Value, " times"],
-            (_, Accuracy::Above) => statement!["over ", Part::Value],
-            (_, Accuracy::Below) => statement!["under ", Part::Value],
-            (_, Accuracy::Exact) => statement![prefix, Part::Value],
+            (Unit::Events, _) => sentence!("{} times", Part::VALUE),
+            (_, Accuracy::Above) => sentence!("over {}", Part::VALUE),
+            (_, Accuracy::Below) => sentence!("under {}", Part::VALUE),
+            (_, Accuracy::Exact) => sentence!("{}{}", prefix, Part::VALUE),
         };
-        let mut filled = Statement::default();
+        let mut filled = Sentence::default();
         for (index, piece) in template.split(['{', '}']).enumerate() {
             filled = match (index % 2, piece) {
-                (0, text) => statement![filled, text],
-                (_, "bound") => statement![filled, Part::Value, " or more"],
-                (_, "subject") => statement![filled, subject.clone()],
-                _ => statement![filled, value.clone()],
+                (0, text) => sentence!("{}{}", filled, text),
+                (_, "bound") => sentence!("{}{} or more", filled, Part::VALUE),
+                (_, "subject") => sentence!("{}{}", filled, subject.clone()),
+                _ => sentence!("{}{}", filled, value.clone()),
             };
         }
         filled
@@ -270,29 +276,27 @@ impl Reading {
         }
         let host = self.member.find(view).and_then(|m| view.known_host(m));
         let pid = host.map_or_else(|| "PID".into(), |host| host.pid.to_string());
-        let file_limit = view.installation().row().file_limit;
-        NextStep::from(self.signal.next)
-            .map_texts(|text| text.replace("{pid}", &pid).replace("{file_limit}", file_limit))
+        view.installation().steps(self.signal.next, &[("pid", &pid)])
     }
 }
 
 /// Returns sentences about a signal: its most unusual value, why members have no value, and its meaning.
-pub fn explain_values(signal: &Signal, readings: &[Reading], view: &ClusterEvidence) -> String {
+pub fn explain_values(signal: &Signal, readings: &[Reading], view: &ClusterEvidence) -> Vec<String> {
     let own = readings.iter().filter(|r| r.signal.name == signal.name).collect_vec();
-    let mut text = String::new();
+    let mut sentences = Vec::new();
     let unusual = own.iter().filter(|r| r.is_unusual());
     if let Some(worst) =
         unusual.max_by(|a, b| a.severity().cmp(&b.severity()).then(a.number().total_cmp(&b.number())))
     {
         let name = worst.member.find(view).map(MemberView::label).unwrap_or_default();
-        text = match (worst.severity(), worst.past_peak()) {
+        sentences.push(match (worst.severity(), worst.past_peak()) {
             (None, Some(peak)) => {
-                format!("The worst value of {name} was {}. ", signal.unit.format_quantity(peak))
+                format!("The worst value of {name} was {}.", signal.unit.format_quantity(peak))
             }
-            _ => format!("Unusual: {}. ", worst.describe_with_member(view)),
-        };
+            _ => format!("Unusual: {}.", worst.describe_with_member(view)),
+        });
     } else if own.iter().any(|r| signal.limits.severity(r.number()).is_some()) {
-        text += "Not marked: it has ended, was planned, or has few samples. ";
+        sentences.push("Not marked: it has ended, was planned, or has few samples.".into());
     }
     let mut missing = Vec::new();
     for m in &view.members {
@@ -303,14 +307,13 @@ pub fn explain_values(signal: &Signal, readings: &[Reading], view: &ClusterEvide
         }
     }
     for group in missing.chunk_by(|a, b| a.1 == b.1) {
-        text +=
-            &format!("No value for {} ({}). ", group.iter().map(|(m, _)| m.label()).join(", "), group[0].1);
+        let names = group.iter().map(|(m, _)| m.label()).join(", ");
+        sentences.push(format!("No value for {names} ({}).", group[0].1));
     }
-    text += signal.meaning;
-    if signal.is_scraped() && matches!(signal.layer, Layer::Cpu | Layer::Memory) {
-        text += &view.process_scope();
-    }
-    text
+    let is_of_process = signal.is_scraped() && matches!(signal.layer, Layer::Cpu | Layer::Memory);
+    let scope = if is_of_process { view.process_scope() } else { String::new() };
+    sentences.push(format!("{}{scope}", signal.meaning));
+    sentences
 }
 
 fn missing_reason(signal: &Signal, view: &ClusterEvidence, m: &MemberView) -> &'static str {

@@ -14,7 +14,6 @@ use super::sides::{Side, may_have_removed, running_peers, started_members};
 use crate::advice::installation::Procedure;
 use crate::advice::installation::Procedure::{RecoverQuorum, Restore};
 use crate::advice::next_step::{Means, NextStep};
-use crate::model::UntrustedText;
 use crate::model::host::repair::{
     CopyKind, DataCopy, DataOrigin, OwnData, OwnMember, OwnRole, OwnSetup, Peer, PreviousDb, RepairEvidence,
     UnusedData,
@@ -23,6 +22,7 @@ use crate::model::installation::{Installation, InstallationKind};
 use crate::model::keys::revisions::format_revision;
 use crate::model::membership::MemberRecord;
 use crate::model::text::{quoted_path, shell_quoted};
+use crate::model::{NamedMember, Sentence, UntrustedText, sentence};
 
 pub const REMOVE_FORCE_FLAG: &str = "remove --force-new-cluster from its settings";
 
@@ -90,10 +90,6 @@ pub fn describe_cause(evidence: &RepairEvidence, repair: &Repair) -> Option<Stri
     })
 }
 
-fn list(names: &[UntrustedText]) -> String {
-    names.iter().join(", ")
-}
-
 /// Returns the repairs that the user can choose if the step of [`advise`] does not end the incident.
 pub fn alternatives(evidence: &RepairEvidence, choice: &RepairChoice) -> Vec<Alternative> {
     const KEEP_OWN: &str = "to keep the data of this host, make a new cluster";
@@ -106,7 +102,10 @@ pub fn alternatives(evidence: &RepairEvidence, choice: &RepairChoice) -> Vec<Alt
     let mut add = |condition: &str, next| found.push(Alternative { condition: condition.into(), next });
     match &choice.repair {
         Repair::StartOthers { members, last_resort } => add(
-            &format!("if the data of {} is gone for good, the quorum cannot return", list(members)),
+            &format!(
+                "if the data of {} is gone for good, the quorum cannot return",
+                members.iter().join(", ")
+            ),
             advise_new_cluster(if must_stop(evidence) { &after_stop } else { evidence }, last_resort),
         ),
         Repair::ChooseData { others, keep_own, keep_theirs } => {
@@ -118,7 +117,7 @@ pub fn alternatives(evidence: &RepairEvidence, choice: &RepairChoice) -> Vec<Alt
         }
         Repair::Replace(peer) if own.is_restored() && matches!(own.data, OwnData::Good(_)) => add(
             "to keep the restored data of this host, give up the other cluster",
-            save_on(peer.label())
+            save_on(peer.named())
                 .then("stop etcd on all members of its cluster")
                 .then(diagnose_again())
                 .with_copies(list_copies(evidence)),
@@ -136,7 +135,7 @@ pub fn alternatives(evidence: &RepairEvidence, choice: &RepairChoice) -> Vec<Alt
     found
 }
 
-fn save_on(host: impl std::fmt::Display) -> NextStep {
+fn save_on(host: impl Into<Sentence>) -> NextStep {
     NextStep::shell("save a snapshot", "etcdtop snapshot save").on(host)
 }
 
@@ -176,9 +175,9 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
             .then(format!("mount {}", quoted_path(path)))
             .then("if that disk is lost, remove its mount from /etc/fstab, or its mount unit")
             .then(diagnose_again()),
-        Repair::Reconnect(names) => NextStep::from(format!(
+        Repair::Reconnect(names) => NextStep::from(sentence!(
             "open the peer port in the firewalls between this host and {}",
-            list(names)
+            Sentence::from_names(names)
         ))
         .then(installation.by_owner("check --listen-peer-urls there".into(), NextStep::default())),
         // The other members may have started empty too, so the last step is not a start.
@@ -205,32 +204,33 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
             let peers = evidence.peers.iter().filter(|peer| members.contains(peer.label()));
             first_stop
                 .then(diagnose_members(evidence, peers, "check the data"))
-                .then(format!("start etcd on {} if the data is good", list(members)))
+                .then(sentence!("start etcd on {} if the data is good", Sentence::from_names(members)))
         }
         Repair::ChooseData { others, .. } => stop
             .then(save_on(labels(others)))
             .then(diagnose_on(labels(others), "look for their former data"))
             .then("if it is lost, choose the data to keep"),
-        Repair::DiagnoseOthers(names) => {
-            first_stop.then("keep its data").then(diagnose_on(list(names), "find out why there is no leader"))
-        }
+        Repair::DiagnoseOthers(names) => first_stop
+            .then("keep its data")
+            .then(diagnose_on(Sentence::from_names(names), "find out why there is no leader")),
         Repair::Replace(peer) if own.role == OwnRole::Learner => {
             stop.then(change_member(own, peer, "remove", loss)).then("add it again")
         }
         Repair::Replace(peer) => stop.then(change_member(own, peer, "replace", loss)),
         Repair::Join(peer) => {
-            disable.then("continue only if you need it").then(add_member(own, loss).on(peer.label()))
+            disable.then("continue only if you need it").then(add_member(own, loss).on(peer.named()))
         }
         Repair::StartAsNew(members) => stop.then(advise_first_start(own, members, loss)),
         Repair::KeepStopped(name) => stop
-            .then(diagnose_on(name, "repair the other cluster"))
+            .then(diagnose_on(NamedMember::from_name(name), "repair the other cluster"))
             .then("if its data is wrong, stop etcd there instead"),
         Repair::Disable => disable.then("keep its data until the other members are healthy"),
-        Repair::RestoreHere(name) => {
-            diagnose_on(name, &format!("get the command that restores {}{loss}", own.label()))
-        }
+        Repair::RestoreHere(name) => diagnose_on(
+            NamedMember::from_name(name),
+            sentence!("get the command that restores {}{loss}", own.named()),
+        ),
         Repair::RestoreOthers(names) => {
-            let text = format!("get the commands to restore and start {} too", list(names));
+            let text = sentence!("get the commands to restore and start {} too", Sentence::from_names(names));
             NextStep::new(text, Means::Etcdtop("diagnose --explain".into()))
         }
         Repair::KeepOneCluster { .. } => advise_on_two_clusters().with_copies(list_copies(evidence)),
@@ -245,8 +245,8 @@ fn advise_managed_member(evidence: &RepairEvidence, repair: &Repair, loss: &str)
     let replace = installation.manual(Procedure::Replace)?;
     let stop = stop_etcd_step(installation);
     let next = match repair {
-        Repair::Replace(peer) => stop.then(format!("replace it with the data of {}{loss}", peer.label())),
-        Repair::Join(peer) => stop.then(format!("let it join the cluster of {}{loss}", peer.label())),
+        Repair::Replace(peer) => stop.then(sentence!("replace it with the data of {}{loss}", peer.named())),
+        Repair::Join(peer) => stop.then(sentence!("let it join the cluster of {}{loss}", peer.named())),
         // The distribution adds the member itself, and etcd refuses that while a voter does not run.
         Repair::StartAsNew(members) => match own.entry_in(members).filter(|entry| !entry.is_learner) {
             Some(entry) => {
@@ -327,7 +327,7 @@ fn change_member(own: &OwnMember, peer: &Peer, verb: &str, loss: &str) -> NextSt
     if peer.running().is_some_and(|etcd| etcd.is_polled) {
         NextStep::new(text, Means::Etcdtop(arguments))
     } else {
-        NextStep::new(text, Means::EtcdtopOnHost(arguments)).on(peer.label())
+        NextStep::new(text, Means::EtcdtopOnHost(arguments)).on(peer.named())
     }
 }
 
@@ -411,9 +411,8 @@ fn new_cluster_step(own: &OwnMember, source: &RepairSource, text: String) -> Nex
             let flag = if is_found { "" } else { &data_dir };
             NextStep::new(text, Means::Etcdtop(format!("recover quorum{flag}{wal}")))
         }
-        RepairSource::Member(name, _) => {
-            NextStep::new(text, Means::EtcdtopOnHost("recover quorum".into())).on(name)
-        }
+        RepairSource::Member(name, _) => NextStep::new(text, Means::EtcdtopOnHost("recover quorum".into()))
+            .on(NamedMember::from_name(name)),
         RepairSource::File(copy) => {
             let target = if is_static_pod { " --static-pods" } else { &data_dir };
             let (mut next, mut file) = (NextStep::default(), quoted_path(&copy.path));
@@ -446,10 +445,10 @@ fn restore_flags(own: &OwnMember, copy: &DataCopy) -> String {
 /// Returns the step for the members that do not respond. They may be in a crash loop.
 pub(super) fn stop_silent_members(evidence: &RepairEvidence) -> NextStep {
     let silent = started_members(evidence).filter(|peer| peer.running().is_none());
-    stop_on(evidence, &labels(silent)).only_if("even if it seems down")
+    stop_on(evidence, labels(silent)).only_if("even if it seems down")
 }
 
-fn stop_on(evidence: &RepairEvidence, names: &str) -> NextStep {
+fn stop_on(evidence: &RepairEvidence, names: Sentence) -> NextStep {
     let installation = &evidence.own.setup.installation;
     match installation.container {
         _ if names.is_empty() => NextStep::default(),
@@ -477,7 +476,7 @@ fn stop_steps(evidence: &RepairEvidence, source: &RepairSource) -> NextStep {
     let running = running_peers(evidence).into_iter().filter(|p| !is_static_pod || source != Some(&p.name()));
     let (last, first): (Vec<_>, Vec<_>) =
         running.partition(|p| p.side == Side::Own && p.etcd.revision.is_some());
-    let [first, last] = [first, last].map(|group| stop_on(evidence, &labels(group.iter().map(|p| p.peer))));
+    let [first, last] = [first, last].map(|group| stop_on(evidence, labels(group.iter().map(|p| p.peer))));
     let others = first.then(last);
     let own = stop_etcd_step(installation).on("this host");
     stop_silent_members(evidence).then(match source {

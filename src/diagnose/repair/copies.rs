@@ -8,12 +8,12 @@ use super::choice::{Repair, written_revision};
 use super::sides::{RunningPeer, Side, may_have_removed, running_peers, started_members};
 use crate::advice::copy_table::{CopyRow, EMPTIED, HELD};
 use crate::advice::next_step::{Means, NextStep};
-use crate::model::Revision;
 use crate::model::host::repair::{
     CopyKind, DataCopy, OwnData, PRIVATE_COPY, Peer, PeerState, RepairEvidence,
 };
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::quoted_path;
+use crate::model::{Revision, Sentence, sentence};
 
 /// Of each kind of file, the table shows this many without `--explain`.
 const MAX_FILES: usize = 3;
@@ -59,7 +59,7 @@ pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
     for (state, text) in [(PeerState::Stopped, "stopped"), (PeerState::Unreachable, "no response")] {
         let names = labels(started_members(evidence).filter(|peer| peer.state == state));
         if !names.is_empty() {
-            rows.push(CopyRow::new(names, None, format!("{text}: not checked")));
+            rows.push(CopyRow::new(names.to_string(), None, format!("{text}: not checked")));
         }
     }
     if evidence.is_member_list_unknown {
@@ -93,8 +93,8 @@ fn member_state(evidence: &RepairEvidence, p: &RunningPeer<'_>) -> &'static str 
     }
 }
 
-pub(super) fn labels<'a>(peers: impl IntoIterator<Item = &'a Peer>) -> String {
-    peers.into_iter().map(Peer::label).join(", ")
+pub(super) fn labels<'a>(peers: impl IntoIterator<Item = &'a Peer>) -> Sentence {
+    Sentence::from_names(peers.into_iter().map(Peer::label))
 }
 
 /// Returns the place with the highest revision above `kept`, as the start of a sentence.
@@ -160,7 +160,7 @@ pub(super) fn diagnose_again() -> NextStep {
     NextStep::new("get the new advice", Means::Etcdtop("diagnose".into()))
 }
 
-pub fn diagnose_on(host: impl std::fmt::Display, text: &str) -> NextStep {
+pub fn diagnose_on(host: impl Into<Sentence>, text: impl Into<Sentence>) -> NextStep {
     NextStep::shell(text, "etcdtop diagnose").on(host)
 }
 
@@ -176,7 +176,7 @@ pub(super) fn diagnose_members<'a>(
             evidence.containers.iter().find(|c| !c.is_running && peer.record.has_peer_url(&c.peer_urls));
         if let Some(path) = container.and_then(|c| c.installation.data_dir.as_ref()) {
             let command = Means::Offline(format!("diagnose --data-dir={}", quoted_path(path)));
-            next = next.then(NextStep::new(format!("check the data of {}", peer.label()), command));
+            next = next.then(NextStep::new(sentence!("check the data of {}", peer.named()), command));
         } else {
             remote.push(peer);
         }

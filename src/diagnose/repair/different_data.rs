@@ -9,8 +9,7 @@ use super::members::{key_count, list_members, replace_step};
 use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Means, NextStep};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
-use crate::model::member::join_labels;
-use crate::model::{ClusterEvidence, ClusterView, Conflict, MemberView};
+use crate::model::{ClusterEvidence, ClusterView, Conflict, MemberView, Sentence, sentence};
 
 /// Returns the steps that save and compare all sides, and then the repair for each choice.
 pub fn advise_on_different_data(view: &ClusterEvidence, hashes: Option<&HashCheck>) -> NextStep {
@@ -23,8 +22,11 @@ pub fn advise_on_different_data(view: &ClusterEvidence, hashes: Option<&HashChec
         next =
             next.then(view.installation().diagnose_advice("each host").after("keep the data of all members"));
     } else if majority.is_empty() {
-        next =
-            next.then("choose the member whose data you keep").then(keep_only(view, "that member", "FILE"));
+        next = next.then("choose the member whose data you keep").then(keep_only(
+            view,
+            &"that member".into(),
+            "FILE",
+        ));
     } else {
         next = next.then(list_choices(view, &majority, &others));
     }
@@ -40,14 +42,14 @@ fn list_choices(view: &ClusterEvidence, majority: &[&MemberView], others: &[&Mem
     let Some(best) = others.iter().max_by_key(|m| (m.last_revision(), key_count(m))) else {
         return keep_majority;
     };
-    let name = best.label();
+    let name = Sentence::from(*best);
     let keep_best = keep_only(view, &name, &file_of(best));
-    let mut choices = [(join_labels(majority.iter().copied()), keep_majority), (name, keep_best)];
+    let mut choices = [(Sentence::from_members(majority.iter().copied()), keep_majority), (name, keep_best)];
     if is_ahead(view, best, majority) {
         choices.reverse();
     }
     let [(a, keep_a), (b, keep_b)] = choices;
-    NextStep::from(format!("choose only one: A keeps the data of {a}, and B that of {b}"))
+    NextStep::from(sentence!("choose only one: A keeps the data of {}, and B that of {}", &a, &b))
         .then(keep_a.with_label("A"))
         .then(keep_b.with_label("B").with_flags(&view.connection))
 }
@@ -67,7 +69,7 @@ pub fn save_member(m: &MemberView) -> NextStep {
 
 fn save_to(m: &MemberView, path: &str) -> NextStep {
     let command = format!("snapshot save {path} --member {}", m.argument());
-    NextStep::new(format!("save the data of {}", m.label()), Means::Etcdtop(command))
+    NextStep::new(sentence!("save the data of {}", m), Means::Etcdtop(command))
 }
 
 fn is_named(view: &ClusterView, hashes: Option<&HashCheck>, m: &MemberView) -> bool {
@@ -114,11 +116,8 @@ fn save_and_compare(sides: &[&MemberView]) -> NextStep {
         next = next.then(save_to(m, &file_of(m)));
     }
     for (older, newer) in sides.iter().sorted_by_key(|m| m.last_revision()).tuple_windows() {
-        let text = format!(
-            "compare them: only {} has the ADDED keys, and only {} the REMOVED ones",
-            newer.label(),
-            older.label()
-        );
+        let text =
+            sentence!("compare them: only {} has the ADDED keys, and only {} the REMOVED ones", newer, older);
         let command = format!("snapshot diff {} {}", file_of(older), file_of(newer));
         next = next.then(NextStep::new(text, Means::Offline(command)));
     }
@@ -126,26 +125,26 @@ fn save_and_compare(sides: &[&MemberView]) -> NextStep {
 }
 
 fn give_up(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    let condition = format!("if you need nothing that only {} has", m.label());
+    let condition = sentence!("if you need nothing that only {} has", m);
     if m.learner {
         return advise_on_learner(m).only_if(&condition);
     }
-    replace_step(view, format!("{condition}, replace it"), m)
+    replace_step(view, sentence!("{}, replace it", &condition), m)
 }
 
 /// Returns the steps that make a new cluster with the data of one member. `file` is its snapshot.
-fn keep_only(view: &ClusterEvidence, name: &str, file: &str) -> NextStep {
+fn keep_only(view: &ClusterEvidence, name: &Sentence, file: &str) -> NextStep {
     let installation = view.installation();
     if installation.row().repairs != Repairs::Etcdtop {
         let restore = Means::Etcdtop(format!("snapshot restore {file}"));
         return installation.repair_step(
             Procedure::Restore,
-            format!("restore the snapshot of {name}"),
+            sentence!("restore the snapshot of {}", &name),
             restore,
         );
     }
     let recover = Means::EtcdtopOnHost("recover quorum".into());
-    NextStep::from(format!("stop etcd on all hosts, last on {name}"))
+    NextStep::from(sentence!("stop etcd on all hosts, last on {}", &name))
         .then(NextStep::new("make a new cluster, and start it", recover).on(name))
         .then(diagnose_on("the other hosts", "get the steps to join it"))
 }

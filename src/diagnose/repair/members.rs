@@ -1,6 +1,5 @@
 //! The members of a cluster view as copies of the data, and the repairs that need no files of a host.
 
-use std::fmt::Display;
 use std::path::Path;
 
 use super::copies::diagnose_on;
@@ -10,7 +9,7 @@ use crate::advice::next_step::{Means, NextStep};
 use crate::model::installation::Installation;
 use crate::model::text::quoted_path;
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterEvidence, MemberView};
+use crate::model::{ClusterEvidence, MemberView, Sentence};
 
 /// Returns a row for each member. etcd stores no time of a write, so only this host knows the age of its data.
 pub fn list_members(view: &ClusterEvidence) -> Vec<CopyRow> {
@@ -42,7 +41,7 @@ pub(super) fn stop_etcd_step(installation: &Installation) -> NextStep {
 }
 
 /// Returns the step that gives a member the data of the others. `text` is such as `replace it`.
-pub(super) fn replace_step(view: &ClusterEvidence, text: impl Display, m: &MemberView) -> NextStep {
+pub(super) fn replace_step(view: &ClusterEvidence, text: impl Into<Sentence>, m: &MemberView) -> NextStep {
     let means = match m.id {
         Some(_) => Means::Etcdtop(format!("member replace {}", m.argument())),
         None => Means::Advice,

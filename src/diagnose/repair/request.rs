@@ -10,7 +10,7 @@ use crate::advice::next_step::{Means, NextStep};
 use crate::model::host::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence};
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::quoted_path;
-use crate::model::{Revision, UntrustedText};
+use crate::model::{Revision, Sentence, UntrustedText, sentence};
 
 /// A restore or a `recover quorum` on this host.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +31,7 @@ pub struct ClusterRequest<'a> {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Objection {
     pub kind: ObjectionKind,
-    pub reason: String,
+    pub reason: Sentence,
     pub next: NextStep,
 }
 
@@ -56,15 +56,15 @@ impl ObjectionKind {
 }
 
 impl Objection {
-    fn block(reason: impl Into<String>, next: impl Into<NextStep>) -> Self {
+    fn block(reason: impl Into<Sentence>, next: impl Into<NextStep>) -> Self {
         Self { kind: ObjectionKind::Block, reason: reason.into(), next: next.into() }
     }
 
-    fn warn(reason: impl Into<String>, next: impl Into<NextStep>) -> Self {
+    fn warn(reason: impl Into<Sentence>, next: impl Into<NextStep>) -> Self {
         Self { kind: ObjectionKind::Warning, ..Self::block(reason, next) }
     }
 
-    fn warn_of_quorum(reason: String, next: &str) -> Self {
+    fn warn_of_quorum(reason: Sentence, next: &str) -> Self {
         Self { kind: ObjectionKind::QuorumWarning, ..Self::block(reason, next) }
     }
 }
@@ -101,8 +101,8 @@ pub fn check_new_cluster(evidence: &RepairEvidence, request: &ClusterRequest<'_>
     objections
 }
 
-fn join<'a>(peers: impl IntoIterator<Item = &'a RunningPeer<'a>>) -> String {
-    peers.into_iter().map(|p| p.peer.label()).sorted().join(", ")
+fn join<'a>(peers: impl IntoIterator<Item = &'a RunningPeer<'a>>) -> Sentence {
+    Sentence::from_names(peers.into_iter().map(|p| p.peer.label()).sorted())
 }
 
 /// A cluster that does not list this host cannot be split by a restore of a file.
@@ -128,25 +128,29 @@ fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
         next = NextStep::new("choose the data to keep", Means::Etcdtop("diagnose".into()));
     }
     let reason = match &choice.repair {
-        Repair::Mount(path) => format!("{} is not mounted, and its disk may have the data", path.display()),
-        Repair::PutBack(unused) if request.is_recovery => {
-            format!("the data of this member is in {}", unused.path.display())
+        Repair::Mount(path) => {
+            sentence!("{} is not mounted, and its disk may have the data", path.display().to_string())
         }
-        Repair::Reconnect(_) if !quorum.is_empty() && is_unproven => format!("etcd runs on {quorum}"),
+        Repair::PutBack(unused) if request.is_recovery => {
+            sentence!("the data of this member is in {}", unused.path.display().to_string())
+        }
+        Repair::Reconnect(_) if !quorum.is_empty() && is_unproven => sentence!("etcd runs on {}", &quorum),
         Repair::Start if !quorum.is_empty() && is_unproven => {
             next = diagnose_on(&quorum, "find the cause")
                 .then("restart etcd there if it is hung, and stop it if its data is lost");
-            format!("etcd runs on {quorum} and may have a quorum, but does not respond to this host")
+            sentence!("etcd runs on {} and may have a quorum, but does not respond to this host", &quorum)
         }
-        _ if !quorum.is_empty() && request.is_recovery => format!("the cluster has a quorum on {quorum}"),
+        _ if !quorum.is_empty() && request.is_recovery => {
+            sentence!("the cluster has a quorum on {}", &quorum)
+        }
         _ if !quorum.is_empty() => {
-            format!("the cluster has a quorum on {quorum}, which --initial-cluster does not list")
+            sentence!("the cluster has a quorum on {}, which --initial-cluster does not list", &quorum)
         }
         Repair::Nothing if request.is_recovery && evidence.peers.iter().any(|peer| peer.is_listed) => {
             "the cluster has a quorum".into()
         }
         Repair::Disable if request.is_recovery => "this member was removed from its cluster".into(),
-        Repair::Reconnect(_) if !of_own_side.is_empty() => format!("etcd runs on {of_own_side}"),
+        Repair::Reconnect(_) if !of_own_side.is_empty() => sentence!("etcd runs on {}", &of_own_side),
         Repair::Start
         | Repair::FindDataOrStart
         | Repair::RebuildDb
@@ -154,7 +158,7 @@ fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
         | Repair::DiagnoseOthers(_)
             if !of_own_side.is_empty() =>
         {
-            format!("etcd runs on {of_own_side}, so the quorum can return without a loss")
+            sentence!("etcd runs on {}, so the quorum can return without a loss", &of_own_side)
         }
         _ => return None,
     };
@@ -254,16 +258,16 @@ fn check_running(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec
         let next = if is_known { "stop it" } else { "stop it, unless etcdtop diagnose finds a quorum" };
         let next =
             stop_silent_members(evidence).then(NextStep::from(next).on(join(in_the_way.iter().copied())));
-        let reason = format!("etcd still runs on {}, outside the new cluster", join(in_the_way));
+        let reason = sentence!("etcd still runs on {}, outside the new cluster", join(in_the_way));
         objections.push(Objection::block(reason, next));
     }
     if !apart.is_empty() {
-        let reason = format!("another cluster runs on {}, so two clusters will accept writes", join(apart));
+        let reason = sentence!("another cluster runs on {}, so two clusters will accept writes", join(apart));
         objections.push(Objection::warn_of_quorum(reason, "check which one the clients use"));
     }
     let working = join(included.into_iter().filter(|p| p.has_quorum && is_in_old_cluster(p)));
     if !working.is_empty() {
-        let reason = format!("the cluster has a quorum on {working}, and its later writes will be lost");
+        let reason = sentence!("the cluster has a quorum on {}, and its later writes will be lost", &working);
         objections
             .push(Objection::warn_of_quorum(reason, "if only this member is broken, replace it instead"));
     }
@@ -283,7 +287,7 @@ fn check_left_out(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Ve
     let mut objections = Vec::new();
     let unreachable = labels(left_out.iter().copied().filter(|peer| peer.state == PeerState::Unreachable));
     if !unreachable.is_empty() {
-        let reason = format!("{unreachable} may still accept writes");
+        let reason = sentence!("{} may still accept writes", &unreachable);
         objections.push(Objection::warn(reason, "first look from another host"));
     }
     let former = request
@@ -291,10 +295,10 @@ fn check_left_out(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Ve
         .iter()
         .filter(|name| !name.is_empty() && !request.has_name(name) && **name != evidence.own.name);
     let stopped = left_out.iter().copied().filter(|peer| peer.running().is_none()).map(Peer::label);
-    let names = stopped.chain(former).sorted().dedup().join(", ");
+    let names = Sentence::from_names(stopped.chain(former).sorted().dedup());
     if !names.is_empty() {
         let next = "first look for newer data there, and keep etcd stopped";
-        objections.push(Objection::warn(format!("not in the new cluster: {names}"), next));
+        objections.push(Objection::warn(sentence!("not in the new cluster: {}", &names), next));
     }
     objections
 }

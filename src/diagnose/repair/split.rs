@@ -9,7 +9,9 @@ use crate::model::cluster::change::ClusterChange;
 use crate::model::endpoint::Address;
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::shell_quoted;
-use crate::model::{ClusterEvidence, Endpoint, MemberView, Revision, UntrustedText};
+use crate::model::{
+    ClusterEvidence, Endpoint, MemberView, NamedMember, Revision, Sentence, UntrustedText, sentence,
+};
 
 const DEFAULT_PEER_PORT: u16 = 2380;
 
@@ -46,7 +48,7 @@ pub fn advise_on_emptied_member(view: &ClusterEvidence, m: &MemberView, host: &s
     let mut loss = String::new();
     if let Some(other) = m.separate.filter(|other| other.revision > Revision(1)) {
         // A restore of an old snapshot has a low revision too.
-        next = NextStep::shell(format!("save a snapshot of {}", m.label()), "etcdtop snapshot save")
+        next = NextStep::shell(sentence!("save a snapshot of {}", m), "etcdtop snapshot save")
             .on(host)
             .then("check that the other members have your keys");
         loss = format!(" (loses its writes up to revision {})", format_revision(other.revision));
@@ -70,13 +72,13 @@ pub fn advise_on_lone_member(
     let mut rows = list_members(view);
     rows.push(CopyRow::new("former members", Some(change.before.revision), "seen earlier: not checked"));
     NextStep::from("continue only if its former members still run with your data")
-        .then(stop_etcd_step(&installation).on(name))
+        .then(stop_etcd_step(&installation).on(NamedMember::from_name(name)))
         .then(installation.repair_step(Procedure::Replace, "replace it", replace))
         .with_copies(rows)
 }
 
 /// Returns the steps for members that run without a quorum, after the user has restored this host.
-pub fn advise_on_old_members(names: &str) -> NextStep {
-    NextStep::from(format!("stop etcd on {names} before the old cluster has a quorum"))
+pub fn advise_on_old_members(names: &Sentence) -> NextStep {
+    NextStep::from(sentence!("stop etcd on {} before the old cluster has a quorum", &names))
         .then(diagnose_on(names, "see how to add it"))
 }

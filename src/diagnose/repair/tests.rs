@@ -89,7 +89,7 @@ fn print_steps(next: &NextStep) -> String {
     let rows = next.copies().iter().map(|row| {
         format!("[{} {} {}]", row.place, row.revision.map_or("?".into(), |r| r.0.to_string()), row.state)
     });
-    rows.chain([next.print(Reader::Shell, &ConnectionFlags::default())]).join(" ")
+    rows.chain([next.print(Reader::Shell, &ConnectionFlags::default()).to_string()]).join(" ")
 }
 
 fn print_advice(evidence: &RepairEvidence) -> String {

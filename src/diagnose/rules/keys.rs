@@ -10,12 +10,11 @@ use super::space::quota::describe_free_pages;
 use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
-use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{Pane, RuleId};
 use crate::model::keys::{KeyGroup, KeyLevel, Summable, WriteCounts, WriteReport, WriterName, share};
 use crate::model::text::shortened;
 use crate::model::units::{age, percent, thousands, time_between};
-use crate::model::{Bytes, Severity, UntrustedText};
+use crate::model::{Bytes, Part, Severity, UntrustedText, sentence};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -267,12 +266,11 @@ fn large_resource(input: &Evidence<'_>, found: &mut FindingCollector) {
     for (resource, size) in large.filter_map(|(group, size)| Some((group.resource()?, size.live))) {
         let severity = if size > RESOURCE_WARNING { Severity::Warning } else { Severity::Note };
         let ago = measured(input, sizes.at);
-        let line =
-            statement![format!("listing all {resource} costs the API server at least "), Part::Value, ago];
+        let line = sentence!("listing all {resource} costs the API server at least {}{}", Part::VALUE, ago);
         let f = found.add(severity, None, line, "list them by namespace, and delete unused ones");
         let limit = if severity == Severity::Warning { RESOURCE_WARNING } else { RESOURCE_NOTE };
         f.measurement = Some(Measurement::from_count(size.0, limit.0, Unit::Bytes));
-        f.past_statement = statement![format!("all {resource} had up to "), Part::Value];
+        f.past_statement = sentence!("all {resource} had up to {}", Part::VALUE);
         f.key.subject = Some(resource);
     }
 }

@@ -9,12 +9,11 @@ use crate::advice::causes::CauseKind;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
-use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Pane, RuleId};
 use crate::diagnose::log::{JudgedLog, RecentGroup};
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::{Cause, Tally};
-use crate::model::{ClusterView, Severity};
+use crate::model::{ClusterView, Part, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::LogWarning,
@@ -58,18 +57,17 @@ fn add_cause(
     let statement = if details.is_empty() {
         log.headline(cause)
     } else {
-        statement![log.headline(cause), format!(" ({details})")]
+        sentence!("{} ({details})", log.headline(cause))
     };
     let f = found.add_from_log(log, severity, statement, log.advise(cause));
     f.key.subject = Some(<&str>::from(cause).into());
     let amount = amount.map(|amount| format!(" ({amount})")).unwrap_or_default();
-    f.past_statement = statement![
-        "the log",
+    f.past_statement = sentence!(
+        "the log{} warned: {}{}",
         Part::Place(vec![log.named_member()].into()),
-        " warned: ",
         <&str>::from(cause).replace('_', " "),
         amount
-    ];
+    );
     let delay = tally.worst.filter(|worst| !worst.is_zero());
     f.measurement = delay.map(|delay| Measurement::new(delay.as_secs_f64(), None, Unit::Seconds));
     f.cause = Some(cause);
@@ -80,10 +78,10 @@ fn add_cause(
         f.pane = Pane::Clients(ClientOrder::Traffic);
     }
     f.peers = groups.iter().filter_map(|recent| recent.group.peer).unique().map(MemberKey::Id).collect();
-    f.evidence.extend(
+    f.extend_evidence(
         tally.first_at.zip(tally.last_at).map(|(first, last)| format!("from {first:.0} to {last:.0}")),
     );
-    f.evidence.extend(log.describe(groups));
+    f.extend_evidence(log.describe(groups));
 }
 
 fn layer_of(cause: Cause) -> Option<Layer> {
@@ -108,15 +106,13 @@ fn add_unknown(log: &JudgedLog<'_>, found: &mut FindingCollector) {
     let Some(commonest) = groups.first() else { return };
     let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
     let message: String = commonest.group.describe_message().chars().take(70).collect();
-    let line = statement![
-        log.named_member(),
-        format!(" logs warnings without a known cause ({tally}), such as: {message}")
-    ];
+    let line =
+        sentence!("{} logs warnings without a known cause ({tally}), such as: {message}", log.named_member());
     let next = NextStep::etcdtop("if something fails, list them", "diagnose --explain")
         .then("search etcd's issues for them");
     let f = found.add_from_log(log, Severity::Note, line, next);
     f.can_wait = log.member.is_some_and(|m| m.state.is_healthy());
-    f.evidence.extend(log.describe(&groups));
+    f.extend_evidence(log.describe(&groups));
 }
 
 /// The log can say why a member exits, or cannot join.

@@ -5,13 +5,15 @@ use itertools::Itertools;
 use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::Measurement;
-use crate::diagnose::finding::statement::{MemberGroup, NamedMember, Part, Statement, statement};
 use crate::diagnose::finding::{
     Finding, FindingKind, Hazard, Layer, MemberKey, Onset, OutageRole, Pane, RuleId,
 };
 use crate::diagnose::log::JudgedLog;
 use crate::model::host::local_etcd::LocalEtcd;
-use crate::model::{ClusterView, MemberId, MemberState, MemberView, Severity};
+use crate::model::{
+    ClusterView, MemberGroup, MemberId, MemberState, MemberView, NamedMember, Part, Sentence, Severity,
+    sentence,
+};
 
 /// What a finding says after it has ended. A rule that knows more sets [`Finding::past_statement`].
 #[derive(Clone, Copy, Debug)]
@@ -23,15 +25,15 @@ pub enum Past {
 }
 
 impl Past {
-    pub(crate) fn to_statement(self, present: &Statement) -> Statement {
+    pub(crate) fn to_statement(self, present: &Sentence) -> Sentence {
         let members = present.members().cloned().collect_vec();
         match self {
             Self::Sentence(text) => match present.place() {
-                Some(place) => statement![text, Part::Place(place.clone())],
+                Some(place) => sentence!("{}{}", text, Part::Place(place.clone())),
                 None => text.into(),
             },
-            Self::OfMembers(text) if members.is_empty() => statement!["a member ", text],
-            Self::OfMembers(text) => statement![Part::Members(members.into()), " ", text],
+            Self::OfMembers(text) if members.is_empty() => sentence!("a member {}", text),
+            Self::OfMembers(text) => sentence!("{} {}", Part::Members(members.into()), text),
         }
     }
 }
@@ -135,7 +137,7 @@ impl FindingCollector {
         &mut self,
         severity: Severity,
         id: Option<MemberId>,
-        line: impl Into<Statement>,
+        line: impl Into<Sentence>,
         next: impl Into<NextStep>,
     ) -> &mut Finding {
         let finding = Finding::new(self.rule.id, id, severity, line, next, self.rule.meaning);
@@ -149,12 +151,12 @@ impl FindingCollector {
         &mut self,
         log: &JudgedLog<'_>,
         severity: Severity,
-        line: impl Into<Statement>,
+        line: impl Into<Sentence>,
         next: NextStep,
     ) -> &mut Finding {
         let f = self.add(severity, log.member.and_then(|m| m.id), line, next);
         f.members = vec![log.member.map_or_else(|| MemberKey::Label(log.name.clone()), MemberKey::of)];
-        f.evidence.push(format!("log: {}", log.report.source));
+        f.add_evidence(format!("log: {}", log.report.source));
         f
     }
 
@@ -200,8 +202,8 @@ fn join(view: &ClusterView, mut group: Vec<Finding>) -> Finding {
     joined.statement.extend_to(all.clone());
     joined.past_statement.extend_to(all);
     for f in group {
-        joined.evidence.push(f.line());
-        joined.evidence.extend(f.evidence);
+        joined.add_evidence(f.line());
+        joined.extend_evidence(f.evidence);
         joined.members.extend(f.members);
         joined.peers = joined.peers.into_iter().chain(f.peers).unique().collect();
         joined.since = joined.since.into_iter().chain(f.since).min();
@@ -227,16 +229,11 @@ pub fn member_command(verb: &str, m: &MemberView) -> Means {
 }
 
 /// The reason for the state of each member, as evidence.
-pub fn details<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> Vec<String> {
-    members.into_iter().filter_map(|m| Some(format!("{}: {}", m.label(), m.detail.as_ref()?))).collect()
+pub fn details<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> Vec<Sentence> {
+    members.into_iter().filter_map(|m| Some(sentence!("{}: {}", m, m.detail.as_ref()?))).collect()
 }
 
 /// Returns the member of this host, with the name that its settings have.
 pub fn local_member(view: &ClusterView, etcd: &LocalEtcd) -> NamedMember {
     NamedMember::with_label(view.row_of(etcd), view.label_of_name(etcd.name.raw()))
-}
-
-/// Also names a member that the cluster no longer has.
-pub fn member_with_id(view: &ClusterView, id: MemberId) -> NamedMember {
-    NamedMember { key: MemberKey::Id(id), label: view.name_of(id) }
 }

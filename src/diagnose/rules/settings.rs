@@ -14,10 +14,9 @@ use self::configured::{ConfiguredMember, configured_members};
 use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{Finding, Hazard, MemberKey, Onset, RuleId};
 use crate::model::host::settings::IgnoreReason;
-use crate::model::{MemberView, Severity};
+use crate::model::{MemberView, Severity, sentence};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -130,7 +129,7 @@ fn unused(input: &Evidence<'_>, found: &mut FindingCollector) {
                 ),
             };
             let names = group.iter().map(|(_, name)| *name).collect_vec();
-            let line = statement![m.row, format!(" ignores {}: {reason}", describe_flags(&names))];
+            let line = sentence!("{} ignores {}: {reason}", m.row, describe_flags(&names));
             m.add(found, Severity::Note, &names, line, next);
         }
         // A member that restarts without a quorum answers no client.
@@ -151,14 +150,14 @@ fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
         .collect_vec();
 
     if let Some(directory) = names.iter().find(|name| name.ends_with("-dir")) {
-        let line = statement![m.row, format!(" gets another --{directory} at its next start")];
+        let line = sentence!("{} gets another --{directory} at its next start", m.row);
         let next = NextStep::from("save a snapshot")
             .then("then undo the change, or check that the new directory has the data that you want");
         m.add(found, Severity::Warning, &names, line, next);
     } else if names.contains(&"listen-peer-urls")
         && !m.settings.values.keys().any(|name| name.ends_with("-urls"))
     {
-        let line = statement![m.row, " has started before it was configured, and runs without its settings"];
+        let line = sentence!("{} has started before it was configured, and runs without its settings", m.row);
         m.add(
             found,
             Severity::Warning,
@@ -167,7 +166,7 @@ fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
             NextStep::from("restart it").then(NextStep::etcdtop("diagnose again", "diagnose")),
         );
     } else if !names.is_empty() {
-        let line = statement![format!("{} of ", describe_flags(&names)), m.row, " changed after its start"];
+        let line = sentence!("{} of {} changed after its start", describe_flags(&names), m.row);
         let next = "restart it while all members are healthy, or undo the change";
         m.add(found, Severity::Note, &names, line, next);
     }
@@ -178,11 +177,11 @@ fn unfit(input: &Evidence<'_>, found: &mut FindingCollector) {
         if let Some((quota, disk)) =
             m.quota().zip(input.view.data_disk(m.row)).filter(|(quota, disk)| *quota > disk.size)
         {
-            let line = statement![
-                "the quota of ",
+            let line = sentence!(
+                "the quota of {} ({quota}) is larger than its disk ({})",
                 m.row,
-                format!(" ({quota}) is larger than its disk ({})", disk.size)
-            ];
+                disk.size.to_string()
+            );
             let next = "enlarge the disk, or lower the quota";
             m.add(found, Severity::Note, &["quota-backend-bytes"], line, next);
         }

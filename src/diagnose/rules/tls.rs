@@ -9,13 +9,12 @@ use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
-use crate::diagnose::finding::statement::{Part, Statement, statement};
 use crate::diagnose::finding::{Finding, FindingKind, Hazard, MemberKey, Pane, RuleId};
 use crate::model::host::local_etcd::CertificateRole;
 use crate::model::log::Cause;
 use crate::model::member::EXPIRES_SOON;
 use crate::model::units::time_between;
-use crate::model::{ClusterView, MemberId, MemberState, Severity};
+use crate::model::{ClusterView, MemberId, MemberState, Part, Sentence, Severity, sentence};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -52,7 +51,7 @@ const WEEK: Duration = Duration::from_secs(7 * 86_400);
 struct Expiry {
     severity: Severity,
     /// The words after the name of the certificate.
-    words: Statement,
+    words: Sentence,
     past_words: &'static str,
     time_left: Measurement,
 }
@@ -62,11 +61,11 @@ impl Expiry {
         self,
         found: &mut FindingCollector,
         id: Option<MemberId>,
-        certificate: Statement,
+        certificate: Sentence,
         next: NextStep,
     ) -> &mut Finding {
-        let f = found.add(self.severity, id, statement![certificate.clone(), " ", self.words], next);
-        f.past_statement = statement![certificate, " ", self.past_words];
+        let f = found.add(self.severity, id, sentence!("{} {}", certificate.clone(), self.words), next);
+        f.past_statement = sentence!("{} {}", certificate, self.past_words);
         f.measurement = Some(self.time_left);
         f
     }
@@ -89,7 +88,7 @@ fn expiry(input: &Evidence<'_>, not_before: Option<Timestamp>, not_after: Timest
     let (severity, limit) = limits.into_iter().find(|(_, limit)| left < *limit)?;
     Some(Expiry {
         severity,
-        words: statement!["expires in ", Part::Value],
+        words: sentence!("expires in {}", Part::VALUE),
         past_words: "was about to expire",
         time_left: Measurement::from_count(left.as_secs(), limit.as_secs(), Unit::AgeSeconds)
             .lower_is_worse(),
@@ -113,13 +112,13 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
             continue;
         };
         let (installation, host) = if is_expiry_common(input) {
-            (input.view.installation(), "one member at a time".to_owned())
+            (input.view.installation(), "one member at a time".into())
         } else {
-            (input.view.installation_of(m), m.label())
+            (input.view.installation_of(m), Sentence::from(m))
         };
         let next = installation.renewal_advice().then("check the peer certificate too").on(host);
-        let f = end.report(found, m.id, statement!["the server certificate of ", m], next);
-        f.evidence.push(format!("{}: valid until {}", certificate.subject, certificate.not_after));
+        let f = end.report(found, m.id, sentence!("the server certificate of {}", m), next);
+        f.add_evidence(format!("{}: valid until {}", certificate.subject, certificate.not_after));
     }
     let of_peers = input.view.local_etcd.as_ref().and_then(|etcd| etcd.peer_authority.as_ref());
     for authority in known.clone().filter_map(|(_, c)| c.authority.as_ref()).chain(of_peers).unique() {
@@ -137,8 +136,8 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
             f.cause = Some(Cause::PeerCertificateInvalid);
         }
         let signed = known.clone().filter(|(_, c)| c.authority.as_ref() == Some(authority));
-        f.evidence.extend(signed.map(|(m, c)| format!("{}: {}", m.label(), c.subject)));
-        f.evidence.push(format!("valid until {}", authority.not_after));
+        f.extend_evidence(signed.map(|(m, c)| sentence!("{}: {}", m, &c.subject)));
+        f.add_evidence(format!("valid until {}", authority.not_after));
     }
     found.join_common(input.view);
 }
@@ -148,12 +147,7 @@ fn handshakes(input: &Evidence<'_>, found: &mut FindingCollector) {
         let Some(error) = &m.handshake_error else { continue };
         let next = NextStep::from("put back or renew its certificate")
             .then("until then, keep this dashboard and other clients running");
-        found.add(
-            Severity::Critical,
-            m.id,
-            statement!["new connections to ", m, format!(" fail: {error}")],
-            next,
-        );
+        found.add(Severity::Critical, m.id, sentence!("new connections to {} fail: {error}", m), next);
     }
     found.join_common(input.view);
 }
@@ -180,7 +174,7 @@ fn certificate_files(input: &Evidence<'_>, found: &mut FindingCollector) {
         if file.role == CertificateRole::Peer {
             f.members.extend(row.map(MemberKey::of));
         }
-        f.evidence.push(format!("valid until {}", file.not_after));
+        f.add_evidence(format!("valid until {}", file.not_after));
     }
 }
 

@@ -7,11 +7,10 @@ use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::life::LifeStage;
 use crate::diagnose::finding::measurement::Measurement;
-use crate::diagnose::finding::statement::{MemberGroup, NamedMember, Part, Statement};
 use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::readings::{Judgement, Reading, SignalProblem};
 use crate::diagnose::signals::{Signal, Subject, names};
-use crate::model::{ClusterView, MemberView, Severity};
+use crate::model::{ClusterView, MemberGroup, MemberView, NamedMember, Part, Sentence, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::UnusualSignal,
@@ -70,7 +69,7 @@ struct Blame {
     members: Vec<MemberKey>,
     peers: Vec<MemberKey>,
     /// The peers or the method in the sentence.
-    subject: Statement,
+    subject: Sentence,
 }
 
 impl Blame {
@@ -132,7 +131,7 @@ fn add(
     let is_high = severity > Severity::Note || !worst.is_compared();
     let next = match faster_voter(input) {
         Some(other) if is_slow_leader => {
-            let text = format!("move the leader to {}: its disk is faster", other.label());
+            let text = sentence!("move the leader to {}: its disk is faster", other);
             NextStep::with_action(text, Action::MoveLeader(other.argument())).then(worst.next_step(view))
         }
         _ => worst.next_step(view),
@@ -158,7 +157,7 @@ fn add(
     if readings.len() > 1 {
         f.evidence = readings.iter().map(|r| r.describe_with_member(view)).collect();
     }
-    f.evidence.push(format!("{}: {}", signal.source, signal.describe_limits()));
+    f.add_evidence(format!("{}: {}", signal.source, signal.describe_limits()));
     if is_high && matches!(signal.layer, Layer::Cpu | Layer::Load) {
         add_busiest_calls(input, f);
     }
@@ -195,7 +194,7 @@ fn add_busiest_calls(input: &Evidence<'_>, finding: &mut Finding) {
         .map(|r| r.describe(input.view))
         .join(", ");
     if !busiest.is_empty() {
-        finding.observations.push(format!("busiest calls: {busiest}"));
+        finding.observations.push(sentence!("busiest calls: {busiest}"));
     }
 }
 

@@ -11,7 +11,7 @@ use crate::model::cluster::hashes::HashCheck;
 use crate::model::cluster::upgrade::{describe_order, members_below, release_of};
 use crate::model::version::known_defects::{DefectCondition, UPGRADE_TO_3_6, UPGRADE_TO_3_7, defects_of};
 use crate::model::version::{MinorVersion, Release};
-use crate::model::{ClusterView, Severity};
+use crate::model::{ClusterView, Sentence, Severity, sentence};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -42,13 +42,13 @@ pub const RULES: &[Rule] = &[
 fn versions_differ(input: &Evidence<'_>, found: &mut FindingCollector) {
     let versions = input.view.versions();
     if versions.len() > 1 {
-        let line = format!("members run different versions: {}", versions.iter().join(", "));
+        let line = sentence!("members run different versions").with_detail(": ", versions.iter().join(", "));
         let next = match downgrade_target(input) {
             Some(_) => "finish or cancel the downgrade".into(),
             None => next_upgrade_step(input.view).unwrap_or_else(|| "finish the upgrade".into()),
         };
         let f = found.add(Severity::Warning, None, line, next);
-        f.evidence.extend(version_of_each(input));
+        f.extend_evidence(version_of_each(input));
     }
     downgrade(input, found);
 }
@@ -61,18 +61,18 @@ fn next_upgrade_step(view: &ClusterView) -> Option<NextStep> {
     let minor = MinorVersion::from(oldest);
     let is_too_early = defects_of(oldest).any(|d| [UPGRADE_TO_3_6, UPGRADE_TO_3_7].contains(&d.condition));
     let step = if let Some(m) = view.voters().find(|m| !m.state.is_healthy() || m.is_lagging()) {
-        format!("stop no member until {} is healthy and in sync", m.label())
+        sentence!("stop no member until {} is healthy and in sync", m)
     } else if is_too_early && minor < newest.into() {
-        format!("update the members of {minor} to its newest patch release first")
+        sentence!("update the members of {minor} to its newest patch release first")
     } else {
-        format!("upgrade {} next", next.label())
+        sentence!("upgrade {} next", next)
     };
-    Some(NextStep::from(step).then(format!("keep this order: {}", describe_order(view, &left))))
+    Some(NextStep::from(step).then(sentence!("keep this order: {}", describe_order(view, &left))))
 }
 
-fn version_of_each(input: &Evidence<'_>) -> impl Iterator<Item = String> {
+fn version_of_each(input: &Evidence<'_>) -> impl Iterator<Item = Sentence> {
     let members = input.view.members.iter();
-    members.filter_map(|m| Some(format!("{}: {}", m.label(), m.status.as_ref()?.version)))
+    members.filter_map(|m| Some(sentence!("{}: {}", m, &m.status.as_ref()?.version)))
 }
 
 fn version_known_bad(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -91,7 +91,7 @@ fn version_known_bad(input: &Evidence<'_>, found: &mut FindingCollector) {
         };
         let f = found.add(Severity::Warning, None, format!("etcd {version}: {}", defect.what), next);
         f.key.subject = Some(version.to_string());
-        f.evidence.push(defect.describe(release));
+        f.add_evidence(defect.describe(release));
     }
 }
 

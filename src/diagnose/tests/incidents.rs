@@ -62,7 +62,7 @@ fn evidence(data: OwnData, member_count: usize) -> RepairEvidence {
 fn damaged_member_is_replaced_only_while_the_others_have_a_quorum() {
     let next = |view, members| {
         let view = with_local(view, damaged_wal(members));
-        first(&view, RuleId::LocalMemberDown).next.print(Reader::Shell, &view.connection)
+        first(&view, RuleId::LocalMemberDown).next.print(Reader::Shell, &view.connection).to_string()
     };
     let one_down = with_state(clean(), 2, MemberState::Refused, "why");
     assert!(next(one_down, 3).ends_with("member replace m3"));
@@ -273,7 +273,7 @@ fn restore_is_advised_only_while_the_cluster_is_still_empty() {
             ClusterChange { before: record(Revision(334)), after: record(Revision(after)), is_alarm: true };
         let mut view = ClusterEvidence { change: Some(Arc::new(change)), ..clean() };
         view.revision = Some(Revision(now));
-        first(&view, RuleId::ClusterChanged).next.print(Reader::Shell, &view.connection)
+        first(&view, RuleId::ClusterChanged).next.print(Reader::Shell, &view.connection).to_string()
     };
     assert!(command(28, 30).ends_with("compare the copies of the data: etcdtop diagnose"));
     assert!(command(28, 340).ends_with("--accept-change"), "its disk may be mounted again");
@@ -323,7 +323,7 @@ fn waiting_member_names_the_missing_voters() {
         let mut view = with_local(with_state(leaderless(0), 2, MemberState::Starting, ""), etcd);
         view.members.drain(..2);
         let found = first(&view, RuleId::Unreachable);
-        format!("{}. {}. {}", found.line(), found.next, found.observations.join("; "))
+        format!("{}. {}. {}", found.line(), found.next, itertools::join(&found.observations, "; "))
     };
     let new = ("", PeerState::Stopped, false);
     for (peers, expected) in [

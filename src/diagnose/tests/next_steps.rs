@@ -56,7 +56,7 @@ fn assert_key_matches_text(next: &NextStep) {
         Some(Action::ShowWriters) => &["see who writes"],
         Some(Action::VerifySnapshot(_)) => &["verify"],
     };
-    let text = next.print(Reader::Dashboard { key: Some("KEY") }, &ConnectionFlags::default());
+    let text = next.print(Reader::Dashboard { key: Some("KEY") }, &ConnectionFlags::default()).to_string();
     assert!(starts.iter().any(|start| text.contains(&format!("press KEY: {start}"))), "{text}");
 }
 
@@ -96,5 +96,5 @@ pub(super) fn with_kind(mut view: ClusterEvidence, kind: InstallationKind) -> Cl
 }
 
 pub(super) fn print(finding: &Finding) -> String {
-    finding.next.print(Reader::Shell, &ConnectionFlags::default())
+    finding.next.print(Reader::Shell, &ConnectionFlags::default()).to_string()
 }

@@ -44,10 +44,10 @@ fn each_rule_has_a_short_sentence_in_the_past_tense() {
     for rule in all_rules() {
         let found = diagnose_case(rule.id);
         for f in found.iter().flat_map(Finding::parts).filter(|f| f.key.rule == rule.id) {
-            let line = f.past_line();
+            let line = f.past_line().to_string();
             let words = line.split(' ').map(|word| word.trim_end_matches(':')).collect_vec();
             assert!(PAST.split(' ').any(|verb| words.contains(&verb)), "{line}");
-            assert!(words.len() <= 16 && !words.contains(&"ago") && line != f.line(), "{line}");
+            assert!(words.len() <= 16 && !words.contains(&"ago") && f.line() != line, "{line}");
             assert!(!words.contains(&""), "a value or a member is missing: {line}");
         }
     }

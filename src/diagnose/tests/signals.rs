@@ -43,7 +43,7 @@ fn m2(view: &mut ClusterEvidence) -> &mut MetricsSample {
 }
 
 fn problems(cluster: &Cluster) -> Vec<String> {
-    found(cluster).into_iter().filter(Finding::is_problem).map(|f| f.line()).collect()
+    found(cluster).into_iter().filter(Finding::is_problem).map(|f| f.line().to_string()).collect()
 }
 
 fn reading((view, history): &Cluster, name: &str) -> Reading {
@@ -364,7 +364,7 @@ fn busy_cpu_shows_the_busiest_calls() {
         m2(view).methods = vec![method("Auth/Authenticate", s * 21, 0), method("KV/Put", s * 20, 0)];
     };
     let found = found(&observed(DAY, 5, |s, view| busy(view, s)));
-    assert_eq!((found.len(), &*found[0].line()), (1, "etcd uses 90% of its cores on m2"));
+    assert_eq!((found.len(), &*found[0].line().to_string()), (1, "etcd uses 90% of its cores on m2"));
     assert_eq!(found[0].observations, ["busiest calls: Auth/Authenticate 21/s, KV/Put 20/s"]);
     let mut in_k3s = observed(DAY, 5, |s, view| busy(view, s));
     in_k3s.0.connection.installation = InstallationKind::K3s;
@@ -433,7 +433,10 @@ fn hung_member_gets_its_stall_as_the_cause_but_no_old_one() {
         "{suspended:?}"
     );
     let stalled = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 195))));
-    assert_eq!((&*stalled.line(), stalled.observations.len()), ("m2 is hung: fsync takes over 8.2 s", 0));
+    assert_eq!(
+        (&*stalled.line().to_string(), stalled.observations.len()),
+        ("m2 is hung: fsync takes over 8.2 s", 0)
+    );
     let earlier = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 155))));
     assert_eq!(earlier.observations, ["cause unknown"]);
 }

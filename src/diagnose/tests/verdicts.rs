@@ -110,7 +110,10 @@ fn reasons_are_the_findings_that_the_verdict_quotes() {
             Vec::from_iter(expected)
         );
         for f in &diagnosis.findings {
-            assert_eq!(diagnosis.reasons.contains(&f.key), diagnosis.verdict.reason.contains(&f.line()));
+            assert_eq!(
+                diagnosis.reasons.contains(&f.key),
+                diagnosis.verdict.reason.contains(&f.line().to_string())
+            );
         }
     }
 }

@@ -27,7 +27,7 @@ pub struct UpgradeFinding {
 }
 
 fn serialize_steps<S: serde::Serializer>(next: &NextStep, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&next.print(Reader::Shell, &ConnectionFlags::default()))
+    serializer.collect_str(&next.print(Reader::Shell, &ConnectionFlags::default()))
 }
 
 impl UpgradeCheck {

@@ -9,9 +9,8 @@ use itertools::Itertools;
 use super::check::UpgradeCheck;
 use super::evidence::UpgradeEvidence;
 use crate::model::cluster::upgrade::minor_of;
-use crate::model::member::join_labels;
 use crate::model::version::V3_6;
-use crate::model::{ClusterView, MemberView, Severity};
+use crate::model::{ClusterView, MemberView, Part, Sentence, Severity};
 
 /// The default of `--snapshot-count` in 3.6.
 const SNAPSHOT_COUNT: u64 = 10_000;
@@ -49,7 +48,7 @@ pub(super) fn check_wal(view: &ClusterView, evidence: &UpgradeEvidence) -> Optio
     let suspects = members.iter().copied().filter(|m| old_entries(m, evidence) != OldEntries::None);
     let cure = format!(
         "restart {} with 3.6 and --snapshot-count=1, one at a time, and remove that flag at the next start",
-        join_labels(suspects)
+        Part::members(suspects)
     );
     if let Some(labels) = labels_with(&members, evidence, OldEntries::Found) {
         let line = format!("3.7 would panic at entries of 3.5 in the WAL of {labels}");
@@ -72,6 +71,7 @@ pub(super) fn check_wal(view: &ClusterView, evidence: &UpgradeEvidence) -> Optio
 }
 
 fn labels_with(members: &[&MemberView], evidence: &UpgradeEvidence, state: OldEntries) -> Option<String> {
-    let labels = join_labels(members.iter().copied().filter(|m| old_entries(m, evidence) == state));
-    (!labels.is_empty()).then_some(labels)
+    let labels =
+        Sentence::from_members(members.iter().copied().filter(|m| old_entries(m, evidence) == state));
+    (!labels.is_empty()).then(|| labels.to_string())
 }

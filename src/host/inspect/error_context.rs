@@ -11,6 +11,7 @@ use procfs_core::process::MountInfos;
 use rustix::fs::statvfs;
 
 use crate::advice::causes::{Remedy, join_steps};
+use crate::advice::next_step::NextStep;
 use crate::host::files::{HostFiles, resolve};
 use crate::host::process::procfs::HostProcess;
 use crate::host::settings::setup::EtcdSetup;
@@ -25,17 +26,15 @@ use crate::snapshot::DirectorySpace;
 const MAX_LINES: usize = 5;
 const MAX_VALUE_CHARS: usize = 300;
 
-/// Adds one line for each path, address and setting in the exit error, or in the advice for it.
+/// Adds one line for each path, address and setting in the exit error, and for each flag in its advice.
 pub(super) fn with_error_context(host: &HostFiles, setup: &EtcdSetup, etcd: LocalEtcd) -> LocalEtcd {
     let Some(error) = etcd.log.as_ref().and_then(|log| log.exit_error.as_ref()) else { return etcd };
     let advice = match error.known.map(|cause| &cause.row().remedy) {
-        Some(Remedy::OnHost(steps) | Remedy::Flags { by_user: steps, .. }) => join_steps(steps).to_string(),
-        _ => String::new(),
+        Some(Remedy::OnHost(steps) | Remedy::Flags { by_user: steps, .. }) => join_steps(steps),
+        _ => NextStep::default(),
     };
-    let words = [error.quote.raw(), &advice]
-        .into_iter()
-        .flat_map(|text| text.split([' ', '"', '\'', ',', ';', '(', ')', '=']));
-    let lines = words.map(|word| word.trim_end_matches([':', '.'])).unique().filter_map(|word| {
+    let words = error.quote.raw().split([' ', '"', '\'', ',', ';', '(', ')', '=']);
+    let of_error = words.map(|word| word.trim_end_matches([':', '.'])).unique().filter_map(|word| {
         if let Some(name) = word.strip_prefix("--") {
             describe_setting(setup, name)
         } else if word.starts_with('/') {
@@ -44,6 +43,7 @@ pub(super) fn with_error_context(host: &HostFiles, setup: &EtcdSetup, etcd: Loca
             describe_address(host, setup, word.parse().ok()?)
         }
     });
+    let lines = of_error.chain(advice.flags().filter_map(|name| describe_setting(setup, name))).unique();
     let error_context = lines.take(MAX_LINES).map(UntrustedText::new).collect();
     LocalEtcd { error_context, ..etcd }
 }

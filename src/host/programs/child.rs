@@ -108,10 +108,8 @@ pub(crate) struct ProcessOutput {
 
 impl ProcessOutput {
     /// Returns the last line of standard error that is not empty.
-    /// The indented steps of a refusal are joined to their reason.
     pub(crate) fn last_error(&self) -> String {
-        let text = self.stderr.replace("\n       ", " ").replace("\n  1. ", ". 1. ").replace("\n  ", " ");
-        text.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("no reason given").to_owned()
+        self.stderr.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("no reason given").to_owned()
     }
 }
 

@@ -25,13 +25,16 @@ impl LabController {
     }
 
     /// Runs a command that gives the member with this name new data.
-    async fn replace_data(&self, mut command: Command, name: &str) -> ActionResult<String> {
+    async fn replace_data(&self, mut command: Command, name: &str) -> ActionResult {
         let directory = self.cluster.directory();
         command.args(["-o", "json", "--name", name, "--confirm", name]);
         command.arg("--data-dir").arg(directory.join(name));
         let etcdutl = self.cluster.binaries().etcdutl.as_ref();
         command.args(etcdutl.map(|path| format!("--etcdutl={}", path.display())));
-        child::run(command).await.map_err(ActionError::Etcdtop)
+        match read_report(&child::output(command).await?)?["reason"].as_str() {
+            Some(reason) => Err(ActionError::Etcdtop(reason.to_owned())),
+            None => Ok(()),
+        }
     }
 
     pub(super) async fn recover_quorum(&self, slot: MemberSlot) -> ActionResult<String> {
@@ -71,7 +74,7 @@ impl LabController {
     }
 }
 
-/// Ignores the exit code, which is not 0 for a report with a finding.
+/// Ignores the exit code, which is not 0 for a report with a finding or a reason.
 fn read_report(output: &ProcessOutput) -> Result<serde_json::Value, ChildError> {
     serde_json::from_str(&output.stdout).map_err(|_| ChildError::Failed { last_line: output.last_error() })
 }

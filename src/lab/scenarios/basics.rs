@@ -303,7 +303,7 @@ static SLOW_MEMBER: Scenario = Scenario {
 
 fn check_no_slow_member(lab: &GoalContext<'_>) -> GoalResult {
     let slow = lab.now.members.iter().filter(|m| m.state != MemberState::Ok);
-    let slow: Vec<_> = slow.map(MemberView::describe_state).collect();
+    let slow: Vec<_> = slow.map(|m| m.describe_state().to_string()).collect();
     require(slow.is_empty(), &slow.join(", "))?;
     check_healthy_and_writable(lab)
 }

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::verdict::{Verdict, VerdictKind};
-use crate::model::{ClusterView, MemberId, MemberState, MemberView, Outage, Severity};
+use crate::model::{ClusterView, MemberId, MemberState, MemberView, Outage, Sentence, Severity, sentence};
 
 /// One line of the timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct Event {
     pub kind: EventKind,
     pub member: Option<MemberId>,
     /// The line is safe to print.
-    pub line: String,
+    pub line: Sentence,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -41,11 +41,13 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
     } else if let Some(id) = after.cluster_id
         && after.member_count() > 0
     {
-        let leader = after.leader.map_or_else(String::new, |id| format!(", {} leads", after.name_of(id)));
+        let leader =
+            after.leader.map_or_else(Sentence::default, |id| sentence!(", {} leads", after.named(id)));
         let term = after.term.map_or_else(String::new, |t| format!(", term {}", t.0));
         let count = after.member_count();
         let members = if count == 1 { "member" } else { "members" };
-        let line = format!("found {count} {members}{leader}{term}, cluster {id}");
+        let line = sentence!("found {count} {members}{}{term}", &leader)
+            .with_detail(", ", sentence!("cluster {id}"));
         events.push(Severity::Note, EventKind::Membership, None, line);
     }
     for m in &after.members {
@@ -60,16 +62,16 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
         if let (Some(a), Some(b)) = (&old.status, &m.status)
             && a.version != b.version
         {
-            let line = format!("{} runs {} (before: {})", m.label(), b.version, a.version);
+            let line = sentence!("{} runs {} (before: {})", m, &b.version, &a.version);
             events.push(Severity::Note, EventKind::Membership, m.id, line);
         }
     }
     for alarm in after.alarms.iter().filter(|a| !before.alarms.contains(a)) {
-        let line = format!("alarm {} raised by {}", alarm.kind, after.name_of(alarm.member));
+        let line = sentence!("alarm {} raised by {}", alarm.kind.to_string(), after.named(alarm.member));
         events.push(Severity::Critical, EventKind::Alarm, MemberId::non_zero(alarm.member.0), line);
     }
     for alarm in before.alarms.iter().filter(|a| !after.alarms.contains(a) && !after.is_gap()) {
-        let line = format!("alarm {} of {} disarmed", alarm.kind, after.name_of(alarm.member));
+        let line = sentence!("alarm {} of {} disarmed", alarm.kind.to_string(), after.named(alarm.member));
         events.push(Severity::Note, EventKind::Alarm, MemberId::non_zero(alarm.member.0), line);
     }
     // With Prometheus, the last member can lose its leader one scrape after the leader has disappeared.
@@ -105,9 +107,9 @@ fn needs_reason(verdict: &Verdict, other_events: &[Event]) -> bool {
 fn verdict_event(view: &ClusterView, verdict: &Verdict, other_events: &[Event]) -> Event {
     let Verdict { kind, headline, reason } = verdict;
     let line = match view.outage() {
-        _ if needs_reason(verdict, other_events) => format!("{headline}: {reason}"),
-        Some(outage @ Outage::QuorumLost { .. }) => format!("{headline}: {outage}"),
-        _ => headline.clone(),
+        _ if needs_reason(verdict, other_events) => sentence!("{headline}: {}", reason),
+        Some(outage @ Outage::QuorumLost { .. }) => sentence!("{headline}: {outage}"),
+        _ => headline.into(),
     };
     Event { at: view.at, severity: kind.severity(), kind: EventKind::Verdict, member: None, line }
 }
@@ -119,7 +121,7 @@ struct EventList {
 }
 
 impl EventList {
-    fn push(&mut self, severity: Severity, kind: EventKind, member: Option<MemberId>, line: String) {
+    fn push(&mut self, severity: Severity, kind: EventKind, member: Option<MemberId>, line: Sentence) {
         self.events.push(Event { at: self.at, severity, kind, member, line });
     }
 }
@@ -129,8 +131,11 @@ fn leader_change(before: &ClusterView, after: &ClusterView, events: &mut EventLi
     match (before.leader, after.leader) {
         (Some(old), Some(leader)) if old == leader => {
             if let Some((old_term, _)) = before.term.zip(after.term).filter(|(old, new)| old != new) {
-                let line =
-                    format!("{} is the leader again{term} (before: {})", after.name_of(leader), old_term.0);
+                let line = sentence!(
+                    "{} is the leader again{term} (before: {})",
+                    after.named(leader),
+                    old_term.0.to_string()
+                );
                 events.push(Severity::Note, EventKind::Leader, Some(leader), line);
             }
         }
@@ -141,9 +146,9 @@ fn leader_change(before: &ClusterView, after: &ClusterView, events: &mut EventLi
             events.push(Severity::Critical, EventKind::Leader, Some(old), "no leader".into());
         }
         (old, Some(leader)) => {
-            let was = old.map_or_else(String::new, |id| format!(" (was {})", before.name_of(id)));
+            let was = old.map_or_else(Sentence::default, |id| sentence!(" (was {})", before.named(id)));
             let severity = if old.is_some() { Severity::Warning } else { Severity::Note };
-            let line = format!("{} leads{term}{was}", after.name_of(leader));
+            let line = sentence!("{} leads{term}{}", after.named(leader), &was);
             events.push(severity, EventKind::Leader, Some(leader), line);
         }
         (_, None) => {}
@@ -154,8 +159,8 @@ fn membership(before: &ClusterView, after: &ClusterView, events: &mut EventList)
     for m in after.members.iter().filter(|m| m.listed) {
         let Some(id) = m.id else { continue };
         let line = match before.member(id).filter(|old| old.listed) {
-            None => format!("member {} ({id}) was added", m.label()),
-            Some(old) if old.learner && !m.learner => format!("learner {} was promoted", m.label()),
+            None => sentence!("member {} ({id}) was added", m),
+            Some(old) if old.learner && !m.learner => sentence!("learner {} was promoted", m),
             Some(_) => continue,
         };
         events.push(Severity::Note, EventKind::Membership, m.id, line);
@@ -163,7 +168,7 @@ fn membership(before: &ClusterView, after: &ClusterView, events: &mut EventList)
     // Only a received member list shows that a member was removed.
     for m in before.members.iter().filter(|m| m.listed && after.member_count() > 0) {
         let Some(id) = m.id.filter(|id| !after.member(*id).is_some_and(|now| now.listed)) else { continue };
-        let line = format!("member {} ({id}) was removed", m.label());
+        let line = sentence!("member {} ({id}) was removed", m);
         events.push(Severity::Note, EventKind::Membership, m.id, line);
     }
 }
@@ -187,12 +192,15 @@ const fn state_severity(state: MemberState) -> Severity {
     }
 }
 
-fn state_line(old: &MemberView, now: &MemberView) -> String {
+fn state_line(old: &MemberView, now: &MemberView) -> Sentence {
     if now.state == MemberState::Defragmenting {
-        return format!("{} is being defragmented", now.label());
+        return sentence!("{} is being defragmented", now);
     }
-    let detail = now.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
-    format!("{} (before: {}){detail}", now.describe_state(), old.state.label())
+    let line = sentence!("{} (before: {})", now.describe_state(), old.state.label());
+    match &now.detail {
+        Some(detail) => line.with_detail(": ", detail),
+        None => line,
+    }
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use crate::model::host::{DataDisk, HostValue, MemberHost};
 use crate::model::installation::LocalContainer;
 use crate::model::member::MemberLog;
 use crate::model::metrics::totals::ClusterTotals;
-use crate::model::{ClusterId, Endpoint, MemberId, MemberView, UntrustedText};
+use crate::model::{ClusterId, Endpoint, MemberId, MemberView, Sentence, UntrustedText, sentence};
 
 /// Everything that was read about a cluster.
 /// Recordings store only the view, because the rest can contain paths and the names of keys.
@@ -38,20 +38,12 @@ pub struct ClusterEvidence {
     pub change: Option<Arc<ClusterChange>>,
     /// What earlier runs have read.
     pub stored_totals: Option<Arc<ClusterTotals>>,
-    /// Members that respond, and do not listen at their peer URLs.
-    /// Only plans ask for this.
-    pub closed_peer_urls: Vec<MemberId>,
     /// Empty unless members seem to be cut off from each other.
     pub peer_probes: Vec<PeerProbe>,
     /// The links of `local_etcd`. Empty unless it runs, and its connections could be read.
     pub peer_links: Vec<PeerLink>,
-    /// Members that have never joined, with an etcd of another cluster at their peer URLs.
-    /// Only plans ask for this.
-    pub separate_new_members: Vec<MemberId>,
     /// Members whose peer URL has an IP address of this host.
     pub members_at_own_address: Vec<MemberId>,
-    /// Whether the cluster has the keys of an API server. Only plans and the dashboard ask for this.
-    pub has_kubernetes_keys: bool,
     /// See [`Self::of`] and [`Self::of_mut`].
     pub member_evidence: Vec<(RowIdentity, MemberEvidence)>,
 }
@@ -62,9 +54,6 @@ pub struct MemberEvidence {
     /// Another member has received a message from it after this time.
     /// Known only if it is hidden.
     pub heard_at: Option<Timestamp>,
-    /// Whether the member is hidden, and has just given a sign of life.
-    /// Only a defragmentation of named members sets it.
-    pub is_confirmed: bool,
     /// `None` for a member on another host, and until the host was read.
     pub host: Option<Arc<HostValue<MemberHost>>>,
     /// `None` unless the member runs on this host or in a pod, and until the log was read.
@@ -74,8 +63,7 @@ pub struct MemberEvidence {
     pub clients: Option<Arc<HostValue<Vec<ClientLoad>>>>,
 }
 
-static NO_EVIDENCE: MemberEvidence =
-    MemberEvidence { heard_at: None, is_confirmed: false, host: None, log: None, clients: None };
+static NO_EVIDENCE: MemberEvidence = MemberEvidence { heard_at: None, host: None, log: None, clients: None };
 
 /// Identifies a row at any position. A row can lack its id or its endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,12 +145,11 @@ impl ClusterEvidence {
     }
 
     /// Returns the problem in words, if the disk is known to be too full for a defragmentation.
-    pub(crate) fn disk_shortage(&self, m: &MemberView) -> Option<String> {
+    pub(crate) fn disk_shortage(&self, m: &MemberView) -> Option<Sentence> {
         let free = self.data_disk(m)?.free;
         let needed = m.space_to_defragment()?;
-        (free < needed).then(|| {
-            format!("the disk of {} has {free} free, and a defragmentation needs {needed}", m.label())
-        })
+        (free < needed)
+            .then(|| sentence!("the disk of {} has {free} free, and a defragmentation needs {needed}", m))
     }
 
     /// Returns whether a snapshot on the disk of this member would leave too little space for a
@@ -209,10 +196,10 @@ mod tests {
             let mut view = healthy(3);
             view.members[0].id = None;
             view.members[1].id = None;
-            view.of_mut(index).is_confirmed = true;
+            view.of_mut(index).heard_at = Some(crate::testing::test_time());
             let name = view.members[index].name.clone();
             view.members.rotate_left(1);
-            assert!(view.members.iter().all(|m| view.of(m).is_confirmed == (m.name == name)));
+            assert!(view.members.iter().all(|m| view.of(m).heard_at.is_some() == (m.name == name)));
         }
     }
 }

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use super::verdict::{NO_DATA, Verdict, VerdictKind};
 use crate::model::units::time_between;
-use crate::model::{Bytes, ClusterView, MemberView, Revision};
+use crate::model::{Bytes, ClusterView, MemberView, Revision, Sentence};
 
 /// Verdict of a cluster in the fleet, or why it has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -85,8 +85,8 @@ impl fmt::Display for FleetSummary {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterSummary {
     pub verdict: Verdict,
-    /// Worst finding and its next step, if it is more than a note.
-    pub advice: Option<(String, String)>,
+    /// Worst finding and its next step, if it is more than a note. Only the step if the verdict has the line.
+    pub advice: Option<(Option<Sentence>, Sentence)>,
     pub healthy_count: usize,
     /// `None` while the member list is unknown.
     pub members: Option<usize>,
@@ -119,7 +119,7 @@ pub(crate) const NOT_IN_METRICS: &str = "latency, lag, hashes of the data, certi
 
 impl ClusterSummary {
     /// Summarises a view. The caller sets `rate`, `interval` and `selector`.
-    pub fn new(view: &ClusterView, verdict: Verdict, advice: Option<(String, String)>) -> Self {
+    pub fn new(view: &ClusterView, verdict: Verdict, advice: Option<(Option<Sentence>, Sentence)>) -> Self {
         let known = view.members.iter().filter(|m| m.db_size().is_some());
         let fullest = known
             .max_by(|a, b| quota_share(a).total_cmp(&quota_share(b)).then(a.db_size().cmp(&b.db_size())));
@@ -193,10 +193,10 @@ impl ContextRow {
     }
 
     /// Returns the reason of the verdict, which can be empty, or why the cluster cannot be polled.
-    pub fn reason(&self) -> &str {
+    pub fn reason(&self) -> Sentence {
         match &self.summary {
-            Ok(summary) => &summary.verdict.reason,
-            Err(reason) => reason,
+            Ok(summary) => summary.verdict.reason.clone(),
+            Err(reason) => reason.into(),
         }
     }
 }

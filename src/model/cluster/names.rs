@@ -154,19 +154,6 @@ impl ClusterView {
         }
     }
 
-    /// Returns a title or an outcome from the journal or from another process, with the labels of this view.
-    /// A job stores full names.
-    pub(crate) fn shorten_stored_text(&self, text: &str) -> String {
-        let mut words = text.split(' ').map(|word| {
-            let name = word.trim_end_matches(['.', ',', ':', ';', ')']);
-            match self.members.iter().filter(|m| m.full_label() == name).exactly_one() {
-                Ok(m) => m.label() + &word[name.len()..],
-                Err(_) => word.to_owned(),
-            }
-        });
-        words.join(" ")
-    }
-
     /// Returns the short name that a new or a removed member would have in this cluster.
     pub(crate) fn short_name_of_absent(&self, name: &str) -> String {
         // A row that has only an endpoint can be the same member.
@@ -253,16 +240,6 @@ mod tests {
         {
             assert_eq!(view.label_of_name(name), label);
         }
-    }
-
-    #[test]
-    fn stored_text_changes_only_in_whole_words() {
-        let mut view = healthy(2).view;
-        view.members[0].name = "cp1.lan".into();
-        view.shorten_names();
-        assert_eq!(view.shorten_stored_text("remove cp1.lan: no cp1.lan"), "remove cp1: no cp1");
-        let others = "https://cp1.lan:2379  /backup/cp1.lan cp1.lan.db --name=cp1.lan";
-        assert_eq!(view.shorten_stored_text(others), others);
     }
 
     #[test]

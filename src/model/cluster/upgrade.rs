@@ -3,7 +3,7 @@
 use itertools::Itertools;
 
 use crate::model::version::{MinorVersion, Release};
-use crate::model::{ClusterView, MemberView};
+use crate::model::{ClusterView, MemberView, Sentence, sentence};
 
 /// Returns the release in the last response of the member.
 pub fn release_of(member: &MemberView) -> Option<Release> {
@@ -43,6 +43,7 @@ pub fn members_below(view: &ClusterView, target: Release) -> Vec<&MemberView> {
 }
 
 /// Returns a text such as `m2, m3, m1 (leader)`.
-pub fn describe_order(view: &ClusterView, members: &[&MemberView]) -> String {
-    members.iter().map(|m| m.label() + if m.id == view.leader { " (leader)" } else { "" }).join(", ")
+pub fn describe_order(view: &ClusterView, members: &[&MemberView]) -> Sentence {
+    let role = |m: &MemberView| if m.id == view.leader { " (leader)" } else { "" };
+    Sentence::join(members.iter().map(|m| sentence!("{}{}", m, role(m))), ", ")
 }

@@ -1,13 +1,12 @@
 //! The state of the cluster in one line. It must be right when the cluster is wrong.
 
-use itertools::Itertools;
 use serde::Serialize;
 
 use super::FULL_SHARE;
-use super::change::ClusterChange;
-use crate::model::member::{NO_PASSWORD, join_labels};
+use crate::model::member::NO_PASSWORD;
 use crate::model::{
-    AlarmKind, ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, MemberView, Outage, Severity,
+    AlarmKind, ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, MemberView, Outage, Sentence,
+    Severity, sentence,
 };
 
 /// State of the whole cluster. The worst one is the greatest.
@@ -73,12 +72,12 @@ pub struct Verdict {
     pub kind: VerdictKind,
     pub headline: String,
     /// The reason is empty if the cluster is healthy and all members can be reached.
-    pub reason: String,
+    pub reason: Sentence,
 }
 
 impl Verdict {
-    pub(crate) fn new(kind: VerdictKind, reason: String) -> Self {
-        Self { kind, headline: kind.as_str().to_owned(), reason }
+    pub(crate) fn new(kind: VerdictKind, reason: impl Into<Sentence>) -> Self {
+        Self { kind, headline: kind.as_str().to_owned(), reason: reason.into() }
     }
 }
 
@@ -93,8 +92,8 @@ pub fn assess_cluster(view: &ClusterEvidence) -> Verdict {
         return Verdict::new(VerdictKind::NoLeader, reason);
     }
     if let Some(quorum) = view.surveyed_quorum() {
-        let others = quorum.to_string();
-        return Verdict::new(VerdictKind::Degraded, problems(view).into_iter().chain([others]).join("; "));
+        let parts = problems(view).into_iter().chain([sentence!("{quorum}")]);
+        return Verdict::new(VerdictKind::Degraded, Sentence::from_clauses(parts));
     }
     if let Some(outage) = view.outage() {
         let kind = match outage {
@@ -109,30 +108,33 @@ pub fn assess_cluster(view: &ClusterEvidence) -> Verdict {
     }
     let corrupt = view.alarm_members(AlarmKind::Corrupt);
     if !corrupt.is_empty() {
-        return Verdict::new(VerdictKind::Corrupt, format!("CORRUPT alarm raised by {corrupt}: writes fail"));
+        return Verdict::new(
+            VerdictKind::Corrupt,
+            sentence!("CORRUPT alarm raised by {}", &corrupt).with_detail(": ", "writes fail"),
+        );
     }
     let nospace = view.alarm_members(AlarmKind::NoSpace);
     if !nospace.is_empty() {
         return Verdict::new(VerdictKind::ReadOnly, no_space_reason(view, &nospace));
     }
     let mut parts = match view.blocker() {
-        Some(blocker) => vec![format!("the etcd of this host does not start: {blocker}")],
-        None => Vec::from_iter(view.alarming_change().map(ClusterChange::describe)),
+        Some(blocker) => vec![sentence!("the etcd of this host does not start: {blocker}")],
+        None => Vec::from_iter(view.alarming_change().map(|change| change.describe().into())),
     };
     parts.extend(problems(view));
     // A gRPC proxy beside the members is harmless.
     let conflicts = view.conflicts.iter().filter(|c| !matches!(c, Conflict::Proxy { .. }));
     parts.extend(conflicts.map(|c| conflict_line(view, c)));
     if !parts.is_empty() {
-        parts.extend(view.tolerated_failures().map(tolerated_failures_text));
-        return Verdict::new(VerdictKind::Degraded, parts.join("; "));
+        parts.extend(view.tolerated_failures().map(|n| tolerated_failures_text(n).into()));
+        return Verdict::new(VerdictKind::Degraded, Sentence::from_clauses(parts));
     }
     if let Some(endpoint) = view.blocking_proxy() {
         return Verdict::new(VerdictKind::Warning, proxy_line(endpoint));
     }
     if view.member_count() == 0 && view.members.iter().all(|m| m.learner) {
         let reason = "only a learner was asked, so the quorum is unknown: use the endpoint of a voter";
-        return Verdict::new(VerdictKind::Warning, reason.into());
+        return Verdict::new(VerdictKind::Warning, reason);
     }
     // The other members may be unhealthy, so the cluster cannot be called healthy yet.
     if view.voter_count() == 0 || view.has_member_in(MemberState::Connecting) {
@@ -142,24 +144,25 @@ pub fn assess_cluster(view: &ClusterEvidence) -> Verdict {
     let out_of_reach = view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
     let (not_asked, hidden): (Vec<_>, Vec<_>) = out_of_reach.partition(|m| m.is_password_withheld);
     if !hidden.is_empty() {
-        parts.push(format!("{} not reachable from this host", join_labels(hidden)));
+        parts.push(sentence!("{} not reachable from this host", Sentence::from_members(hidden)));
     }
     if !not_asked.is_empty() {
-        parts.push(format!("{} not asked: {NO_PASSWORD}", join_labels(not_asked)));
+        parts.push(sentence!("{} not asked: {NO_PASSWORD}", Sentence::from_members(not_asked)));
     }
-    Verdict::new(VerdictKind::Healthy, parts.join("; "))
+    Verdict::new(VerdictKind::Healthy, Sentence::from_clauses(parts))
 }
 
 /// Returns a text such as `1 of 3 voters responds, 2 are needed`, with the state of the others.
 /// A member that only lacks a leader is not a cause.
-fn outage_reason(view: &ClusterView, outage: Outage) -> String {
+fn outage_reason(view: &ClusterView, outage: Outage) -> Sentence {
     if outage == Outage::Unreachable {
-        return unknown_state_line(view).into_iter().chain(problems(view)).join("; ");
+        let unknown = unknown_state_line(view).map(Sentence::from);
+        return Sentence::from_clauses(unknown.into_iter().chain(problems(view)));
     }
     let mut groups = view.problem_groups();
     groups.retain(|g| !matches!(g[0].state, MemberState::NoLeader | MemberState::Slow));
     let causes = groups.iter().map(|g| describe_group(g));
-    std::iter::once(outage.to_string()).chain(causes).join("; ")
+    Sentence::from_clauses([outage.describe()].into_iter().chain(causes))
 }
 
 /// Returns why kubectl cannot connect, if that hides a member.
@@ -172,27 +175,27 @@ pub(crate) fn tolerated_failures_text(n: usize) -> String {
     format!("tolerates {n} {}", if n == 1 { "failure" } else { "failures" })
 }
 
-fn label_with_detail(m: &MemberView) -> String {
+fn label_with_detail(m: &MemberView) -> Sentence {
     match &m.detail {
-        Some(detail) => format!("{} ({detail})", m.label()),
-        None => m.label(),
+        Some(detail) => sentence!("{} ({detail})", m),
+        None => m.into(),
     }
 }
 
-fn waiting_for(view: &ClusterView) -> String {
-    let names =
-        view.members.iter().filter(|m| m.state == MemberState::Connecting).map(label_with_detail).join(", ");
+fn waiting_for(view: &ClusterView) -> Sentence {
+    let connecting = view.members.iter().filter(|m| m.state == MemberState::Connecting);
+    let names = Sentence::join(connecting.map(label_with_detail), ", ");
     match &view.list_refused {
         _ if view.members.is_empty() => "waiting for endpoints".into(),
-        _ if !names.is_empty() => format!("waiting for {names}"),
-        Some(reason) => format!("no member returned the member list: {reason}"),
+        _ if !names.is_empty() => sentence!("waiting for {}", &names),
+        Some(reason) => sentence!("no member returned the member list: {reason}"),
         None => "waiting for the member list".into(),
     }
 }
 
 /// Returns one phrase for each unhealthy member, or for several members in the same state.
 /// Slow members are healthy. A learner that was never started is not a problem.
-fn problems(view: &ClusterView) -> Vec<String> {
+fn problems(view: &ClusterView) -> Vec<Sentence> {
     let mut groups = view.problem_groups();
     groups.retain(|g| match g[0].state {
         MemberState::Slow => false,
@@ -202,16 +205,16 @@ fn problems(view: &ClusterView) -> Vec<String> {
     groups.iter().map(|g| describe_group(g)).collect()
 }
 
-fn describe_group(group: &[&MemberView]) -> String {
-    let Some(m) = group.first() else { return String::new() };
+fn describe_group(group: &[&MemberView]) -> Sentence {
+    let Some(m) = group.first() else { return Sentence::default() };
     let what = m.state.predicate(group.len());
-    let names = join_labels(group.iter().copied());
+    let names = Sentence::from_members(group.iter().copied());
     // The reason of one member may not hold for the others.
     let detail = m.detail.as_ref().filter(|d| group.iter().all(|other| other.detail.as_ref() == Some(*d)));
     match detail {
-        Some(detail) if m.state == MemberState::Failing => format!("{names}: {detail}"),
-        Some(detail) => format!("{names} {what}: {detail}"),
-        None => format!("{names} {what}"),
+        Some(detail) if m.state == MemberState::Failing => sentence!("{}: {detail}", &names),
+        Some(detail) => sentence!("{} {what}", &names).with_detail(": ", sentence!("{detail}")),
+        None => sentence!("{} {what}", &names),
     }
 }
 
@@ -221,34 +224,38 @@ pub(crate) fn proxy_line(endpoint: &Endpoint) -> String {
 }
 
 /// Returns a conflict in words, for the verdict and for its finding.
-pub(crate) fn conflict_line(view: &ClusterView, conflict: &Conflict) -> String {
+pub(crate) fn conflict_line(view: &ClusterView, conflict: &Conflict) -> Sentence {
     match conflict {
         Conflict::OtherCluster { endpoint, cluster_id } => {
-            format!("{endpoint} belongs to {} and is ignored", view.other_cluster(*cluster_id))
+            sentence!("{endpoint} belongs to {} and is ignored", view.other_cluster(*cluster_id))
         }
-        Conflict::Proxy { endpoint } => proxy_line(endpoint),
+        Conflict::Proxy { endpoint } => proxy_line(endpoint).into(),
         Conflict::MemberListsDiffer { member } => {
-            format!("{} has a different member list", view.name_of(*member))
+            sentence!("{} has a different member list", view.named(*member))
         }
-        Conflict::LeadersDiffer { term } => format!("members report different leaders in term {}", term.0),
+        Conflict::LeadersDiffer { term } => {
+            sentence!("members report different leaders in term {}", term.0.to_string())
+        }
         Conflict::RevisionsDiffer { member } => {
             let subject =
-                member.map_or_else(|| "members have".into(), |id| format!("{} has", view.name_of(id)));
-            format!("{subject} different data: the revisions differ at the same applied index")
+                member.map_or_else(|| "members have".into(), |id| sentence!("{} has", view.named(id)));
+            sentence!("{} different data: the revisions differ at the same applied index", &subject)
         }
     }
 }
 
-fn no_space_reason(view: &ClusterView, raisers: &str) -> String {
+fn no_space_reason(view: &ClusterView, raisers: &Sentence) -> Sentence {
     match view.fullest_db() {
-        Some((size, quota)) if view.is_below_quota_again() => format!(
-            "NOSPACE raised by {raisers}: puts fail until it is disarmed; db {size} is below its quota \
-             {quota} again"
-        ),
+        Some((size, quota)) if view.is_below_quota_again() => sentence!("NOSPACE raised by {}", raisers)
+            .with_detail(
+                ": ",
+                sentence!("puts fail until it is disarmed; db {size} is below its quota {quota} again"),
+            ),
         Some((size, quota)) if size.share_of(quota) >= FULL_SHARE => {
-            format!("NOSPACE raised by {raisers}: db {size} of quota {quota}; puts fail")
+            sentence!("NOSPACE raised by {}", raisers)
+                .with_detail(": ", sentence!("db {size} of quota {quota}; puts fail"))
         }
-        _ => format!("NOSPACE raised by {raisers}: puts fail"),
+        _ => sentence!("NOSPACE raised by {}", raisers).with_detail(": ", "puts fail"),
     }
 }
 

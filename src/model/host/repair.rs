@@ -8,7 +8,7 @@ use crate::model::installation::{Installation, LocalContainer};
 use crate::model::keys::revisions::{has_lost_nine_tenths, is_emptied, is_emptied_copy};
 use crate::model::membership::MemberRecord;
 use crate::model::text::quoted_path;
-use crate::model::{ClusterId, MemberId, Revision, UntrustedText, WriteSample};
+use crate::model::{ClusterId, MemberId, NamedMember, Revision, UntrustedText, WriteSample};
 
 /// The start of the name of a directory with a private copy of the data.
 pub const PRIVATE_COPY: &str = "etcd-copy";
@@ -118,6 +118,11 @@ impl OwnMember {
     /// Returns the name for sentences.
     pub fn label(&self) -> &UntrustedText {
         self.short_name.as_ref().unwrap_or(&self.name)
+    }
+
+    /// Returns [`Self::label`] as a part of a sentence.
+    pub fn named(&self) -> NamedMember {
+        NamedMember::from_name(self.label())
     }
 
     /// Returns whether etcdtop has made its data, by a restore or by `recover quorum`.
@@ -304,6 +309,11 @@ impl Peer {
             Some(url) if name.is_empty() => url,
             _ => self.short_name.as_ref().unwrap_or(name),
         }
+    }
+
+    /// Returns [`Self::label`] as a part of a sentence.
+    pub fn named(&self) -> NamedMember {
+        NamedMember::from_name(self.label())
     }
 }
 

@@ -1,13 +1,22 @@
+use std::sync::Arc;
+
 use super::*;
 use crate::model::metrics::Histogram;
 use crate::model::{Alarm, AlarmKind, Bytes, MemberId, MemberState, Revision};
 use crate::ops::operations::compact::is_in_use_updated;
-use crate::ops::operations::defrag::checks::can_defragment;
 use crate::ops::plan::VerifyLevel;
 use crate::ops::plan::conditions::Condition::{Failed, Met, NotYet};
 use crate::ops::plan::conditions::{MAX_LAG, lag};
 use crate::ops::plan::run_options::Permille;
 use crate::testing::{healthy, with_state};
+
+fn check_before(cluster: ClusterId, action: &StepAction, view: &ClusterEvidence) -> Condition {
+    super::check_before(cluster, action, &StepInput::new(Arc::new(view.clone()), Vec::new()))
+}
+
+fn can_defragment(view: &ClusterEvidence, member: MemberId, confirmed: &[MemberId]) -> Condition {
+    defrag::checks::can_defragment(&StepInput::new(Arc::new(view.clone()), confirmed.to_vec()), member)
+}
 
 fn cluster() -> ClusterId {
     healthy(1).cluster_id.unwrap()
@@ -219,11 +228,11 @@ fn snapshot_needs_no_quorum() {
 fn full_cluster_with_dead_voter_can_be_defragmented() {
     let mut view = with_state(healthy(3), 2, MemberState::Refused, "nothing listens");
     let member = id(&view, 1);
-    assert!(matches!(can_defragment(&view, member), NotYet(_)));
+    assert!(matches!(can_defragment(&view, member, &[]), NotYet(_)));
     view.alarms = vec![Alarm { member, kind: AlarmKind::NoSpace }];
-    assert_eq!(can_defragment(&view, member), Met);
+    assert_eq!(can_defragment(&view, member, &[]), Met);
     let lost = with_state(view, 0, MemberState::Hung, "accepts TCP");
-    assert!(matches!(can_defragment(&lost, member), NotYet(_)));
+    assert!(matches!(can_defragment(&lost, member, &[]), NotYet(_)));
 }
 
 #[test]
@@ -235,11 +244,14 @@ fn hidden_leader_is_named_only_if_no_follower_is_missing() {
             m.state = MemberState::OutOfReach;
             m.has_peers = Some(true);
         }
+        let mut confirmed = Vec::new();
         for missing in [follower, leader] {
-            let NotYet(refusal) = can_defragment(&view, id(&view, 0)) else { panic!("it does not wait") };
+            let NotYet(refusal) = can_defragment(&view, id(&view, 0), &confirmed) else {
+                panic!("it does not wait")
+            };
             let expected = format!("no sign of life from {} yet", view.members[missing].label());
             assert!(refusal.to_string().starts_with(&expected), "{refusal}");
-            view.of_mut(missing).is_confirmed = true;
+            confirmed.push(id(&view, missing));
         }
     }
 }

@@ -8,13 +8,14 @@ use tokio::sync::watch;
 
 use super::late_move::LateMove;
 use crate::etcd::{EtcdError, Permit};
-use crate::model::{ClusterEvidence, MemberId, RecordMark};
+use crate::model::{MemberId, RecordMark, Sentence};
 use crate::ops::event::{Progress, StopRequest};
 use crate::ops::lock::LockError;
 use crate::ops::lock::announcement::Announcement;
 use crate::ops::operations::defrag::leader::LateMoveObstacle;
 use crate::ops::outcome::StepStats;
 use crate::ops::plan::StepAction;
+use crate::ops::plan::step_input::StepInput;
 
 pub(crate) use crate::poll::PollScope;
 
@@ -41,12 +42,12 @@ pub trait ClusterApi: Send {
     fn record_mark(&mut self) -> impl Future<Output = Option<RecordMark>> + Send;
     /// Polls the members, and returns only what they reported after this call began.
     /// With metrics, `metrics_requested_at` is `None` for a member that has not returned them in this poll.
-    fn refresh_view(&mut self, scope: PollScope) -> impl Future<Output = Arc<ClusterEvidence>> + Send;
+    fn refresh_view(&mut self, scope: PollScope) -> impl Future<Output = Arc<StepInput>> + Send;
     /// Makes sure, right before an action, that no other process changes the cluster.
     /// The error says which one does.
     fn check_lock(&mut self, action: &StepAction) -> impl Future<Output = Result<(), LockError>> + Send;
     /// Shows the title of the next step, and the progress of all defragmentations, to other processes.
-    fn announce_step(&mut self, title: &str, steps: &Announcement) -> impl Future<Output = ()> + Send;
+    fn announce_step(&mut self, title: &Sentence, steps: &Announcement) -> impl Future<Output = ()> + Send;
     /// Makes every member commit its db, and changes no key. Returns false if etcd refuses that.
     fn cause_commit(&mut self) -> impl Future<Output = bool> + Send;
     /// Connects to the member that is to carry an action out. The action itself is not sent yet.

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::etcd::{Connection, EtcdError, LeaseId, Permit};
 use crate::model::cluster::defragmentation::LONG_STALL;
 use crate::model::units::latency;
-use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState};
+use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState, Sentence, sentence};
 use crate::ops::operations::defrag::leader::{LateMoveObstacle, choose_late_target, late_move_delay};
 use crate::ops::plan::Plan;
 use crate::poll::PollHandle;
@@ -101,10 +101,10 @@ impl LateMove {
     }
 
     /// Returns the line for the log of the operation.
-    pub(super) fn title(&self, to: MemberId, after: Duration) -> String {
+    pub(super) fn title(&self, to: MemberId, after: Duration) -> Sentence {
         let view = self.poll.view();
-        let [from, to] = [self.from, to].map(|id| view.name_of(id));
-        format!("move leader to {to}: {from} has stalled for {}", latency(after))
+        let [from, to] = [self.from, to].map(|id| view.named(id));
+        sentence!("move leader to {}: {} has stalled for {}", to, from, latency(after))
     }
 
     /// Sends the move after `journaling`, or during it if the disk is slow. Returns the results of both.
@@ -137,19 +137,19 @@ impl LateMoveState {
 
     /// Returns the note of the step that has defragmented the leader `member`.
     /// A move can work although its call has timed out, so `view` says which member leads now.
-    pub(super) fn describe(&self, member: MemberId, stall: Duration, view: &ClusterView) -> String {
-        let new_leader = view.leader.filter(|id| *id != member).map(|id| view.name_of(id));
+    pub(super) fn describe(&self, member: MemberId, stall: Duration, view: &ClusterView) -> Sentence {
+        let new_leader = view.leader.filter(|id| *id != member).map(|id| view.named(id));
         match (self, new_leader) {
             (Self::Sent { after, .. }, Some(name)) => {
-                format!("leader moved to {name} after {}", latency(*after))
+                sentence!("leader moved to {} after {}", name, latency(*after))
             }
             (Self::Sent { error: Some(error), .. }, None) => {
-                format!("leader not moved (the move failed: {error})")
+                sentence!("leader not moved (the move failed: {error})")
             }
             (Self::Sent { error: None, .. }, None) => "the move of the leader did not last".into(),
-            (_, Some(name)) => format!("{name} became the leader meanwhile"),
+            (_, Some(name)) => sentence!("{} became the leader meanwhile", name),
             _ if stall <= LONG_STALL => "leader not moved (its stall was short)".into(),
-            (Self::Impossible(obstacle), None) => format!("leader not moved ({obstacle})"),
+            (Self::Impossible(obstacle), None) => sentence!("leader not moved ({obstacle})"),
             (Self::Unused | Self::Ready(_), None) => {
                 "leader not moved (the other voters were not ready)".into()
             }

@@ -31,8 +31,8 @@ pub enum LaunchError {
 impl LaunchError {
     pub(crate) fn refusal(&self) -> Refusal {
         match self {
-            Self::Lock(LockError::Held(value, flags)) => lock::refuse_held_lock(value, flags),
-            _ => self.to_string().into(),
+            Self::Lock(error) => error.refusal(),
+            Self::Journal(_) => self.to_string().into(),
         }
     }
 }

@@ -12,6 +12,7 @@ use super::late_move::LateMove;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
 use crate::model::{
     ClusterEvidence, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView, RecordMark,
+    Sentence,
 };
 use crate::ops::call::CallContext;
 use crate::ops::dispatch;
@@ -25,6 +26,7 @@ use crate::ops::operations::recovery::cause::add_nospace_cause;
 use crate::ops::operations::snapshot::list::SnapshotLister;
 use crate::ops::operations::snapshot::partial_file::SaveHandle;
 use crate::ops::outcome::StepStats;
+use crate::ops::plan::step_input::StepInput;
 use crate::ops::plan::{Plan, PlanRequest, StepAction};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::Route;
@@ -217,7 +219,7 @@ impl ClusterApi for LiveCluster {
         SnapshotLister::new(self.poll.clone()).record().await.as_ref().map(RecordMark::new)
     }
 
-    async fn refresh_view(&mut self, scope: PollScope) -> Arc<ClusterEvidence> {
+    async fn refresh_view(&mut self, scope: PollScope) -> Arc<StepInput> {
         let counts_hidden = self.counts_hidden_voters();
         // A closed peer port takes seconds, so a poll of `Status` reuses the last results.
         if counts_hidden && scope == PollScope::StatusAndMetrics {
@@ -233,13 +235,17 @@ impl ClusterApi for LiveCluster {
             Some(view) => Arc::new(without_old_data(&view, since, unneeded)),
             None => Arc::new(without_old_data(&self.poll.view(), since, unneeded)),
         };
-        if counts_hidden {
-            confirm_hidden(Arc::make_mut(&mut view), &self.responding_peers, Timestamp::now());
-        }
         if self.new_members.is_some() && self.dialer.options().user.is_some() {
             Box::pin(self.scrape_learners(&mut Arc::make_mut(&mut view).view)).await;
         }
-        view
+        let confirmed = if counts_hidden {
+            confirm_hidden(&view, &self.responding_peers, Timestamp::now())
+        } else {
+            Vec::new()
+        };
+        let mut input = StepInput::new(view, confirmed);
+        input.separate_new_members = self.poll.separate_new_members();
+        Arc::new(input)
     }
 
     async fn check_lock(&mut self, action: &StepAction) -> Result<(), LockError> {
@@ -255,7 +261,7 @@ impl ClusterApi for LiveCluster {
         if stops_renewal { lock.check_with_ttl(STALL_TTL).await } else { lock.check().await }
     }
 
-    async fn announce_step(&mut self, title: &str, steps: &Announcement) {
+    async fn announce_step(&mut self, title: &Sentence, steps: &Announcement) {
         if let Some(lock) = &self.lock {
             lock.announce(title, steps).await;
         }
@@ -322,7 +328,7 @@ impl ClusterApi for LiveCluster {
         let (member, connection) = match target {
             CallTarget::Member(member, connection) => (member, *connection),
             CallTarget::NotNeeded(reason) => {
-                return CallResult::without_call(Ok(StepStats::with_note(reason.into())));
+                return CallResult::without_call(Ok(StepStats::with_note(reason)));
             }
         };
         self.save = SaveHandle::default();
@@ -380,6 +386,7 @@ mod tests {
         );
         let action = StepAction::Defragment { member: view.members[0].id.unwrap() };
         let cluster = view.cluster_id.unwrap();
+        let [view, fresh] = [view, fresh].map(|view| StepInput::new(Arc::new(view), Vec::new()));
         assert_eq!(dispatch::check_before(cluster, &action, &view), Condition::Met);
         assert!(matches!(dispatch::check_before(cluster, &action, &fresh), Condition::NotYet(_)));
     }

@@ -9,16 +9,17 @@ use super::schedule::LeaderChoice;
 use super::state::{Engine, MAX_REORDERS, WaitError};
 use crate::etcd::EtcdError;
 use crate::model::units::{age, thousands};
-use crate::model::{ClusterEvidence, ClusterView};
+use crate::model::{ClusterEvidence, ClusterView, Part, Sentence, sentence};
 use crate::ops::dispatch;
 use crate::ops::lock::announcement::AnnouncedState;
 use crate::ops::operations::defrag::checks::{find_full_disk, snapshot_of};
 use crate::ops::operations::defrag::leader::choose_late_target;
 use crate::ops::operations::delete::plan::has_keys_to_delete;
 use crate::ops::operations::member::MemberChange;
-use crate::ops::operations::member::checks::{check_learner, member_at};
+use crate::ops::operations::member::checks::{check_new_learner, member_at};
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::conditions::{Condition, Refusal, all, lag};
+use crate::ops::plan::step_input::StepInput;
 use crate::ops::plan::{Plan, Step, hazards};
 
 /// The wait for a learner can take hours, so it polls and reports less often than the others.
@@ -31,7 +32,7 @@ pub(super) struct PreparedStep<Target> {
     /// The error means that nothing can be sent.
     pub(super) target: Result<Target, EtcdError>,
     /// View from before the step.
-    pub(super) view: Arc<ClusterEvidence>,
+    pub(super) view: Arc<StepInput>,
     /// When the last poll is too old, by [`ClusterApi::clock`].
     pub(super) until: Duration,
 }
@@ -75,7 +76,7 @@ fn max_view_age(view: &ClusterView) -> Duration {
 }
 
 /// A snapshot can take much longer than the other conditions, so it has its own wait.
-fn condition_without_snapshot(plan: &Plan, step: &Step, view: &ClusterEvidence) -> Condition {
+fn condition_without_snapshot(plan: &Plan, step: &Step, view: &StepInput) -> Condition {
     let own = match dispatch::check_before(plan.cluster, &step.action, view) {
         Condition::NotYet(_) if snapshot_of(step, view).is_some() => Condition::Met,
         condition => condition,
@@ -150,7 +151,7 @@ impl<C: ClusterApi> Engine<'_, C> {
         step: &Step,
         scope: PollScope,
         preparation: &Preparation,
-    ) -> Result<(Arc<ClusterEvidence>, Option<StepOutcome>), Obstacle> {
+    ) -> Result<(Arc<StepInput>, Option<StepOutcome>), Obstacle> {
         let timeout = self.timeouts.condition_timeout;
         let view = self
             .wait_for(scope, timeout, 1, |plan, view| condition_without_snapshot(plan, step, view))
@@ -186,7 +187,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             return Ok(());
         }
         preparation.has_connect_failed = true;
-        self.report_waiting(error.to_string());
+        self.report_waiting(error.to_string().into());
         Err(Obstacle::Temporary)
     }
 
@@ -241,7 +242,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             }
             self.reorder(order);
         } else if self.cluster.clock() >= preparation.deadline {
-            return Err(WaitError::NotMet(format!(
+            return Err(WaitError::NotMet(sentence!(
                 "timed out after {}: no poll was recent enough to start the step safely; check whether \
                  this machine is overloaded or suspended",
                 age(self.prepare_timeout())
@@ -261,7 +262,7 @@ impl<C: ClusterApi> Engine<'_, C> {
         let mut last_sample: Option<(Duration, Option<u64>)> = None;
         loop {
             let view = self.poll_view(PollScope::Status).await.map_err(WaitError::Stopped)?;
-            let Condition::NotYet(Refusal { reason, .. }) = check_learner(&view, &peer_urls) else {
+            let Condition::NotYet(Refusal { reason, .. }) = check_new_learner(&view, &peer_urls) else {
                 return Ok(());
             };
             self.check_stop()?;
@@ -271,7 +272,7 @@ impl<C: ClusterApi> Engine<'_, C> {
                     member_at(&view, &peer_urls).filter(|m| m.state.is_healthy()).and_then(|m| lag(&view, m));
                 let rate = last_sample
                     .and_then(|(at, before)| Some(describe_rate(before?, lag?, now.saturating_sub(at))));
-                self.report_waiting(format!("{reason}{}", rate.unwrap_or_default()));
+                self.report_waiting(sentence!("{}{}", reason, rate.unwrap_or_default()));
                 last_sample = Some((now, lag));
             }
             self.cluster.sleep(LEARNER_POLL_INTERVAL).await;
@@ -279,9 +280,13 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 }
 
-fn describe_rate(lag_before: u64, lag: u64, elapsed: Duration) -> String {
+fn describe_rate(lag_before: u64, lag: u64, elapsed: Duration) -> Sentence {
     match lag_before.saturating_sub(lag) / elapsed.as_secs().max(1) {
         0 => "; the lag does not shrink: check its disk and network".into(),
-        rate => format!(", {}/s, ~{} left", thousands(rate), age(Duration::from_secs(lag.div_ceil(rate)))),
+        rate => sentence!(
+            ", {}/s, ~{} left",
+            Part::Value(thousands(rate)),
+            age(Duration::from_secs(lag.div_ceil(rate)))
+        ),
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::api::{ClusterApi, PollScope};
 use super::state::{Engine, WaitError};
 use crate::model::units::{age, short_duration};
-use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberView};
+use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberView, Sentence, sentence};
 use crate::ops::lock::announcement::AnnouncedState;
 use crate::ops::operations::defrag::checks::{check_before, snapshot_of};
 use crate::ops::operations::defrag::forecast::StallForecast;
@@ -14,6 +14,7 @@ use crate::ops::operations::defrag::leader::{can_move_leader, should_move_first}
 use crate::ops::operations::move_leader::move_to_best_voter;
 use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::conditions::Condition;
+use crate::ops::plan::step_input::StepInput;
 use crate::ops::plan::{DefragOptions, OnStepFailure, Plan, PlanRequest, Step, StepAction};
 use crate::ops::table::StepKind;
 
@@ -83,9 +84,9 @@ impl<C: ClusterApi> Engine<'_, C> {
         }
         let is_between_members = rolling.has_started && self.step().action.is_rolling();
         if is_between_members && let Some(wait) = self.plan.options.wait {
-            self.report_waiting(format!("{} between two members, as requested", short_duration(wait)));
+            self.report_waiting(sentence!("{} between two members, as requested", short_duration(wait)));
             let until = self.cluster.clock() + wait;
-            let next = format!("waiting to {}", self.step().title);
+            let next = sentence!("waiting to {}", &self.step().title);
             self.announce(&next, AnnouncedState::Pending).await;
             while self.cluster.clock() < until {
                 self.check_stop()?;
@@ -118,7 +119,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             self.check_stop()?;
             self.check_time()?;
             if self.cluster.clock() >= since + timeout {
-                return Err(WaitError::NotMet(format!("timed out after {}: {reason}", age(timeout))));
+                return Err(WaitError::NotMet(sentence!("timed out after {}: {}", age(timeout), reason)));
             }
             self.pause(PollScope::StatusAndMetrics).await;
         }
@@ -144,7 +145,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             return Ok(());
         }
         let (estimate, left) = (short_duration(estimate), short_duration(left));
-        Err(WaitError::TooLate(format!("it may take {estimate}, and only {left} of --timeout are left")))
+        Err(WaitError::TooLate(sentence!("it may take {estimate}, and only {left} of --timeout are left")))
     }
 
     /// The window protects clients, so the stall of an earlier run counts too.
@@ -152,7 +153,7 @@ impl<C: ClusterApi> Engine<'_, C> {
         let Some(window) = self.plan.options.window else { return Ok(()) };
         let now = self.cluster.now();
         if !window.is_open(now) {
-            return Err(WaitError::TooLate(format!("outside the window {window}")));
+            return Err(WaitError::TooLate(sentence!("outside the window {window}")));
         }
         // A guess, or a size from before the compaction, must not keep a job from its work.
         let is_size_old = self.after_compaction.is_some() && self.stalls.is_empty();
@@ -162,7 +163,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             && now.checked_add(forecast.time).is_ok_and(|end| !window.is_open(end))
         {
             let time = short_duration(forecast.time);
-            return Err(WaitError::TooLong(format!(
+            return Err(WaitError::TooLong(sentence!(
                 "it takes about {time}, so it would end outside the window {window}"
             )));
         }
@@ -170,24 +171,27 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 
     /// Returns the error if the current step made its member unavailable for longer than the plan allows.
-    pub(super) fn check_stall(&self, unavailable: Duration) -> Option<String> {
+    pub(super) fn check_stall(&self, unavailable: Duration) -> Option<Sentence> {
         let max = self.plan.options.max_stall.filter(|max| unavailable > *max)?;
         let Step { action: StepAction::Defragment { .. }, title, .. } = self.step() else { return None };
         let (time, max) = (short_duration(unavailable), short_duration(max));
         // After the last member the limit has nothing left to prevent.
         self.pending().iter().any(|s| s.action.is_rolling()).then(|| {
-            format!("after {title}: the member was unavailable for {time}, longer than --max-stall of {max}")
+            sentence!(
+                "after {}: the member was unavailable for {time}, longer than --max-stall of {max}",
+                title
+            )
         })
     }
 
     /// Returns why the current step is not needed any more.
-    pub(super) fn reason_to_skip(&self, view: &ClusterView) -> Option<String> {
+    pub(super) fn reason_to_skip(&self, view: &ClusterView) -> Option<Sentence> {
         let step = self.step();
         if let StepAction::MoveLeader { from, .. } = step.action
             && self.is_move_before_defrag()
             && view.leader != Some(from)
         {
-            return Some(format!("{} is not the leader any more", view.name_of(from)));
+            return Some(sentence!("{} is not the leader any more", view.named(from)));
         }
         let id = step.action.defragmented_member()?;
         let m = view.member(id)?;
@@ -199,7 +203,7 @@ impl<C: ClusterApi> Engine<'_, C> {
         if let (Some(before), Some(now)) = (before, m.db_size())
             && now < before
         {
-            return Some(format!("another client has defragmented it: {before} to {now}"));
+            return Some(sentence!("another client has defragmented it: {before} to {now}"));
         }
         let PlanRequest::Defragment(DefragOptions { rule: Some(rule), quota, .. }) = &self.plan.request
         else {
@@ -209,11 +213,11 @@ impl<C: ClusterApi> Engine<'_, C> {
             // The compaction may have freed everything.
             rule.reason_to_skip(m, Bytes(0), *quota)?;
         }
-        rule.reason_to_skip(m, m.in_use()?, *quota)
+        rule.reason_to_skip(m, m.in_use()?, *quota).map(Sentence::from)
     }
 
     /// Returns the remaining steps, with the first follower in front that can be defragmented now.
-    fn defragment_another_first(&self, view: &ClusterEvidence) -> Option<Vec<Step>> {
+    fn defragment_another_first(&self, view: &StepInput) -> Option<Vec<Step>> {
         let mut steps = self.steps[self.current..].to_vec();
         let next = steps.iter().position(|step| {
             step.action.defragmented_member().is_some_and(|id| {

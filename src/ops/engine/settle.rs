@@ -6,12 +6,13 @@ use super::api::{ClusterApi, PollScope};
 use super::state::{Engine, WaitError};
 use crate::etcd::EtcdError;
 use crate::model::units::age;
-use crate::model::{ClusterEvidence, ClusterView, MemberView};
+use crate::model::{ClusterEvidence, ClusterView, MemberView, Sentence, sentence};
 use crate::ops::call::{LostCall, PendingCall};
 use crate::ops::dispatch;
 use crate::ops::operations::compact::{COMMITS_UNTIL_UPDATED, check_compacted, is_in_use_updated};
 use crate::ops::outcome::{StepOutcome, StepStats};
 use crate::ops::plan::conditions::Condition;
+use crate::ops::plan::step_input::StepInput;
 use crate::ops::plan::{Plan, PlanRequest, StepAction};
 use crate::ops::table::properties::LostResponse;
 
@@ -20,7 +21,7 @@ const MAX_WRITES: u64 = 15;
 
 impl<C: ClusterApi> Engine<'_, C> {
     /// Waits for the condition after a step that was done.
-    pub(super) async fn settle(&mut self, before: &ClusterView) -> Result<Arc<ClusterEvidence>, WaitError> {
+    pub(super) async fn settle(&mut self, before: &ClusterView) -> Result<Arc<StepInput>, WaitError> {
         let action = self.step().action.clone();
         if matches!(action, StepAction::Compact { .. }) {
             return self.wait_for_compaction(before).await;
@@ -31,7 +32,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             .await
     }
 
-    async fn can_resend(&mut self, action: &StepAction, view: &ClusterEvidence) -> bool {
+    async fn can_resend(&mut self, action: &StepAction, view: &StepInput) -> bool {
         match action.properties().lost_response {
             LostResponse::Fail | LostResponse::Poll => false,
             LostResponse::Resend => true,
@@ -54,20 +55,21 @@ impl<C: ClusterApi> Engine<'_, C> {
         let timeout = self.timeouts.outcome_timeout;
         let deadline = self.cluster.clock() + timeout;
         if let EtcdError::Abandoned { .. } = pending.error {
-            return StepOutcome::Unknown(pending.error.to_string());
+            return StepOutcome::Unknown(pending.error.to_string().into());
         }
-        let polled = pending.via.map_or_else(|| "the members".to_owned(), |id| before.name_of(id));
-        self.report_waiting(format!(
-            "polling {polled} for the outcome, up to {}; {}",
+        let polled = pending.via.map_or_else(|| "the members".into(), |id| Sentence::from(before.named(id)));
+        self.report_waiting(sentence!(
+            "polling {} for the outcome, up to {}; {}",
+            polled,
             age(timeout),
-            pending.error
+            pending.error.to_string()
         ));
         loop {
             let view = match self.poll_view(PollScope::StatusAndMetrics).await {
                 Ok(view) => view,
                 Err(reason) => {
                     let error = EtcdError::Abandoned { reason: reason.to_string() };
-                    return StepOutcome::Unknown(error.to_string());
+                    return StepOutcome::Unknown(error.to_string().into());
                 }
             };
             let at = self.cluster.clock();
@@ -82,7 +84,7 @@ impl<C: ClusterApi> Engine<'_, C> {
                 return end;
             }
             if action.properties().lost_response == LostResponse::Fail {
-                return StepOutcome::Failed(pending.error.to_string());
+                return StepOutcome::Failed(pending.error.to_string().into());
             }
             if pending.has_expired(at)
                 && self.can_resend(&action, &view).await
@@ -101,12 +103,11 @@ impl<C: ClusterApi> Engine<'_, C> {
                     Err(EtcdError::NotSent(_) | EtcdError::NoLeader) => {}
                     // etcd may have carried out the first call.
                     Err(error) if matches!(action, StepAction::Compact { .. }) => {
-                        return StepOutcome::Unknown(format!(
-                            "{}; a second call failed: {error}",
-                            pending.error
-                        ));
+                        return StepOutcome::Unknown(
+                            format!("{}; a second call failed: {error}", pending.error).into(),
+                        );
                     }
-                    Err(error) => return StepOutcome::Failed(error.to_string()),
+                    Err(error) => return StepOutcome::Failed(error.to_string().into()),
                 }
             }
             let at = self.cluster.clock();
@@ -122,7 +123,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             };
             let left_behind =
                 dispatch::leftovers(&action).map(|text| format!("; {text}")).unwrap_or_default();
-            return StepOutcome::Unknown(format!("{}; {cause}{left_behind}", pending.error));
+            return StepOutcome::Unknown(format!("{}; {cause}{left_behind}", pending.error).into());
         }
     }
 
@@ -130,7 +131,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     pub(super) async fn wait_for_compaction(
         &mut self,
         before: &ClusterView,
-    ) -> Result<Arc<ClusterEvidence>, WaitError> {
+    ) -> Result<Arc<StepInput>, WaitError> {
         let timeout = self.timeouts.call_timeout + before.max_work_time();
         let scope = PollScope::StatusAndMetrics;
         match self.wait_for(scope, timeout, 1, |_, view| check_compacted(before, view)).await {
@@ -149,8 +150,8 @@ impl<C: ClusterApi> Engine<'_, C> {
     /// clients write. `compacted` is the view at the end of the compaction.
     pub(super) async fn wait_for_in_use(
         &mut self,
-        compacted: Arc<ClusterEvidence>,
-    ) -> Result<Arc<ClusterEvidence>, WaitError> {
+        compacted: Arc<StepInput>,
+    ) -> Result<Arc<StepInput>, WaitError> {
         self.after_compaction = Some(Arc::clone(&compacted));
         self.is_in_use_stale = true;
         for writes in 1..=MAX_WRITES {
@@ -169,13 +170,13 @@ impl<C: ClusterApi> Engine<'_, C> {
         Ok(compacted)
     }
 
-    pub(super) fn describe_freed(&self, before: &ClusterView, after: &ClusterView) -> Option<String> {
+    pub(super) fn describe_freed(&self, before: &ClusterView, after: &ClusterView) -> Option<Sentence> {
         if self.is_in_use_stale {
             return Some("etcd does not report yet how much it has freed".into());
         }
         let before = before.responding().filter_map(MemberView::in_use).min()?;
         let after = after.responding().filter_map(MemberView::in_use).min()?;
-        Some(format!("freed {} in each db", before.saturating_sub(after)))
+        Some(format!("freed {} in each db", before.saturating_sub(after)).into())
     }
 }
 

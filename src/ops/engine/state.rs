@@ -10,7 +10,7 @@ use super::api::{CallResult, ClusterApi, PollScope};
 use super::late_move::LateMoveState;
 use crate::etcd::{EtcdError, Permit};
 use crate::model::units::age;
-use crate::model::{ClusterEvidence, MemberId};
+use crate::model::{MemberId, Sentence, sentence};
 use crate::ops::event::{EngineTimeouts, OperationEvent, Progress, StopMode, StopRequest};
 use crate::ops::journal::{JournalError, JournalLine, JournalWriter};
 use crate::ops::lock::LockError;
@@ -19,6 +19,7 @@ use crate::ops::operations::defrag::forecast::StallForecast;
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats, StopReason};
 use crate::ops::plan::conditions::{Condition, MAX_LAG, lag};
 use crate::ops::plan::guard::ConfirmedPlan;
+use crate::ops::plan::step_input::StepInput;
 use crate::ops::plan::{Plan, PlanRequest, Step};
 use crate::ops::table::StepKind;
 
@@ -42,14 +43,14 @@ pub struct Engine<'a, C> {
     /// The operation started at this time, by [`ClusterApi::clock`].
     pub(super) started_at: Duration,
     /// The members when the plan's compaction had ended.
-    pub(super) after_compaction: Option<Arc<ClusterEvidence>>,
+    pub(super) after_compaction: Option<Arc<StepInput>>,
     /// The members may still count pages as in use that the plan's compaction has freed.
     pub(super) is_in_use_stale: bool,
     /// What the finished defragmentations of this operation have measured.
     pub(super) stalls: Vec<(MemberId, StallForecast)>,
     pub(super) late_move: LateMoveState,
     has_journal_failed: bool,
-    waiting_reason: String,
+    waiting_reason: Option<Sentence>,
     /// The defragmentations that have ended, for the cluster lock.
     pub(super) ended_defragmentations: Vec<AnnouncedStep>,
     /// When the cluster lock first showed the current step as running.
@@ -59,11 +60,11 @@ pub struct Engine<'a, C> {
 /// Why the engine does not wait any longer before or after a step.
 pub(super) enum WaitError {
     /// A condition failed, or was not met in time.
-    NotMet(String),
+    NotMet(Sentence),
     /// Neither this step nor any other that blocks clients may start any more.
-    TooLate(String),
+    TooLate(Sentence),
     /// This step would end after the window. A shorter one may still start.
-    TooLong(String),
+    TooLong(Sentence),
     /// The step ends without a call, see [`Engine::reason_to_skip`].
     Skipped(StepOutcome),
     Stopped(StopReason),
@@ -73,7 +74,7 @@ pub(super) enum WaitError {
 
 impl From<LockError> for WaitError {
     fn from(error: LockError) -> Self {
-        Self::NotMet(error.to_string())
+        Self::NotMet(error.refusal().line())
     }
 }
 
@@ -114,7 +115,7 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
             stalls: Vec::new(),
             late_move: LateMoveState::Unused,
             has_journal_failed: false,
-            waiting_reason: String::new(),
+            waiting_reason: None,
             ended_defragmentations: Vec::new(),
             announced_at: None,
         }
@@ -161,9 +162,9 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
     }
 
     /// Reports nothing if the last event has the same reason.
-    pub(super) fn report_waiting(&mut self, reason: String) {
-        if self.waiting_reason != reason {
-            self.waiting_reason.clone_from(&reason);
+    pub(super) fn report_waiting(&mut self, reason: Sentence) {
+        if self.waiting_reason.as_ref() != Some(&reason) {
+            self.waiting_reason = Some(reason.clone());
             (self.report)(OperationEvent::Waiting { step: self.current, reason });
         }
     }
@@ -216,8 +217,8 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
         called
     }
 
-    pub(super) async fn skip(&mut self, reason: &str) -> StepOutcome {
-        self.end_step(StepOutcome::Skipped(format!("not done: {reason}")), StepStats::default()).await
+    pub(super) async fn skip(&mut self, reason: &Sentence) -> StepOutcome {
+        self.end_step(StepOutcome::Skipped(sentence!("not done: {}", reason)), StepStats::default()).await
     }
 
     pub(super) async fn end_step(&mut self, end: StepOutcome, stats: StepStats) -> StepOutcome {
@@ -230,7 +231,7 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
 
     /// The operation goes on after an error: a full disk is often the reason for it.
     pub(super) async fn write(&mut self, event: &OperationEvent) {
-        self.waiting_reason.clear();
+        self.waiting_reason = None;
         let line = JournalLine::from_event(self.cluster.now(), &self.plan.id, &self.steps, event);
         let written = self.journal.append(line).await;
         self.check_journal(written);
@@ -246,7 +247,7 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
     }
 
     /// Polls the members, unless [`StopMode::Abandon`] is requested meanwhile.
-    pub(super) async fn poll_view(&mut self, scope: PollScope) -> Result<Arc<ClusterEvidence>, StopReason> {
+    pub(super) async fn poll_view(&mut self, scope: PollScope) -> Result<Arc<StepInput>, StopReason> {
         tokio::select! {
             biased;
             reason = stop_requested(&mut self.stop, StopMode::Abandon) => Err(reason),
@@ -260,8 +261,8 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
         scope: PollScope,
         timeout: Duration,
         min_polls: u32,
-        condition: impl Fn(&Plan, &ClusterEvidence) -> Condition + Send,
-    ) -> Result<Arc<ClusterEvidence>, WaitError> {
+        condition: impl Fn(&Plan, &StepInput) -> Condition + Send,
+    ) -> Result<Arc<StepInput>, WaitError> {
         let mut deadline = self.cluster.clock() + timeout;
         let mut lowest_lag = u64::MAX;
         let mut good_polls = 0;
@@ -274,7 +275,7 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
                         return Ok(view);
                     }
                 }
-                Condition::Failed(refusal) => return Err(WaitError::NotMet(refusal.to_string())),
+                Condition::Failed(refusal) => return Err(WaitError::NotMet(refusal.line())),
                 Condition::NotYet(refusal) => {
                     good_polls = 0;
                     // After a defragmentation of minutes, a member can need minutes to catch up.
@@ -284,9 +285,10 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
                         deadline = self.cluster.clock() + timeout;
                     }
                     if self.cluster.clock() >= deadline {
-                        return Err(WaitError::NotMet(format!(
-                            "timed out after {}: {refusal}",
-                            age(timeout)
+                        return Err(WaitError::NotMet(sentence!(
+                            "timed out after {}: {}",
+                            age(timeout),
+                            refusal.line()
                         )));
                     }
                     self.check_stop()?;
@@ -305,7 +307,7 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
     }
 
     /// Shows `title` to other processes. `state` is that of the current step.
-    pub(super) async fn announce(&mut self, title: &str, state: AnnouncedState) {
+    pub(super) async fn announce(&mut self, title: &Sentence, state: AnnouncedState) {
         let started_at = (state == AnnouncedState::Running).then(|| self.cluster.now());
         self.announced_at = started_at;
         let current = AnnouncedStep::pending(self.step()).map(|announced| AnnouncedStep {
@@ -316,7 +318,7 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
         self.send_announcement(title, current).await;
     }
 
-    async fn send_announcement(&mut self, title: &str, current: Option<AnnouncedStep>) {
+    async fn send_announcement(&mut self, title: &Sentence, current: Option<AnnouncedStep>) {
         let mut defragmentations = self.ended_defragmentations.clone();
         defragmentations
             .extend(current.into_iter().chain(self.pending().iter().filter_map(AnnouncedStep::pending)));
@@ -345,7 +347,7 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
             source: None,
         });
         if is_done && let Some(next) = self.pending().first() {
-            self.send_announcement(&format!("waiting to {}", next.title), None).await;
+            self.send_announcement(&sentence!("waiting to {}", &next.title), None).await;
         }
     }
 }

@@ -26,7 +26,12 @@ macro_rules! without_lock {
             Ok(())
         }
 
-        async fn announce_step(&mut self, _: &str, _: &crate::ops::lock::announcement::Announcement) {}
+        async fn announce_step(
+            &mut self,
+            _: &crate::model::Sentence,
+            _: &crate::ops::lock::announcement::Announcement,
+        ) {
+        }
 
         async fn cancel(&mut self) -> Option<StepStats> {
             None

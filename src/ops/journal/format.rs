@@ -78,7 +78,7 @@ fn serialize_fields<S: Serializer>(event: &Option<&OperationEvent>, target: S) -
 }
 
 /// Reads a value that a later version may have written in another way: then it is the default.
-pub(super) fn if_readable<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(
+pub(in crate::ops) fn if_readable<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(
     source: D,
 ) -> Result<T, D::Error> {
     Ok(serde_json::from_value(Value::deserialize(source)?).unwrap_or_default())

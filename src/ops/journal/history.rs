@@ -16,7 +16,7 @@ use super::format::{CONFIRMED, JournalHeader, if_readable};
 use super::host::{host_id, lock_holder, lock_of, path_of, snapshot_lock_of};
 use super::operation::{Operation, StepState};
 use crate::model::cluster::defragmentation::{Defragmentation, StallSource};
-use crate::model::{ClusterId, MemberId, RecordMark};
+use crate::model::{ClusterId, MemberId, RecordMark, Sentence, sentence};
 use crate::ops::event::OperationEvent;
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::plan::run_options::RunOptions;
@@ -34,7 +34,7 @@ pub struct PastOperation {
     pub plan: PlanId,
     /// When it was confirmed.
     pub at: Option<Timestamp>,
-    pub title: String,
+    pub title: Sentence,
     pub cluster_name: String,
     /// See [`Plan::endpoints`](crate::ops::Plan::endpoints).
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -65,7 +65,7 @@ pub struct PastOperation {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PastStep {
-    pub title: String,
+    pub title: Sentence,
     #[serde(deserialize_with = "if_readable")]
     pub action: Option<StepAction>,
     pub is_started: bool,
@@ -131,15 +131,15 @@ impl PastOperation {
     }
 
     /// Returns `in step 2 of 3, defragment m2`, or `after step 1 of 3`.
-    pub fn describe_position(&self) -> String {
+    pub fn describe_position(&self) -> Sentence {
         let last_started = (1..).zip(&self.steps).filter(|(_, step)| step.is_started).last();
         let cancelled = last_started.filter(|(_, step)| !step.is_done());
         if let Some((number, step)) = self.interrupted_step().or(cancelled) {
-            let title = if step.title.is_empty() { "a step" } else { &step.title };
-            return format!("in step {number} of {}, {title}", self.steps.len());
+            let title = if step.title.is_empty() { "a step".into() } else { step.title.clone() };
+            return sentence!("in step {number} of {}, {}", self.steps.len().to_string(), title);
         }
         let ended = self.steps.iter().filter(|s| s.end.is_some()).count();
-        format!("after step {ended} of {}", self.steps.len())
+        format!("after step {ended} of {}", self.steps.len()).into()
     }
 
     /// Returns the requests of later operations on the same cluster that are done.

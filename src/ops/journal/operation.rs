@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Bytes, MemberId, Severity};
+use crate::model::{Bytes, MemberId, Sentence, Severity, sentence};
 use crate::ops::event::{OperationEvent, Progress};
 use crate::ops::operations::defrag::forecast::StallForecast;
 use crate::ops::operations::member::MemberChange;
@@ -41,7 +41,7 @@ pub struct StepTime {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperationLine {
     pub at: Timestamp,
-    pub text: String,
+    pub text: Sentence,
     /// Only the line that ends a step has an outcome.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<StepOutcome>,
@@ -51,11 +51,11 @@ pub struct OperationLine {
 }
 
 impl OperationLine {
-    pub(crate) const fn new(at: Timestamp, text: String) -> Self {
+    pub(crate) const fn new(at: Timestamp, text: Sentence) -> Self {
         Self { at, text, outcome: None, severity: None }
     }
 
-    pub(crate) const fn warning(at: Timestamp, text: String) -> Self {
+    pub(crate) const fn warning(at: Timestamp, text: Sentence) -> Self {
         Self { at, text, outcome: None, severity: Some(Severity::Warning) }
     }
 
@@ -78,7 +78,7 @@ pub struct Operation<P = Plan, S = Step> {
     /// The steps are in the order in which they are done, which can differ from the plan.
     pub steps: Vec<(S, StepState)>,
     /// What the engine waits for.
-    pub waiting: Option<String>,
+    pub waiting: Option<Sentence>,
     pub progress: Progress,
     pub log: Vec<OperationLine>,
     /// Only steps that were started have a time.
@@ -172,35 +172,35 @@ impl Operation {
     }
 
     /// Returns when it would stop: `now`, or `after defragment m2`.
-    pub(crate) fn safe_point(&self) -> String {
-        let point = self.safe_point_with(|step| &step.title);
+    pub(crate) fn safe_point(&self) -> Sentence {
+        let point = self.safe_point_with(|step| step.title.clone());
         match self.current().map(|(_, step, _)| step.action.properties().safe_point) {
-            Some(SafePoint::NowWithoutFile) => format!("{point}; its partial file is removed"),
+            Some(SafePoint::NowWithoutFile) => point.with("; its partial file is removed"),
             _ => point,
         }
     }
 
     /// Returns only the time of [`Self::safe_point`], with another name for the step.
-    pub(crate) fn safe_point_with(&self, name: fn(&Step) -> &str) -> String {
+    pub(crate) fn safe_point_with(&self, name: fn(&Step) -> Sentence) -> Sentence {
         let Some((_, step, _)) = self.current() else {
             let settling = self.steps.iter().find(|(_, s)| matches!(s, StepState::Settling(..)));
-            return settling.map_or_else(|| "now".into(), |(step, _)| format!("after {}", name(step)));
+            return settling.map_or_else(|| "now".into(), |(step, _)| sentence!("after {}", name(step)));
         };
         match step.action.properties().safe_point {
             SafePoint::Now | SafePoint::NowWithoutFile => "now".into(),
             SafePoint::AfterBatch => "after this batch".into(),
             SafePoint::AfterCleanup => "after the test keys are removed".into(),
-            SafePoint::AfterStep => format!("after {}", name(step)),
+            SafePoint::AfterStep => sentence!("after {}", name(step)),
         }
     }
 
     /// Returns the notes for the result: what a compaction has freed, and the choice for the leader.
-    pub(crate) fn result_notes(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn result_notes(&self) -> impl Iterator<Item = &Sentence> {
         self.steps.iter().filter_map(|(step, state)| match state {
             StepState::Ended(_, stats)
                 if step.action.is_rolling() || step.action.kind() == StepKind::Compact =>
             {
-                stats.note.as_deref()
+                stats.note.as_ref()
             }
             _ => None,
         })
@@ -233,15 +233,15 @@ impl Operation {
     }
 
     /// Returns what the last [`OperationEvent::Reordered`] means.
-    fn describe_order(&self) -> String {
+    fn describe_order(&self) -> Sentence {
         let left = self.steps.iter().filter(|(_, s)| matches!(s, StepState::Pending | StepState::Running(_)));
-        format!("new order: {}", itertools::join(left.map(|(step, _)| &step.title), ", "))
+        sentence!("new order: {}", Sentence::join(left.map(|(step, _)| &step.title), ", "))
     }
 
     /// Returns the line of the log for the event that was applied last.
-    pub(crate) fn describe_event(&self, event: &OperationEvent) -> Option<String> {
+    pub(crate) fn describe_event(&self, event: &OperationEvent) -> Option<Sentence> {
         Some(match event {
-            OperationEvent::Waiting { reason, .. } => format!("waiting: {reason}"),
+            OperationEvent::Waiting { reason, .. } => sentence!("waiting: {}", reason),
             OperationEvent::StepStarted { step, .. } => self.steps.get(*step)?.0.title.clone(),
             OperationEvent::Reordered(_) => self.describe_order(),
             OperationEvent::LeaderMoveSent { title, .. } => title.clone(),
@@ -249,8 +249,8 @@ impl Operation {
             OperationEvent::StepEnded { step, end, stats } => {
                 step_line(&self.steps.get(*step)?.0, end, stats)
             }
-            OperationEvent::JournalFailed { reason } => format!("warning: {reason}"),
-            OperationEvent::Ended(end) => end.to_string(),
+            OperationEvent::JournalFailed { reason } => sentence!("warning: {}", reason),
+            OperationEvent::Ended(end) => end.describe(),
         })
     }
 
@@ -261,7 +261,7 @@ impl Operation {
         if matches!(event, OperationEvent::Ended(_))
             && let Some(cause) = self.nospace_cause()
         {
-            self.log.push(OperationLine::new(at, cause.to_owned()));
+            self.log.push(OperationLine::new(at, cause.into()));
         }
         self.log.push(match event {
             OperationEvent::StepStarted { at: started_at, .. } => OperationLine::new(started_at, text),

@@ -11,7 +11,7 @@ use super::history::{OperationHistory, PastStep};
 use crate::diagnose::history::defragmentations::DefragmentationHistory;
 use crate::etcd::{Connection, EtcdError};
 use crate::model::text::printable;
-use crate::model::{AlarmKind, ClusterView, ConnectionFlags, MemberId, MemberState};
+use crate::model::{AlarmKind, ClusterView, ConnectionFlags, MemberId, MemberState, Sentence, sentence};
 use crate::ops::lock::announcement::{AnnouncedState, AnnouncedStep, Announcement};
 use crate::ops::lock::value::LockValue;
 use crate::ops::lock::{advise_on_held_lock, reachable_voters, read_value};
@@ -43,9 +43,9 @@ pub enum LockStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OtherOperation {
     /// Text such as `Rolling defragmentation of prod`.
-    pub title: String,
+    pub title: Sentence,
     /// The step that was started last, such as `defragment m2`.
-    pub step: Option<String>,
+    pub step: Option<Sentence>,
     /// Text such as `alice on cp1, process 7`.
     pub by: String,
     pub since: Option<Timestamp>,
@@ -61,8 +61,8 @@ impl OtherOperation {
         let by = value.describe_process();
         match value {
             LockValue::Readable(record) => Self {
-                title: record.holder.title,
-                step: record.step,
+                title: record.title.unwrap_or(record.holder.title.into()),
+                step: record.step_title.or(record.step.map(Sentence::from)),
                 by,
                 since: Some(record.holder.since),
                 plan: Some(record.holder.plan),
@@ -128,8 +128,8 @@ impl OtherOperation {
         }
         let (past, process) = here?;
         Some(Self {
-            title: printable(&past.title).into_owned(),
-            step: past.interrupted_step().map(|(_, step)| printable(&step.title).into_owned()),
+            title: past.title.clone(),
+            step: past.interrupted_step().map(|(_, step)| step.title.clone()),
             // The text names the cluster, because another cluster with the same id shares the journal.
             by: format!("{}, {process}, for {}", printable(&past.by), printable(past.selector())),
             since: past.at,
@@ -147,7 +147,7 @@ impl OtherOperation {
     pub(in crate::ops) fn describe_with_advice(&self, flags: &ConnectionFlags) -> Refusal {
         let since = self.since.map(|at| at.strftime(", since %H:%M:%S UTC").to_string()).unwrap_or_default();
         let next = if self.has_lock { advise_on_held_lock(flags) } else { WAIT.into() };
-        Refusal::new(format!("{} by {}{since}", self.title, self.by), next)
+        Refusal::new(sentence!("{} by {}{since}", &self.title, &self.by), next)
     }
 }
 

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::model::cluster::defragmentation::{Defragmentation, DefragmentationState};
-use crate::model::{Bytes, MemberId};
+use crate::model::{Bytes, MemberId, Sentence};
 use crate::ops::journal::operation::{StepState, StepTime};
 use crate::ops::operations::defrag::forecast::{ForecastSource, StallForecast};
 use crate::ops::outcome::{StepOutcome, StepStats};
@@ -87,9 +87,9 @@ impl AnnouncedStep {
             AnnouncedState::Pending => StepState::Pending,
             AnnouncedState::Running => StepState::Running(self.started_at.unwrap_or(now)),
             AnnouncedState::Done => StepState::Ended(StepOutcome::Done, stats),
-            AnnouncedState::Missed => StepState::Ended(StepOutcome::Skipped(String::new()), stats),
+            AnnouncedState::Missed => StepState::Ended(StepOutcome::Skipped(Sentence::default()), stats),
         };
-        let step = Step::new(StepAction::Defragment { member }, String::new(), String::new());
+        let step = Step::new(StepAction::Defragment { member }, Sentence::default(), String::new());
         let estimate = duration_ms.map(Duration::from_millis);
         let forecast =
             estimate.zip(self.source).map(|(time, source)| StallForecast { time, in_use: after, source });

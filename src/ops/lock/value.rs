@@ -4,12 +4,13 @@
 use std::fmt;
 
 use jiff::Timestamp;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::announcement::Announcement;
 use crate::host::host_name;
-use crate::model::ClusterId;
 use crate::model::text::{printable, shortened};
+use crate::model::{ClusterId, Sentence};
+use crate::ops::journal::format::if_readable;
 use crate::ops::plan::{Plan, PlanId};
 
 /// A new field needs no new version, because the reader ignores it.
@@ -39,7 +40,7 @@ impl LockHolder {
             user: user.to_owned(),
             host: host_name(),
             process: std::process::id(),
-            title: plan.title.clone(),
+            title: plan.title.to_string(),
             since: Timestamp::now(),
             cluster: plan.cluster,
             plan: plan.id.clone(),
@@ -63,28 +64,54 @@ pub struct LockRecord {
     pub holder: LockHolder,
     /// The step that was started last, such as `defragment m2`.
     pub step: Option<String>,
-    #[serde(default, deserialize_with = "read_announcement")]
+    /// Another release can write values that this one does not know. The holder must stay readable then.
+    #[serde(default, deserialize_with = "if_readable")]
     pub announcement: Announcement,
-}
-
-/// Another release can announce values that this one does not know. The holder must stay readable then.
-fn read_announcement<'de, D: Deserializer<'de>>(source: D) -> Result<Announcement, D::Error> {
-    let value = serde_json::Value::deserialize(source)?;
-    Ok(Announcement::deserialize(&value).unwrap_or_default())
+    /// The title of the holder with its parts.
+    #[serde(default, rename = "title_parts", deserialize_with = "if_readable")]
+    pub title: Option<Sentence>,
+    /// `step` with its parts.
+    #[serde(default, rename = "step_parts", deserialize_with = "if_readable")]
+    pub step_title: Option<Sentence>,
 }
 
 impl LockRecord {
-    pub(crate) fn new(holder: LockHolder, step: Option<&str>, announcement: Announcement) -> Self {
-        Self { version: VERSION, holder, step: step.map(safe_text), announcement }
+    pub(crate) fn new(
+        holder: LockHolder,
+        title: &Sentence,
+        step: Option<&Sentence>,
+        announcement: Announcement,
+    ) -> Self {
+        let (title, step_title) = (Some(title.clone()), step.cloned());
+        Self {
+            version: VERSION,
+            holder,
+            step: step.map(Sentence::to_string),
+            announcement,
+            title,
+            step_title,
+        }
+        .with_safe_texts()
     }
 
-    /// Leaves out the defragmentations if the reader would refuse the value as too long.
+    fn with_safe_texts(self) -> Self {
+        Self {
+            holder: self.holder.with_safe_texts(),
+            step: self.step.as_deref().map(safe_text),
+            title: self.title.filter(is_safe),
+            step_title: self.step_title.filter(is_safe),
+            ..self
+        }
+    }
+
+    /// Leaves out the details if the reader would refuse the value as too long.
     pub(super) fn into_json(mut self) -> String {
         let json = serde_json::json!(self).to_string();
         if json.len() <= MAX_VALUE_BYTES {
             return json;
         }
         self.announcement.defragmentations.clear();
+        self.step_title = None;
         serde_json::json!(self).to_string()
     }
 }
@@ -116,9 +143,8 @@ impl LockValue {
             return Self::NewerVersion(version);
         }
         match serde_json::from_str(value) {
-            Ok(LockRecord { version: VERSION, holder, step, announcement }) => {
-                let record = LockRecord::new(holder.with_safe_texts(), step.as_deref(), announcement);
-                Self::Readable(Box::new(record))
+            Ok(record @ LockRecord { version: VERSION, .. }) => {
+                Self::Readable(Box::new(record.with_safe_texts()))
             }
             _ => Self::Foreign(shortened(&printable(value), MAX_QUOTED_CHARS)),
         }
@@ -164,6 +190,11 @@ impl fmt::Display for LockValue {
     }
 }
 
+fn is_safe(sentence: &Sentence) -> bool {
+    let text = sentence.to_string();
+    safe_text(&text) == text
+}
+
 /// A second call does not change the result.
 fn safe_text(text: &str) -> String {
     shortened(&printable(text), MAX_TEXT_CHARS)
@@ -194,11 +225,12 @@ mod tests {
     #[test]
     fn own_value_is_read_back_with_any_texts_and_any_number_of_members() {
         for text in ["\"Roll\"\n\x1b[2J".to_owned(), "\x1b\u{1f600}".repeat(9_000)] {
-            let plan = Plan { title: text.clone(), ..running_defrag().plan };
+            let plan = Plan { title: text.clone().into(), ..running_defrag().plan };
             let holder = LockHolder::of_this_process(&text, &plan);
             for (members, kept) in [(9, 9), (1_000, 0)] {
                 let step = AnnouncedStep::new(MemberId(7), AnnouncedState::Running);
-                let mut record = LockRecord::new(holder.clone(), Some(&text), Announcement::default());
+                let mut record =
+                    LockRecord::new(holder.clone(), &plan.title, Some(&plan.title), Announcement::default());
                 record.announcement.defragmentations = vec![step; members];
                 let read = LockValue::parse(&record.clone().into_json());
                 record.announcement.defragmentations.truncate(kept);
@@ -236,6 +268,19 @@ mod tests {
             let fields = format!("{:?}", LockValue::parse(&value));
             assert!(fields.contains("x1b[2J") && fields.len() < 1_500, "{fields}");
         }
+    }
+
+    #[test]
+    fn value_has_plain_texts_for_people_and_parts_for_other_dashboards() {
+        let plan = running_defrag().plan;
+        let (holder, step) = (LockHolder::of_this_process("alice", &plan), &plan.steps[0].title);
+        let json = LockRecord::new(holder, &plan.title, Some(step), Announcement::default()).into_json();
+        let mut value: serde_json::Value = serde_json::from_str(&json).unwrap();
+        assert_eq!(value["step"], step.to_string());
+        assert_eq!(value["holder"]["title"], plan.title.to_string());
+        value["title_parts"] = serde_json::json!([{ "cluster": "x".repeat(MAX_TEXT_CHARS) }]);
+        let LockValue::Readable(record) = LockValue::parse(&value.to_string()) else { panic!("{value}") };
+        assert_eq!((record.title, record.step_title.as_ref()), (None, Some(step)));
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! Compaction: removes old revisions.
 
 use crate::model::keys::revisions::format_revision;
-use crate::model::member::join_labels;
 use crate::model::units::thousands;
-use crate::model::{ClusterEvidence, ClusterId, ClusterView, MemberState, MemberView, Revision};
+use crate::model::{
+    ClusterEvidence, ClusterId, ClusterView, MemberState, MemberView, Part, Revision, sentence,
+};
 use crate::ops::call::{LostCall, new_metrics};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::outcome::StepOutcome;
@@ -23,18 +24,18 @@ impl PlanBuilder<'_> {
             KeepRevisions::From(revision) => revision,
             KeepRevisions::Last(n) => Revision(current.0.saturating_sub_unsigned(n)),
         };
-        self.plan.title = format!("Compaction of {}", self.input.cluster_name);
+        self.plan.title = sentence!("Compaction{}", self.of_cluster());
         let compacted = self.input.view.compact_revision.map_or(0, |r| r.0);
         let available = current.0.saturating_sub(compacted);
         if revision.0 <= compacted.max(0) {
             self.plan.skipped.push(match keep {
                 KeepRevisions::Last(_) if available <= 0 => "there are no old revisions".into(),
-                KeepRevisions::Last(n) => format!(
+                KeepRevisions::Last(n) => sentence!(
                     "there are only {} revisions, and {} are to be kept: keep fewer",
                     format_revision(Revision(available)),
                     thousands(n)
                 ),
-                KeepRevisions::From(_) => format!(
+                KeepRevisions::From(_) => sentence!(
                     "revision {} is already compacted: the compact revision is {}",
                     format_revision(revision),
                     format_revision(Revision(compacted))
@@ -63,13 +64,19 @@ impl PlanBuilder<'_> {
         // A member that is only unreachable from this host can be healthy.
         let mut down = self.voters();
         down.retain(|m| !m.state.is_responding() && m.state != MemberState::OutOfReach);
-        let out_of_reach = self.input.view.out_of_reach_names();
+        let out_of_reach: Vec<_> = self.input.view.out_of_reach().collect();
         if !down.is_empty() {
-            self.warn(format!("no response from {}: a member compacts when it is back", join_labels(down)));
+            self.warn(sentence!(
+                "no response from {}: a member compacts when it is back",
+                Part::members(down)
+            ));
         } else if out_of_reach.is_empty() {
             self.pass("every voter responds");
         } else {
-            self.pass(format!("every voter responds except {out_of_reach}, not reachable from this host"));
+            self.pass(sentence!(
+                "every voter responds except {}, not reachable from this host",
+                Part::members(out_of_reach)
+            ));
         }
         self.snapshot_check();
         Ok(())
@@ -92,7 +99,7 @@ pub fn remaining(past: &PastOperation, view: &ClusterView) -> Result<PlanRequest
     });
     let revision = revision.ok_or_else(|| PlanError::NothingToDo("its plan has no compaction".into()))?;
     if view.compact_revision.is_some_and(|compacted| compacted >= revision) {
-        return Err(PlanError::NothingToDo(format!(
+        return Err(PlanError::NothingToDo(sentence!(
             "revision {} is already compacted",
             format_revision(revision)
         )));
@@ -118,7 +125,7 @@ pub fn resolve(lost: &LostCall<'_>, revision: Revision) -> Option<StepOutcome> {
     if compacted >= revision {
         return Some(StepOutcome::Done);
     }
-    lost.fail_if_expired(&format!("the compact revision is still {}", format_revision(compacted)))
+    lost.fail_if_expired(format!("the compact revision is still {}", format_revision(compacted)))
 }
 
 /// Returns whether every voter has deleted the old revisions after a compaction. A call with `physical` waits
@@ -131,10 +138,8 @@ pub fn check_compacted(before: &ClusterView, now: &ClusterEvidence) -> Condition
         if !m.state.is_responding() {
             // A member that is down continues when it starts again.
             if old.state.is_responding() && m.state == MemberState::Hung {
-                let reason = format!(
-                    "{} does not respond, so it is unknown whether it is still compacting",
-                    m.label()
-                );
+                let reason =
+                    sentence!("{} does not respond, so it is unknown whether it is still compacting", m);
                 return not_yet(reason, wait_or_diagnose(now));
             }
             continue;
@@ -142,7 +147,7 @@ pub fn check_compacted(before: &ClusterView, now: &ClusterEvidence) -> Condition
         let (Some(old), Some(new)) = (new_metrics(old), &m.metrics) else { continue };
         // The counter restarts with the process, which finishes the compaction when it starts.
         if old.same_process(new) && old.compactions.is_some() && old.compactions == new.compactions {
-            return not_yet(format!("{} is still compacting", m.label()), WAIT);
+            return not_yet(sentence!("{} is still compacting", m), WAIT);
         }
     }
     Met

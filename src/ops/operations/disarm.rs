@@ -4,11 +4,10 @@ use crate::advice::cluster::advise_on_hidden;
 use crate::advice::next_step::NextStep;
 use crate::etcd::EtcdError;
 use crate::etcd::mutate::CALL_TIMEOUT;
-use crate::model::member::join_labels;
 use crate::model::units::percent;
 use crate::model::{
-    AlarmKind, Bytes, ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, MemberView, Quota,
-    Revision,
+    AlarmKind, Bytes, ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, MemberView, Part,
+    Quota, Revision, sentence,
 };
 use crate::ops::call::{CallContext, LostCall};
 use crate::ops::outcome::{StepOutcome, StepStats};
@@ -22,7 +21,7 @@ use crate::ops::plan::{PlanRequest, Step, StepAction};
 
 impl PlanBuilder<'_> {
     pub fn disarm(&mut self) -> Result<(), PlanError> {
-        self.plan.title = format!("Disarming the alarms of {}", self.input.cluster_name);
+        self.plan.title = sentence!("Disarming the alarms{}", self.of_cluster());
         if self.input.view.alarms.is_empty() {
             return Err(PlanError::NothingToDo("no alarm is raised".into()));
         }
@@ -33,7 +32,7 @@ impl PlanBuilder<'_> {
         self.disarm_steps(if is_corrupt { AlarmKind::Corrupt } else { AlarmKind::NoSpace });
         for step in self.plan.steps.clone() {
             if let Some(condition) = self.disarm_condition(&step) {
-                self.require(condition, format!("{}: possible", step.title));
+                self.require(condition, sentence!("{}: possible", &step.title));
             }
         }
         if is_corrupt {
@@ -77,9 +76,9 @@ impl PlanBuilder<'_> {
     fn disarm_step(&mut self, member: Option<MemberId>, alarm: AlarmKind) {
         let view = &self.input.view;
         let below = self.plan.options.disarm_below.unwrap_or_default();
-        let names = member.map_or(view.alarm_members(alarm), |id| view.name_of(id));
+        let names = member.map_or(view.alarm_members(alarm), |id| view.named(id).into());
         let action = StepAction::Disarm { member, alarm, below };
-        self.step(action, format!("disarm {alarm} of {names}"), view.connection.etcdctl("alarm disarm"));
+        self.step(action, sentence!("disarm {alarm} of {}", names), view.connection.etcdctl("alarm disarm"));
     }
 
     /// Disarms NOSPACE, except for hidden voters: the plan leaves their files full.
@@ -97,7 +96,7 @@ impl PlanBuilder<'_> {
         self.plan
             .skipped
             .push("the alarms of the other members: writes fail until those are disarmed".into());
-        self.plan.missing.push(format!("NOSPACE stays raised, because {}", advise_on_hidden(view)));
+        self.plan.missing.push(sentence!("NOSPACE stays raised, because {}", advise_on_hidden(view)));
     }
 
     /// Warns of members whose db size or quota is unknown: disarming NOSPACE assumes that their files are
@@ -108,18 +107,24 @@ impl PlanBuilder<'_> {
         let (responding, down): (Vec<_>, Vec<_>) = started.partition(|m| m.state.is_responding());
         let unknown: Vec<_> = responding.into_iter().filter(|m| m.quota() == Quota::Unknown).collect();
         if !down.is_empty() {
-            self.warn(format!(
-                "no response from {}, so its db is assumed to be below the quota; if it is full, it raises \
-                 the alarm again when it is back: defragment it then",
-                join_labels(down)
-            ));
+            self.warn(
+                sentence!(
+                    "no response from {}, so its db is assumed to be below the quota",
+                    Part::members(down)
+                )
+                .with_detail(
+                    "; ",
+                    "if it is full, it raises the alarm again when it is back: defragment it then",
+                ),
+            );
         }
         if !unknown.is_empty() {
-            self.warn(format!(
-                "the quota of {} is unknown (--metrics-url). Its db is assumed to be below it; if it is \
-                 not, the next write raises the alarm again",
-                join_labels(unknown)
-            ));
+            self.warn(
+                sentence!("the quota of {} is unknown (--metrics-url)", Part::members(unknown)).with_detail(
+                    ". ",
+                    "Its db is assumed to be below it; if it is not, the next write raises the alarm again",
+                ),
+            );
         }
     }
 }
@@ -224,23 +229,23 @@ fn can_disarm(
         return Met;
     };
     let in_use = m.in_use().unwrap_or(size);
-    let mut reason = format!(
+    let mut reason = sentence!(
         "the db size of {} is {size}, {} of its quota {quota}, and the alarm can only be disarmed below {}",
-        m.label(),
+        m,
         percent(size.share_of(quota)),
         percent(below)
     );
     let next = if let Some(advice) = view.advise_larger_quota(size) {
         advice
     } else if m.learner {
-        reason += "; a learner cannot be defragmented";
+        reason.push("; a learner cannot be defragmented");
         view.installation().learner_advice("promote it or remove it")
     } else if in_use.share_of(quota) < below {
         command_step(view, "defragment all members first", "defrag --auto-disarm")
     } else if may_be_in_use_stale(m) && recovery_command(view).is_none() {
         advise_on_full_quota(view, Some(command_step(view, "defragment, if you have not done so", "defrag")))
     } else {
-        reason += ": all of it is in use";
+        reason.push(": all of it is in use");
         let first =
             recovery_command(view).map(|command| NextStep::shell("remove the old revisions", command));
         advise_on_full_quota(view, first)
@@ -250,7 +255,7 @@ fn can_disarm(
 
 /// `first` frees space without deleting a key.
 pub fn advise_on_full_quota(view: &ClusterEvidence, first: Option<NextStep>) -> NextStep {
-    let last = view.quota_advice("delete keys, or raise --quota-backend-bytes");
+    let last = view.quota_advice(format!("delete keys, or raise {}", view.quota_flag_or("the quota")));
     match first {
         Some(first) => first.then(last.only_if("if that frees too little")),
         None => last,

@@ -1,8 +1,7 @@
 //! Compares the data of all voters.
 
 use crate::etcd::EtcdError;
-use crate::model::member::join_labels;
-use crate::model::{ClusterEvidence, ClusterId, MemberState};
+use crate::model::{ClusterEvidence, ClusterId, MemberState, Part, sentence};
 use crate::ops::call::CallContext;
 use crate::ops::outcome::StepStats;
 use crate::ops::plan::StepAction;
@@ -12,23 +11,24 @@ use crate::poll::hash_check::run_hash_check;
 
 impl PlanBuilder<'_> {
     pub fn hash_check(&mut self) {
-        self.plan.title = format!("Hash check of {}", self.input.cluster_name);
+        self.plan.title = sentence!("Hash check{}", self.of_cluster());
         let mut voters = self.voters();
         voters.sort_by_key(|m| m.id == self.input.view.leader);
         let (responding, down): (Vec<_>, Vec<_>) = voters.into_iter().partition(|m| m.state.is_responding());
-        let order = join_labels(responding.iter().copied());
-        self.add_consequence(format!(
-            "Compares the data of {order} at one revision, in this order, and names the member with \
-             different data. It changes nothing."
+        let order = Part::members(responding);
+        self.add_consequence(sentence!(
+            "Compares the data of {} at one revision, in this order, and names the member with \
+             different data. It changes nothing.",
+            &order
         ));
         self.add_consequence(
             "Each member reads all its keys, and clients of that member wait with their writes until it \
              has finished.",
         );
         let etcdctl = self.input.view.connection.etcdctl("endpoint hashkv --cluster");
-        self.step(StepAction::HashCheck, format!("compare {order}"), etcdctl);
+        self.step(StepAction::HashCheck, sentence!("compare {}", &order), etcdctl);
         self.require(check_before(self.plan.cluster, &self.input.view), "two voters or more respond");
-        self.plan.skipped = down.iter().map(|m| format!("{}: {}", m.label(), m.state.label())).collect();
+        self.plan.skipped = down.iter().map(|m| sentence!("{}: {}", *m, m.state.label())).collect();
     }
 }
 
@@ -36,7 +36,7 @@ impl PlanBuilder<'_> {
 /// because writes would then wait for two members.
 pub fn check_before(cluster: ClusterId, view: &ClusterEvidence) -> Condition {
     if let Some(m) = view.voters().find(|m| m.state == MemberState::Defragmenting) {
-        return not_yet(format!("{} is being defragmented", m.label()), WAIT);
+        return not_yet(sentence!("{} is being defragmented", m), WAIT);
     }
     if view.voters().filter(|m| m.state.is_responding()).count() < 2 {
         return not_yet(
@@ -50,5 +50,5 @@ pub fn check_before(cluster: ClusterId, view: &ClusterEvidence) -> Condition {
 pub async fn send(call: &CallContext<'_>) -> Result<StepStats, EtcdError> {
     let checked = run_hash_check(&call.poll.view(), call.poll, call.dialer).await;
     let hashes = checked.map_err(|error| EtcdError::Unreachable { reason: error.to_string() }.not_sent())?;
-    Ok(StepStats { note: Some(hashes.describe()), hashes: Some(hashes), ..StepStats::default() })
+    Ok(StepStats { note: Some(hashes.describe().into()), hashes: Some(hashes), ..StepStats::default() })
 }

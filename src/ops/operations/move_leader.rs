@@ -5,7 +5,7 @@ use std::time::Duration;
 use itertools::Itertools;
 
 use crate::model::units::{latency, thousands};
-use crate::model::{ClusterEvidence, ClusterId, ClusterView, MemberId, MemberView};
+use crate::model::{ClusterEvidence, ClusterId, ClusterView, MemberId, MemberView, sentence};
 use crate::ops::call::LostCall;
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
@@ -17,16 +17,15 @@ use crate::ops::plan::{PlanRequest, Step, StepAction, etcdctl_for_member};
 impl PlanBuilder<'_> {
     pub fn move_leader(&mut self, to: MemberId) {
         let view = &self.input.view;
-        let name = view.name_of(to);
-        self.plan.title = format!("Moving the leader to {name}");
-        self.plan.member_name = Some(name.clone());
+        let name = view.named(to);
+        self.plan.title = sentence!("Moving the leader to {}", &name);
         self.add_consequence("Writes wait during the election, usually 10 to 300 ms.");
         let Some(from) = view.leader else {
             self.block("no leader, so it cannot be moved", diagnose(view));
             return;
         };
         if from == to {
-            self.plan.skipped.push(format!("{name} is already the leader"));
+            self.plan.skipped.push(sentence!("{} is already the leader", &name));
             return;
         }
         self.plan.steps.push(Step::move_leader(view, from, to));
@@ -35,27 +34,32 @@ impl PlanBuilder<'_> {
             && is_much_longer(then, now)
         {
             let (now, then) = (latency(now), latency(then));
-            self.add_consequence(format!(
-                "{name} is far from the other voters: each write will wait about {then} for them, instead \
-                 of {now}."
+            self.add_consequence(sentence!(
+                "{} is far from the other voters: each write will wait about {then} for them, instead \
+                 of {now}.",
+                &name
             ));
         }
-        self.require(check_before(self.plan.cluster, view, to), format!("{name} is healthy"));
+        self.require(check_before(self.plan.cluster, view, to), sentence!("{} is healthy", &name));
         match view.member(to).and_then(|m| lag(view, m)) {
-            None => self.warn(format!("the lag of {name} is unknown")),
-            Some(..=MAX_LAG) => self.pass(format!("{name} has caught up")),
-            Some(lag) => self.warn(format!(
-                "{name} has a lag of {} entries: the leader accepts no writes until {name} has caught up, \
-                 or until the election timeout",
-                thousands(lag)
-            )),
+            None => self.warn(sentence!("the lag of {} is unknown", &name)),
+            Some(..=MAX_LAG) => self.pass(sentence!("{} has caught up", &name)),
+            Some(lag) => {
+                self.warn(sentence!("{} has a lag of {} entries", &name, thousands(lag)).with_detail(
+                    ": ",
+                    sentence!(
+                        "the leader accepts no writes until {} has caught up, or until the election timeout",
+                        &name
+                    ),
+                ))
+            }
         }
     }
 }
 
 impl Step {
     pub(in crate::ops) fn move_leader(view: &ClusterEvidence, from: MemberId, to: MemberId) -> Self {
-        let title = format!("move leader {} to {}", view.name_of(from), view.name_of(to));
+        let title = sentence!("move leader {} to {}", view.named(from), view.named(to));
         let etcdctl = etcdctl_for_member(view, from, &format!("move-leader {to}"));
         Self::new(StepAction::MoveLeader { from, to }, title, etcdctl)
     }
@@ -109,7 +113,7 @@ fn is_much_longer(round_trip: Duration, other: Duration) -> bool {
 
 pub fn remaining(view: &ClusterView, to: MemberId) -> Result<PlanRequest, PlanError> {
     if view.leader == Some(to) {
-        return Err(PlanError::NothingToDo(format!("{} is already the leader", view.name_of(to))));
+        return Err(PlanError::NothingToDo(sentence!("{} is already the leader", view.named(to))));
     }
     Ok(PlanRequest::MoveLeader { to })
 }
@@ -137,7 +141,7 @@ pub fn check_after(cluster: ClusterId, view: &ClusterEvidence, to: MemberId) -> 
 pub fn resolve(lost: &LostCall<'_>, to: MemberId) -> Option<StepOutcome> {
     match lost.now.leader? {
         leader if leader == to => Some(StepOutcome::Done),
-        leader => lost.fail_if_expired(&format!("{} is the leader", lost.now.name_of(leader))),
+        leader => lost.fail_if_expired(sentence!("{} is the leader", lost.now.named(leader))),
     }
 }
 

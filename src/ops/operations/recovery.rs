@@ -15,7 +15,7 @@ use crate::advice::next_step::{NextStep, Reader};
 use crate::etcd::EtcdError;
 use crate::model::text::shell_quoted;
 use crate::model::units::{percent, thousands};
-use crate::model::{ClusterView, MemberView};
+use crate::model::{ClusterView, MemberView, Sentence, sentence};
 use crate::ops::call::CallContext;
 use crate::ops::journal::history::PastOperation;
 use crate::ops::outcome::StepStats;
@@ -33,11 +33,13 @@ impl PlanBuilder<'_> {
             if size >= quota
                 && let Some(advice) = self.input.view.advise_larger_quota(size)
             {
-                let label = m.label();
-                self.warn(format!(
-                    "the quota of {label} is {quota}, so its db will soon be full again. Instead of this \
-                     recovery, {advice}; then disarm the alarm"
-                ));
+                self.warn(
+                    sentence!("the quota of {} is {quota}, so its db will soon be full again", m)
+                        .with_detail(
+                            ". ",
+                            sentence!("Instead of this recovery, {advice}; then disarm the alarm"),
+                        ),
+                );
             }
         }
     }
@@ -47,11 +49,10 @@ impl PlanBuilder<'_> {
         let mut sizes = quota_uses(&self.input.view, MemberView::db_size);
         let full = sizes.find(|used| used.member.learner && used.size.share_of(used.quota) >= below);
         if let Some(QuotaUse { member: m, size, quota }) = full {
-            let label = m.label();
-            self.warn(format!(
-                "{label} is a learner, cannot be defragmented, and would raise the alarm again: its db \
-                 size is {size} of its quota {quota}. Promote it, or remove it and add it again afterwards"
-            ));
+            let line =
+                sentence!("{} is a learner, cannot be defragmented, and would raise the alarm again", m);
+            let line = line.with_detail(": ", format!("its db size is {size} of its quota {quota}"));
+            self.warn(line.with_detail(". ", "Promote it, or remove it and add it again afterwards"));
         }
     }
 
@@ -59,7 +60,7 @@ impl PlanBuilder<'_> {
         if !self.input.view.has_no_space() {
             return Err(PlanError::NothingToDo("no NOSPACE alarm is raised".into()));
         }
-        self.plan.title = format!("Recovery of {} from NOSPACE", self.input.cluster_name);
+        self.plan.title = sentence!("Recovery{} from NOSPACE", self.of_cluster());
         self.plan.after_failure = OnStepFailure::Continue;
         if let Some((directory, source)) = directory.zip(self.snapshot_source()) {
             self.snapshot_step(source, directory, None, VerifyLevel::Full);
@@ -77,10 +78,12 @@ impl PlanBuilder<'_> {
             .join(" && ");
         if !self.input.view.voters().any(MemberView::is_hidden) {
             let action = StepAction::TestWrite { key };
-            self.step(action, "test that writes work".into(), etcdctl);
+            self.step(action, "test that writes work", etcdctl);
         } else if self.plan.missing.is_empty() {
             let advice = advise_on_hidden(&self.input.view);
-            self.plan.skipped.push(format!("the test write: other members may still be full, and {advice}"));
+            self.plan
+                .skipped
+                .push(sentence!("the test write: other members may still be full, and {}", advice));
         }
         let reason = if self.compacts() {
             COMPACTION_IS_FINAL
@@ -94,7 +97,8 @@ impl PlanBuilder<'_> {
             "{first} one member at a time, and disarms the alarm when every db is below {} of its quota.",
             percent(below)
         ));
-        let raise = self.input.view.quota_advice("raise --quota-backend-bytes");
+        let raise =
+            self.input.view.quota_advice(format!("raise {}", self.input.view.quota_flag_or("the quota")));
         self.add_consequence(format!(
             "Afterwards find out what fills the database. If the data is needed, {raise}. \
              etcd suggests at most 8 GiB."
@@ -117,11 +121,11 @@ impl PlanBuilder<'_> {
         let found = full.or_else(|| first_above(view, MemberView::in_use, MAX_IN_USE));
         let Some(QuotaUse { member: m, size: in_use, quota }) = found else { return };
         let share = percent(in_use.share_of(quota));
-        let line = format!("{in_use} ({share}) of {}'s quota {quota} are in use", m.label());
+        let line = sentence!("{in_use} ({share}) of {}'s quota {quota} are in use", m);
         if self.compacts() {
             if is_full {
                 let hint = "The compaction frees the old revisions among them; the rest are keys";
-                self.pass(format!("{line}. {hint}"));
+                self.pass(sentence!("{}. {hint}", &line));
             }
             return;
         }
@@ -137,14 +141,16 @@ impl PlanBuilder<'_> {
             _ => format!("the plan keeps all revisions (up to {})", thousands(keep)),
         };
         if may_be_in_use_stale(m) {
-            self.warn(format!(
-                "{line}. That value may be from before the last compaction, so the defragmentation may \
-                 free enough. If not: {advice}"
-            ));
+            let doubt =
+                "That value may be from before the last compaction, so the defragmentation may free enough";
+            self.warn(Sentence::from(&line).with_detail(". ", doubt).with_detail(". If not: ", advice));
         } else if is_full {
-            self.block(format!("{line}, and {reason}, so it would free nothing"), next);
+            self.block(sentence!("{}, and {reason}, so it would free nothing", &line), next);
         } else {
-            self.warn(format!("the db will soon be full again: {line}, and {reason}; {advice}"));
+            self.warn(
+                sentence!("the db will soon be full again: {}, and {reason}", &line)
+                    .with_detail("; ", advice),
+            );
         }
     }
 }
@@ -216,8 +222,8 @@ mod tests {
     fn corrupt_is_disarmed_first_and_nospace_stays_until_recovery() {
         let both = with_alarms(healthy(3), &[AlarmKind::NoSpace, AlarmKind::Corrupt]);
         let disarm = plan_for(&PlanRequest::Disarm, &both);
-        let alarms: Vec<_> = disarm.steps.iter().map(|s| s.title.as_str()).collect();
-        assert_eq!((alarms, disarm.blocking_checks().count()), (vec!["disarm CORRUPT of m1"], 0));
+        let alarms: Vec<_> = disarm.steps.iter().map(|s| s.title.to_string()).collect();
+        assert_eq!((alarms, disarm.blocking_checks().count()), (vec!["disarm CORRUPT of m1".to_owned()], 0));
         assert!(disarm.skipped.iter().any(|s| s.starts_with("NOSPACE")), "{:?}", disarm.skipped);
         let refused = plan_for(&RECOVER, &both);
         assert!(refused.blocking_checks().any(|b| b.contains("; disarm CORRUPT")), "{:?}", refused.checks);
@@ -303,7 +309,7 @@ mod tests {
                 &PlanRequest::RecoverNoSpace { directory: None, keep, move_leader: None },
                 &full(revisions),
             );
-            plan.blocking_checks().next().map(str::to_owned)
+            plan.blocking_checks().next().map(ToString::to_string)
         };
         for (revisions, advice) in [
             (60, "revision: etcdtop recover nospace; if that frees too little, delete keys"),

@@ -15,14 +15,16 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::Finding;
 use crate::diagnose::history::defragmentations::DefragmentationHistory;
 use crate::etcd::EtcdError;
-use crate::model::{ClusterEvidence, ClusterId, MemberId, MemberState, MemberView};
+use crate::model::{ClusterEvidence, ClusterId, MemberId, MemberState, MemberView, Part, Sentence, sentence};
 use crate::ops::table::StepKind;
+use crate::poll::PlanProbes;
 use crate::snapshot::{DirectoryError, DirectorySpace};
 
 /// Everything that the checks of a plan use, at one time.
 #[derive(Clone, Debug, Default)]
 pub struct PlanInput {
     pub view: Arc<ClusterEvidence>,
+    pub probes: PlanProbes,
     /// The name that must be typed to confirm a dangerous plan.
     pub cluster_name: String,
     /// See [`Plan::endpoints`].
@@ -63,7 +65,7 @@ impl PlanInput {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PlanError {
     #[error("{0}")]
-    NothingToDo(String),
+    NothingToDo(Sentence),
     #[error("{0}")]
     Impossible(Refusal),
     /// The member that was asked did not respond.
@@ -142,14 +144,7 @@ impl<'a> PlanBuilder<'a> {
             cluster,
             cluster_name: input.cluster_name.clone(),
             endpoints: input.endpoints.clone(),
-            title: String::new(),
-            member_name: None,
-            full_names: input
-                .view
-                .members
-                .iter()
-                .filter_map(|m| Some((m.short_name.clone()?, m.full_label())))
-                .collect(),
+            title: Sentence::default(),
             consequences: Vec::new(),
             steps: Vec::new(),
             instructions: Vec::new(),
@@ -186,7 +181,10 @@ impl<'a> PlanBuilder<'a> {
         match self.input.own_operation.as_ref().or(other_operation) {
             Some(running) => {
                 self.plan.is_locked_out = true;
-                self.block(format!("another operation is running: {}", running.reason), running.next.clone());
+                self.block(
+                    sentence!("another operation is running: {}", &running.reason),
+                    running.next.clone(),
+                );
             }
             None if !needs_lock => {}
             None if knows_all_hosts => self.pass("no other operation is running"),
@@ -195,29 +193,34 @@ impl<'a> PlanBuilder<'a> {
         self.plan
     }
 
-    pub fn pass(&mut self, line: impl Into<String>) {
+    /// Returns the cluster as a part of a title.
+    pub fn of_cluster(&self) -> Part {
+        Part::Cluster(self.input.cluster_name.clone())
+    }
+
+    pub fn pass(&mut self, line: impl Into<Sentence>) {
         self.plan.checks.push(PreflightCheck::new(CheckResult::Pass, line));
     }
 
-    pub fn warn(&mut self, line: impl Into<String>) {
+    pub fn warn(&mut self, line: impl Into<Sentence>) {
         self.plan.checks.push(PreflightCheck::new(CheckResult::Warn, line));
     }
 
     /// `next` tells the user how to get further.
-    pub fn block(&mut self, reason: impl Into<String>, next: impl Into<NextStep>) {
+    pub fn block(&mut self, reason: impl Into<Sentence>, next: impl Into<NextStep>) {
         let next = next.into().with_flags(&self.input.view.connection);
         self.plan.checks.push(PreflightCheck::from_refusal(Refusal::new(reason, next)));
     }
 
-    pub fn block_or_warn(&mut self, blocks: bool, reason: String, next: NextStep) {
+    pub fn block_or_warn(&mut self, blocks: bool, reason: impl Into<Sentence>, next: NextStep) {
         if blocks {
             self.block(reason, next);
         } else {
-            self.warn(Refusal::new(reason, next).to_string());
+            self.warn(Refusal::new(reason, next).line());
         }
     }
 
-    pub fn require(&mut self, condition: Condition, pass_line: impl Into<String>) {
+    pub fn require(&mut self, condition: Condition, pass_line: impl Into<Sentence>) {
         match condition {
             Condition::Met => self.pass(pass_line),
             Condition::NotYet(refusal) | Condition::Failed(refusal) => {
@@ -226,12 +229,12 @@ impl<'a> PlanBuilder<'a> {
         }
     }
 
-    pub fn add_consequence(&mut self, consequence: impl Into<String>) {
+    pub fn add_consequence(&mut self, consequence: impl Into<Sentence>) {
         self.plan.consequences.push(consequence.into());
     }
 
-    pub fn step(&mut self, action: StepAction, title: String, etcdctl: String) {
-        self.plan.steps.push(Step::new(action, title, etcdctl));
+    pub fn step(&mut self, action: StepAction, title: impl Into<Sentence>, etcdctl: String) {
+        self.plan.steps.push(Step::new(action, title.into(), etcdctl));
     }
 
     pub fn compacts(&self) -> bool {

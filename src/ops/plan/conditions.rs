@@ -3,12 +3,13 @@
 
 use std::fmt;
 
-use crate::advice::next_step::{Means, NextStep, Reader};
-use crate::model::text::printable;
+use itertools::Itertools;
+
+use crate::advice::next_step::{Means, NextStep, Reader, StepRow};
 use crate::model::units::thousands;
 use crate::model::{
     AlarmKind, ClusterEvidence, ClusterId, ClusterView, Conflict, ConnectionFlags, MemberId, MemberState,
-    MemberView,
+    MemberView, Part, Sentence, sentence,
 };
 use crate::poll::SAME_MOMENT;
 use Condition::{Failed, Met, NotYet};
@@ -16,21 +17,25 @@ use Condition::{Failed, Met, NotYet};
 pub use crate::model::member::MAX_LAG;
 
 /// The reason why a plan or a step cannot start, and what the user can do about it.
-///
-/// [`Display`](fmt::Display) writes all of it in one line, for JSON and the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    pub reason: String,
+    pub reason: Sentence,
     pub next: NextStep,
 }
 
 impl Refusal {
     /// The commands of `next` must be complete: see [`NextStep::with_flags`].
-    pub fn new(reason: impl Into<String>, next: impl Into<NextStep>) -> Self {
+    pub fn new(reason: impl Into<Sentence>, next: impl Into<NextStep>) -> Self {
         let next = next.into();
         #[cfg(test)]
         tests::assert_printable(&next);
         Self { reason: reason.into(), next }
+    }
+
+    /// Returns all of it in one line, for JSON and the journal.
+    pub fn line(&self) -> Sentence {
+        let next = self.next.print(Reader::Shell, &ConnectionFlags::unknown());
+        if next.is_empty() { self.reason.clone() } else { self.reason.clone().with_detail("; ", next) }
     }
 
     fn is_one_line(&self) -> bool {
@@ -41,21 +46,18 @@ impl Refusal {
     }
 
     /// Returns the reason. A single step without a command is in the same line.
-    pub fn first_line(&self) -> String {
-        if self.is_one_line() { self.to_string() } else { self.reason.clone() }
+    pub fn first_line(&self) -> Sentence {
+        if self.is_one_line() { self.line() } else { self.reason.clone() }
     }
 
-    /// Returns the escaped lines that follow [`Self::first_line`].
-    pub fn step_lines(&self) -> Vec<String> {
-        if self.is_one_line() {
-            return Vec::new();
-        }
-        self.next.lines(&ConnectionFlags::unknown()).iter().map(|line| printable(line).into_owned()).collect()
+    /// Returns the rows that follow [`Self::first_line`].
+    pub fn step_rows(&self) -> Vec<StepRow> {
+        if self.is_one_line() { Vec::new() } else { self.next.rows(&ConnectionFlags::unknown()) }
     }
 }
 
 /// For a message that is complete in one line.
-impl<T: Into<String>> From<T> for Refusal {
+impl<T: Into<Sentence>> From<T> for Refusal {
     fn from(line: T) -> Self {
         Self::new(line, NextStep::default())
     }
@@ -63,17 +65,7 @@ impl<T: Into<String>> From<T> for Refusal {
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let next = self.next.print(Reader::Shell, &ConnectionFlags::unknown());
-        let separator = if next.is_empty() {
-            ""
-        } else if next.starts_with(char::is_uppercase) {
-            ". "
-        } else if self.reason.contains(": ") {
-            "; "
-        } else {
-            ": "
-        };
-        write!(f, "{}{separator}{next}", self.reason)
+        self.line().fmt(f)
     }
 }
 
@@ -88,18 +80,18 @@ pub enum Condition {
     Failed(Refusal),
 }
 
-pub(in crate::ops) fn not_yet(reason: impl Into<String>, next: impl Into<NextStep>) -> Condition {
+pub(in crate::ops) fn not_yet(reason: impl Into<Sentence>, next: impl Into<NextStep>) -> Condition {
     NotYet(Refusal::new(reason, next))
 }
 
-pub(in crate::ops) fn failed(reason: impl Into<String>, next: impl Into<NextStep>) -> Condition {
+pub(in crate::ops) fn failed(reason: impl Into<Sentence>, next: impl Into<NextStep>) -> Condition {
     Failed(Refusal::new(reason, next))
 }
 
 pub const WAIT: &str = "wait until it has finished";
 
 /// Returns a step with a command of etcdtop for this cluster.
-pub(crate) fn command_step(view: &ClusterEvidence, text: impl Into<String>, arguments: &str) -> NextStep {
+pub(crate) fn command_step(view: &ClusterEvidence, text: impl Into<Sentence>, arguments: &str) -> NextStep {
     NextStep::shell(text, view.connection.etcdtop(arguments))
 }
 
@@ -151,14 +143,13 @@ pub(crate) fn compare_hashes(view: &ClusterEvidence) -> NextStep {
 }
 
 pub(in crate::ops) fn no_corrupt(view: &ClusterEvidence) -> Condition {
-    let raisers = view.alarm_members(AlarmKind::Corrupt);
-    if raisers.is_empty() {
+    if !is_raised(view, None, AlarmKind::Corrupt) {
         return Met;
     }
     let next = compare_hashes(view)
         .then("if the data differs, follow the steps that it prints")
         .then("disarm CORRUPT");
-    failed(format!("CORRUPT raised by {raisers}"), next)
+    failed(sentence!("CORRUPT raised by {}", view.alarm_members(AlarmKind::Corrupt)), next)
 }
 
 /// Returns whether there is a leader and every voter is healthy.
@@ -178,13 +169,16 @@ pub fn is_steady(view: &ClusterEvidence) -> Condition {
 /// Then the member is compared with the others of which the `Status` is equally old: a quorum knows what is
 /// committed, so one of them is ahead of a member that has a lag.
 pub fn lag(view: &ClusterEvidence, m: &MemberView) -> Option<u64> {
+    find_lag(view, m, false)
+}
+
+/// Works like [`lag`]. `hears_leader` says that the member gets the heartbeats of a hidden leader.
+pub(super) fn find_lag(view: &ClusterEvidence, m: &MemberView, hears_leader: bool) -> Option<u64> {
     if m.lag.is_some() {
         return m.lag;
     }
     let at = m.status_time()?;
     let applied = m.status.as_ref()?.raft_applied_index;
-    // A follower learns from each heartbeat what is committed.
-    let hears_leader = view.voters().any(|o| o.id == view.leader && view.of(o).is_confirmed);
     // A member can be compared with itself only if it knows what is committed.
     let comparable = view
         .responding()
@@ -206,24 +200,25 @@ pub(in crate::ops) fn has_caught_up(view: &ClusterEvidence, m: &MemberView) -> b
 }
 
 pub(in crate::ops) fn is_healthy(view: &ClusterEvidence, m: &MemberView) -> Condition {
-    let detail = m.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
+    // A detail can change with each poll, such as the time since the last response.
+    let detail = m.detail.as_ref().map(|d| sentence!(": {}", Part::Value(d.to_string()))).unwrap_or_default();
     match m.state {
         MemberState::Ok | MemberState::Slow => Met,
-        MemberState::Unstarted => failed(format!("{} has never joined", m.label()), "start it or remove it"),
+        MemberState::Unstarted => failed(sentence!("{} has never joined", m), "start it or remove it"),
         // The API server is often back within seconds.
         MemberState::OutOfReach if m.is_in_pod() => {
-            let next = m.remedy.as_ref().map_or_else(|| WAIT.to_owned(), ToString::to_string);
-            not_yet(format!("the health of {} is unknown{detail}", m.label()), next)
+            let next = m.remedy_advice().map_or_else(|| WAIT.to_owned(), |next| next.to_string());
+            not_yet(sentence!("the health of {} is unknown{}", m, detail), next)
         }
         MemberState::OutOfReach if m.is_password_withheld => failed(
-            format!("the password was not sent to {} over plain http, so its health is unknown", m.label()),
+            sentence!("the password was not sent to {} over plain http, so its health is unknown", m),
             "if you trust the network, name its URL with http:// in --endpoints",
         ),
         MemberState::OutOfReach => failed(
-            format!("{} is not reachable from this host, so its health is unknown", m.label()),
+            sentence!("{} is not reachable from this host, so its health is unknown", m),
             "add its tunnel or another URL to --endpoints",
         ),
-        _ => not_yet(format!("{}{detail}", m.describe_state()), wait_or_diagnose(view)),
+        _ => not_yet(sentence!("{}{}", m.describe_state(), detail), wait_or_diagnose(view)),
     }
 }
 
@@ -231,14 +226,13 @@ pub(in crate::ops) fn is_healthy(view: &ClusterEvidence, m: &MemberView) -> Cond
 pub(in crate::ops) fn check_member(view: &ClusterEvidence, m: &MemberView) -> Condition {
     let caught_up = match lag(view, m) {
         Some(lag) if lag > MAX_LAG => not_yet(
-            format!("the lag of {} is {} entries", m.label(), thousands(lag)),
+            sentence!("the lag of {} is {} entries", m, Part::Value(thousands(lag))),
             "wait until it has caught up",
         ),
         Some(_) => Met,
-        None => not_yet(
-            format!("the lag of {} is unknown", m.label()),
-            "wait until it and the leader respond in time",
-        ),
+        None => {
+            not_yet(sentence!("the lag of {} is unknown", m), "wait until it and the leader respond in time")
+        }
     };
     all([is_healthy(view, m), caught_up])
 }
@@ -247,7 +241,7 @@ pub(in crate::ops) fn voter(view: &ClusterEvidence, id: MemberId) -> Result<&Mem
     match view.member(id) {
         Some(m) if m.is_voter() => Ok(m),
         Some(m) if m.learner => Err(failed(
-            format!("{} is a learner and does not support this call", m.label()),
+            sentence!("{} is a learner and does not support this call", m),
             view.installation().by_owner("promote it, or choose a voter", "choose a voter"),
         )),
         _ => Err(Failed(removed(view, id))),
@@ -279,16 +273,17 @@ mod tests {
         let look = NextStep::shell("look", "ls /");
         for (next, lines, stored) in [
             (NextStep::default(), &["why"][..], "why"),
-            ("wait".into(), &["why: wait"], "why: wait"),
-            (look.clone(), &["why", "  1. Look:", "       ls /"], "why: look: ls /"),
+            ("wait".into(), &["why; wait"], "why; wait"),
+            (look.clone(), &["why", "  1. Look:", "       ls /"], "why; look: ls /"),
             (
                 look.after("wait"),
                 &["why", "  1. Wait.", "  2. Look:", "       ls /"],
-                "why: wait; look: ls /",
+                "why; wait; look: ls /",
             ),
         ] {
             let refusal = Refusal::new("why", next);
-            assert_eq!([vec![refusal.first_line()], refusal.step_lines()].concat(), lines);
+            assert_eq!(refusal.first_line(), lines[0]);
+            assert_eq!(refusal.step_rows().iter().map(ToString::to_string).collect_vec(), lines[1..]);
             assert_eq!(refusal.to_string(), stored);
         }
     }

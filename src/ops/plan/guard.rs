@@ -6,6 +6,7 @@ use thiserror::Error;
 use super::Plan;
 use super::conditions::Refusal;
 use crate::etcd::Permit;
+use crate::model::Sentence;
 
 /// Whether the settings allow changes to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +24,7 @@ pub enum ConfirmError {
     #[error("{0}")]
     Blocked(Refusal),
     #[error("nothing to do: {0}")]
-    NothingToDo(String),
+    NothingToDo(Sentence),
     #[error("type {0:?} to confirm")]
     NotConfirmed(String),
 }
@@ -57,7 +58,7 @@ pub fn refusal(plan: &Plan, mode: &AccessMode) -> Option<ConfirmError> {
     if let Some(refusal) = plan.refusal() {
         return Some(ConfirmError::Blocked(refusal));
     }
-    plan.steps.is_empty().then(|| ConfirmError::NothingToDo(plan.skipped.join("; ")))
+    plan.steps.is_empty().then(|| ConfirmError::NothingToDo(Sentence::join(&plan.skipped, "; ")))
 }
 
 /// Confirms a plan. `typed` is the name that the user typed, if the plan requires one.

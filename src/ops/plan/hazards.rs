@@ -20,9 +20,10 @@ use crate::diagnose::repair::advise_on_learner;
 use crate::diagnose::{Finding, Hazard, MemberKey};
 use crate::model::cluster::verdict::conflict_line;
 use crate::model::log::Cause;
-use crate::model::member::join_labels;
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterEvidence, ClusterView, Conflict, MemberId, MemberView, Severity};
+use crate::model::{
+    ClusterEvidence, ClusterView, Conflict, MemberId, MemberView, Part, Sentence, Severity, sentence,
+};
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::member::checks::{listed, may_be_healthy_voter, member_at};
 use crate::ops::operations::move_leader::move_to_best_voter;
@@ -132,20 +133,14 @@ fn find_in_view(view: &ClusterEvidence, different_data: &[MemberId]) -> Vec<Foun
         if different_data.contains(&id)
             || view.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
         {
-            let reason = format!("{} has different data than the majority", m.label());
+            let reason = sentence!("{} has different data than the majority", m);
             add(Hazard::DifferentData, m.id, Refusal::new(reason, advise_repair(view, m, different_data)));
         } else if view.has_different_data(m) && !has_hash_result {
-            let reason = format!("CORRUPT says that {} has different data", m.label());
+            let reason = sentence!("CORRUPT says that {} has different data", m);
             // A hash check compares only the voters.
             let next =
                 if m.learner { advise_repair(view, m, different_data) } else { advise_hash_check(view) };
             add(Hazard::DifferentData, m.id, Refusal::new(reason, next));
-        }
-        if view.closed_peer_urls.contains(&id) {
-            let reason = format!("{} does not listen at its peer URL, so it counts as down", m.label());
-            let change = view.installation().by_owner("that URL in --listen-peer-urls", "that address");
-            let next = format!("restart it with {change}, or run this on a host that reaches all peer URLs");
-            add(Hazard::ClosedPeerUrl, m.id, Refusal::new(reason, next));
         }
     }
     let without_majority = Conflict::RevisionsDiffer { member: None };
@@ -166,6 +161,19 @@ fn find_in_view(view: &ClusterEvidence, different_data: &[MemberId]) -> Vec<Foun
     }
     if let Some(change) = view.alarming_change() {
         add(Hazard::LostData, None, Refusal::new(change.describe(), diagnose(view)));
+    }
+    found
+}
+
+/// The table lets this hazard block only through the quorum of a plan, so the engine does not probe.
+fn find_closed_peer_urls(input: &PlanInput) -> Vec<FoundHazard> {
+    let mut found = Vec::new();
+    for m in input.probes.closed_peer_urls.iter().filter_map(|id| listed(&input.view, *id)) {
+        let reason = sentence!("{} does not listen at its peer URL, so it counts as down", m);
+        let change = input.view.installation().by_owner("that URL in --listen-peer-urls", "that address");
+        let next = format!("restart it with {change}, or run this on a host that reaches all peer URLs");
+        let refusal = Refusal::new(reason, next);
+        found.push(FoundHazard { hazard: Hazard::ClosedPeerUrl, member: m.id, refusal, is_lasting: true });
     }
     found
 }
@@ -193,7 +201,8 @@ fn advise_repair(view: &ClusterEvidence, m: &MemberView, different_data: &[Membe
 }
 
 fn find(input: &PlanInput) -> Vec<FoundHazard> {
-    let mut found = find_in_view(&input.view, &input.different_data);
+    let mut found = find_closed_peer_urls(input);
+    found.extend(find_in_view(&input.view, &input.different_data));
     for f in input.findings.iter().flat_map(Finding::parts) {
         let Some(hazard) = Hazard::of(f) else { continue };
         let is_lasting = f.life.is_lasting();
@@ -204,7 +213,7 @@ fn find(input: &PlanInput) -> Vec<FoundHazard> {
         }
         let refusal = match f.life.ended_at() {
             Some(at) => Refusal::new(
-                format!("{}, until {} ago", f.line(), age(time_between(at, input.view.at))),
+                sentence!("{}, until {} ago", f.line(), age(time_between(at, input.view.at))),
                 "continue only if its cause is gone",
             ),
             None => Refusal::new(f.line(), f.next.clone().with_flags(&input.view.connection)),
@@ -287,15 +296,16 @@ impl FoundHazard {
     /// Returns the worst response of all steps, until a step has ended the hazard.
     fn response_of_plan<'a>(
         &self,
-        view: &ClusterEvidence,
+        input: &PlanInput,
         steps: impl Iterator<Item = &'a StepAction>,
     ) -> Response {
+        let view = &input.view;
         let mut leader = view.leader;
         let mut worst = Response::Ignore;
         for action in steps {
             let Some((column, own)) = classify(action, view, leader) else { continue };
             worst = worst.max(match self.response(column, &own) {
-                Response::Quorum if can_spare(view, &own) => Response::Warn,
+                Response::Quorum if can_spare(input, &own) => Response::Warn,
                 response => response,
             });
             let is_own = self.member.is_some() && self.member == action.member();
@@ -310,8 +320,8 @@ impl FoundHazard {
 }
 
 /// A member that is already down costs no vote. One with a lag, or with an unknown lag, still votes.
-fn can_spare(view: &ClusterEvidence, own: &[MemberId]) -> bool {
-    let voters = view.voters().filter(|m| m.id.is_some_and(|id| !view.closed_peer_urls.contains(&id)));
+fn can_spare(PlanInput { view, probes, .. }: &PlanInput, own: &[MemberId]) -> bool {
+    let voters = view.voters().filter(|m| m.id.is_some_and(|id| !probes.closed_peer_urls.contains(&id)));
     let (spared, others): (Vec<_>, Vec<_>) = voters.partition(|m| m.id.is_some_and(|id| own.contains(&id)));
     let healthy = others.into_iter().filter(|m| check_member(view, m) == Condition::Met).count();
     !spared.into_iter().any(may_be_healthy_voter) || Some(healthy) >= view.quorum()
@@ -320,8 +330,8 @@ fn can_spare(view: &ClusterEvidence, own: &[MemberId]) -> bool {
 impl PlanBuilder<'_> {
     pub(in crate::ops) fn hazard_checks(&mut self) {
         for found in find(self.input) {
-            let line = found.refusal.to_string();
-            match found.response_of_plan(&self.input.view, self.plan.steps.iter().map(|step| &step.action)) {
+            let line = found.refusal.line();
+            match found.response_of_plan(self.input, self.plan.steps.iter().map(|step| &step.action)) {
                 Response::Ignore => {}
                 // The condition of a step, or the same finding for another member, has said the same.
                 _ if self.plan.checks.iter().any(|check| check.line == line) => {}
@@ -349,13 +359,13 @@ impl PlanBuilder<'_> {
             .collect_vec();
         let members = match needed.as_slice() {
             [] => return,
-            [only] => only.label(),
-            _ => format!("one of {}", join_labels(needed)),
+            [only] => Sentence::from(*only),
+            _ => sentence!("one of {}", Part::members(needed)),
         };
-        self.warn(format!(
-            "this plan can interrupt etcdtop's connection: your API server uses {members}. To avoid that, \
-             run etcdtop as root on a control-plane host"
-        ));
+        self.warn(
+            sentence!("this plan can interrupt etcdtop's connection: your API server uses {}", members)
+                .with_detail(". ", "To avoid that, run etcdtop as root on a control-plane host"),
+        );
     }
 }
 

@@ -143,7 +143,7 @@ impl EndpointState {
                 let is_waiting = error == EtcdError::Kubectl(KubectlError::NoResponse);
                 self.silent_for = error.silent_for().or(is_waiting.then_some(Duration::ZERO));
                 self.enter(error.state(), Some(UntrustedText::new(error.to_string())), at);
-                self.row.set_remedy(error.remedy());
+                self.row.set_remedy(error.without_remedy(), error.remedy());
                 self.row.is_password_withheld = error == EtcdError::PasswordWithheld;
             }
             ReportBody::Members(Ok(members)) => {
@@ -309,7 +309,7 @@ impl EndpointState {
             self.row.since = at;
         }
         self.row.detail = detail;
-        self.row.set_remedy(&[]);
+        self.row.set_remedy(None, &[]);
         self.row.is_password_withheld = false;
     }
 }

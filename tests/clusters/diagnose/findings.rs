@@ -7,6 +7,7 @@ use std::time::Duration;
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client};
 use etcdtop::advice::next_step::Action;
 use etcdtop::diagnose::Finding;
+use etcdtop::model::Sentence;
 use etcdtop::model::cluster::hashes::HashCheckResult;
 use etcdtop::model::{Bytes, MemberState, Severity};
 use etcdtop::poll::hash_check::run_hash_check;
@@ -120,8 +121,10 @@ async fn full_quota_and_failed_requests_are_found() {
     while put_unless_full(&mut kv, "more", &value).await.is_some() {}
     let alarm = diagnosis_watch.wait_for_finding("alarm_nospace", |_| true).await;
     assert_eq!((alarm.severity, alarm.next.action()), (Severity::Critical, Some(&Action::Recover)));
-    let has_failed_puts =
-        |line: &String| line.starts_with("explains: ") && line.contains("KV/Put calls fail");
+    let has_failed_puts = |line: &Sentence| {
+        let line = line.to_string();
+        line.starts_with("explains: ") && line.contains("KV/Put calls fail")
+    };
     diagnosis_watch.wait_for_finding("alarm_nospace", |f| f.evidence.iter().any(has_failed_puts)).await;
 }
 
@@ -157,7 +160,10 @@ async fn corrupt_alarm_is_critical() {
     };
     client.alarm(AlarmAction::Activate, AlarmType::Corrupt, options_for_m3()).await.unwrap();
     let alarm = diagnosis_watch.wait_for_finding("alarm_corrupt", |_| true).await;
-    assert!(alarm.line().contains("m3") && alarm.next.to_string().contains("different data"), "{alarm:?}");
+    assert!(
+        alarm.line().to_string().contains("m3") && alarm.next.to_string().contains("different data"),
+        "{alarm:?}"
+    );
     // The data of the members is the same, so the alarm is the only critical finding. After the hash check, it can be disarmed.
     let output = run_blocking(&[
         "diagnose",
@@ -300,7 +306,7 @@ async fn slow_disk_is_found_before_its_member_fails() {
     // The real disk may be slow for the followers, too.
     let words = format!("on {leader}; it is the leader");
     let is_about_leader = |f: &Finding| {
-        f.severity >= Severity::Warning && f.line().contains(&words) && f.next.action().is_some()
+        f.severity >= Severity::Warning && f.line().to_string().contains(&words) && f.next.action().is_some()
     };
     let slow = diagnosis_watch.wait_for_finding("fsync", is_about_leader).await;
     let mut followers = view.members.iter().filter(|m| m.id != view.leader);
@@ -331,7 +337,9 @@ async fn cut_peer_connection_is_found() {
     }
     let [leader, follower] = pair.map(|member| &cluster.members()[member].name);
     let names_both = |f: &Finding| {
-        f.severity == Severity::Warning && f.line().contains(leader) && f.line().contains(follower)
+        f.severity == Severity::Warning
+            && f.line().to_string().contains(leader)
+            && f.line().to_string().contains(follower)
     };
     // The follower loses its leader, and the failed messages are the evidence.
     diagnosis_watch
@@ -348,7 +356,7 @@ async fn learner_and_mixed_versions_are_found() {
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
     let learner = Learner::join(&cluster);
-    let finding = diagnosis_watch.wait_for_finding("learner", |f| f.line().contains("m4")).await;
+    let finding = diagnosis_watch.wait_for_finding("learner", |f| f.line().to_string().contains("m4")).await;
     assert_eq!(finding.severity, Severity::Note);
     // A learner does not support HashKV, so only the voters are compared.
     let view = diagnosis_watch.wait_healthy().await;
@@ -363,7 +371,10 @@ async fn learner_and_mixed_versions_are_found() {
     assert!(removed.contains("removed"), "{removed}");
     cluster.restart_as(1, binaries("3.6")).unwrap();
     let mixed = diagnosis_watch.wait_for_finding("versions_differ", |_| true).await;
-    assert!(mixed.line().contains("3.5.") && mixed.line().contains("3.6."), "{mixed:?}");
+    assert!(
+        mixed.line().to_string().contains("3.5.") && mixed.line().to_string().contains("3.6."),
+        "{mixed:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -383,9 +394,9 @@ async fn expiring_certificate_is_found_until_it_is_renewed() {
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     let soon = diagnosis_watch.wait_for_finding("certificate_expires", |_| true).await;
     assert_eq!(soon.severity, Severity::Critical, "{soon:?}");
-    assert!(soon.line().contains("expires in 4 d"), "{soon:?}");
+    assert!(soon.line().to_string().contains("expires in 4 d"), "{soon:?}");
     diagnosis_watch.wait_for_finding("voter_count", |f| f.severity == Severity::Note).await;
-    diagnosis_watch.wait_for_finding("quota_setting", |f| f.line().contains("no quota")).await;
+    diagnosis_watch.wait_for_finding("quota_setting", |f| f.line().to_string().contains("no quota")).await;
     // etcd uses the new certificate for new connections, and the existing connection of the poller stays open.
     let renewed = certs.issue("renewed", &["localhost", "127.0.0.1"], 2099);
     std::fs::rename(renewed.key, pair.key).unwrap();

@@ -89,7 +89,9 @@ async fn hung_and_restarted_member_has_true_values_or_none() {
 
     cluster.suspend(follower).unwrap();
     watch
-        .wait_for_finding("member_not_serving", |f| f.line().contains(&format!("m{} is hung", follower + 1)))
+        .wait_for_finding("member_not_serving", |f| {
+            f.line().to_string().contains(&format!("m{} is hung", follower + 1))
+        })
         .await;
     for signal in ["lag", "response_time", "writes", "db_size"] {
         assert_eq!(
@@ -197,7 +199,10 @@ async fn burst_ends_and_its_values_agree_with_prometheus_and_etcdctl() {
         })
         .await;
     let ended = about_reads(&watch.ended).unwrap();
-    assert!(ended.line().starts_with("clients read up to ") && ended.next.steps().is_empty(), "{ended:?}");
+    assert!(
+        ended.line().to_string().starts_with("clients read up to ") && ended.next.steps().is_empty(),
+        "{ended:?}"
+    );
     let counted = increase(watch.history().periods(watch.view.members[0].id.unwrap(), "client_reads"));
     let scraped = query("last_over_time(etcd_network_client_grpc_sent_bytes_total%5B1h%5D)").unwrap();
     assert!((counted - scraped).abs() < 0.001 * scraped, "{counted} and {scraped}");
@@ -249,7 +254,7 @@ async fn requests_of_a_lost_quorum_are_listed_and_leave_no_warning() {
     }
     watch.wait_healthy().await;
     assert!(
-        watch.ended.iter().flat_map(Finding::parts).any(|f| f.line() == "the quorum was lost"),
+        watch.ended.iter().flat_map(Finding::parts).any(|f| f.line().to_string() == "the quorum was lost"),
         "{:#?}",
         watch.ended
     );
@@ -304,11 +309,13 @@ async fn many_leases_and_growing_watchers_are_found() {
     add_watchers(1_999).await;
     let mut watch = diagnosis_watch(&cluster);
     let leases = watch.wait_for_finding("lease_growth", |_| true).await;
-    assert_eq!(leases.line(), "etcd has 10,500 more leases than at its start on m1");
+    assert_eq!(leases.line().to_string(), "etcd has 10,500 more leases than at its start on m1");
     watch.wait_until("all watchers", |w| w.now(0, "watchers") == Some(2_000.0)).await;
     add_watchers(1_900).await;
     watch
-        .wait_for_finding("watchers", |f| f.line().contains("etcd has 3,900 watchers on m1 (up from "))
+        .wait_for_finding("watchers", |f| {
+            f.line().to_string().contains("etcd has 3,900 watchers on m1 (up from ")
+        })
         .await;
 }
 
@@ -326,7 +333,7 @@ async fn large_values_in_the_raft_log_are_no_warning_after_a_defragmentation() {
     client.defragment().await.unwrap();
     let finding = diagnosis_watch(&cluster).wait_for_finding("extra_memory", |_| true).await;
     assert!(
-        finding.severity == Severity::Note && finding.next.steps()[0].text.contains("Raft log"),
+        finding.severity == Severity::Note && finding.next.steps()[0].text.to_string().contains("Raft log"),
         "{finding:?}"
     );
 }

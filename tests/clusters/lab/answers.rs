@@ -499,7 +499,7 @@ impl ScenarioPlayer {
         let plan = planner::plan(request, &input).map_err(|e| e.to_string())?;
         // A blocked plan can be shown, but not confirmed.
         match plan.checks.iter().find(|c| c.result == CheckResult::Block) {
-            Some(block) => Err(block.line.clone()),
+            Some(block) => Err(block.line.to_string()),
             None => Ok(plan),
         }
     }

@@ -100,7 +100,7 @@ fn has_fault(view: &CoachView) -> bool {
 
 /// Only the request of a client needs a cluster that works.
 fn is_request(choice: &ActionChoice) -> bool {
-    let starts = ["etcdctl put", "etcdctl get lab/stock", "etcdctl txn --", "etcdctl move-leader"];
+    let starts = ["$ etcdctl put", "$ etcdctl get lab/stock", "$ etcdctl txn --", "$ etcdctl move-leader"];
     choice.title.starts_with("set ") || starts.iter().any(|start| choice.command.starts_with(start))
 }
 
@@ -185,7 +185,7 @@ async fn repair_all_ends_random_faults_of_a_single_member() {
 
 /// The shell of the lab isolates only etcdctl and etcdtop.
 fn check_command(choice: &ActionChoice) {
-    let starts = ["# ", "etcdctl ", "etcdtop ", "for i in "];
+    let starts = ["# ", "$ etcdctl ", "$ etcdtop ", "$ for i in "];
     assert!(starts.iter().any(|start| choice.command.starts_with(start)), "{choice:?}");
 }
 

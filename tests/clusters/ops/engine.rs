@@ -33,7 +33,7 @@ async fn time_out_defragmentation(version: &str) {
 
     let call = HeldCall::new(&proxies, "Defragment");
     let ran = run(&dialer, &watch, new_plan(), limits(), journals.path()).await;
-    let is_failed = matches!(ran.step_outcomes()[..], [StepOutcome::Failed(reason)] if reason.contains("did not defragment"));
+    let is_failed = matches!(ran.step_outcomes()[..], [StepOutcome::Failed(reason)] if reason.to_string().contains("did not defragment"));
     assert!(is_failed, "{:?}", ran.events);
 
     // Neither call reaches etcd. etcdctl defragments the member, which looks like a call whose response was lost.
@@ -105,7 +105,7 @@ async fn recovery_is_refused_if_live_data_fills_the_quota() {
         let new_plan =
             plan(&PlanRequest::RecoverNoSpace { directory: None, keep: 1_000_000, move_leader: None }, &view)
                 .unwrap();
-        let block = new_plan.blocking_checks().next().map(str::to_owned);
+        let block = new_plan.blocking_checks().next().map(ToString::to_string);
         if let Some(block) = block {
             assert!(block.contains("are in use") && block.contains("--quota-backend-bytes"), "{block}");
             assert!(confirm(new_plan, &AccessMode::ReadWrite, "test").is_err());
@@ -115,7 +115,7 @@ async fn recovery_is_refused_if_live_data_fills_the_quota() {
         if ran.outcome != OperationOutcome::Done {
             // The file is still above 90% of the quota.
             assert!(
-                matches!(&ran.outcome, OperationOutcome::CheckFailed(reason) if reason.contains("all of it is in use")),
+                matches!(&ran.outcome, OperationOutcome::CheckFailed(reason) if reason.to_string().contains("all of it is in use")),
                 "{:?}",
                 ran.outcome
             );
@@ -146,7 +146,7 @@ async fn hung_member_keeps_the_first_step_from_starting() {
     let ran = run(&dialer(&cluster), &watch, new_plan, limits, journals.path()).await;
     cluster.resume(index).unwrap();
     assert!(
-        matches!(&ran.outcome, OperationOutcome::CheckFailed(reason) if reason.contains("hung") || reason.contains("no leader")),
+        matches!(&ran.outcome, OperationOutcome::CheckFailed(reason) if reason.to_string().contains("hung") || reason.to_string().contains("no leader")),
         "{:?}",
         ran.outcome
     );

@@ -437,7 +437,7 @@ async fn faults_during_a_recovery_give_a_known_outcome() {
             let is_reported = ran
                 .step_outcomes()
                 .iter()
-                .any(|e| matches!(e, StepOutcome::Unknown(reason) if reason.contains("left")));
+                .any(|e| matches!(e, StepOutcome::Unknown(reason) if reason.to_string().contains("left")));
             assert!(key.is_empty() || is_reported, "{what}: the test key is left: {key:?}, {:?}", ran.events);
             if ran.outcome != OperationOutcome::Done {
                 // The remaining steps succeed when the cluster is healthy.

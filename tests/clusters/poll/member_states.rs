@@ -113,7 +113,11 @@ async fn endpoints_of_two_clusters_are_an_error() {
     let watch = PollWatch::start(&ConnectionOptions::default(), &endpoints);
     let view = watch.wait_until("the conflict", |v| !v.conflicts.is_empty()).await;
     assert_eq!(view.members.len(), 1);
-    assert!(assess_cluster(&view).reason.contains("another cluster"), "{}", assess_cluster(&view).reason);
+    assert!(
+        assess_cluster(&view).reason.to_string().contains("another cluster"),
+        "{}",
+        assess_cluster(&view).reason
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

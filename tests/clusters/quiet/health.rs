@@ -52,7 +52,7 @@ async fn only_the_slow_peer_connections_are_found() {
     diagnosis_watch.timeout *= 3;
     // The proxy delays requests and responses.
     proxies[2].set(ProxyFault::Delay(Duration::from_millis(100)));
-    let is_about_m3 = |f: &Finding| f.severity == Severity::Warning && f.line().contains("m3");
+    let is_about_m3 = |f: &Finding| f.severity == Severity::Warning && f.line().to_string().contains("m3");
     diagnosis_watch.wait_for_finding("round_trip", is_about_m3).await;
     let is_warning = |f: &&Finding| name_of(f) == "round_trip" && f.severity >= Severity::Warning;
     for warning in diagnosis_watch.findings.iter().filter(is_warning) {

@@ -112,7 +112,7 @@ pub fn messages() -> String {
 fn describe_cause(cause: Cause) -> String {
     let (name, row): (&str, _) = (cause.into(), cause.row());
     let advice = cause.advice(&InstallationKind::Systemd.into());
-    let advice = advice.map(|next| next.print(Reader::Shell, &ConnectionFlags::default()));
+    let advice = advice.map(|next| next.print(Reader::Shell, &ConnectionFlags::default()).to_string());
     let next = advice.as_deref().unwrap_or(match row.remedy {
         Remedy::OneCluster | Remedy::UnknownSide => {
             "[compare both sides](../runbooks/member-down.md#another-cluster-sends-to-a-member)"

@@ -239,7 +239,8 @@ async fn clock_differences_of_seconds_are_found() {
     let mut diagnosis_watch = DiagnosisWatch::start(&access(Some(&format!("*:{port}"))), &endpoints);
     let finding = diagnosis_watch.wait_for_finding("clock", |_| true).await;
     assert!(
-        finding.line().starts_with("the clock is off by") && finding.line().ends_with("on all members"),
+        finding.line().to_string().starts_with("the clock is off by")
+            && finding.line().to_string().ends_with("on all members"),
         "{finding:?}"
     );
     // With more responses, the estimate gets more exact. It starts above one second, and the real difference is three seconds.
@@ -251,7 +252,8 @@ async fn clock_differences_of_seconds_are_found() {
             .iter()
             .find(|f| crate::common::diagnosis_watch::name_of(f) == "clock")
             .unwrap()
-            .line();
+            .line()
+            .to_string();
         let difference: f64 = line.split(' ').find_map(|w| w.parse().ok()).unwrap();
         assert!(difference <= 3.05, "the estimate is larger than the real difference: {line}");
         if difference > 2.2 {

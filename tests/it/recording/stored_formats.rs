@@ -19,7 +19,7 @@ fn stored_journal_is_read_and_can_be_resumed() {
         assert!(past.steps[0].is_started && !past.is_interrupted(), "{past:?}");
     }
     let stopped = history.resumable_operation().unwrap();
-    assert_eq!(stopped.describe_position(), "after step 1 of 3");
+    assert_eq!(stopped.describe_position().to_string(), "after step 1 of 3");
     assert_eq!(stopped.options.wait.unwrap().as_secs(), 60);
 }
 

@@ -46,7 +46,7 @@ pub(super) fn format(rows: &[HostRow]) -> String {
 }
 
 fn row(text: String, details: Vec<String>) -> HostRow {
-    HostRow { is_marked: true, cells: vec![text], details }
+    HostRow { is_marked: true, cells: vec![text], details, subject: None }
 }
 
 async fn probe_gateways(dialer: &Dialer, view: &ClusterEvidence) -> Option<HostRow> {

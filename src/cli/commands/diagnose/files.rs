@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::args::DiagnoseArgs;
 use super::json::FindingJson;
-use super::layout::fit_to_terminal;
+use super::layout::paragraphs;
 use super::text::format_findings;
 use crate::cli::connect::{output_format, settings_without_cluster};
 use crate::cli::exit::{Exit, PluginStatus};
@@ -68,14 +68,9 @@ pub(super) fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
         (false, _) => "",
     };
     let view = view_of(etcd);
-    let lines: String = evidence.iter().flat_map(|line| [line, "\n"]).collect();
-    let text = lines + summary + &format_findings(&view, &findings, &keys, args.explain);
+    let text = paragraphs("", &evidence) + summary + &format_findings(&view, &findings, &keys, args.explain);
     let json = findings.iter().map(|f| FindingJson::new(&view, f, &keys)).collect();
-    print_result(
-        output_format(&settings),
-        &fit_to_terminal(&text),
-        &FilesJson { findings: json, evidence: &evidence },
-    )?;
+    print_result(output_format(&settings), &text, &FilesJson { findings: json, evidence: &evidence })?;
     Ok(Exit::Plugin(match findings.first().map(|f| f.severity) {
         Some(Severity::Critical) => PluginStatus::Critical,
         Some(Severity::Warning) => PluginStatus::Warning,

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::layout::{paragraph, row};
 use crate::model::host::HostValue;
 use crate::model::{Bytes, ClusterEvidence, MemberId, MemberView, UntrustedText};
 use crate::os::require_linux;
@@ -97,20 +98,25 @@ pub(super) fn advise_on_unread_logs(view: &ClusterEvidence) -> Option<String> {
 
 pub(super) fn format_table(view: &ClusterEvidence) -> String {
     if let Err(reason) = require_linux("inspecting a host", "run etcdtop on the Linux host of a member") {
-        return format!("\n{reason}\n");
+        return format!("\n{}", paragraph("", reason.to_string()));
     }
     let mut out = String::new();
     for m in &view.members {
         match view.of(m).host.as_deref() {
             None => {
-                out.extend(view.log_lines(m).iter().map(|line| format!("log of {}: {line}\n", m.label())));
+                for line in view.log_lines(m) {
+                    out += &paragraph("", format!("log of {}: {line}", m.label()));
+                }
             }
-            Some(Err(reason)) => out.push_str(&format!("\nthe host of {} is unknown: {reason}\n", m.label())),
+            Some(Err(reason)) => {
+                out += "\n";
+                out += &paragraph("", format!("the host of {} is unknown: {reason}", m.label()));
+            }
             Some(Ok(host)) => {
                 out.push_str(&format!("\n{} runs on this host as process {}\n", m.label(), host.pid));
                 let log = view.log_lines(m).into_iter().map(|line| ("log", line));
                 for (label, value) in host.disk_rows().into_iter().chain(host.setting_rows()).chain(log) {
-                    out.push_str(&format!("  {label:<15}  {value}\n"));
+                    out += &row(&[&format!("  {label:<15}")], value);
                 }
             }
         }

@@ -26,7 +26,7 @@ pub struct FindingJson<'a> {
     value: Option<f64>,
     limit: Option<f64>,
     unit: Option<&'static str>,
-    evidence: &'a [String],
+    evidence: Vec<String>,
     /// The names of the findings that this one replaces.
     explains: BTreeSet<&'static str>,
     since: Option<Timestamp>,
@@ -35,29 +35,29 @@ pub struct FindingJson<'a> {
     episodes: usize,
     peak: Option<f64>,
     #[serde(rename = "clues")]
-    observations: &'a [String],
+    observations: Vec<String>,
     meaning: &'static str,
     next: String,
     /// The key for the next step on the dashboard.
     key: Option<String>,
     /// The command for the next step, with the connection flags of this run.
     command: Option<String>,
-    steps: Vec<InstructionJson<'a>>,
+    steps: Vec<InstructionJson>,
     copies: &'a [CopyRow],
 }
 
 #[derive(Serialize)]
-struct InstructionJson<'a> {
-    host: Option<&'a str>,
-    text: &'a str,
+struct InstructionJson {
+    host: Option<String>,
+    text: String,
     command: Option<String>,
 }
 
 impl<'a> FindingJson<'a> {
     pub(super) fn new(view: &ClusterEvidence, f: &'a Finding, keys: &Keymap) -> Self {
         let steps = f.next.steps().iter().map(|step| InstructionJson {
-            host: step.host.as_deref(),
-            text: &step.text,
+            host: step.host.as_ref().map(ToString::to_string),
+            text: step.text.to_string(),
             command: step.command(&view.connection),
         });
         Self {
@@ -67,18 +67,18 @@ impl<'a> FindingJson<'a> {
             member: f.key.member.map(|id| view.name_of(id)),
             subject: f.key.subject.as_deref(),
             members: member_labels(view, f),
-            line: f.line(),
+            line: f.line().to_string(),
             value: if f.life.is_lasting() { f.measurement.map(|m| m.value) } else { None },
             limit: f.measurement.and_then(|m| m.limit),
             unit: f.measurement.map(|m| m.unit.into()),
-            evidence: &f.evidence,
+            evidence: f.evidence.iter().map(ToString::to_string).collect(),
             explains: f.merged.iter().skip(1).map(|effect| effect.key.rule.as_str()).collect(),
             since: f.since,
             stage: f.life.stage,
             ended_at: f.life.ended_at(),
             episodes: f.life.current_episodes().len().max(1),
             peak: f.measurement.map(|m| m.peak),
-            observations: &f.observations,
+            observations: f.observations.iter().map(ToString::to_string).collect(),
             meaning: f.meaning,
             copies: f.next.copies(),
             next: f.next.to_string(),

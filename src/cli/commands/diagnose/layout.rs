@@ -1,11 +1,10 @@
-//! Fits the text of `diagnose` to a terminal. A pipe gets whole lines.
+//! Lays out the paragraphs, rows and tables of `diagnose` for a terminal. A pipe gets whole lines.
 
 use itertools::Itertools;
 use unicode_width::UnicodeWidthStr;
 
-use crate::advice::commands::has_connection_flags;
-use crate::advice::next_step::COMMAND_INDENT;
-use crate::cli::output::{table, terminal_width};
+use crate::cli::output::{prefixed, table, terminal_width, wrap_note};
+use crate::model::Sentence;
 use crate::model::text::wrap;
 
 /// A narrower column of text is hard to read.
@@ -17,40 +16,32 @@ pub(super) fn output_width() -> Option<u16> {
     terminal_width(std::io::stdout())
 }
 
-/// Breaks long lines between their words if the output is a terminal.
-pub(super) fn fit_to_terminal(text: &str) -> String {
-    match output_width() {
-        Some(width) => wrap_lines(text, width),
-        None => text.to_owned(),
-    }
+/// Returns `text` after `start`. Its next lines begin further right, so that they do not look like a new text.
+pub(super) fn paragraph(start: &str, text: impl Into<Sentence>) -> String {
+    wrap_after(start, text.into(), start.width() + 3, output_width())
 }
 
-fn wrap_lines(text: &str, width: u16) -> String {
-    text.split('\n').map(|line| wrap_line(line, width.into())).join("\n")
+pub(super) fn paragraphs(start: &str, texts: impl IntoIterator<Item: Into<Sentence>>) -> String {
+    texts.into_iter().map(|text| paragraph(start, text)).collect()
 }
 
-/// A row of a table continues in its last column. A command stays in one line, so that it can be copied.
-fn wrap_line(line: &str, width: usize) -> String {
-    let last_gap = line.rfind(GAP).map(|at| at + GAP.len());
-    if line.width() <= width
-        || last_gap == Some(COMMAND_INDENT.len()) && line.starts_with(COMMAND_INDENT)
-        || has_connection_flags(line)
-    {
-        return line.to_owned();
+/// Returns a row of a table. `cells` are already padded, and `text` continues in the last column.
+pub(super) fn row(cells: &[&str], text: impl Into<Sentence>) -> String {
+    let start = cells.join(GAP) + GAP;
+    wrap_after(&start, text.into(), start.width(), output_width())
+}
+
+fn wrap_after(start: &str, text: Sentence, indent: usize, width: Option<u16>) -> String {
+    let room_after = |used: usize| width.map(|width| width.saturating_sub(used.try_into().unwrap_or(width)));
+    let lines = wrap_note(&text, room_after(start.width()));
+    if lines.len() < 2 {
+        return format!("{start}{}\n", lines.concat());
     }
-    let (start, rest) = line.split_at(last_gap.unwrap_or(0));
-    if start.width() + MIN_TEXT_WIDTH > width {
-        return format!(
-            "{}\n{}",
-            start.trim_end(),
-            wrap(rest, width.saturating_sub(GAP.len())).iter().map(|row| format!("{GAP}{row}")).join("\n")
-        );
+    if room_after(start.width() + MIN_TEXT_WIDTH) == Some(0) {
+        return format!("{}\n{}", start.trim_end(), prefixed(GAP, wrap_note(text, room_after(GAP.len()))));
     }
-    // A sentence has no column, so its next lines start further right.
-    let indent = start.width() + if start.trim().is_empty() { 3 } else { 0 };
-    let first = wrap(rest, width - start.width()).into_iter().next().unwrap_or_default();
-    let others = wrap(rest.strip_prefix(&first).unwrap_or_default(), width - indent);
-    [format!("{start}{first}")].into_iter().chain(others).join(&format!("\n{:indent$}", ""))
+    let others = wrap_note(lines[1..].join(" "), room_after(indent));
+    format!("{start}{}\n{}", lines[0], prefixed(&" ".repeat(indent), others))
 }
 
 /// Returns a table with a label, a column for each member, and a last column.
@@ -89,21 +80,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_continue_in_their_last_column_and_commands_stay_whole() {
-        for (line, expected) in [
+    fn text_continues_at_its_indent() {
+        for (start, text, indent, expected) in [
+            ("critical  ", "m3 is hung: no response at all", 10, "m3 is hung: no\n          response at all"),
             (
-                "critical  m3 is hung: no response at all",
-                "critical  m3 is hung: no\n          response at all",
+                "  ",
+                "1. Start etcd there if its data is good.",
+                5,
+                "1. Start etcd there if its\n     data is good.",
             ),
-            (
-                "  1. Start etcd there if its data is good.",
-                "  1. Start etcd there if its\n     data is good.",
-            ),
-            ("14:01:12  m1  became the leader again", "14:01:12  m1  became the\n              leader again"),
-            ("       tail --lines 100 /var/log/etcd.log", "       tail --lines 100 /var/log/etcd.log"),
         ] {
-            assert_eq!(wrap_lines(line, 30), expected);
+            assert_eq!(wrap_after(start, text.into(), indent, Some(30)), format!("{start}{expected}\n"));
         }
+    }
+
+    #[test]
+    fn text_starts_below_a_start_that_leaves_it_no_room() {
+        let text = wrap_after("14:01:12  control-1  ", "became the leader".into(), 21, Some(30));
+        assert_eq!(text, "14:01:12  control-1\n  became the leader\n");
+    }
+
+    #[test]
+    fn command_stays_whole() {
+        let command = "tail --lines 100 /var/log/etcd.log";
+        let text = crate::model::Part::Command(command.into()).into();
+        assert_eq!(wrap_after("  ", text, 5, Some(30)), format!("  {command}\n"));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::client_access;
 use super::hosts::{self, HostJson};
 use super::json::{FindingJson, SignalJson};
-use super::layout::output_width;
+use super::layout::{output_width, paragraph, row};
 use super::text::{format_findings, format_not_read, format_recent, format_signals};
 use super::this_host::ThisHost;
 use crate::cli::collector::Collector;
@@ -26,7 +26,7 @@ use crate::model::installation::InstallationKind;
 use crate::model::metrics::NOW;
 use crate::model::text::printable;
 use crate::model::units::age;
-use crate::model::{ClusterEvidence, ClusterId, MemberState, Severity, Verdict, VerdictKind};
+use crate::model::{ClusterEvidence, ClusterId, MemberState, Severity, Verdict, VerdictKind, sentence};
 
 pub struct DiagnosisReport<'k> {
     /// The output names the key of each next step.
@@ -53,7 +53,7 @@ pub struct DiagnosisJson<'a> {
     cluster_id: Option<ClusterId>,
     installation: InstallationKind,
     verdict: VerdictKind,
-    reason: &'a str,
+    reason: String,
     severity: Option<Severity>,
     observed_seconds: f64,
     measured: bool,
@@ -132,7 +132,7 @@ impl<'k> DiagnosisReport<'k> {
             cluster_id: self.view.cluster_id,
             installation: self.view.installation().kind,
             verdict: self.verdict.kind,
-            reason: &self.verdict.reason,
+            reason: self.verdict.reason.to_string(),
             severity: self.findings.first().map(|f| f.severity),
             observed_seconds: (self.observed.as_secs_f64() * 10.0).round() / 10.0,
             measured: self.has_rates,
@@ -166,25 +166,29 @@ impl<'k> DiagnosisReport<'k> {
         })
     }
 
-    fn format_verdict(&self) -> String {
+    /// `before` starts the first line.
+    fn format_verdict(&self, before: &str) -> String {
         let view = &self.view;
         let is_serving = matches!(self.verdict.kind, VerdictKind::Healthy | VerdictKind::Warning);
         // A monitoring system shows only the first line, so in a pipe that line has the cause.
         let is_cause_below = output_width().is_some() && self.findings.iter().any(Finding::is_problem);
-        let start = format!("{}  {}", self.verdict.headline, self.name);
+        let headline = format!("{before}{}", self.verdict.headline);
+        let name = &self.name;
         let health = view.describe_health();
         let has_members = view.member_count() > 0 && view.has_responses();
         let mut out = match view.leader {
             Some(leader) if has_members && (is_serving || is_cause_below) => {
-                format!("{start}: {health}, leader {}\n", view.name_of(leader))
+                row(&[&headline], format!("{name}: {health}, leader {}", view.name_of(leader)))
             }
-            None if has_members && is_cause_below => format!("{start}: {health}, no leader\n"),
-            _ if is_cause_below => start + "\n",
-            _ => verdict_line(&self.verdict) + "\n",
+            None if has_members && is_cause_below => {
+                row(&[&headline], format!("{name}: {health}, no leader"))
+            }
+            _ if is_cause_below => row(&[&headline], name),
+            _ => paragraph("", sentence!("{before}{}", verdict_line(&self.verdict))),
         };
         match &self.hashes {
-            Some(Ok(comparison)) => out += &format!("{}\n", comparison.describe()),
-            Some(Err(reason)) => out += &format!("the hash check failed: {reason}\n"),
+            Some(Ok(comparison)) => out += &paragraph("", comparison.describe()),
+            Some(Err(reason)) => out += &paragraph("", format!("the hash check failed: {reason}")),
             None => {}
         }
         out
@@ -196,7 +200,7 @@ impl<'k> DiagnosisReport<'k> {
 
     /// Returns the text without the list of unread sources, which can still be read later.
     pub(super) fn format_first(&self, explain: bool) -> String {
-        self.format_verdict()
+        self.format_verdict("")
             + &format_findings(&self.view, &self.findings, self.keys, explain)
             + &client_access::format(&self.client_access)
             + &self.format_this_host(None, explain)
@@ -217,7 +221,8 @@ impl<'k> DiagnosisReport<'k> {
         }
         let mut out = String::new();
         for old in first.findings.iter().filter(|old| self.is_gone(old)) {
-            out += &format!("\nno longer: {}\n", old.line());
+            out += "\n";
+            out += &paragraph("", sentence!("no longer: {}", old.line()));
         }
         out += &format_findings(&self.view, &new, self.keys, explain);
         out += &client_access::format(&self.client_access);
@@ -229,7 +234,8 @@ impl<'k> DiagnosisReport<'k> {
         recent
             .retain(|e| !first.recent.iter().any(|old| old.member == e.member && old.first_at == e.first_at));
         out += &format_recent(&recent, explain);
-        format!("{out}{}\nAfter {}: {}", self.format_footer(), age(duration), self.format_verdict())
+        let verdict = self.format_verdict(&format!("After {}: ", age(duration)));
+        format!("{out}{}\n{verdict}", self.format_footer())
     }
 
     fn format_this_host(&self, earlier: Option<&ThisHost>, explain: bool) -> String {
@@ -258,10 +264,11 @@ impl<'k> DiagnosisReport<'k> {
         if !hidden.is_empty()
             && let Some(reason) = installation.row().hidden_members
         {
-            out += &format!("not checked: {hidden} ({reason})\n");
+            out += &paragraph("", format!("not checked: {hidden} ({reason})"));
         }
         if let Some(name) = installation.row().embedded_in {
-            out += &format!("not checked: CPU and memory (etcd shares its process with {name})\n");
+            out +=
+                &paragraph("", format!("not checked: CPU and memory (etcd shares its process with {name})"));
         }
         if installation.kind != InstallationKind::Unknown {
             out += &format!("installation: {}\n", installation.kind);

@@ -2,19 +2,22 @@
 
 use itertools::Itertools;
 use jiff::Timestamp;
+use unicode_width::UnicodeWidthStr;
 
-use super::layout::{member_tables, output_width};
+use super::layout::{member_tables, output_width, paragraph, paragraphs, row};
 use crate::advice::copy_table::format_copies;
-use crate::advice::next_step::{COMMAND_INDENT, NextStep};
-use crate::cli::output::{fits_width, indented, or_dash, prefixed, table};
+use crate::advice::next_step::{NextStep, StepRow};
+use crate::cli::output::{fits_width, or_dash, prefixed};
 use crate::dashboard::state::Keymap;
 use crate::diagnose::Unit;
 use crate::diagnose::readings::{Aggregate, Reading};
 use crate::diagnose::signals::Subject;
 use crate::diagnose::{Finding, MemberKey, NotRead, RecentEvent};
 use crate::model::metrics::RECENT;
+use crate::model::metrics::quantity::Quantity;
+use crate::model::text::printable;
 use crate::model::units::{quantity, time_between};
-use crate::model::{ClusterEvidence, ClusterView, MemberView, Outage, Severity};
+use crate::model::{ClusterEvidence, ClusterView, MemberView, Outage, Severity, sentence};
 
 const MAX_EVENTS: usize = 10;
 
@@ -33,7 +36,8 @@ pub(super) fn format_findings(
     let (advice, urgent): (Vec<_>, Vec<_>) = findings.iter().partition(|f| f.can_wait && !explain);
     for f in urgent {
         let since = f.since.map(|at| format!(" (since {})", format_time(view, at))).unwrap_or_default();
-        out.push_str(&format!("\n{:<8}  {}{since}\n", f.severity.as_str(), f.line()));
+        out += "\n";
+        out += &row(&[&format!("{:<8}", f.severity.as_str())], sentence!("{}{since}", f.line()));
         // The steps that lose data would push the safe ones out of the window.
         let is_last_resort =
             f.is_alternative() && !f.is_problem() && matches!(view.outage(), Some(Outage::QuorumLost { .. }));
@@ -42,14 +46,15 @@ pub(super) fn format_findings(
             out += &format_steps(view, &show, keys);
             continue;
         }
-        out += &prefixed(&" ".repeat(10), &f.observations);
+        out += &paragraphs(&" ".repeat(10), &f.observations);
         if !f.next.copies().is_empty() && !tables.contains(&f.next.copies()) {
             tables.push(f.next.copies());
-            out += &format!("\n{}\n\n", format_copies(f.next.copies(), explain).join("\n"));
+            out += &format!("\n{}\n", prefixed("", format_copies(f.next.copies(), explain)));
         }
         out += &format_steps(view, &f.next, keys);
         if explain {
-            out += &indented(f.evidence.iter().map(String::as_str).chain([f.meaning]));
+            out += &paragraphs("  ", &f.evidence);
+            out += &paragraph("  ", f.meaning);
             out.push_str(&format!("  name: {}\n", f.key.rule.as_str()));
         }
     }
@@ -70,19 +75,19 @@ fn format_advice(advice: &[&Finding]) -> String {
 }
 
 pub(super) fn format_steps(view: &ClusterEvidence, next: &NextStep, keys: &Keymap) -> String {
-    let text = next.lines(&view.connection).join("\n") + "\n";
     let with_key = next.steps().iter().find(|step| step.action().is_some());
-    match (with_key.and_then(|step| step.command(&view.connection)), keys.of_step(next)) {
-        (Some(command), Some(key)) => {
-            let with_key = format!("{COMMAND_INDENT}{command}  # key {key} in the dashboard\n");
-            if fits_width(&with_key, output_width()) {
-                text.replace(&format!("{COMMAND_INDENT}{command}\n"), &with_key)
-            } else {
-                text
-            }
-        }
-        _ => text,
+    let with_key = with_key.and_then(|step| step.command_row(&view.connection));
+    let comment = keys.of_step(next).map(|key| format!("  # key {key} in the dashboard")).unwrap_or_default();
+    let mut out = String::new();
+    for step in next.rows(&view.connection) {
+        let commented = format!("{step}{comment}\n");
+        out += &match step {
+            StepRow::Text(text) => paragraph("  ", text),
+            _ if with_key.as_ref() == Some(&step) && fits_width(&commented, output_width()) => commented,
+            _ => format!("{step}\n"),
+        };
     }
+    out
 }
 
 /// Returns the members side by side, with a row for each unusual signal, or with `explain` for each signal.
@@ -90,6 +95,7 @@ pub(super) fn format_signals(view: &ClusterView, signals: &[Reading], explain: b
     let members =
         view.members.iter().filter(|m| signals.iter().any(|r| r.member == MemberKey::of(m))).collect_vec();
     let mut rows = Vec::new();
+    let mut has_totals = false;
     for of_signal in signals.chunk_by(|a, b| a.signal.name == b.signal.name) {
         let by_subject = of_signal.iter().sorted_by_cached_key(|r| r.subject_label(view)).collect_vec();
         for readings in by_subject.chunk_by(|a, b| a.subject == b.subject) {
@@ -98,6 +104,7 @@ pub(super) fn format_signals(view: &ClusterView, signals: &[Reading], explain: b
             }
             if readings.iter().any(|r| r.past_peak().is_some()) {
                 rows.push(signal_row(view, &members, readings, ", worst", format_worst));
+                has_totals |= readings.iter().any(|r| matches!(worst_value(r), Some((_, true))));
             }
         }
     }
@@ -111,15 +118,12 @@ pub(super) fn format_signals(view: &ClusterView, signals: &[Reading], explain: b
     let mut head = vec![if explain { "SIGNALS" } else { "UNUSUAL" }];
     head.extend(names.iter().map(String::as_str));
     head.push("limit");
-    let has_totals = rows.iter().flat_map(|row| &row[1..]).any(|cell| cell.starts_with('~'));
     let mut legend = "! unusual (no mark for planned work, few samples, or the past)".to_owned();
     if members.iter().any(|m| is_leader(view, m)) {
         legend += ", * leader";
     }
-    if has_totals {
-        legend += "\n~ since the start of etcd";
-    }
-    format!("\n{}{legend}\n", member_tables(&head, &rows, output_width()))
+    let totals = if has_totals { "~ since the start of etcd\n" } else { "" };
+    format!("\n{}{}{totals}", member_tables(&head, &rows, output_width()), paragraph("", legend))
 }
 
 fn is_leader(view: &ClusterView, m: &MemberView) -> bool {
@@ -158,10 +162,16 @@ fn format_now(reading: &Reading) -> Option<String> {
     Some(reading.format(Aggregate::Now)? + if reading.severity().is_some() { " !" } else { "" })
 }
 
-fn format_worst(reading: &Reading) -> Option<String> {
+/// Also returns whether the value is a total since the start of etcd.
+fn worst_value(reading: &Reading) -> Option<(Quantity, bool)> {
     let watched = reading.worst.map(|(value, _)| value);
     let value = reading.past_peak().or(watched).or(reading.total)?;
-    let before = if watched == Some(value) { "" } else { "~" };
+    Some((value, watched != Some(value)))
+}
+
+fn format_worst(reading: &Reading) -> Option<String> {
+    let (value, is_total) = worst_value(reading)?;
+    let before = if is_total { "~" } else { "" };
     let after = if reading.past_peak().is_some() { " !" } else { "" };
     Some(format!("{before}{}{after}", reading.signal.unit.format_quantity(value)))
 }
@@ -171,16 +181,21 @@ pub(super) fn format_recent(events: &[RecentEvent], explain: bool) -> String {
         return String::new();
     }
     let hidden = if explain { 0 } else { events.len().saturating_sub(MAX_EVENTS) };
-    let rows = events[hidden..].iter().map(|event| {
+    let events = &events[hidden..];
+    let more = if hidden == 0 { String::new() } else { format!("; --explain shows {hidden} more") };
+    let width = events.iter().map(|event| printable(&event.member).width()).max().unwrap_or(0);
+    let pad = |name: &str| name.to_owned() + &" ".repeat(width - name.width());
+    let mut out = format!("\n{}", row(&["RECENTLY", &pad("")], format!("(times in UTC{more})")));
+    for event in events {
         let repeats = match event.count {
             1 if event.first_at.as_second() == event.at.as_second() => String::new(),
             1 => format!(" (between {} and this time)", event.first_at.strftime("%T")),
             count => format!(" ({count} times since {})", event.first_at.strftime("%T")),
         };
-        vec![event.at.strftime("%T").to_string(), event.member.clone(), format!("{}{repeats}", event.text)]
-    });
-    let more = if hidden == 0 { String::new() } else { format!("; --explain shows {hidden} more") };
-    format!("\n{}", table(&["RECENTLY", "", &format!("(times in UTC{more})")], rows, &[]))
+        let time = event.at.strftime("%T").to_string();
+        out += &row(&[&time, &pad(&printable(&event.member))], format!("{}{repeats}", event.text));
+    }
+    out
 }
 
 /// Sources with the same members and reason share a line.
@@ -189,7 +204,7 @@ pub(super) fn format_not_read(list: &[NotRead]) -> String {
         let same = list.iter().filter(|other| other.members == entry.members && other.reason == entry.reason);
         let sources = same.map(|other| other.source).join(" and ");
         let members = if entry.members.is_empty() { "this host".into() } else { entry.members.join(", ") };
-        format!("not read: {sources} of {members} ({})\n", entry.reason)
+        paragraph("", format!("not read: {sources} of {members} ({})", entry.reason))
     });
     lines.collect()
 }

@@ -3,7 +3,7 @@
 use jiff::tz::TimeZone;
 use serde::Serialize;
 
-use super::layout::output_width;
+use super::layout::{output_width, paragraph, paragraphs};
 use crate::diagnose::host_sections::{HostRow, HostSection, SectionLayout, host_sections};
 use crate::model::ClusterEvidence;
 
@@ -39,11 +39,12 @@ impl ThisHost {
 
     /// Times and counts change all the time, and make no new row.
     fn has(&self, row: &HostRow) -> bool {
-        let words = |row: &HostRow| row.cells.first().map(|cell| cell.replace(char::is_numeric, ""));
         let mut rows = self.sections.iter().flat_map(|section| &section.rows);
         rows.any(|old| {
-            let is_same =
-                if row.cells.len() > 1 { old.cells[0] == row.cells[0] } else { words(old) == words(row) };
+            let is_same = match &row.subject {
+                Some(subject) => old.subject.as_ref() == Some(subject),
+                None => old.cells.first() == row.cells.first(),
+            };
             is_same && old.is_marked == row.is_marked && old.details == row.details
         })
     }
@@ -54,10 +55,10 @@ pub(super) fn format_section(section: &HostSection) -> String {
     let mut out = layout.head() + "\n";
     for row in &section.rows {
         for (index, line) in layout.lines(row).iter().enumerate() {
-            let mark = if row.is_marked && index == 0 { '!' } else { ' ' };
-            out += &format!("{mark} {line}\n");
+            let mark = if row.is_marked && index == 0 { "! " } else { "  " };
+            out += &paragraph(mark, line);
         }
-        out.extend(row.details.iter().map(|detail| format!("    {detail}\n")));
+        out += &paragraphs("    ", &row.details);
     }
     out
 }

@@ -11,12 +11,12 @@ use tokio::time::Instant;
 
 use super::json::FindingJson;
 use super::known_snapshot::latest_snapshot;
-use super::layout::fit_to_terminal;
+use super::layout::{paragraphs, row};
 use super::text::format_steps;
 use crate::cli::collector::{Collector, Reach};
 use crate::cli::connect::{output_format, verdict_line};
 use crate::cli::exit::Exit;
-use crate::cli::output::{indented, print, print_result};
+use crate::cli::output::{print, print_result};
 use crate::config::{OutputFormat, Settings};
 use crate::dashboard::state::Keymap;
 use crate::diagnose::{Diagnosis, FindingChange};
@@ -50,7 +50,7 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
     let format = output_format(settings);
     loop {
         let view = Arc::clone(&collector.view);
-        let time = view.at.strftime("%Y-%m-%dT%H:%M:%SZ");
+        let time = view.at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
         if listed_at.elapsed() > SNAPSHOT_INTERVAL {
             snapshot = latest_snapshot(settings, &view, &lister).await;
             listed_at = Instant::now();
@@ -61,20 +61,17 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
         let sources = collector.complete(snapshot.sources());
         let Diagnosis { verdict, findings, .. } = collector.diagnoser.follow(&view, &sources);
         if shown_verdict.replace(verdict.kind) != Some(verdict.kind) && format == OutputFormat::Table {
-            print(&fit_to_terminal(&format!("{time}  {}\n", verdict_line(&verdict))))?;
+            print(&row(&[&time], verdict_line(&verdict)))?;
         }
         for (event, finding) in collector.diagnoser.take_changes(&findings, |_| true) {
             let next = match event {
                 FindingChange::Over => String::new(),
-                _ => format_steps(&view, &finding.next, keys) + &indented(&finding.observations),
+                _ => format_steps(&view, &finding.next, keys) + &paragraphs("  ", &finding.observations),
             };
-            let text = format!(
-                "{time}  {event:<7}  {:<8}  {}\n{next}",
-                finding.severity.as_str(),
-                finding.full_line()
-            );
+            let change = format!("{event:<7}  {:<8}", finding.severity.as_str());
+            let text = row(&[&time, &change], finding.full_line()) + &next;
             let finding = FindingJson::new(&view, &finding, keys);
-            print_result(format, &fit_to_terminal(&text), &ChangeJson { at: view.at, event, finding })?;
+            print_result(format, &text, &ChangeJson { at: view.at, event, finding })?;
         }
         collector.follow_clients();
         if views.changed().await.is_err() {

@@ -287,7 +287,7 @@ impl ContextResult<'_> {
 
     fn row(&self, has_age: bool) -> Vec<String> {
         let (headline, cells, reason) = match &self.report {
-            Ok(r) => (r.verdict.headline.as_str(), r.cells.clone(), r.verdict.reason.clone()),
+            Ok(r) => (r.verdict.headline.as_str(), r.cells.clone(), r.verdict.reason.to_string()),
             Err(error) => {
                 let cells = vec!["-".to_owned(); self.format.head.len()];
                 (self.status().as_str(), cells, format!("{error:#}"))

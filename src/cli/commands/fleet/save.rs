@@ -269,7 +269,7 @@ async fn wait_for_result(name: String, mut child: Child, running: &SaveProcesses
         }
         None if exit == Exit::Unknown => (None, None),
         // An error before the plan has no report. It is the last message.
-        None => (last_line.map(|line| line.trim_start_matches("etcdtop: ").to_owned()), None),
+        None => (last_line.map(|line| line.trim_start_matches(output::ERROR_PREFIX).to_owned()), None),
     };
     let error = (exit != Exit::Done).then(|| reason.unwrap_or_else(|| "it exited without a result".into()));
     let snapshot = path.as_deref().and_then(SnapshotMetadata::read_valid);

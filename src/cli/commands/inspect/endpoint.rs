@@ -2,6 +2,8 @@
 //!
 //! `health` judges the whole cluster. As the condition of a backup, it would stop that for a warning.
 
+use std::iter::once;
+
 use clap::{Args, ValueEnum};
 use color_eyre::Result;
 use color_eyre::eyre::{bail, eyre};
@@ -11,7 +13,7 @@ use serde_json::{Value, json};
 use crate::cli::connect::{output_format, poll_cluster, settings_and_access};
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
-use crate::cli::output::{or_dash, print_result, table};
+use crate::cli::output::{or_dash, prefixed, print_result};
 use crate::cli::runtime::run_async;
 use crate::config::{OutputFormat, env};
 use crate::etcd::Dialer;
@@ -147,16 +149,17 @@ fn healthy_line(entry: &Value) -> Option<String> {
 
 /// Scripts count the bars and the lines of this table.
 fn format_table(columns: &[&str], rows: &[Vec<String>]) -> String {
-    let head = with_bars(columns);
-    let rows = rows.iter().map(|row| with_bars(row));
-    let text = table(&head.iter().map(String::as_str).collect_vec(), rows, &[]);
-    let (head, body) = text.split_once('\n').unwrap_or_default();
-    let border: String = head.chars().map(|c| if c == '|' { '+' } else { '-' }).collect();
-    format!("{border}\n{head}\n{border}\n{body}{border}\n")
-}
-
-fn with_bars(cells: &[impl AsRef<str>]) -> Vec<String> {
-    cells.iter().map(AsRef::as_ref).chain([""]).map(|cell| format!("| {cell}")).collect()
+    let mut border = String::from("+");
+    let mut lines = vec![String::from("|"); rows.len() + 1];
+    for (i, title) in columns.iter().enumerate() {
+        let cells = once(*title).chain(rows.iter().map(|row| row[i].as_str())).map(printable).collect_vec();
+        let width = cells.iter().map(|cell| cell.chars().count()).max().unwrap_or(0);
+        border += &format!("{}+", "-".repeat(width + 3));
+        for (line, cell) in lines.iter_mut().zip(cells) {
+            *line += &format!(" {cell:width$}  |");
+        }
+    }
+    format!("{border}\n{}\n{border}\n{}{border}\n", lines[0], prefixed("", &lines[1..]))
 }
 
 fn decimal_size(size: Bytes) -> String {

@@ -27,7 +27,7 @@ use crate::poll::PollOptions;
 #[derive(Serialize)]
 pub struct HealthJson<'a> {
     verdict: VerdictKind,
-    reason: &'a str,
+    reason: String,
     members: &'a [MemberHealth],
 }
 
@@ -141,7 +141,11 @@ impl MemberHealth {
 
 impl Health {
     pub fn json(&self) -> HealthJson<'_> {
-        HealthJson { verdict: self.verdict.kind, reason: &self.verdict.reason, members: &self.members }
+        HealthJson {
+            verdict: self.verdict.kind,
+            reason: self.verdict.reason.to_string(),
+            members: &self.members,
+        }
     }
 
     /// An unreachable cluster is critical for a monitoring system, not unknown.
@@ -223,7 +227,7 @@ mod tests {
     #[test]
     fn narrow_terminal_has_each_error_once() {
         for kind in [VerdictKind::Healthy, VerdictKind::Degraded] {
-            let verdict = Verdict { kind, headline: String::new(), reason: String::new() };
+            let verdict = Verdict { kind, headline: String::new(), reason: "".into() };
             let text = Health { verdict, members: vec![member(false)] }.format_table(Some(50));
             assert!(text.lines().all(|line| line.len() <= 50), "{text}");
             assert_eq!(text.matches("denied").count(), 1, "{text}");
@@ -235,7 +239,7 @@ mod tests {
         let verdict = |kind: VerdictKind, reason: &str| Verdict {
             kind,
             headline: kind.as_str().to_owned(),
-            reason: reason.to_owned(),
+            reason: reason.into(),
         };
         for (members, verdict, first) in [
             ([true, true], verdict(VerdictKind::Healthy, ""), "HEALTHY"),

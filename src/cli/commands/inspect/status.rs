@@ -31,7 +31,7 @@ use crate::poll::PollOptions;
 pub struct StatusJson<'a> {
     cluster_id: Option<ClusterId>,
     verdict: VerdictKind,
-    reason: &'a str,
+    reason: String,
     leader_id: Option<MemberId>,
     raft_term: Option<Term>,
     revision: Option<Revision>,
@@ -102,7 +102,7 @@ pub fn json<'a>(view: &'a ClusterView, verdict: &'a Verdict) -> StatusJson<'a> {
     StatusJson {
         cluster_id: view.cluster_id,
         verdict: verdict.kind,
-        reason: &verdict.reason,
+        reason: verdict.reason.to_string(),
         leader_id: view.leader,
         raft_term: view.term,
         revision: view.revision,
@@ -226,7 +226,7 @@ mod tests {
             m.name = format!("k8scontrolplanenode{i}").into();
         }
         let verdict = first_verdict(&view);
-        assert!(format_table("prod", &view, &verdict, None).contains(&verdict.reason));
+        assert!(format_table("prod", &view, &verdict, None).contains(&verdict.reason.to_string()));
         let table = format_table("prod", &view, &verdict, Some(80));
         assert!(table.lines().all(|line| line.width() <= 80) && table.contains("RAFT INDEX"), "{table}");
     }

@@ -105,7 +105,7 @@ impl UpgradeReport {
         for f in self.checks.iter().flat_map(|c| &c.findings).sorted_by_key(|f| Reverse(f.severity)) {
             out += &format!("\n{:<8}  {}\n", f.severity.as_str(), f.line);
             out.extend(f.evidence.iter().map(|line| format!("          - {line}\n")));
-            out.extend(f.next.lines(&ConnectionFlags::default()).into_iter().map(|line| line + "\n"));
+            out += &prefixed("", f.next.rows(&ConnectionFlags::default()));
         }
         if !self.complete {
             out += "\nNot checked:\n";

@@ -13,7 +13,9 @@ use crate::cli::global_args::GlobalArgs;
 use crate::cli::headless;
 use crate::cli::headless::args::{ChangeArgs, PlanCommand};
 use crate::cli::headless::member_names::{describe_missing, find_member, find_optional_member};
-use crate::cli::output::{fits_width, or_dash, print_result, table, terminal_width, wrap_note};
+use crate::cli::output::{
+    fits_width, or_dash, prefixed, print_result, table, table_lines, terminal_width, wrap_note,
+};
 use crate::cli::runtime::run_async;
 use crate::config::Settings;
 use crate::model::text::shell_quoted;
@@ -259,10 +261,8 @@ fn list(settings: &Settings) -> Result<Exit> {
     warn(settings);
     let report = run_async(status::fetch(settings, access(settings)?, Reach::ClusterAndHost))?;
     let status::StatusReport { view, verdict } = &report;
-    let rows: Vec<_> = view.members.iter().filter(|m| m.listed).map(|m| member_row(view, m)).collect();
     let width = terminal_width(std::io::stdout());
-    let summary = verdict_line(verdict).lines().flat_map(|line| wrap_note(line, width)).join("\n");
-    let text = format!("{}{summary}\n", format_members(&rows, width));
+    let text = format_members(view, width) + &prefixed("", wrap_note(verdict_line(verdict), width));
     print_result(output_format(settings), &text, &status::json(view, verdict))?;
     // The survey gives a verdict, but no member list.
     Ok(if view.has_surveyed_quorum() { Exit::Unreachable } else { report.exit() })
@@ -282,25 +282,31 @@ fn member_row(view: &ClusterEvidence, m: &MemberView) -> [String; 6] {
         role.to_owned(),
         m.peer_urls.iter().join(","),
         m.client_urls.iter().join(","),
-        if m.learner { LearnerState::new(view, m).to_string() } else { m.state.label().to_owned() },
+        if m.learner {
+            LearnerState::new(view, m).describe().to_string()
+        } else {
+            m.state.label().to_owned()
+        },
     ]
 }
 
 /// On a terminal that is too narrow, the URLs get lines of their own.
-fn format_members(rows: &[[String; 6]], width: Option<u16>) -> String {
-    let wide = table(&["ID", "NAME", "ROLE", "PEER URLS", "CLIENT URLS", "STATE"], rows, &[]);
+fn format_members(view: &ClusterEvidence, width: Option<u16>) -> String {
+    let members = view.members.iter().filter(|m| m.listed).collect_vec();
+    let rows = members.iter().map(|m| member_row(view, m)).collect_vec();
+    let wide = table(&["ID", "NAME", "ROLE", "PEER URLS", "CLIENT URLS", "STATE"], &rows, &[]);
     if fits_width(&wide, width) {
         return wide;
     }
-    let short = rows.iter().map(|[id, name, role, .., state]| [id, name, role, state].map(String::clone));
-    let short = table(&["ID", "NAME", "ROLE", "STATE"], short, &[]);
-    let mut lines: Vec<_> = short.lines().map(|line| wrap_note(line, width)).collect();
-    for (lines, [.., peer, client, _]) in lines[1..].iter_mut().zip(rows) {
-        for (label, urls) in [("peer", peer), ("client", client)] {
-            lines.extend(urls.split_terminator(',').map(|url| format!("  {label:<6}  {url}")));
-        }
+    let short = rows.into_iter().map(|[id, name, role, .., state]| [id, name, role, state]);
+    let lines = table_lines(&["ID", "NAME", "ROLE", "STATE"], short, &[]);
+    let mut out = prefixed("", wrap_note(&lines[0], width));
+    for (line, m) in lines[1..].iter().zip(members) {
+        out += &prefixed("", wrap_note(line, width));
+        out += &prefixed("  peer    ", &m.peer_urls);
+        out += &prefixed("  client  ", &m.client_urls);
     }
-    lines.concat().join("\n") + "\n"
+    out
 }
 
 #[cfg(test)]
@@ -335,20 +341,13 @@ mod tests {
 
     #[test]
     fn list_keeps_urls_whole_on_a_narrow_terminal() {
-        let rows = [[
-            "8e9e05c52164694d",
-            "control-plane-1",
-            "leader",
-            "https://10.0.0.1:2380",
-            "https://10.0.0.1:2379",
-            "ok",
-        ]
-        .map(String::from)];
-        let narrow = format_members(&rows, Some(80));
+        let view = healthy(1);
+        let row = member_row(&view, &view.members[0]);
+        let narrow = format_members(&view, Some(50));
         assert!(
-            narrow.lines().all(|line| line.len() <= 80) && rows[0].iter().all(|cell| narrow.contains(cell)),
+            narrow.lines().all(|line| line.len() <= 50) && row.iter().all(|cell| narrow.contains(cell)),
             "{narrow}"
         );
-        assert_eq!(format_members(&rows, None).lines().count(), 2);
+        assert_eq!(format_members(&view, None).lines().count(), 2);
     }
 }

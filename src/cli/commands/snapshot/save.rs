@@ -23,7 +23,7 @@ use crate::cli::output::{print_json, warn_if_unwritten, write_stdout};
 use crate::cli::runtime::{DIRECTORY_TIMEOUT, run_async};
 use crate::config::{OutputFormat, Settings, snapshot_dir};
 use crate::model::text::quoted_path;
-use crate::model::{ClusterEvidence, ClusterId};
+use crate::model::{ClusterEvidence, ClusterId, sentence};
 use crate::ops::journal::history::call_with_timeout;
 use crate::ops::journal::operation::Operation;
 use crate::ops::plan::conditions::Refusal;
@@ -193,7 +193,7 @@ fn report_lost_data(run: &mut CommandRun, file: &Path, held_copy: Option<&HeldSn
         _ => return,
     };
     if run.exit == Exit::Done {
-        loss.reason = format!("the snapshot was saved, but {}", loss.reason);
+        loss.reason = sentence!("the snapshot was saved, but {}", &loss.reason);
         run.set_result(Exit::Failed, RunResult::Failed, loss);
     } else {
         warning!("{}", loss.reason);

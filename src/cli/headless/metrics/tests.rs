@@ -24,7 +24,7 @@ fn report(result: RunResult, exit: u8, finished_at: Timestamp) -> RunReport<'sta
         seconds: 2.5,
         reclaimed_bytes: 1 << 30,
         steps: Vec::new(),
-        skipped: &[],
+        skipped: Vec::new(),
         removes: Vec::new(),
         checks: &[],
         perf: None,

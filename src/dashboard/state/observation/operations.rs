@@ -7,10 +7,12 @@ use jiff::Timestamp;
 
 use crate::dashboard::state::screen::Screen;
 use crate::diagnose::FindingKey;
+use crate::model::Sentence;
 use crate::ops::Plan;
 use crate::ops::journal::history::{OperationHistory, PastOperation};
 use crate::ops::journal::operation::Operation;
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation};
+use crate::poll::PlanProbes;
 
 #[derive(Clone, Debug, Default)]
 pub struct OperationsState {
@@ -21,6 +23,8 @@ pub struct OperationsState {
     pub history: OperationHistory,
     /// The cluster lock had this status when it was read last. Recordings do not contain it.
     pub lock: LockStatus,
+    /// Recordings do not contain them.
+    pub probes: PlanProbes,
     pub follow_up: OperationFollowUp,
     /// When the user has last closed the result of another tool's defragmentation.
     pub run_closed_at: Option<Timestamp>,
@@ -60,9 +64,9 @@ impl OperationsState {
             || self.history.running_elsewhere().is_some_and(|(p, _)| p.plan == past.plan)
     }
 
-    pub(crate) fn describe_outcome(&self, past: &PastOperation) -> String {
+    pub(crate) fn describe_outcome(&self, past: &PastOperation) -> Sentence {
         match &past.end {
-            Some(end) => end.to_string(),
+            Some(end) => end.describe(),
             None if self.is_running(past) => "running".into(),
             None => "interrupted".into(),
         }

@@ -26,7 +26,7 @@ impl LabMenu {
         if coach.state != ScenarioState::Sandbox {
             entries.push(LabMenuEntry::Restart(ActionChoice {
                 title: "restart the scenario".into(),
-                command: format!("etcdtop lab {}   (a new cluster)", coach.scenario),
+                command: format!("$ etcdtop lab {}   (a new cluster)", coach.scenario),
             }));
         }
         Self { entries, chosen: 0, parent: None }

@@ -8,7 +8,7 @@ use tui_input::{Input, InputRequest};
 use super::confirmation::{Confirmation, DialogResult, next_field};
 use crate::dashboard::state::key::{Key, KeyCode, MAX_PASTED_CHARS};
 use crate::model::text::{printable, without_credentials};
-use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Role};
+use crate::model::{ClusterView, MemberState, MemberView, Role};
 use crate::ops::dispatch::dialog_names;
 use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::defrag::leader::can_move_leader;
@@ -21,6 +21,7 @@ use crate::ops::plan::{
 };
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::SnapshotFirst;
+use crate::poll::PlanProbes;
 
 /// The fields, in their order on screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -382,12 +383,12 @@ impl PlanDialog {
 
     /// Returns whether a newer view may replace the plan.
     /// Once the user has begun to confirm a plan, only a failed member can stop it.
-    pub(crate) fn can_update(&self, view: &ClusterEvidence) -> bool {
+    pub(crate) fn can_update(&self, view: &ClusterView, probes: &PlanProbes) -> bool {
         let has_warning = self.count(CheckResult::Warn) > 0 && self.confirmation.typed.value().is_empty();
         view.cluster_id == Some(self.plan.cluster)
             && (self.count(CheckResult::Block) > 0
                 || has_warning
-                || self.has_older_probes(view)
+                || self.has_older_probes(probes)
                 || self.has_lost_member(view))
     }
 
@@ -396,15 +397,15 @@ impl PlanDialog {
     }
 
     /// The peer URLs are probed only after the dialog has opened.
-    fn has_older_probes(&self, view: &ClusterEvidence) -> bool {
-        self.request.is_member_operation() && self.evidence.view.closed_peer_urls != view.closed_peer_urls
+    fn has_older_probes(&self, probes: &PlanProbes) -> bool {
+        self.request.is_member_operation() && self.evidence.probes.closed_peer_urls != probes.closed_peer_urls
     }
 
     /// Plans the same request with newer evidence. A blocked plan is always replaced, so that its reason
     /// stays current. Any other plan is replaced only if a warning has gone, or if a failed member blocks it.
     /// Returns whether a check has cleared.
     pub(crate) fn update_checks(&mut self, evidence: PlanInput) -> bool {
-        let has_older_probes = self.has_older_probes(&evidence.view);
+        let has_older_probes = self.has_older_probes(&evidence.probes);
         let has_lost_member = self.has_lost_member(&evidence.view);
         let mut new = Self { evidence, ..self.clone() };
         new.make_plan();

@@ -3,9 +3,7 @@
 
 use std::time::Duration;
 
-use crate::advice::next_step::{Action, NextStep};
 use crate::dashboard::state::{ActionId, Observation};
-use crate::diagnose::FindingKind;
 use crate::model::{ClusterView, MemberState, MemberView};
 use crate::ops::journal::OperationOutcome;
 use crate::ops::plan::PlanRequest;
@@ -37,8 +35,7 @@ impl DemoGuide {
     }
 
     /// Goes to the next step if the last operation has done the current one.
-    /// The finding about the free pages names the same step.
-    pub(crate) fn follow(&mut self, shown: &mut Observation) {
+    pub(crate) fn follow(&mut self, shown: &Observation) {
         let last = shown.operations.operation.as_ref();
         let done = last.filter(|operation| matches!(operation.end, Some((OperationOutcome::Done, _))));
         let is_step_done = match (self.action(), done.map(|operation| &operation.plan.request)) {
@@ -51,16 +48,11 @@ impl DemoGuide {
         };
         self.done_steps += usize::from(is_step_done);
         self.has_stopped_member |= self.action().is_none() && shown.view.has_member_in(MemberState::Refused);
-        // The guide asks for the snapshot last.
-        shown.findings.retain(|f| f.kind != FindingKind::Backup);
-        if self.action() == Some(ActionId::Compact) {
-            let fragmented = shown.findings.iter_mut().filter(|f| f.kind == FindingKind::Fragmentation);
-            // Keep other advice, such as to wait for a hung member.
-            for finding in fragmented.filter(|f| f.next.action() == Some(&Action::Defragment)) {
-                finding.next =
-                    NextStep::with_action("compact first, then defragment", Action::Compact(1_000));
-            }
-        }
+    }
+
+    /// Returns whether the finding about free pages must name the same step as the guide.
+    pub(crate) fn asks_for_compaction(&self) -> bool {
+        self.action() == Some(ActionId::Compact)
     }
 
     fn action(&self) -> Option<ActionId> {

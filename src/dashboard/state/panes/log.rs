@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use crate::dashboard::state::observation::Observation;
 use crate::model::cluster::event::EventKind;
 use crate::model::log::entry::{EntryLevel, LogEntry};
-use crate::model::{ClusterEvidence, Severity};
+use crate::model::{ClusterEvidence, Severity, sentence};
 use crate::ops::journal::OperationOutcome;
 use crate::ops::plan::PlanId;
 
@@ -72,12 +72,8 @@ impl LogTable {
             if own.is_none_or(|own| own.plan.id != past.plan) {
                 let is_good = past.end == Some(OperationOutcome::Done) || operations.is_running(past);
                 let severity = if is_good { Severity::Note } else { Severity::Warning };
-                let text = format!(
-                    "{}, by {}: {}",
-                    shown.view.shorten_stored_text(&past.title),
-                    past.by,
-                    shown.view.shorten_stored_text(&operations.describe_outcome(past))
-                );
+                let outcome = operations.describe_outcome(past);
+                let text = shown.plain_text(sentence!("{}, by {}: {}", &past.title, &past.by, outcome));
                 let at = past.at.unwrap_or_default();
                 self.add_own(at, severity, text, LogSubject::Operation(past.plan.clone()));
             }
@@ -86,7 +82,12 @@ impl LogTable {
             // Its end is an event too.
             for line in own.log.iter().dropping_back(own.end.iter().len()) {
                 let severity = line.severity();
-                self.add_own(line.at, severity, line.text.clone(), LogSubject::Step(own.plan.id.clone()));
+                self.add_own(
+                    line.at,
+                    severity,
+                    shown.plain_text(&line.text),
+                    LogSubject::Step(own.plan.id.clone()),
+                );
             }
         }
         for (recorded_at, event) in shown.recorded_events().collect_vec().into_iter().rev() {
@@ -96,7 +97,7 @@ impl LogTable {
                 }
                 _ => LogSubject::Event(recorded_at),
             };
-            self.add_own(event.at, event.severity, event.line.clone(), subject);
+            self.add_own(event.at, event.severity, event.line.to_string(), subject);
         }
     }
 

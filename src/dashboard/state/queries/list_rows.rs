@@ -349,7 +349,7 @@ impl ListRow for ContextRow {
     }
 
     fn clipboard_text(&self) -> String {
-        [&self.context, self.headline(), self.reason()].join(" ").trim_end().to_owned()
+        [&self.context, self.headline(), &self.reason().to_string()].join(" ").trim_end().to_owned()
     }
 
     fn sort_value(&self, _: &State, column: SortColumn) -> SortValue {

@@ -49,7 +49,7 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
     }
     if before.is_none_or(|b| b.state != now.state) {
         match &now.state {
-            ScenarioState::Solved => state.announce(Severity::Note, kind, "lab: solved".into()),
+            ScenarioState::Solved => state.announce(Severity::Note, kind, "lab: solved"),
             ScenarioState::Lost(reason) => {
                 state.announce(Severity::Warning, kind, format!("lab: lost: {reason}"));
             }

@@ -130,7 +130,8 @@ fn explain_return(state: &mut State) {
             finding.statement.push(format!(": the db has grown to {size} again, the quota is {quota}"));
         }
     }
-    let first = state.shown.view.quota_advice(format!("{first}, or raise --quota-backend-bytes"));
+    let view = &state.shown.view;
+    let first = view.quota_advice(format!("{first}, or raise {}", view.quota_flag_or("the quota")));
     finding.next = first.then("then recover again");
 }
 

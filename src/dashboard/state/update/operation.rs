@@ -7,8 +7,8 @@ use crate::dashboard::state::message::SnapshotTask;
 use crate::dashboard::state::observation::operations::OperationFollowUp;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{Effect, Key, KeyCode, State};
-use crate::model::Severity;
 use crate::model::cluster::event::EventKind;
+use crate::model::{Severity, sentence};
 use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::operation::Operation;
@@ -92,7 +92,9 @@ pub(super) fn on_event(state: &mut State, event: OperationEvent) {
         return;
     }
     let Some((end, _)) = operation.end.clone() else { return };
-    let line = format!("{}: {end}", operation.plan.title);
+    let line = sentence!("{}: {}", &operation.plan.title, end.describe())
+        .with_short_names(&state.shown.view)
+        .to_string();
     let drop = operation.held_snapshot().map(|held| held.drop);
     let took = state.shown.data_time.duration_since(operation.started_at());
     let is_hash_check = operation.plan.request == PlanRequest::HashCheck;

@@ -94,7 +94,9 @@ pub(super) fn plan_again(state: &mut State) {
     let Some(Overlay::Plan(dialog)) = &state.overlay else { return };
     let Observation { view, operations, .. } = state.newest();
     let resumable = operations.history.resumable_operation().map(|past| &past.plan);
-    if !dialog.can_update(view) || dialog.resumed.as_ref().is_some_and(|past| Some(&past.plan) != resumable) {
+    if !dialog.can_update(view, &operations.probes)
+        || dialog.resumed.as_ref().is_some_and(|past| Some(&past.plan) != resumable)
+    {
         return;
     }
     let evidence = evidence(state);
@@ -129,7 +131,7 @@ pub(super) fn resume_obstacle(
     interrupted: &PastOperation,
 ) -> Option<String> {
     match PlanDialog::open(request, evidence(state), Some(interrupted.clone())) {
-        Ok(dialog) => dialog.plan.blocking_checks().next().map(str::to_owned),
+        Ok(dialog) => dialog.plan.blocking_checks().next().map(ToString::to_string),
         Err(error) => Some(error.to_string()),
     }
 }
@@ -140,6 +142,7 @@ fn evidence(state: &State) -> PlanInput {
         state.newest();
     let input = PlanInput {
         view: view.clone(),
+        probes: operations.probes.clone(),
         findings: findings.iter().chain(ended_findings).cloned().chain(diagnoser.hidden_findings()).collect(),
         defragmentations: diagnoser.history.defragmentations.clone(),
         cluster_name: state.session.cluster_name(view.cluster_id),

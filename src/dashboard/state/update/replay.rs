@@ -136,7 +136,7 @@ fn extend(replay: &mut Replay, live: &Observation) {
     replay.marks.clear();
     for (time, event) in live.recorded_events() {
         if let Some(at) = position_after(start, time) {
-            replay.marks.push(ReplayMarker { at, severity: event.severity, line: event.line.clone() });
+            replay.marks.push(ReplayMarker { at, severity: event.severity, line: event.line.to_string() });
         }
     }
     replay.marks.reverse();

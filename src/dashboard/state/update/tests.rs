@@ -159,7 +159,7 @@ fn each_change_is_in_the_timeline_once() {
         )))),
     );
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(3)))));
-    let lines: Vec<_> = s.shown.timeline.iter().map(|e| e.line.as_str()).collect();
+    let lines: Vec<_> = s.shown.timeline.iter().map(|e| e.line.clone()).collect();
     assert_eq!(lines.iter().filter(|l| l.contains("m3 is hung")).count(), 1, "{lines:?}");
     assert!(lines.iter().any(|l| l.contains("m3 is ok (before: hung)")), "{lines:?}");
 }
@@ -231,7 +231,7 @@ fn new_and_resolved_findings_are_in_the_timeline() {
     at(&mut s, 32, 0);
     at(&mut s, 33, 5_000);
     assert_eq!(at(&mut s, 40, 0).len(), 1, "at the threshold");
-    assert_eq!(at(&mut s, 52, 0).last().unwrap(), "ended: the lag was up to 5,000 entries on m2");
+    assert_eq!(*at(&mut s, 52, 0).last().unwrap(), "ended: the lag was up to 5,000 entries on m2");
 }
 
 #[test]
@@ -245,8 +245,11 @@ fn finding_that_changes_the_verdict_is_one_event() {
         update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view.clone()))));
     }
     let of_lag = s.shown.timeline.iter().filter(|e| e.line.contains("lag"));
-    let events: Vec<_> = of_lag.map(|e| (e.line.as_str(), e.member, e.severity.as_str())).collect();
-    assert_eq!(events, [("CRITICAL: the lag is 50,000 entries on m2", view.members[1].id, "critical")]);
+    let events: Vec<_> = of_lag.map(|e| (e.line.to_string(), e.member, e.severity.as_str())).collect();
+    assert_eq!(
+        events,
+        [("CRITICAL: the lag is 50,000 entries on m2".into(), view.members[1].id, "critical")]
+    );
 }
 
 #[test]

@@ -11,11 +11,13 @@ use jiff::SignedDuration;
 use super::{follow_up, list};
 use crate::advice::next_step::NextStep;
 use crate::dashboard::state::State;
-use crate::diagnose::{self, Diagnosis, Finding, FindingChange, FindingKey, LifeStage, RuleId, Sources};
+use crate::diagnose::{
+    self, Diagnosis, Finding, FindingChange, FindingKey, LatestSnapshot, LifeStage, RuleId, Sources,
+};
 use crate::model::cluster::event::{EventKind, diff_views, starts_with_reason};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::age;
-use crate::model::{ClusterEvidence, ClusterView, Event, Severity, UntrustedText};
+use crate::model::{ClusterEvidence, ClusterView, Event, Sentence, Severity, UntrustedText, sentence};
 use crate::ops::newest_good_snapshot;
 
 pub(super) const MAX_EVENTS: usize = 1_000;
@@ -37,7 +39,7 @@ pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     }
     follow_up::on_clock_set(state, by);
     let direction = if by.is_positive() { "ahead" } else { "back" };
-    let line = format!("the clock of this host was set {} {direction}", age(by.unsigned_abs()));
+    let line = sentence!("the clock of this host was set {} {direction}", age(by.unsigned_abs()));
     let at = state.shown.data_time;
     add_event(state, Event { at, severity: Severity::Note, kind: EventKind::Clock(by), member: None, line });
 }
@@ -71,7 +73,7 @@ pub(super) fn on_view(state: &mut State, mut view: Arc<ClusterEvidence>) {
     for (change, f) in state.shown.diagnoser.take_changes(&findings, needs_event) {
         match change {
             FindingChange::Over if f.life.stage == LifeStage::Ended => {
-                ends.push(finding_event(&view, &f.key, Severity::Note, format!("ended: {}", f.line())));
+                ends.push(finding_event(&view, &f.key, Severity::Note, sentence!("ended: {}", f.line())));
             }
             // Findings of the first view are not new.
             _ if before.member_count() == 0 => {}
@@ -135,8 +137,11 @@ fn diagnose_view(state: &mut State, view: &ClusterEvidence) -> Diagnosis {
     let good =
         lost.and_then(|lost| newest_good_snapshot(snapshots.saved(), lost, view.alarming_change(), view.at));
     let intact = if view.lost_cluster().is_none() { view.cluster_id } else { None };
+    let demo = state.session.demo;
     let sources = Sources {
-        backup: snapshots.backup(intact, view.at),
+        // The guide of the demo asks for the snapshot last.
+        backup: if demo.is_some() { LatestSnapshot::Unknown } else { snapshots.backup(intact, view.at) },
+        compacts_first: demo.is_some_and(|guide| guide.asks_for_compaction()),
         backup_file: good.as_ref().map(|good| good.file.as_path()),
         backup_copies: good.as_ref().map_or(&[], |good| &good.copies),
         backup_revision: view.cluster_id.and_then(|cluster| snapshots.verified_revision(cluster)),
@@ -173,7 +178,7 @@ fn has_difference(check: &HashCheck) -> bool {
     matches!(check.agreement(), HashCheckResult::Differ { .. })
 }
 
-const fn finding_event(view: &ClusterView, key: &FindingKey, severity: Severity, line: String) -> Event {
+const fn finding_event(view: &ClusterView, key: &FindingKey, severity: Severity, line: Sentence) -> Event {
     Event { at: view.at, severity, kind: EventKind::Finding, member: key.member, line }
 }
 

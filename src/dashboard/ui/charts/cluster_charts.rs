@@ -82,8 +82,8 @@ fn writes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeA
     let now = if is_writable { state.shown.history().write_rate() } else { None };
     let highest = peak(&values);
     draw_rates(canvas, axis.plot(area), &values, highest);
-    let notes = [rate_note(now, axis.now_label()), rate_note(highest, "highest")];
-    axis.draw_labels(canvas, area, "writes/s", &notes);
+    let now = (now.map(per_second), axis.now_label());
+    axis.draw_labels(canvas, area, "writes/s", now, &rate_note(highest, "highest"));
 }
 
 /// Draws rates on a scale that includes `highest`.
@@ -93,7 +93,7 @@ pub fn draw_rates(canvas: &mut ThemedBuffer<'_>, plot: Rect, values: &[Option<f6
     draw_values(canvas, plot, values, &|value| value / top, &|_| style);
 }
 
-/// Returns a text such as `31 now`. It is empty without a rate.
+/// Returns a text such as `31 highest`. It is empty without a rate.
 pub fn rate_note(rate: Option<f64>, word: &str) -> String {
     rate.map_or_else(String::new, |rate| format!("{} {word}", per_second(rate)))
 }
@@ -105,11 +105,11 @@ fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAx
     let readings = state.shown.readings.iter().filter(|r| r.signal.name == names::FSYNC && !r.is_since_start);
     let now = readings.filter_map(|r| r.now).reduce(Quantity::max);
     let highest = ids.iter().filter_map(|id| axis.peak_of(*id, names::FSYNC)).reduce(Quantity::max);
-    let notes = [(now, axis.now_label()), (highest, "highest")].map(|(value, word)| {
-        value.map_or_else(String::new, |value| format!("{} {word}", Unit::Seconds.format_quantity(value)))
-    });
+    let [now, highest] = [now, highest].map(|value| Some(Unit::Seconds.format_quantity(value?)));
+    let note = highest.map_or_else(String::new, |highest| format!("{highest} highest"));
+    let name = if area.width < 100 { "fsync" } else { "fsync p99" };
     LatencyKind::Fsync.draw(canvas, axis.plot(area), &values);
-    axis.draw_labels(canvas, area, if area.width < 100 { "fsync" } else { "fsync p99" }, &notes);
+    axis.draw_labels(canvas, area, name, (now, axis.now_label()), &note);
 }
 
 /// Draws the db size, and in front of it the size in use, of the responding member with the largest db.
@@ -124,10 +124,7 @@ fn db_size(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &Time
     let SizeScale { top, is_quota } = SizeScale::new(most, member.and_then(|m| m.quota().bytes()));
     let now = member.filter(|m| m.state.is_responding()).and_then(MemberView::db_size);
     series.draw(canvas, axis.plot(area), top);
-    let notes = [
-        now.map_or_else(String::new, |now| format!("{now} {}", axis.now_label())),
-        format!("{} {top}", if is_quota { "quota" } else { "scale" }),
-    ];
-    axis.draw_labels(canvas, area, "db size", &notes);
+    let note = format!("{} {top}", if is_quota { "quota" } else { "scale" });
+    axis.draw_labels(canvas, area, "db size", (now.map(|now| now.to_string()), axis.now_label()), &note);
     canvas.text(row(area, area.height.max(2) - 1), 1, "in use", canvas.theme.accent);
 }

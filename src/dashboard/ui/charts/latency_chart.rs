@@ -12,7 +12,6 @@ use crate::dashboard::ui::theme::Theme;
 use crate::diagnose::signals::{names, thresholds};
 use crate::model::MemberId;
 use crate::model::member::SLOW_AFTER;
-use crate::model::units::latency;
 
 /// Usual scrape interval.
 const STEP: Duration = Duration::from_secs(5);
@@ -91,11 +90,6 @@ impl LatencyKind {
         let [note, warning, _] = self.thresholds();
         [note.as_secs_f64() / 10.0, warning.as_secs_f64()]
     }
-}
-
-/// Returns a text such as `3.4 ms now`. It is empty without a value.
-pub fn note(value: Option<Duration>, word: &str) -> String {
-    value.map_or_else(String::new, |value| format!("{} {word}", latency(value)))
 }
 
 /// Returns the highest value of a signal in each half cell. A value stays until the next scrape is due.

@@ -290,19 +290,28 @@ impl<'a> TimeAxis<'a> {
         }
     }
 
-    /// Draws the name of a chart on its left, the notes on its right, and the cursor over its values.
-    pub fn draw_labels(&self, canvas: &mut ThemedBuffer<'_>, area: Rect, name: &str, notes: &[String; 2]) {
+    /// Draws the name of a chart on its left, and the cursor over its values.
+    /// On its right are the current value with its word, and a note below them.
+    pub fn draw_labels(
+        &self,
+        canvas: &mut ThemedBuffer<'_>,
+        area: Rect,
+        name: &str,
+        (value, word): (Option<String>, &str),
+        note: &str,
+    ) {
         canvas.text(area, 1, name, canvas.theme.text);
         self.draw_cursor(canvas, area);
         let x = self.notes_column();
-        // A narrow terminal has space for the current value only.
-        let shown = if self.margins[1] < 12 { 1 } else { 2 };
-        for (y, note) in (0..).zip(&notes[..shown]) {
+        if let Some(value) = value {
             // The word after the value is left out and not cut.
-            let is_cut = x + width(note) > area.width;
-            let short = note.strip_suffix(self.now_label()).map(str::trim_end);
-            let note = if is_cut { short.unwrap_or(note) } else { note };
-            canvas.text(row(area, y), x, note, if y == 0 { canvas.theme.text } else { canvas.theme.muted });
+            let whole = format!("{value} {word}");
+            let text = if x + width(&whole) > area.width { value } else { whole };
+            canvas.text(area, x, &text, canvas.theme.text);
+        }
+        // A narrow terminal has space for the current value only.
+        if self.margins[1] >= 12 {
+            canvas.text(row(area, 1), x, note, canvas.theme.muted);
         }
     }
 

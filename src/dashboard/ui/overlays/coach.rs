@@ -110,10 +110,7 @@ pub fn draw_menu(canvas: &mut ThemedBuffer<'_>, area: Rect, menu: &LabMenu) {
     }
     let detail = match menu.selected() {
         Some(LabMenuEntry::Group(group)) => group.choices.iter().map(|choice| &choice.title).join("; "),
-        Some(LabMenuEntry::Action(choice) | LabMenuEntry::Restart(choice)) => {
-            let prompt = if choice.command.starts_with('#') { "" } else { "$ " };
-            format!("{prompt}{}", choice.command)
-        }
+        Some(LabMenuEntry::Action(choice) | LabMenuEntry::Restart(choice)) => choice.command.clone(),
         None => String::new(),
     };
     canvas.lines(below(footer, 1), 2, &wrap_to(&detail, footer.width.saturating_sub(2), 2), theme.muted);

@@ -79,8 +79,12 @@ fn finding_lines(
     let theme = canvas.theme;
     let end = describe_end(state, finding);
     let (mut mark, style, text) = match end {
-        Some(_) => (canvas.glyphs.done, theme.muted, finding.full_line()),
-        None => (canvas.glyphs.severity(finding.severity), theme.severity(finding.severity), finding.line()),
+        Some(_) => (canvas.glyphs.done, theme.muted, finding.full_line().to_string()),
+        None => (
+            canvas.glyphs.severity(finding.severity),
+            theme.severity(finding.severity),
+            finding.line().to_string(),
+        ),
     };
     let mut lines = Vec::new();
     for row in wrap(&text, columns.saturating_sub(2)).into_iter().chain(end) {
@@ -91,7 +95,7 @@ fn finding_lines(
         if width(row) <= columns {
             lines.push((row.clone(), theme.text));
         } else {
-            lines.extend(wrap_styled(&row.split_whitespace().join(" "), columns, theme.text));
+            lines.extend(wrap_styled(row, columns, theme.text));
         }
     }
     add_steps(&mut lines, state, finding, theme, columns);
@@ -111,26 +115,24 @@ fn add_steps(lines: &mut Vec<StyledText>, state: &State, finding: &Finding, them
     for (number, step) in (1..).zip(next.steps()) {
         let (text, command) = match step.action() {
             Some(action) if next.action() == Some(action) => {
-                (step.print(Reader::Dashboard { key: key.as_deref() }, &flags), None)
+                (step.print(Reader::Dashboard { key: key.as_deref() }, &flags).to_string(), None)
             }
-            _ => (step.sentence(), step.command(&flags)),
+            _ => (step.sentence().to_string(), step.command_row(&flags)),
         };
         let mut label = format!("{number}.");
         for row in wrap(&text, columns.saturating_sub(5)) {
             lines.push((format!("{:>4} {row}", std::mem::take(&mut label)), theme.accent));
         }
         if let Some(command) = command {
-            lines.extend(
-                plan_details::wrap_command(&command, columns).into_iter().map(|row| (row, theme.key)),
-            );
+            lines.extend(plan_details::wrap_step(&command, theme, columns));
         }
     }
 }
 
 /// Adds texts in a column, with the label before the first one.
-fn labelled(lines: &mut Vec<StyledText>, label: &str, texts: &[String], columns: u16, style: Style) {
+fn labelled(lines: &mut Vec<StyledText>, label: &str, texts: &[impl ToString], columns: u16, style: Style) {
     const INDENT: u16 = 12;
-    let rows = texts.iter().flat_map(|text| wrap_all(text, columns.saturating_sub(INDENT)));
+    let rows = texts.iter().flat_map(|text| wrap_all(&text.to_string(), columns.saturating_sub(INDENT)));
     let labels = std::iter::once(label).chain(std::iter::repeat(""));
     lines.extend(labels.zip(rows).map(|(label, row)| (format!("  {label:10}{row}"), style)));
 }

@@ -23,7 +23,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, menu: &Mem
         };
         canvas.spans(line, 2, &[(&(i + 1).to_string(), theme.key), ("  ", theme.text), (title, style)]);
         canvas.text(line, KEY_COLUMN, &state.keymap.first(id), theme.key);
-        let text = canvas.glyphs.fit_clauses(text, line.width.saturating_sub(TEXT_COLUMN));
+        let text = canvas.glyphs.fit_words(text, line.width.saturating_sub(TEXT_COLUMN));
         canvas.text(line, TEXT_COLUMN, &text, theme.muted);
         if i == menu.chosen {
             canvas.mark_selected(line);

@@ -7,7 +7,7 @@ use super::window::draw_keys;
 use crate::dashboard::state::State;
 use crate::dashboard::state::keymap::action;
 use crate::dashboard::state::queries::palette::{PaletteEntry, matches};
-use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, wrap};
+use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width, wrap};
 use crate::dashboard::ui::widgets::labels;
 
 /// The input line, the keys, and an empty row before each of them need this many rows.
@@ -49,8 +49,13 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, input: &In
             _ => canvas.glyphs.fit_middle(&entry.name(state), 15),
         };
         canvas.text(line, 0, &title, name);
-        let text = reason.map_or_else(|| text.to_owned(), |reason| format!("not now: {reason}"));
-        canvas.text(line, 29, &canvas.glyphs.fit_clauses(&text, line.width.saturating_sub(29)), help);
+        let room = line.width.saturating_sub(29);
+        let text = match reason.map(|reason| format!("not now: {reason}")) {
+            Some(whole) if width(&whole) <= room => whole,
+            Some(_) => "not now: enter shows why".into(),
+            None => text.to_owned(),
+        };
+        canvas.text(line, 29, &canvas.glyphs.fit_words(&text, room), help);
         if i == chosen {
             canvas.shade(line, theme.selected);
         }

@@ -1,14 +1,16 @@
 //! The dialog of a plan: its effect, steps, options, checks, and the name that confirms it.
 
+use std::ops::Range;
+
 use itertools::{Itertools, izip};
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
-use super::plan_details::next_step_rows;
+use super::plan_details::wrap_step;
 use super::window::{Row, field_mark, input_line, key_row, name_prompt};
 use crate::dashboard::state::overlay::plan::{PlanDialog, PlanField};
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, has_paired_brackets, row, to_u16, width, wrap};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, row, to_u16, width, wrap};
 use crate::dashboard::ui::panes::recovery_plan;
 use crate::dashboard::ui::widgets::bar;
 use crate::dashboard::ui::widgets::fields::wrap_all;
@@ -16,7 +18,7 @@ use crate::dashboard::ui::widgets::labels::{MAX_NAME_WIDTH, count, fit_name};
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::printable;
 use crate::model::units::{age, thousands, time_between};
-use crate::model::{Bytes, Role};
+use crate::model::{Bytes, NamedMember, Role, Sentence};
 use crate::ops::dispatch::dialog_title;
 use crate::ops::operations::defrag::leader::should_move_first;
 use crate::ops::plan::{CheckResult, Plan, PlanRequest, Step, StepAction, VerifyLevel};
@@ -24,8 +26,6 @@ use crate::ops::table::StepKind;
 use crate::ops::table::properties::Scope;
 
 const WIDTH: u16 = 78;
-/// The start of a warning must have this many columns to be understood without the rest.
-const MIN_SUMMARY: usize = 24;
 
 // The parts of the dialog, from the top.
 const EFFECT: usize = 0;
@@ -36,22 +36,31 @@ const NAME: usize = 4;
 const KEYS: usize = 5;
 
 /// Draws the dialog as high as its contents.
-/// On a small terminal empty rows give way first, then steps, and then checks.
+/// On a small terminal empty rows give way first, then the details of warnings, then steps, and then checks.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, body: Rect, dialog: &PlanDialog) {
     let columns = WIDTH.min(body.width).saturating_sub(4);
     let effect = effect(state, dialog).into_iter().flat_map(|text| wrap_all(&text, columns));
     let mut parts: [Vec<Row>; 6] = Default::default();
     parts[EFFECT] = effect.map(|line| vec![(line, canvas.theme.text)]).collect();
     parts[OPTIONS] = option_rows(dialog, canvas, columns);
-    // An empty field is no mistake of the user, so the plan appears when the form is filled in.
-    if dialog.empty_field().is_none() {
-        parts[STEPS] = step_rows(dialog, canvas, columns);
-        parts[CHECKS] = check_rows(state, dialog, canvas, columns);
-    }
     if dialog.needs_name() {
         parts[NAME] = vec![name_prompt(canvas, &dialog.confirmation, dialog.focus == PlanField::Name)];
     }
     parts[KEYS] = vec![key_row(canvas.theme, &keys(dialog, canvas))];
+    let mut next_steps = Vec::new();
+    // An empty field is no mistake of the user, so the plan appears when the form is filled in.
+    if dialog.empty_field().is_none() {
+        parts[STEPS] = step_rows(dialog, canvas, columns);
+        (parts[CHECKS], next_steps) = check_rows(state, dialog, canvas, columns);
+        let (warnings, room) = (warnings(dialog), columns.saturating_sub(2));
+        let height =
+            needed_rows(&parts) + warnings.iter().flat_map(|text| wrap_all(&text.to_string(), room)).count();
+        for text in warnings {
+            let text =
+                if height > body.bottom().into() { text.shorten(room.into()) } else { text.to_string() };
+            parts[CHECKS].extend(marked_rows(canvas.glyphs.warning, &text, canvas.theme.warning, room));
+        }
+    }
 
     // A high dialog leaves only the verdict above it, and the row for messages below it.
     let area = if needed_rows(&parts) + 2 <= body.height.into() {
@@ -64,8 +73,10 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, body: Rect, dialog: &P
         if excess > 0 && parts[part].len() > 1 {
             let mut kept = parts[part].len().saturating_sub(excess + 1);
             // The start of a command is not shown without its end.
-            while kept > 0 && parts[part][kept - 1].iter().any(|(text, _)| text.ends_with('\\')) {
-                kept -= 1;
+            if part == CHECKS
+                && let Some(step) = next_steps.iter().find(|rows| rows.contains(&kept))
+            {
+                kept = step.start;
             }
             let hidden = parts[part].drain(kept..).count();
             parts[part]
@@ -104,7 +115,10 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
     let defragmented = plan.steps.iter().filter(|s| s.action.defragmented_member().is_some()).collect_vec();
     let stall = match defragmented[..] {
         [only] => {
-            format!("{} stops responding for a time", only.member_name.as_deref().unwrap_or("The member"))
+            format!(
+                "{} stops responding for a time",
+                only.defragmented_name().map_or("The member", NamedMember::label)
+            )
         }
         _ => "Members stop responding, one at a time".to_owned(),
     };
@@ -142,16 +156,22 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
         (PlanRequest::Snapshot { .. }, _) => vec!["Changes nothing in the cluster.".into()],
         _ => vec![consequences.iter().take(2).join(" ")],
     };
-    [resumes, &sentences].concat()
+    resumes.iter().map(ToString::to_string).chain(sentences).collect()
 }
 
-/// A check that blocks the plan is shown completely, because it has the next step. A warning has one row.
-fn check_rows(state: &State, dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> Vec<Row> {
+/// Returns the rows of the checks that pass or block, and the range of each text or command of a next step.
+fn check_rows(
+    state: &State,
+    dialog: &PlanDialog,
+    canvas: &ThemedBuffer<'_>,
+    columns: u16,
+) -> (Vec<Row>, Vec<Range<usize>>) {
     let plan = &dialog.plan;
     let theme = canvas.theme;
     let glyphs = canvas.glyphs;
     let room = columns.saturating_sub(2);
     let mut rows = Vec::new();
+    let mut next_steps = Vec::new();
     let passed = plan.checks.iter().filter(|c| c.result == CheckResult::Pass).count();
     if dialog.can_start() && passed > 0 {
         let since = time_between(dialog.evidence.view.at, state.shown.data_time);
@@ -167,33 +187,27 @@ fn check_rows(state: &State, dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, col
         let refusal = check.message();
         let first = format!("blocked: {}", refusal.first_line());
         rows.extend(marked_rows(glyphs.critical, &first, theme.critical, room));
-        rows.extend(next_step_rows(&refusal, theme, columns).into_iter().map(|row| vec![row]));
+        for step in refusal.step_rows() {
+            let start = rows.len();
+            rows.extend(wrap_step(&step, theme, columns).into_iter().map(|row| vec![row]));
+            next_steps.push(start..rows.len());
+        }
     }
+    (rows, next_steps)
+}
+
+fn warnings(dialog: &PlanDialog) -> Vec<&Sentence> {
+    let plan = &dialog.plan;
     // The effect and the options of a plan that frees space already give the reason for the name.
     let needs_reason = dialog.can_start() && plan.request.properties().scope != Scope::Space;
-    let reason = if needs_reason { plan.confirm_reason.as_deref() } else { None };
-    let warnings = plan.checks.iter().filter(|c| c.result == CheckResult::Warn).map(|c| c.line.as_str());
-    for line in reason.into_iter().chain(warnings) {
-        rows.extend(marked_rows(glyphs.warning, summary(line, room), theme.warning, room));
-    }
-    rows
+    let reason = if needs_reason { plan.confirm_reason.as_ref() } else { None };
+    let warnings = plan.checks.iter().filter(|c| c.result == CheckResult::Warn).map(|c| &c.line);
+    reason.into_iter().chain(warnings).collect()
 }
 
 fn marked_rows(mark: &str, text: &str, style: Style, columns: u16) -> Vec<Row> {
     let marks = std::iter::once(mark).chain(std::iter::repeat(" "));
     marks.zip(wrap_all(text, columns)).map(|(mark, line)| vec![(format!("{mark} {line}"), style)]).collect()
-}
-
-/// Returns the first sentences of a warning, as far as they fit into one row.
-/// If the first one does not fit, it takes more rows.
-fn summary(line: &str, columns: u16) -> &str {
-    let ends = [": ", "; ", ". "].into_iter().flat_map(|end| line.match_indices(end)).map(|(at, _)| at);
-    let starts = ends.filter(|at| *at >= MIN_SUMMARY).sorted().map(|at| &line[..at]);
-    starts
-        .filter(|start| has_paired_brackets(start))
-        .chain([line])
-        .reduce(|best, longer| if width(longer) <= columns { longer } else { best })
-        .unwrap_or(line)
 }
 
 /// Returns the keys that do something now.
@@ -429,34 +443,5 @@ fn snapshot_hint(dialog: &PlanDialog) -> String {
         _ if !dialog.can_save_snapshot => "the disk has too little space".into(),
         (_, Some(at)) => format!("the last one is {} old", age(time_between(at, evidence.view.at))),
         (_, None) => "no snapshot is known".into(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-
-    #[test]
-    fn summary_ends_with_a_whole_sentence() {
-        for (line, expected) in [
-            ("a short warning: its advice", "a short warning: its advice"),
-            (
-                "m3 is hung (2 of 3 voters healthy). If another fails now, the quorum is lost",
-                "m3 is hung (2 of 3 voters healthy)",
-            ),
-            (
-                "the disk of member m1 is full: free space. It has 1 MiB left",
-                "the disk of member m1 is full: free space",
-            ),
-            (
-                "not checked: the reason is much too long for a single row; try",
-                "not checked: the reason is much too long for a single row",
-            ),
-            (
-                "this release can lose data (etcd#1; fixed in 3.5.6). Update",
-                "this release can lose data (etcd#1; fixed in 3.5.6)",
-            ),
-        ] {
-            assert_eq!(super::summary(line, 45), expected);
-        }
     }
 }

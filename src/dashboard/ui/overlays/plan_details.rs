@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use super::window::{indented, sections};
+use crate::advice::next_step::StepRow;
 use crate::dashboard::state::overlay::plan::PlanDialog;
 use crate::dashboard::ui::canvas::StyledText;
 use crate::dashboard::ui::panes::operation::instructions::wrap_instruction;
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::fields::wrap_all;
+use crate::model::text::printable;
 use crate::model::units::age;
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::{CheckResult, PreflightCheck, Step};
@@ -18,7 +20,7 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
     let plan = &dialog.plan;
     let mut effects = Vec::new();
     for text in &plan.consequences {
-        indented(&mut effects, text, columns, theme.text);
+        indented(&mut effects, &text.to_string(), columns, theme.text);
     }
     let mut checks = Vec::new();
     for (result, mark, style) in [
@@ -30,7 +32,7 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
         let messages = plan.checks.iter().filter(|c| c.result == result).map(PreflightCheck::message);
         for message in reason.map(Refusal::from).into_iter().chain(messages) {
             indented(&mut checks, &format!("{mark} {}", message.first_line()), columns, style);
-            checks.extend(next_step_rows(&message, theme, columns));
+            checks.extend(message.step_rows().iter().flat_map(|step| wrap_step(step, theme, columns)));
         }
     }
     let mut steps = Vec::new();
@@ -47,8 +49,8 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
     }
     let mut commands: Vec<&str> = plan.steps.iter().map(|s| s.etcdctl.as_str()).collect();
     commands.dedup();
-    let commands = commands.into_iter().flat_map(|command| wrap_command(command, columns));
-    let commands = commands.map(|line| (line, theme.key)).collect();
+    let commands = commands.into_iter().map(|command| StepRow::Command(command.into()));
+    let commands = commands.flat_map(|command| wrap_step(&command, theme, columns)).collect();
     let mut meanings = Vec::new();
     for entry in StepKind::explanations(|kind| plan.steps.iter().any(|s| s.action.kind() == *kind)) {
         indented(&mut meanings, &format!("{}: {}", entry.term, entry.meaning), columns, theme.text);
@@ -67,30 +69,26 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
     sections(parts, theme)
 }
 
-/// Returns the numbered steps of a refusal. Each command has rows of its own.
-pub(super) fn next_step_rows(refusal: &Refusal, theme: &Theme, columns: u16) -> Vec<StyledText> {
-    let mut rows = Vec::new();
-    for line in refusal.step_lines() {
-        if line.starts_with("   ") {
-            rows.extend(wrap_command(line.trim_start(), columns).into_iter().map(|row| (row, theme.key)));
-        } else {
-            rows.extend(
-                wrap_all(&line, columns.saturating_sub(2)).iter().map(|row| (format!("  {row}"), theme.text)),
-            );
+/// Wraps a row of a list of steps to `columns`.
+pub(super) fn wrap_step(step: &StepRow, theme: &Theme, columns: u16) -> Vec<StyledText> {
+    let (rows, style) = match step {
+        StepRow::Text(text) => {
+            let rows = wrap_all(&printable(text), columns.saturating_sub(2));
+            (rows.iter().map(|row| format!("  {row}")).collect(), theme.text)
         }
-    }
-    rows
+        StepRow::Command(command) => (wrap_command(&format!("$ {}", printable(command)), columns), theme.key),
+        StepRow::Link(url) => (wrap_command(url, columns), theme.key),
+    };
+    rows.into_iter().map(|row| (row, style)).collect()
 }
 
 /// Each row but the last ends with a backslash, so that a shell reads one command.
 /// The rest of a broken word is not indented.
-pub(super) fn wrap_command(command: &str, columns: u16) -> Vec<String> {
-    let prompt = if command.starts_with("https://") { "" } else { "$ " };
-    let text = format!("{prompt}{command}");
-    let mut rest = text.as_str();
+fn wrap_command(text: &str, columns: u16) -> Vec<String> {
+    let mut rest = text;
     let mut indent = "  ";
     let mut rows = Vec::new();
-    for row in wrap_all(&text, columns.saturating_sub(4)) {
+    for row in wrap_all(text, columns.saturating_sub(4)) {
         rest = rest.trim_start().strip_prefix(&row).unwrap_or_default();
         let (end, next_indent) = match rest.chars().next() {
             None => ("", ""),
@@ -127,7 +125,7 @@ mod tests {
     #[test]
     fn wrapped_command_is_one_command_for_a_shell() {
         assert_eq!(
-            super::wrap_command("etcdctl del -- 0123456789abcdefgh", 20),
+            super::wrap_command("$ etcdctl del -- 0123456789abcdefgh", 20),
             ["  $ etcdctl del -- \\", "  0123456789abcdef\\", "gh"]
         );
     }

@@ -21,7 +21,7 @@ fn line(prune: &PruneDialog, i: usize, canvas: &ThemedBuffer<'_>, columns: u16) 
         if reason.is_some() { (glyphs.done, theme.text) } else { (glyphs.critical, theme.warning) };
     let decision = reason.map_or_else(|| "remove".to_owned(), |reason| format!("keep: {reason}"));
     let room = if columns < 90 { 22 } else { 38 };
-    let decision = glyphs.pad(&glyphs.fit_clauses(&decision, room), room);
+    let decision = glyphs.pad(&decision, room);
     let old = glyphs.pad(&age(old), 10);
     let size = saved.size.to_string();
     let before = format!("{mark} {decision}  {old} {size:>9}  ");

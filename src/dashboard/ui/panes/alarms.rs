@@ -49,7 +49,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         };
         let x =
             canvas.text(line, TEXT_COLUMN, &format!("{} {kind}", canvas.glyphs.critical), theme.critical) + 2;
-        let names = view.alarm_members(kind);
+        let names = view.alarm_members(kind).to_string();
         let room = line.width.saturating_sub(x + width(&when));
         let members = match view.alarm_member_ids(kind).count() {
             count @ 2.. if width(&names) > room => format!("{count} members"),

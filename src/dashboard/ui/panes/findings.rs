@@ -7,8 +7,8 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width};
 use crate::dashboard::ui::widgets::labels::count;
 use crate::diagnose::{Finding, LifeStage, Pane};
-use crate::model::Severity;
 use crate::model::units::age;
+use crate::model::{Sentence, Severity};
 
 const INDENT: u16 = 3;
 const GAP: u16 = 2;
@@ -81,7 +81,7 @@ fn when(state: &State, finding: &Finding) -> String {
 }
 
 /// Returns the text of a finding, and its members unless the text names them.
-fn cells(finding: &Finding, columns: u16) -> (String, String) {
+fn cells(finding: &Finding, columns: u16) -> (Sentence, String) {
     let (text, place) = finding.table_cells();
     let Some(place) = place else { return (text, String::new()) };
     let names = place.to_string();
@@ -108,7 +108,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let title_end = canvas.spans(area, 12, &[(&key, theme.key), (&hint, theme.muted)]);
     findings.truncate(inside.height.into());
     let rows: Vec<_> = findings.iter().map(|f| cells(f, area.width)).collect();
-    let Some(text_width) = rows.iter().map(|(text, _)| width(text)).max() else { return };
+    let Some(text_width) = rows.iter().map(|(text, _)| width(&text.to_string())).max() else { return };
     let on_width = rows.iter().map(|(_, on)| width(on) + GAP).max().unwrap_or(0);
     let needed = text_width.saturating_add(INDENT + GAP + on_width + WHEN_WIDTH);
     let when_x = needed.max(MIN_TABLE_WIDTH).min(area.width).saturating_sub(WHEN_WIDTH);
@@ -133,7 +133,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
             (true, false) => when_x,
             (true, true) => area.width + 1,
         };
-        canvas.text(line, INDENT, &glyphs.fit_clauses(text, end.saturating_sub(INDENT + GAP)), style);
+        canvas.text(line, INDENT, &glyphs.fit_sentence(text, end.saturating_sub(INDENT + GAP)), style);
         canvas.text(line, on_x, on, style);
         canvas.text(line, when_x, &when, theme.muted);
     }

@@ -155,15 +155,19 @@ fn draw_reason(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect
     }
     let style = canvas.theme.verdict(verdict.kind);
     canvas.text(area, 1, canvas.glyphs.verdict(verdict.kind), style);
-    canvas.lines(area, INDENT, &wrap_to(&verdict.reason, area.width - INDENT - 1, MAX_LINES), style)
+    canvas.lines(
+        area,
+        INDENT,
+        &wrap_to(&verdict.reason.to_string(), area.width - INDENT - 1, MAX_LINES),
+        style,
+    )
 }
 
 fn draw_other_operation(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, other: &OtherOperation) {
     let theme = canvas.theme;
-    let title =
-        operation::without_cluster(&other.title, &state.session.cluster_name(state.shown.view.cluster_id));
-    let title = state.shown.view.shorten_stored_text(&title);
-    let step = other.step.as_ref().map(|step| state.shown.view.shorten_stored_text(step));
+    let cluster = state.session.cluster_name(state.shown.view.cluster_id);
+    let title = state.shown.plain_text(other.title.clone().without_cluster(&cluster));
+    let step = other.step.as_ref().map(|step| state.shown.plain_text(step));
     let Some(progress) = OperationProgress::of_other(&state.shown, other) else {
         let step = step.map(|step| format!(": {step}")).unwrap_or_default();
         let since = other.since.map(|at| state.format_time(at, "since %H:%M:%S, ")).unwrap_or_default();

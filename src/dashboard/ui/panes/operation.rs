@@ -17,7 +17,7 @@ use crate::ops::journal::operation::Operation;
 
 pub use header::{
     draw as draw_header, draw_position, draw_result_line, draw_watched, height as header_height, reclaimed,
-    stop_point, without_cluster,
+    stop_point,
 };
 
 /// The log keeps a heading and its newest lines.
@@ -111,7 +111,12 @@ fn draw_log(state: &State, canvas: &mut ThemedBuffer<'_>, mut area: Rect, operat
             Some(outcome) => steps::mark(outcome, canvas.theme, canvas.glyphs),
             None => (canvas.glyphs.note, canvas.theme.muted),
         };
-        area = canvas.timed_text(area, &state.format_event_time(line.at), mark, &line.text);
+        area = canvas.timed_text(
+            area,
+            &state.format_event_time(line.at),
+            mark,
+            &state.shown.plain_text(&line.text),
+        );
     }
 }
 
@@ -125,5 +130,9 @@ pub fn draw_with_summary(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rec
 pub fn note(state: &State, m: &MemberView) -> Option<String> {
     let operation = state.shown.operations.running()?;
     let (step, started_at) = operation.step_on_member(m.id?)?;
-    Some(format!("{}: {}", step.title, latency(time_between(started_at, state.shown.data_time))))
+    Some(format!(
+        "{}: {}",
+        state.shown.plain_text(&step.title),
+        latency(time_between(started_at, state.shown.data_time))
+    ))
 }

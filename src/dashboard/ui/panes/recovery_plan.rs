@@ -77,7 +77,7 @@ fn draw_checks(canvas: &mut ThemedBuffer<'_>, area: Rect, plan: &Plan) -> u16 {
         (CheckResult::Warn, glyphs.warning, theme.warning),
     ] {
         for check in plan.checks.iter().filter(|c| c.result == result) {
-            let lines = wrap(&check.line, area.width.saturating_sub(4));
+            let lines = wrap(&check.line.to_string(), area.width.saturating_sub(4));
             if used + to_u16(lines.len()) > area.height {
                 return used;
             }
@@ -103,11 +103,11 @@ pub fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
             }
             StepAction::Compact { .. } if compaction.is_some() => {
                 compaction = Some(number);
-                (step.title.clone(), "updates the size in use".into())
+                (step.title.to_string(), "updates the size in use".into())
             }
             StepAction::Compact { revision } => {
                 compaction = Some(number);
-                (step.title.clone(), removed(view, *revision))
+                (step.title.to_string(), removed(view, *revision))
             }
             StepAction::Defragment { .. }
                 if defragmented.first().is_some_and(|first| !std::ptr::eq(*first, step)) =>
@@ -137,8 +137,8 @@ pub fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
             StepAction::Disarm { below, .. } => {
                 ("disarm NOSPACE".into(), format!("needs every db below {} of quota", percent(below.share())))
             }
-            StepAction::TestWrite { .. } => (step.title.clone(), "puts and deletes a test key".into()),
-            _ => (step.title.clone(), String::new()),
+            StepAction::TestWrite { .. } => (step.title.to_string(), "puts and deletes a test key".into()),
+            _ => (step.title.to_string(), String::new()),
         };
         rows.push((format!("{numbers:<3} {title}"), result));
     }

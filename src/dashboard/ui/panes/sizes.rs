@@ -13,7 +13,7 @@ use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, width};
 use crate::dashboard::ui::theme::Glyphs;
 use crate::dashboard::ui::widgets::bar::{self, DbSizeBar};
 use crate::dashboard::ui::widgets::table::{Column, sortable};
-use crate::model::units::{latency, span};
+use crate::model::units::{latency, round_bytes, span};
 use crate::model::{MemberStatus, MemberView};
 use crate::ops::journal::operation::StepState;
 use crate::ops::outcome::StepOutcome;
@@ -72,7 +72,7 @@ fn bar_title(state: &State, glyphs: &Glyphs, columns: u16) -> String {
     let scale = bar::scale_title(state);
     let room = columns.saturating_sub(width(&scale));
     let legend = bar::legend(glyphs);
-    let legends = [legend.clone(), legend.replace("  ", " "), format!("{} reclaimable", glyphs.reclaimable)];
+    let legends = [legend.join("  "), legend.join(" "), legend[1].clone()];
     let legend = legends.iter().find(|legend| room >= width(legend) + 2);
     legend.map_or_else(String::new, |legend| glyphs.pad(legend, room)) + &scale
 }
@@ -88,7 +88,7 @@ fn draw_bar(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 fn quota_title(state: &State, _: &Glyphs, columns: u16) -> String {
     let members = &state.shown.view.members;
     let titles = match members.iter().filter_map(|m| m.quota().bytes()).all_equal_value() {
-        Ok(quota) => ["OF QUOTA", "OF"].map(|start| format!("{start} {}", bar::round_size(quota))),
+        Ok(quota) => ["OF QUOTA", "OF"].map(|start| format!("{start} {}", round_bytes(quota.0))),
         Err(_) => [bar::describe_quota(members), "OF QUOTA".into()],
     };
     titles.into_iter().find(|title| width(title) <= columns).unwrap_or_else(|| "QUOTA".into())

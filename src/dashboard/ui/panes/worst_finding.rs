@@ -62,7 +62,7 @@ pub fn is_being_repaired(state: &State, finding: &Finding) -> bool {
 /// Draws a finding and its first step. Returns the number of used rows.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, finding: &Finding) -> u16 {
     let room = area.width.saturating_sub(INDENT + 1);
-    let line_rows = if width(&finding.line()) > room { 2 } else { 1 };
+    let line_rows = if width(&finding.line().to_string()) > room { 2 } else { 1 };
     let step_rows = area.height.saturating_sub(line_rows).max(1);
     let mut next = first_step(state, finding, room.saturating_sub(width(NEXT)), step_rows.into());
     // The operation may have done this step.
@@ -81,8 +81,11 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, finding: &
 /// Draws the sentence of a finding. Returns the number of used rows.
 pub fn draw_line(canvas: &mut ThemedBuffer<'_>, area: Rect, finding: &Finding) -> u16 {
     let style = canvas.theme.severity(finding.severity);
-    let rows =
-        wrap_to(&finding.full_line(), area.width.saturating_sub(INDENT + 1), area.height.max(1).into());
+    let rows = wrap_to(
+        &finding.full_line().to_string(),
+        area.width.saturating_sub(INDENT + 1),
+        area.height.max(1).into(),
+    );
     canvas.text(area, 1, canvas.glyphs.severity(finding.severity), style);
     canvas.lines(area, INDENT, &rows, style);
     to_u16(rows.len())
@@ -124,7 +127,7 @@ pub fn first_step(state: &State, finding: &Finding, columns: u16, max_rows: usiz
     let hint = (count > 1).then(|| format!("({explain} shows {count} steps)"));
     let flags = connection(state);
     let (None, Some(command)) = (first.action(), first.command(&flags)) else {
-        let text = first.print(Reader::Dashboard { key: key.as_deref() }, &flags);
+        let text = first.print(Reader::Dashboard { key: key.as_deref() }, &flags).to_string();
         let rows = wrap_with(&text, &hint, columns);
         // The footer has the key too.
         return if rows.len() > max_rows.max(1) { wrap(&text, columns) } else { rows };
@@ -133,7 +136,11 @@ pub fn first_step(state: &State, finding: &Finding, columns: u16, max_rows: usiz
     if width(&command) <= columns && rows.len() <= max_rows {
         return rows;
     }
-    wrap_with(&first.sentence(), [&hint.unwrap_or_else(|| format!("({explain} shows the command)"))], columns)
+    wrap_with(
+        &first.sentence().to_string(),
+        [&hint.unwrap_or_else(|| format!("({explain} shows the command)"))],
+        columns,
+    )
 }
 
 /// Wraps a text, and adds parts that must each stay in one row.

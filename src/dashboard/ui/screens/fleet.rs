@@ -1,6 +1,7 @@
 //! Screen 0: one row for each cluster, worst first. The selected one is explained below.
 
-use itertools::Itertools;
+use std::time::Duration;
+
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
@@ -13,11 +14,11 @@ use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::labels;
 use crate::dashboard::ui::widgets::rate;
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
-use crate::model::VerdictKind;
 use crate::model::cluster::fleet::{
     ClusterSummary, ContextRow, ContextStatus, NOT_IN_METRICS, describe_count,
 };
 use crate::model::units::age;
+use crate::model::{Sentence, VerdictKind, sentence};
 
 const MAX_NAME_WIDTH: u16 = 40;
 /// The name of the selected cluster, its reason and its next step need this many rows.
@@ -41,7 +42,7 @@ const COLUMNS: &[Column<ContextRow>] = &[
         r.value_or_warning(healthy, !is_whole)
     }),
     Column::drawn("REASON", [26, 80], 2, |r, canvas, area| {
-        canvas.text(area, 0, &r.glyphs.fit_clauses(&reason(r.state, r.row), area.width), r.style());
+        canvas.text(area, 0, &r.glyphs.fit_sentence(&reason(r.state, r.row), area.width), r.style());
     }),
     sortable(
         SortColumn::Quota,
@@ -146,14 +147,11 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 /// Draws the whole reason and the next step of the selected cluster.
 fn explain(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, r: &ContextRow) {
     let mut rest = canvas.section(area, &r.context);
-    let reason = reason(state, r);
+    let reason = reason(state, r).to_string();
     let text = if reason.is_empty() { "no problem" } else { &reason };
     let mut texts = vec![(text.to_owned(), style(canvas.theme, r.status()))];
     if let Some((finding, next)) = r.summary.as_ref().ok().and_then(|summary| summary.advice.as_ref()) {
-        // The reason of the verdict may be about another member than the next step.
-        if !format!("{}: {reason}", r.status().as_str()).to_lowercase().contains(&finding.to_lowercase()) {
-            texts.push((finding.clone(), canvas.theme.text));
-        }
+        texts.extend(finding.as_ref().map(|line| (line.to_string(), canvas.theme.text)));
         texts.push((format!("next  {next}"), canvas.theme.accent));
     }
     if r.selector().is_some() {
@@ -166,15 +164,19 @@ fn explain(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, r: &Context
 }
 
 /// Returns why the cluster is not healthy, and how old its values are if the next response is late.
-fn reason(state: &State, r: &ContextRow) -> String {
+fn reason(state: &State, r: &ContextRow) -> Sentence {
     let late = r.summary.as_ref().ok().and_then(|t| t.late(state.shown.display_time));
     match late {
         Some(late) if r.selector().is_some() => {
-            format!("{} ago: {}", age(late), if r.reason().is_empty() { "healthy" } else { r.reason() })
+            sentence!(
+                "{} ago: {}",
+                age(late),
+                if r.reason().is_empty() { "healthy".into() } else { r.reason() }
+            )
         }
-        Some(late) if r.reason().is_empty() => format!("no response for {}", age(late)),
-        Some(late) => format!("{}; no response for {}", r.reason(), age(late)),
-        None => r.reason().to_owned(),
+        Some(late) if r.reason().is_empty() => sentence!("no response for {}", age(late)),
+        Some(late) => r.reason().with_detail("; ", format!("no response for {}", age(late))),
+        None => r.reason(),
     }
 }
 
@@ -227,7 +229,10 @@ fn data_age(r: &FleetRow<'_>) -> StyledText {
     }
     let old = r.summary().and_then(|t| Some(r.state.shown.time_since(t.answered?)));
     // The first unit is enough.
-    let short = old.map(|old| age(old).split(' ').take(2).join(" "));
+    let short = old.map(|old| {
+        let unit = [86_400, 3_600].into_iter().find(|unit| old.as_secs() >= *unit).unwrap_or(1);
+        age(Duration::from_secs(old.as_secs() / unit * unit))
+    });
     r.value_or_warning(short, is_out_of_date(r.state, r.row))
 }
 

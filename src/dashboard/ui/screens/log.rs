@@ -19,6 +19,7 @@ use crate::dashboard::ui::widgets::space::share_by_need;
 use crate::dashboard::ui::widgets::table::{nothing_shown, visible_rows};
 use crate::diagnose::list_not_read;
 use crate::model::log::entry::LogEntry;
+use crate::model::sentence;
 use crate::ops::journal::StepOutcome;
 use crate::ops::journal::history::PastOperation;
 
@@ -135,7 +136,10 @@ fn draw_row(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, row: &LogR
         vec![row.text.clone()]
     };
     // Go puts the cause of an error at the end.
-    let cut = if is_from_etcd && row.text.contains(": ") { Glyphs::fit_middle } else { Glyphs::fit };
+    let cut = match &row.subject {
+        LogSubject::Line(entry) if entry.text.raw().contains(": ") => Glyphs::fit_middle,
+        _ => Glyphs::fit,
+    };
     canvas.lines(line, x + 1, &texts.iter().map(|text| cut(glyphs, text, columns)).collect_vec(), theme.text);
     canvas.right(line, &format!("{} ", describe_counts(row)), theme.accent);
     if let Some(key) = row.key() {
@@ -154,7 +158,7 @@ fn draw_details(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, opened
             let Some(past) = operations.history.operations.iter().find(|past| past.plan == *id) else {
                 return;
             };
-            (state.shown.view.shorten_stored_text(&past.title), operation_values(state, past))
+            (state.shown.plain_text(&past.title), operation_values(state, past))
         }
         LogSubject::Event(_) => return,
     };
@@ -177,17 +181,18 @@ fn line_values(state: &State, opened: &LogRow, entry: &LogEntry) -> Vec<(&'stati
 }
 
 fn operation_values(state: &State, past: &PastOperation) -> Vec<(&'static str, String)> {
-    let end = state.shown.view.shorten_stored_text(&state.shown.operations.describe_outcome(past));
+    let end = state.shown.plain_text(state.shown.operations.describe_outcome(past));
     let mut values = vec![("outcome", end), ("by", past.by.clone())];
     for (number, step) in (1..).zip(&past.steps) {
         let outcome = match step.end.as_ref().map(StepOutcome::describe) {
-            Some((word, reason)) => [word].into_iter().chain(reason).join(": "),
-            None if step.is_started => "started".to_owned(),
-            None => "not started".to_owned(),
+            Some((word, Some(reason))) => sentence!("{word}: {}", reason),
+            Some((word, None)) => word.into(),
+            None if step.is_started => "started".into(),
+            None => "not started".into(),
         };
         values.push((
             if number == 1 { "steps" } else { "" },
-            state.shown.view.shorten_stored_text(&format!("{number}. {}: {outcome}", step.title)),
+            state.shown.plain_text(sentence!("{number}. {}: {}", &step.title, outcome)),
         ));
     }
     values

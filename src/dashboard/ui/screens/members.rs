@@ -47,10 +47,11 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     if rows_each > 0 {
         draw_chart(state, canvas, below(area, table.height), signal, &grid.members, rows_each);
     }
-    let text = explain_values(signal, &state.shown.readings, &state.shown.view);
-    let mut starts = text.match_indices(". ").map(|(at, _)| &text[..=at]).chain([&*text]).collect_vec();
-    starts.retain(|start| wrap(start, area.width - 2).len() <= MEANING_ROWS.into());
-    let lines = wrap_to(starts.pop().unwrap_or(&text), area.width - 2, MEANING_ROWS.into());
+    let mut sentences = explain_values(signal, &state.shown.readings, &state.shown.view);
+    while sentences.len() > 1 && wrap(&sentences.join(" "), area.width - 2).len() > MEANING_ROWS.into() {
+        sentences.pop();
+    }
+    let lines = wrap_to(&sentences.join(" "), area.width - 2, MEANING_ROWS.into());
     canvas.lines(below(area, area.height.saturating_sub(MEANING_ROWS)), 1, &lines, canvas.theme.muted);
 }
 

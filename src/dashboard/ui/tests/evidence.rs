@@ -94,7 +94,10 @@ fn finding_about_load_names_a_busy_client_and_the_key_range_outside_its_line() {
     let busy = finding(&s);
     assert_eq!(busy.top_load, ["top client: 10.0.4.17", "slow: list /registry/pods/"]);
     for name in ["10.0.4.17", "/registry/pods/"] {
-        assert!(!busy.line().contains(name) && busy.observations.concat().contains(name), "{busy:?}");
+        assert!(
+            !busy.line().contains(name) && busy.observations.iter().any(|line| line.contains(name)),
+            "{busy:?}"
+        );
         assert!(s.shown.timeline.iter().all(|event| !event.line.contains(name)));
     }
     send_next_view(&mut s, |view| {
@@ -193,7 +196,8 @@ static STATES_OF_THE_HEADER: LazyLock<Vec<State>> = LazyLock::new(|| {
     states.push(state(&[crate::testing::cluster_without_findings(3)]));
     for ((_, views), count) in iproduct!(FIXTURES, 0..=2) {
         let mut s = state(&views());
-        let end = OperationEvent::Ended(OperationOutcome::Failed("no response within 30 s; ".repeat(6)));
+        let end =
+            OperationEvent::Ended(OperationOutcome::Failed("no response within 30 s; ".repeat(6).into()));
         let entries = [RecordingEntry::Started(Box::new(running_defrag())), RecordingEntry::Operation(end)];
         for entry in entries.into_iter().take(count) {
             update(&mut s, Message::Recorded(entry));

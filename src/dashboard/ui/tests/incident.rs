@@ -45,7 +45,7 @@ fn ended_finding_is_an_event_and_stays_on_screen_for_five_minutes() {
         feed(&mut s, second, if second < 30 { mixed.clone() } else { cluster_without_findings(3) });
     }
     let lines: Vec<_> = s.shown.timeline.iter().map(|event| &event.line).collect();
-    assert!(lines.iter().any(|line| *line == "ended: members ran different versions"), "{lines:#?}");
+    assert!(lines.iter().any(|line| **line == "ended: members ran different versions"), "{lines:#?}");
     insta::assert_snapshot!("ended_finding_80x24", text(&mut s, 80, 24));
     feed(&mut s, 331, cluster_without_findings(3));
     assert!(!text(&mut s, 80, 24).contains("FINDINGS"));
@@ -271,14 +271,14 @@ fn outage_that_has_ended_is_one_row() {
     }
     let [ended] = s.shown.ended_findings.as_slice() else { panic!("{:#?}", s.shown.ended_findings) };
     assert_eq!(ended.line(), "the quorum was lost");
-    assert!(ended.observations.contains(&"m2 refused connections".into()), "{ended:#?}");
+    assert!(ended.observations.iter().any(|line| *line == "m2 refused connections"), "{ended:#?}");
 }
 
 #[test]
 fn critical_finding_replaces_a_result_and_the_reason_of_a_failure_stays_whole() {
     let reason = format!("defragment m3: {}the end", "a long reason ".repeat(8));
     for (outcome, expected) in
-        [(OperationOutcome::Done, "done in"), (OperationOutcome::Failed(reason), "the end")]
+        [(OperationOutcome::Done, "done in"), (OperationOutcome::Failed(reason.into()), "the end")]
     {
         let mut s = state(&[hung()]);
         update(

@@ -89,7 +89,12 @@ fn poll_after(s: &mut State, seconds: u64) {
 }
 
 fn findings(s: &State) -> Vec<(&str, String)> {
-    s.shown.findings.iter().filter(|f| f.is_about_keys()).map(|f| (f.key.rule.as_str(), f.line())).collect()
+    s.shown
+        .findings
+        .iter()
+        .filter(|f| f.is_about_keys())
+        .map(|f| (f.key.rule.as_str(), f.line().to_string()))
+        .collect()
 }
 
 #[test]
@@ -301,7 +306,7 @@ fn high_write_rate_leads_to_the_screen_without_a_watch() {
             update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
         }
         let about_load = s.shown.findings.iter().filter(|f| f.needs_clients());
-        let found: Vec<_> = about_load.map(|f| (f.key.rule.as_str(), f.line())).collect();
+        let found: Vec<_> = about_load.map(|f| (f.key.rule.as_str(), f.line().to_string())).collect();
         assert_eq!(found == [("unusual_signal", "the cluster commits writes at 400/s".to_owned())], is_found);
         press(&mut s, "e");
         let screen = text(&mut s, 120, 40);

@@ -272,7 +272,8 @@ fn result_of_a_recovery_names_the_cause_in_three_rows() {
     let longest = format!("{} had filled about 83% of the db", "x".repeat(54));
     for (nospace_cause, expected) in [(Some(longest), "83% of the db"), (None, "writers`")] {
         let mut operation = Operation::new(plan.clone(), at(0));
-        let stats = StepStats { nospace_cause, note: Some("note ".repeat(12)), ..StepStats::default() };
+        let stats =
+            StepStats { nospace_cause, note: Some("note ".repeat(12).into()), ..StepStats::default() };
         for step in 0..plan.steps.len() {
             operation.apply(
                 OperationEvent::StepEnded { step, end: StepOutcome::Done, stats: stats.clone() },

@@ -64,7 +64,7 @@ fn operate(s: &mut State) {
         OperationEvent::StepStarted { step: 1, at: s.shown.data_time },
         OperationEvent::Waiting {
             step: 1,
-            reason: "a member is hung, and its answer is waited for ".repeat(4),
+            reason: "a member is hung, and its answer is waited for ".repeat(4).into(),
         },
     ] {
         update(s, Message::Recorded(RecordingEntry::Operation(event)));

@@ -7,6 +7,7 @@ use ratatui::style::{Modifier, Style};
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer};
 use crate::dashboard::ui::theme::{Glyphs, Theme};
+use crate::model::units::round_bytes;
 use crate::model::{Bytes, MemberView, Quota};
 
 /// The quota is halved this often at most, so that a small db has a short bar.
@@ -64,24 +65,19 @@ pub fn scale(state: &State) -> Bytes {
 
 /// Returns the scale as text. It is empty until a member has reported its size.
 pub fn scale_title(state: &State) -> String {
-    if state.shown.largest_db.0 == 0 { String::new() } else { round_size(scale(state)) }
-}
-
-/// Formats a scale or a quota without decimals that are zero: `2 GiB`.
-pub fn round_size(size: Bytes) -> String {
-    size.to_string().replace(".00 ", " ").replace(".0 ", " ")
+    if state.shown.largest_db.0 == 0 { String::new() } else { round_bytes(scale(state).0) }
 }
 
 /// Explains the parts of a bar.
-pub fn legend(glyphs: &Glyphs) -> String {
-    format!("{} in use  {} reclaimable", glyphs.in_use, glyphs.reclaimable)
+pub fn legend(glyphs: &Glyphs) -> [String; 2] {
+    [format!("{} in use", glyphs.in_use), format!("{} reclaimable", glyphs.reclaimable)]
 }
 
 /// Returns the quota of all members, such as `quota 2 GiB`.
 pub fn describe_quota(members: &[MemberView]) -> String {
     let known = members.iter().map(MemberView::quota).filter(|quota| *quota != Quota::Unknown);
     match known.map(Quota::bytes).all_equal_value() {
-        Ok(Some(quota)) => format!("quota {}", round_size(quota)),
+        Ok(Some(quota)) => format!("quota {}", round_bytes(quota.0)),
         Ok(None) => "no quota".into(),
         Err(Some(_)) => "quotas differ".into(),
         Err(None) => "quota unknown".into(),

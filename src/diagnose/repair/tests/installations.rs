@@ -68,7 +68,9 @@ fn each_repair_has_the_words_of_its_kind() {
         let choice = RepairChoice { repair, loses_own_writes: true };
         let others = alternatives(&evidence, &choice).into_iter().map(|other| other.next);
         let steps = others.chain([advise(&evidence, &choice)]).inspect(NextStep::assert_short_steps);
-        texts.extend(steps.map(|next| (kind, next.print(Reader::Shell, &ConnectionFlags::default()))));
+        texts.extend(
+            steps.map(|next| (kind, next.print(Reader::Shell, &ConnectionFlags::default()).to_string())),
+        );
     }
     assert_fit(texts);
 }
@@ -98,7 +100,7 @@ fn repair_of_a_distribution_names_the_best_copy_and_the_manual() {
         let manual = installation.manual(procedure).unwrap().to_string();
         evidence.own.setup.installation = installation;
         let next = advise(&evidence, &RepairChoice { repair, loses_own_writes: false });
-        let text = next.print(Reader::Shell, &ConnectionFlags::default());
+        let text = next.print(Reader::Shell, &ConnectionFlags::default()).to_string();
         assert!(text.contains(best) && text.ends_with(&manual), "{kind}: {text}");
     }
 }

@@ -1,13 +1,12 @@
 //! Rules about members that contradict each other.
 
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{Hazard, RuleId};
 use crate::diagnose::repair::{advise_on_different_data, advise_on_two_clusters, list_members};
-use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_with_id};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::cluster::hashes::HashCheckResult;
 use crate::model::cluster::verdict::conflict_line;
-use crate::model::{Conflict, Severity};
+use crate::model::{Conflict, Severity, sentence};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -45,8 +44,7 @@ fn members_disagree(input: &Evidence<'_>, found: &mut FindingCollector) {
                     .with_copies(list_members(input.view));
                 let f = found.add(Severity::Critical, Some(*member), line, next);
                 f.conflict = Some(conflict.clone());
-                f.past_statement =
-                    statement![member_with_id(input.view, *member), " had another member list"];
+                f.past_statement = sentence!("{} had another member list", input.view.named(*member));
             }
             Conflict::LeadersDiffer { .. } => {
                 let f = found.add(Severity::Warning, None, line, "wait until the election ends");
@@ -69,7 +67,7 @@ fn data_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     let member = if let [only] = members[..] { Some(only) } else { None };
     let f = found.add(Severity::Critical, member, check.describe(), next);
     if let Some(id) = member {
-        f.past_statement = statement![member_with_id(input.view, id), " had different data"];
+        f.past_statement = sentence!("{} had different data", input.view.named(id));
     }
     f.key.subject = Some("hash".into());
 
@@ -79,9 +77,9 @@ fn data_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
             (_, _, Some(problem)) => problem.clone(),
             _ => "no response".to_owned(),
         };
-        f.evidence.push(format!("{}: {result}", answer.name));
+        f.add_evidence(format!("{}: {result}", answer.name));
     }
-    f.evidence.push(format!("compared on {}", check.at));
+    f.add_evidence(format!("compared on {}", check.at));
 }
 
 fn revisions_differ(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -91,12 +89,12 @@ fn revisions_differ(input: &Evidence<'_>, found: &mut FindingCollector) {
         let f = found.add(Severity::Critical, *member, conflict_line(input.view, conflict), next);
         f.conflict = Some(conflict.clone());
         if let Some(id) = *member {
-            f.past_statement = statement![member_with_id(input.view, id), " had different data"];
+            f.past_statement = sentence!("{} had different data", input.view.named(id));
         }
         for m in input.view.responding() {
             let Some(status) = &m.status else { continue };
             let applied = status.raft_applied_index.0;
-            f.evidence.push(format!("{}: applied {applied}, revision {}", m.label(), status.revision.0));
+            f.add_evidence(sentence!("{}: applied {applied}, revision {}", m, status.revision.0.to_string()));
         }
     }
 }

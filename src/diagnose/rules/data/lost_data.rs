@@ -6,7 +6,6 @@ use super::split::{is_empty_cluster, is_left_behind, may_have_only_copy, waits_f
 use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Action, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::{NamedMember, Part, Statement, statement};
 use crate::diagnose::finding::{FindingKind, Hazard, RuleId};
 use crate::diagnose::repair::{
     Repair, advise, advise_on_emptied_member, advise_on_lone_member, advise_on_old_members,
@@ -18,10 +17,11 @@ use crate::model::cluster::change::ClusterChange;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::repair::{CopyKind, PeerState, RepairEvidence};
 use crate::model::keys::revisions::format_revision;
-use crate::model::member::join_labels;
 use crate::model::text::{printable, quoted_path};
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterEvidence, MemberView, Severity, UntrustedText};
+use crate::model::{
+    ClusterEvidence, MemberView, NamedMember, Part, Sentence, Severity, UntrustedText, sentence,
+};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -91,7 +91,8 @@ fn changed(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     let is_local = repair.is_some();
     let advice_on_keys = advise_on_keys(input, change, repair.as_ref().map(|(_, evidence)| evidence));
-    let down = join_labels(input.view.members.iter().filter(|m| may_have_only_copy(input.view, m)));
+    let down =
+        Sentence::from_members(input.view.members.iter().filter(|m| may_have_only_copy(input.view, m)));
     let repair = repair.filter(|(choice, e)| e.own.has_quorum && choice.repair != Repair::Nothing);
     // If this host reaches none of the other members, they probably still run.
     let repair = repair.filter(|(_, evidence)| {
@@ -103,10 +104,11 @@ fn changed(input: &Evidence<'_>, found: &mut FindingCollector) {
         (_, Some((choice, evidence))) => advise(&evidence, &choice),
         (Some(name), _) if input.view.member_count() == 1 => advise_on_lone_member(input.view, name, change),
         _ if !down.is_empty() && !input.view.installation().row().can_inspect_host => {
-            format!("keep etcd stopped on {down}, and copy that data: it may have the lost writes").into()
+            sentence!("keep etcd stopped on {}, and copy that data: it may have the lost writes", &down)
+                .into()
         }
         _ if !down.is_empty() => diagnose_on(&down, "check the data")
-            .after(format!("keep etcd stopped on {down}: that data may have the lost writes")),
+            .after(sentence!("keep etcd stopped on {}: that data may have the lost writes", &down)),
         _ if is_still_empty && !is_local => advise_remote_restore(input.view, input.sources.backup_file)
             .with_copies(input.sources.backup_copies.to_vec()),
         _ => advice_on_keys,
@@ -118,7 +120,7 @@ fn changed(input: &Evidence<'_>, found: &mut FindingCollector) {
     for record in [&change.before, &change.after] {
         let at = record.at.strftime("%F %T UTC");
         let revision = format_revision(record.revision);
-        f.evidence.push(format!("{at}: cluster {}, revision {revision}", record.cluster_id));
+        f.add_evidence(format!("{at}: cluster {}, revision {revision}", record.cluster_id));
     }
 }
 
@@ -151,7 +153,7 @@ fn data_deleted(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(m) = etcd.and_then(|etcd| input.view.row_of(etcd)).filter(|m| m.state.is_responding()) else {
         return;
     };
-    let line = statement!["the db of ", m, " was deleted: its data is lost when etcd stops"];
+    let line = sentence!("the db of {} was deleted: its data is lost when etcd stops", m);
     let next = NextStep::with_action("save a snapshot now", Action::SaveSnapshot)
         .then("only then stop etcd")
         .then(NextStep::shell("diagnose again", input.view.connection.etcdtop("diagnose")));
@@ -161,37 +163,27 @@ fn data_deleted(input: &Evidence<'_>, found: &mut FindingCollector) {
 fn separate(input: &Evidence<'_>, found: &mut FindingCollector) {
     let view = input.view;
     let our_revision = format_revision(view.revision.unwrap_or_default());
-    let ours = statement![Part::members(view.responding()), format!(" at revision {our_revision}")];
+    let ours = sentence!("{} at revision {our_revision}", Part::members(view.responding()));
     for m in &view.members {
         let Some(other) = m.separate else { continue };
         let blocked = view.local_etcd.as_deref().filter(|etcd| etcd.blocker.is_some());
         if is_left_behind(view) || blocked.is_some_and(|etcd| view.row_of(etcd) == Some(m)) {
             continue;
         }
-        let name = m.label();
         let revision = format_revision(other.revision);
         let host = host_of(m).map_or_else(|| m.label(), |host| host.to_string());
         let (line, next) = match (is_empty_cluster(view, m), view.outage()) {
             (true, _) => (
-                statement![m, " is a separate cluster: its clients use other data"],
+                sentence!("{} is a separate cluster: its clients use other data", m),
                 advise_on_emptied_member(view, m, &host),
             ),
             (false, None) => (
-                statement![
-                    "two clusters accept writes: ",
-                    m,
-                    format!(" at revision {revision}, and "),
-                    ours.clone()
-                ],
+                sentence!("two clusters accept writes: {} at revision {revision}, and {}", m, ours.clone()),
                 advise_on_two_clusters().with_copies(list_members(view)),
             ),
             (false, Some(_)) => (
-                statement![
-                    m,
-                    format!(" is a separate cluster at revision {revision}, without "),
-                    ours.clone()
-                ],
-                view.installation().diagnose_advice("the other hosts").after(format!("keep {name} running")),
+                sentence!("{} is a separate cluster at revision {revision}, without {}", m, ours.clone()),
+                view.installation().diagnose_advice("the other hosts").after(sentence!("keep {} running", m)),
             ),
         };
         found.add(Severity::Critical, m.id, line, next);
@@ -211,27 +203,25 @@ fn peer_member(view: &ClusterEvidence, name: &UntrustedText) -> NamedMember {
 fn old_cluster(
     view: &ClusterEvidence,
     evidence: &RepairEvidence,
-    ours: &Statement,
+    ours: &Sentence,
     found: &mut FindingCollector,
 ) {
-    let old = old_members(evidence).iter().map(|peer| peer.label()).join(", ");
+    let old = Sentence::from_names(old_members(evidence).into_iter().map(|peer| peer.label()));
     let choice = choose_repair(evidence);
     if let Repair::KeepOneCluster { others, revision } = &choice.repair {
         let revision = revision.map_or_else(|| "unknown".into(), format_revision);
         let others = others.iter().map(|name| peer_member(view, name)).collect_vec();
-        let line = statement![
-            "two clusters accept writes: ",
+        let line = sentence!(
+            "two clusters accept writes: {}, and {} at revision {revision}",
             ours.clone(),
-            ", and ",
-            Part::Members(others.into()),
-            format!(" at revision {revision}")
-        ];
+            Part::Members(others.into())
+        );
         let common =
             evidence.copies.iter().find(|copy| copy.kind == CopyKind::OldData && evidence.own.is_restored());
         let common = common.map(|copy| {
             format!("this host left the old cluster at revision {}", format_revision(copy.revision))
         });
-        found.add(Severity::Critical, None, line, advise(evidence, &choice)).evidence.extend(common);
+        found.add(Severity::Critical, None, line, advise(evidence, &choice)).extend_evidence(common);
     } else if evidence.own.is_restored() && !old.is_empty() {
         let peers = Part::Members(
             old_members(evidence)
@@ -240,9 +230,9 @@ fn old_cluster(
                 .collect::<Vec<_>>()
                 .into(),
         );
-        let line = statement!["etcd on ", peers.clone(), " runs with the data from before the restore"];
+        let line = sentence!("etcd on {} runs with the data from before the restore", peers.clone());
         let f = found.add(Severity::Warning, None, line, advise_on_old_members(&old));
-        f.past_statement = statement!["etcd on ", peers, " ran with the data from before the restore"];
+        f.past_statement = sentence!("etcd on {} ran with the data from before the restore", peers);
     }
 }
 
@@ -266,10 +256,8 @@ fn restored(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     };
     let ago = age(time_between(restore.at, view.at));
-    let line = statement![
-        local_member(input.view, etcd),
-        format!(" runs with the restored data (restored {ago} ago)")
-    ];
+    let line =
+        sentence!("{} runs with the restored data (restored {ago} ago)", local_member(input.view, etcd));
     let path = quoted_path(path);
     // etcdtop finds the old members in the old data.
     let next =
@@ -282,14 +270,14 @@ fn not_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
     if let Some(etcd) = view.local_etcd.as_deref()
         && runs_with_restored_data(view) == Some(false)
     {
-        let line = statement![
-            local_member(input.view, etcd),
-            " runs without its restored data: it has the id of another cluster"
-        ];
+        let line = sentence!(
+            "{} runs without its restored data: it has the id of another cluster",
+            local_member(input.view, etcd)
+        );
         let next = "stop etcd, and restore it again with the --wal-dir of its settings";
         found.add(Severity::Critical, None, line, next);
     }
-    let restored = join_labels(view.members.iter().filter(|m| m.separate.is_some()));
+    let restored = Sentence::from_members(view.members.iter().filter(|m| m.separate.is_some()));
     let restored_host = view.members.iter().find(|m| m.separate.is_some()).and_then(host_of);
     let restored_host = restored_host.unwrap_or_else(|| "a restored host".into());
     let installation = view.installation();
@@ -301,9 +289,10 @@ fn not_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
             Some(etcd) if !is_left_behind(view) => advise_restore_of(etcd, m),
             _ => diagnose_on(&restored_host, "get the command for the restore"),
         };
-        let f = found.add(Severity::Critical, m.id, statement![m, " is not restored yet"], next);
-        f.evidence
-            .extend((!restored.is_empty()).then(|| format!("{restored} run as a new cluster that lists it")));
+        let f = found.add(Severity::Critical, m.id, sentence!("{} is not restored yet", m), next);
+        f.extend_evidence(
+            (!restored.is_empty()).then(|| sentence!("{} run as a new cluster that lists it", &restored)),
+        );
     }
 }
 
@@ -319,5 +308,5 @@ fn advise_restore_of(etcd: &LocalEtcd, m: &MemberView) -> NextStep {
         Some((_, arguments)) => NextStep::new("restore it", Means::Offline(arguments.to_string())),
         None => format!("restore it with --restore-id={}", restore.id).into(),
     };
-    restore.after(format!("get a copy of the same snapshot{stop}")).on(m.label())
+    restore.after(format!("get a copy of the same snapshot{stop}")).on(m)
 }

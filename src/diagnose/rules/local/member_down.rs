@@ -11,7 +11,6 @@ use crate::advice::causes::more_memory_advice;
 use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole, Pane, RuleId};
 use crate::diagnose::repair::{
     ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise,
@@ -33,7 +32,10 @@ use crate::model::host::repair::{DataOrigin, OwnData, OwnSetup, RepairEvidence};
 use crate::model::log::{Cause, LogError, LogEvent, LogReport};
 use crate::model::text::quoted_path;
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Revision, Severity};
+use crate::model::{
+    ClusterEvidence, ClusterView, MemberState, MemberView, NamedMember, Part, Revision, Sentence, Severity,
+    sentence,
+};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::LocalMemberDown,
@@ -89,35 +91,41 @@ fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
         Some((evidence, choice)) => copy_first(&evidence, &choice.repair, next),
         None => next,
     };
-    let line = statement![local_member(input.view, etcd), " ", text];
+    let line = sentence!("{} {}", local_member(input.view, etcd), text);
     let f = found.add(Severity::Critical, row.and_then(|m| m.id), line, next);
     f.members = input.view.members.iter().filter(|m| is_row_of(input, etcd, m)).map(MemberKey::of).collect();
     f.members.extend(row.is_none().then(|| MemberKey::Label(input.view.label_of_name(etcd.name.raw()))));
-    f.observations = etcd.error_context.iter().map(ToString::to_string).collect();
-    f.evidence.extend(row.map(MemberView::state_with_detail));
+    f.observations = etcd.error_context.iter().map(Sentence::from).collect();
+    f.extend_evidence(row.map(MemberView::state_with_detail));
     if let Some(log) = &etcd.log {
         f.cause = etcd.blocker.as_ref().map(|blocker| blocker.cause).or_else(|| log.cause());
-        f.evidence.push(format!("log: {}", log.source));
-        f.evidence.extend(log.exit_error.iter().map(|error| format!("last error: {}", error.quote)));
-        f.evidence.extend(log.restarts.map(|count| format!("restarts: {count}")));
+        f.add_evidence(format!("log: {}", log.source));
+        f.extend_evidence(log.exit_error.iter().map(|error| format!("last error: {}", error.quote)));
+        f.extend_evidence(log.restarts.map(|count| format!("restarts: {count}")));
     } else {
-        f.evidence.push("no log of etcd was found".into());
+        f.add_evidence("no log of etcd was found");
     }
-    f.evidence.extend(etcd.supervisor.iter().map(SupervisorReport::describe));
-    f.evidence.extend(etcd.data.iter().flat_map(DataReport::describe));
-    f.evidence.extend(
+    f.extend_evidence(etcd.supervisor.iter().map(SupervisorReport::describe));
+    f.extend_evidence(etcd.data.iter().flat_map(DataReport::describe));
+    f.extend_evidence(
         input.view.peer_probes.iter().map(|probe| format!("peer URL {}: {}", probe.url, probe.state)),
     );
-    f.evidence
-        .extend(etcd.oom_kills.map(|kills| format!("OOM kills of etcd since the boot: {}", kills.count)));
+    f.extend_evidence(
+        etcd.oom_kills.map(|kills| format!("OOM kills of etcd since the boot: {}", kills.count)),
+    );
     for (name, arguments) in etcd.restore.iter().flat_map(|restore| &restore.other_members) {
-        f.evidence.push(format!("to restore {name}, run on its host: etcdtop {arguments}"));
+        let command = Part::Command(format!("etcdtop {arguments}"));
+        f.add_evidence(sentence!(
+            "to restore {}, run on its host: {}",
+            NamedMember::from_name(name),
+            command
+        ));
     }
     let undo = etcd.interrupted_restore.as_ref().and_then(|restore| restore.undo_command.as_ref());
-    f.evidence.extend(
-        undo.map(|command| format!("to start the stopped control plane after the repair: {command}")),
-    );
-    f.evidence.extend(etcd.disk_free.map(|free| format!("free disk space: {free}")));
+    if let Some(command) = undo.map(|command| Part::Command(command.to_string())) {
+        f.add_evidence(sentence!("to start the stopped control plane after the repair: {}", command));
+    }
+    f.extend_evidence(etcd.disk_free.map(|free| format!("free disk space: {free}")));
 }
 
 struct LocalCause {
@@ -201,10 +209,10 @@ fn advise_on_lost_data(input: &Evidence<'_>, etcd: &LocalEtcd) -> NextStep {
         return advise(&evidence, &choice);
     }
     let help = match etcd.installation.manual(Procedure::Replace) {
-        Some(manual) => manual.url,
-        None => "etcdtop member replace --help",
+        Some(manual) => Means::Link(manual.url),
+        None => Means::Shell("etcdtop member replace --help".into()),
     };
-    let replace = NextStep::shell("if the other members have a quorum and your keys, replace it there", help);
+    let replace = NextStep::new("if the other members have a quorum and your keys, replace it there", help);
     if etcd.installation.row().repairs != Repairs::Etcdtop {
         let new_cluster =
             etcd.installation.new_cluster_step("if they have no quorum", "the host with the newest data");

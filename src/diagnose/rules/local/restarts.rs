@@ -9,7 +9,6 @@ use super::member_down;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
-use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{Finding, Layer, Pane, RuleId};
 use crate::diagnose::log::{JudgedLog, is_lost_peer};
 use crate::diagnose::readings::MAX_QUICK_RESTARTS;
@@ -17,7 +16,7 @@ use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::pods::PodReport;
 use crate::model::log::{Cause, LogEvent, LogReport};
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterView, MemberState, Severity};
+use crate::model::{ClusterView, MemberState, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::RestartLoop,
@@ -236,28 +235,30 @@ fn restart_loops(input: &Evidence<'_>, found: &mut FindingCollector) {
             next = next.then(installation.start_advice().only_if("if it stays down"));
         }
         let count = log.report.restarts.unwrap_or_default().max(runs.len() as u64);
-        let line = statement![
+        let line = sentence!(
+            "{} {text} ({count} times, last after {})",
             log.named_member(),
-            format!(" {text} ({count} times, last after {})", age(runs[0].duration()))
-        ];
+            age(runs[0].duration())
+        );
         let severity = if log.may_be_manual(&runs) { Severity::Note } else { Severity::Warning };
         let f = found.add_from_log(&log, severity, line, next);
         f.measurement =
             Some(Measurement::from_count(count, (count >= MIN_RUNS).then_some(MIN_RUNS), Unit::Events));
         for run in runs.iter().take(3) {
-            f.evidence.push(format!("started at {:.0}, ran for {}", run.started_at, age(run.duration())));
+            f.add_evidence(format!("started at {:.0}, ran for {}", run.started_at, age(run.duration())));
         }
         let mut groups = log.report.warnings.iter();
         let of_supervisor =
             groups.find(|group| matches!(group.cause, Some(Cause::Killed | Cause::StartTimesOut)));
-        f.evidence.extend(of_supervisor.map(|group| format!("{}: {}", group.total, group.quote)));
+        f.extend_evidence(of_supervisor.map(|group| format!("{}: {}", group.total, group.quote)));
         if runs[0].end == Some(RunEnd::Failed)
             && let Some(error) = &log.report.last_failure
         {
-            f.evidence.push(format!("last error: {}", error.quote));
+            f.add_evidence(format!("last error: {}", error.quote));
         }
-        f.evidence
-            .extend(log.pod().iter().flat_map(|pod| &pod.events).map(|event| format!("event: {event}")));
+        f.extend_evidence(
+            log.pod().iter().flat_map(|pod| &pod.events).map(|event| format!("event: {event}")),
+        );
     }
 }
 

@@ -9,7 +9,7 @@ use crate::model::host::WAL_SEGMENT;
 use crate::model::host::local_etcd::{DeniedFile, LocalEtcd};
 use crate::model::log::{Cause, LogError};
 use crate::model::text::quoted_path;
-use crate::model::{ClusterView, Endpoint};
+use crate::model::{ClusterView, Endpoint, Part};
 
 const FREE_INODES: &str =
     "delete small files on that disk, but none in the data directory: it has no free inode";
@@ -92,14 +92,14 @@ pub fn fit_to_host(advice: NextStep, etcd: &LocalEtcd, cause: Cause, quote: &str
 /// Writes each flag as the user has written it, and adds the files to edit.
 fn with_setting_places(advice: NextStep, etcd: &LocalEtcd, cause: Cause, quote: &str) -> NextStep {
     let places = &etcd.setting_places;
-    let mut files = Vec::new();
-    let mut respell = |word: &str| {
-        let flag = word.trim_end_matches([',', ';', ')', '.']);
-        let place = places.iter().find(|place| flag.strip_prefix("--") == Some(&place.name));
-        files.extend(place.map(|place| &place.file));
-        place.map_or_else(|| word.into(), |place| word.replace(flag, &place.spelling.printable()))
-    };
-    let advice = advice.map_texts(|text| text.split(' ').map(&mut respell).join(" "));
+    let place_of = |flag: &str| places.iter().find(|place| place.name == flag);
+    let mut files = advice.flags().filter_map(place_of).map(|place| &place.file).collect_vec();
+    let advice = advice.map_parts(|part| match &part {
+        Part::Flag(flag) => {
+            place_of(flag).map_or(part.clone(), |place| Part::Words(place.spelling.to_string()))
+        }
+        _ => part,
+    });
     let is_of_settings = matches!(cause.row().remedy, Remedy::Flags { .. })
         || matches!(
             cause,

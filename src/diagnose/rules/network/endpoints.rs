@@ -2,14 +2,15 @@
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{MemberKey, RuleId};
 use crate::diagnose::rules::quorum::pod;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details};
 use crate::diagnose::rules::settings::urls::local_client_urls;
 use crate::model::cluster::verdict::{conflict_line, proxy_line};
 use crate::model::text::shell_quoted;
-use crate::model::{ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, MemberView, Severity};
+use crate::model::{
+    ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, MemberView, Part, Severity, sentence,
+};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -72,7 +73,7 @@ fn shared_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
         } else {
             format!("several members advertise {endpoint}, so this host cannot reach ")
         };
-        let line = statement![seen, Part::members(hidden.iter().copied())];
+        let line = sentence!("{}{}", seen, Part::members(hidden.iter().copied()));
         found.add(severity, None, line, next).key.subject = Some(endpoint.to_string());
     }
 }
@@ -101,9 +102,9 @@ fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
         });
         if members.clone().next().is_some() {
             let names = Part::members(members.clone());
-            let f = found.add(severity, None, statement![start, names.clone(), end], next);
+            let f = found.add(severity, None, sentence!("{}{}{}", start, names.clone(), end), next);
             if input.view.is_from_prometheus {
-                f.past_statement = statement!["Prometheus had no metrics of ", names];
+                f.past_statement = sentence!("Prometheus had no metrics of {}", names);
             }
             f.key.subject = Some(if has_peers.is_some() { "running" } else { "unknown" }.into());
             f.evidence = details(members);
@@ -126,7 +127,7 @@ fn withheld_password(view: &ClusterView, found: &mut FindingCollector) {
     let severity =
         if view.not_asked().all(MemberView::is_hidden) { Severity::Note } else { Severity::Warning };
     let names = Part::members(view.not_asked());
-    let line = statement!["the password was not sent to ", names, ": plain http does not encrypt it"];
+    let line = sentence!("the password was not sent to {}: plain http does not encrypt it", names);
     let next = format!(
         "if you trust the network, add --endpoints={} to allow it",
         shell_quoted(&endpoint.to_string())
@@ -159,9 +160,9 @@ fn stray_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
     let unmatched = input.view.members.iter().filter(|m| input.view.is_unmatched_endpoint(m));
     for m in unmatched.filter(|m| m.state != MemberState::Connecting) {
         if m.state == MemberState::Removed {
-            let line = statement![m, " was removed from the cluster, and its process still runs"];
+            let line = sentence!("{} was removed from the cluster, and its process still runs", m);
             let f = found.add(Severity::Warning, m.id, line, "stop it, and remove it from --endpoints");
-            f.past_statement = statement![m, " still ran after its removal"];
+            f.past_statement = sentence!("{} still ran after its removal", m);
             continue;
         }
         // The member of that container has a finding of its own.
@@ -184,9 +185,9 @@ fn stray_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
             Some((cause, next)) if has_exited => (format!("and {cause}"), next),
             _ => (m.state_with_detail(), next),
         };
-        let line = statement![m, format!(" belongs to no member, {state}")];
+        let line = sentence!("{} belongs to no member, {state}", m);
         let f = found.add(Severity::Warning, None, line, next);
-        f.past_statement = statement![m, " belonged to no member"];
+        f.past_statement = sentence!("{} belonged to no member", m);
         f.key.subject = Some(m.full_label());
         f.members = vec![MemberKey::of(m)];
     }

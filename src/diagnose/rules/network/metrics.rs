@@ -2,10 +2,9 @@
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
-use crate::model::{Quota, Severity};
+use crate::model::{Part, Quota, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::MetricsMissing,
@@ -29,7 +28,7 @@ fn missing(input: &Evidence<'_>, found: &mut FindingCollector) {
     let quota =
         if without.iter().any(|m| m.quota() == Quota::Unknown) { "; the quota is unknown" } else { "" };
     let place = Part::place(input.view, without.iter().copied());
-    let line = statement!["no /metrics", place, format!(": {reason}"), quota];
+    let line = sentence!("no /metrics{}: {reason}{}", place, quota);
     let next = if m.serves_only_grpc() {
         NextStep::from("set --metrics-url to etcd's --listen-client-http-urls, with * for the host")
     } else {
@@ -38,6 +37,6 @@ fn missing(input: &Evidence<'_>, found: &mut FindingCollector) {
     };
     let f = found.add(Severity::Note, None, line, next);
     for m in &without {
-        f.evidence.extend(m.metrics_error.as_ref().map(|e| format!("{}: {e}", m.label())));
+        f.extend_evidence(m.metrics_error.as_ref().map(|e| sentence!("{}: {e}", m)));
     }
 }

@@ -4,16 +4,15 @@
 use itertools::Itertools;
 
 use crate::advice::next_step::NextStep;
-use crate::diagnose::finding::statement::{Statement, statement};
 use crate::diagnose::rules::rule::local_member;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::peer_link::{LinkState, PeerLink};
 use crate::model::host::peer_probe::PortState;
 use crate::model::host::repair::RunningEtcd;
-use crate::model::{ClusterEvidence, Endpoint, MemberState, MemberView};
+use crate::model::{ClusterEvidence, Endpoint, MemberState, MemberView, Sentence, sentence};
 
 pub struct LinkFault<'a> {
-    pub line: Statement,
+    pub line: Sentence,
     pub next: NextStep,
     /// The members whose state it explains.
     pub waiting: Vec<&'a MemberView>,
@@ -60,7 +59,7 @@ impl<'a> LinkedMember<'a> {
         let ports = urls.filter_map(Endpoint::tcp_port).unique().join(", ");
         let text = format!(" cannot connect to {}, where etcd runs", self.describe(&links));
         let next = NextStep::from(open_port_advice(&ports)).then("check the address and its route");
-        Some(LinkFault { line: statement![local_member(self.view, self.etcd), text], next, waiting })
+        Some(LinkFault { line: sentence!("{}{}", local_member(self.view, self.etcd), text), next, waiting })
     }
 
     /// The link to a host that has just died loses packets too, so the peer must show that it runs.
@@ -72,7 +71,7 @@ impl<'a> LinkedMember<'a> {
         let text = format!(" is connected to {}, but packets are lost", self.describe(&links));
         let next =
             NextStep::from(mtu_advice(mtu)).then("check the firewalls and the network between these hosts");
-        Some(LinkFault { line: statement![local_member(self.view, self.etcd), text], next, waiting })
+        Some(LinkFault { line: sentence!("{}{}", local_member(self.view, self.etcd), text), next, waiting })
     }
 
     fn blocked_way_in(&self) -> Option<LinkFault<'a>> {
@@ -99,7 +98,7 @@ impl<'a> LinkedMember<'a> {
         {
             return None;
         }
-        Some(LinkFault { line: statement![local_member(self.view, etcd), text], next, waiting })
+        Some(LinkFault { line: sentence!("{}{}", local_member(self.view, etcd), text), next, waiting })
     }
 
     fn lacks_address_of(&self, url: &Endpoint) -> bool {

@@ -5,14 +5,15 @@ use itertools::Itertools;
 use super::peer_links::{LinkedMember, open_port_advice};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::{MemberGroup, NamedMember, Part, Statement, statement};
 use crate::diagnose::finding::{Finding, Layer, MemberKey, Onset, OutageRole, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::local_etcd::{CertificateRole, LocalEtcd};
 use crate::model::host::peer_probe::{CertificateState, PeerProbe, PortState};
 use crate::model::log::Cause;
 use crate::model::text::printable;
-use crate::model::{ClusterEvidence, MemberView, Severity};
+use crate::model::{
+    ClusterEvidence, MemberGroup, MemberView, NamedMember, Part, Sentence, Severity, sentence,
+};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -57,14 +58,14 @@ fn add<'f>(
     found: &'f mut FindingCollector,
     view: &ClusterEvidence,
     faulty: &[Probed<'_>],
-    line: Statement,
+    line: Sentence,
     next: NextStep,
 ) -> &'f mut Finding {
     let waiting = cut_off(view, faulty);
     let severity = if waiting.is_empty() { Severity::Warning } else { Severity::Critical };
     let f = found.add(severity, None, line, next);
     f.members = waiting.into_iter().chain(faulty.iter().map(|(m, _)| *m)).map(MemberKey::of).collect();
-    f.evidence.extend(probed(view).iter().map(|(_, probe)| {
+    f.extend_evidence(probed(view).iter().map(|(_, probe)| {
         let guess = if probe.is_guessed { " (guessed)" } else { "" };
         format!("peer URL {}{guess}: {}", probe.url, probe.state)
     }));
@@ -96,19 +97,19 @@ fn wrong_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
             "issue a certificate with the address of its own peer URL as a subject alternative name".into(),
         ),
     };
-    let (subject, next): (Statement, _) = match file {
+    let (subject, next): (Sentence, _) = match file {
         Some(file) => (file.path.to_string().into(), next),
         None => (
-            statement!["of ", name(first)],
+            sentence!("of {}", name(first)),
             next.then(installation.diagnose_advice("its host").only_if("if that is not enough")),
         ),
     };
     let affected = MemberGroup::new(view, faulty.iter().map(name));
-    let mut line = statement!["the peer certificate ", subject, " ", problem];
+    let mut line = sentence!("the peer certificate {} {}", subject, problem);
     line.extend_to(affected.clone());
     let f = add(found, view, &faulty, line, next);
     let verb = if probe.is_guessed { "was probably" } else { "was" };
-    f.past_statement = statement![format!("the peer certificate {verb} wrong"), Part::Place(affected)];
+    f.past_statement = sentence!("the peer certificate {verb} wrong{}", Part::Place(affected));
 }
 
 fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -170,10 +171,10 @@ fn broken_links(view: &ClusterEvidence, found: &mut FindingCollector) {
 }
 
 /// Returns the line and the next step for probes that have failed in the same way.
-fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_>]) -> (Statement, NextStep) {
+fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_>]) -> (Sentence, NextStep) {
     let ports = group.iter().filter_map(|(_, probe)| probe.url.tcp_port()).unique().join(", ");
     let names =
-        Part::Members(group.iter().map(name).sorted_by(|a, b| a.label.cmp(&b.label)).collect_vec().into());
+        Part::Members(group.iter().map(name).sorted_by(|a, b| a.label().cmp(b.label())).collect_vec().into());
     let hosts = group.iter().map(|(_, probe)| printable(probe.url.host())).sorted().dedup().join(", ");
     let addresses = group.iter().map(|(_, probe)| probe.url.host_and_port()).sorted().dedup().join(", ");
     // If the client port answers at the same address, the address and its route are good.
@@ -182,16 +183,16 @@ fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_
     let repair_name = "repair DNS or /etc/hosts on this host: etcd needs no restart";
     let check = match state {
         PortState::UnknownName => {
-            let line = statement![format!("this host cannot resolve {hosts} (peer "), names, ")"];
+            let line = sentence!("this host cannot resolve {hosts} (peer {})", names);
             return (line, repair_name.into());
         }
         PortState::Loopback => {
-            let line = statement![format!("this host resolves {hosts} (peer "), names, ") to loopback"];
+            let line = sentence!("this host resolves {hosts} (peer {}) to loopback", names);
             return (line, repair_name.into());
         }
         PortState::Unreachable if !is_host_reached => {
             let next = format!("check that address, ip route, and the firewalls for the peer port {ports}");
-            let line = statement![format!("this host has no route to {addresses} (peer "), names, ")"];
+            let line = sentence!("this host has no route to {addresses} (peer {})", names);
             return (line, next.into());
         }
         PortState::Timeout if !is_host_reached => format!("check the address and route of {hosts}").into(),
@@ -207,10 +208,10 @@ fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_
     if probed(view).iter().any(|(_, probe)| probe.is_own) && group.iter().all(|(_, probe)| !probe.is_guessed)
     {
         let problem = format!(", but the peer port is closed to this host ({state}): {addresses}");
-        (statement![seen, names, problem], open)
+        (sentence!("{}{}{}", seen, names, problem), open)
     } else {
         let problem = format!(", but the peer port seems closed ({state}): {addresses}");
-        let line = statement![seen, names, problem];
+        let line = sentence!("{}{}{}", seen, names, problem);
         (line, open.then(installation.diagnose_advice("a member").only_if("to be sure")))
     }
 }

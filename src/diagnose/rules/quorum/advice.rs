@@ -6,8 +6,9 @@ use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::network::peer_links::mtu_advice;
 use crate::diagnose::rules::rule::member_command;
 use crate::model::log::LogEvent;
-use crate::model::member::join_labels;
-use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberState, MemberView, Severity};
+use crate::model::{
+    ClusterEvidence, ClusterView, Endpoint, MemberState, MemberView, Sentence, Severity, sentence,
+};
 
 /// With a quorum, a restart of the one member is safe.
 const IF_HUNG: &str = "if it stays hung, restart this member";
@@ -76,7 +77,7 @@ pub fn advise_on_member(
             if m.has_peers == Some(false)
                 && m.is_voter()
                 && !has_outage
-                && m.remedy.is_none()
+                && m.remedy_steps.is_empty()
                 && installation.row().can_inspect_host =>
         {
             let remove = NextStep::new("if it is gone for good, remove it", member_command("remove", m));
@@ -136,7 +137,7 @@ pub fn has_outage(view: &ClusterEvidence) -> bool {
 
 pub fn is_closed_on_loopback(m: &MemberView) -> bool {
     matches!(m.state, MemberState::Unreachable | MemberState::Refused)
-        && m.remedy.is_none()
+        && m.remedy_steps.is_empty()
         && m.endpoint.as_ref().is_some_and(Endpoint::is_loopback)
 }
 
@@ -145,14 +146,14 @@ pub fn advise_on_loopback(view: &ClusterEvidence, m: &MemberView) -> NextStep {
 }
 
 /// etcd listens as soon as it starts. It responds after it has loaded its data and joined a quorum.
-pub fn advise_on_waiting(view: &ClusterView) -> String {
+pub fn advise_on_waiting(view: &ClusterView) -> Sentence {
     let stopped =
         view.members.iter().filter(|m| m.state == MemberState::Refused && !view.is_unmatched_endpoint(m));
-    let first = match join_labels(stopped) {
+    let first = match Sentence::from_members(stopped) {
         stopped if stopped.is_empty() => "check that the members reach each other".into(),
-        stopped => format!("repair {stopped}"),
+        stopped => sentence!("repair {}", &stopped),
     };
-    format!("{first}: after a start, etcd waits for a quorum")
+    sentence!("{}: after a start, etcd waits for a quorum", &first)
 }
 
 fn advise_on_refusal(view: &ClusterEvidence, m: &MemberView) -> NextStep {
@@ -192,5 +193,5 @@ pub fn check_certificates() -> NextStep {
 
 /// Returns whether the server was reached, but TLS failed or its user is not trusted.
 pub fn is_rejected(m: &MemberView) -> bool {
-    m.state == MemberState::Tls || m.state == MemberState::Unreachable && m.remedy.is_some()
+    m.state == MemberState::Tls || m.state == MemberState::Unreachable && !m.remedy_steps.is_empty()
 }

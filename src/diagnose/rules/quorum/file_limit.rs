@@ -4,15 +4,13 @@ use itertools::Itertools;
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{Layer, MemberKey, Pane};
 use crate::diagnose::rules::rule::{FindingCollector, details};
 use crate::model::host::clients::ClientOrder;
 use crate::model::host::{FileUse, RESERVED_FILES};
 use crate::model::log::Cause;
-use crate::model::member::join_labels;
 use crate::model::units::thousands;
-use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Severity};
+use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Part, Sentence, Severity, sentence};
 
 /// The members that were seen at their limit of open files, and those that may be hung for that reason.
 pub struct FileShortage<'a> {
@@ -55,32 +53,31 @@ impl<'a> FileShortage<'a> {
 
     pub fn report(&self, view: &ClusterEvidence, found: &mut FindingCollector) {
         let full = self.full.iter().map(|(m, _)| *m).collect_vec();
-        let unmeasured = join_labels(self.hung.iter().copied().filter(|m| !full.contains(m)));
+        let unmeasured = Sentence::from_members(self.hung.iter().copied().filter(|m| !full.contains(m)));
         let place = Part::members(full.iter().copied());
-        let line = statement![
-            "etcd is at its limit of open files on ",
+        let line = sentence!(
+            "etcd is at its limit of open files on {}; new clients get no response from {}",
             place.clone(),
-            "; new clients get no response from ",
             Part::members(self.hung.iter().copied())
-        ];
+        );
         let limit = view.installation().row().file_limit;
         let mut next = NextStep::shell("find the client with many connections, and stop it", "ss -tnp")
-            .on(format!("the host of {}", full[0].label()))
+            .on(sentence!("the host of {}", full[0]))
             .then(format!("if it needs them all, raise {limit}"));
         if !unmeasured.is_empty() {
-            next = next.then(format!("check the open files of {unmeasured} too"));
+            next = next.then(sentence!("check the open files of {} too", &unmeasured));
         }
         let f = found.add(Severity::Critical, None, line, next);
-        f.past_statement = statement!["etcd was at its limit of open files on ", place];
+        f.past_statement = sentence!("etcd was at its limit of open files on {}", place);
         f.members = full.iter().chain(&self.hung).map(|m| MemberKey::of(m)).unique().collect();
         f.cause = Some(Cause::TooFewFiles);
         f.layer = Some(Layer::Process);
         f.pane = Pane::Clients(ClientOrder::Connections);
         f.evidence = details(self.hung.iter().copied());
         for (m, files) in &self.full {
-            f.observations.push(format!(
+            f.observations.push(sentence!(
                 "{}: {} of {} files open, {RESERVED_FILES} are reserved",
-                m.label(),
+                m,
                 thousands(files.open),
                 thousands(files.limit)
             ));

@@ -3,13 +3,12 @@
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::Unit;
-use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{Pane, RuleId};
 use crate::diagnose::history::series::{after, average};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_command};
 use crate::diagnose::signals::names;
 use crate::model::metrics::NOW;
-use crate::model::{MemberView, Role, Severity};
+use crate::model::{MemberView, Role, Sentence, Severity, sentence};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -49,8 +48,8 @@ fn voter_count(input: &Evidence<'_>, found: &mut FindingCollector) {
         _ => (even, "add or remove one voter"),
     };
     let next = match input.view.members.iter().find(|m| m.learner) {
-        Some(m) => format!("finish adding {}, which is still a learner", m.label()),
-        None => next.to_owned(),
+        Some(m) => sentence!("finish adding {}, which is still a learner", m),
+        None => next.into(),
     };
     found.add(Severity::Note, None, line, next);
 }
@@ -62,8 +61,8 @@ fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
             continue;
         }
         let line = match m.lag {
-            Some(lag) if lag > 0 => statement![m, format!(" is a learner with a lag of {lag} entries")],
-            _ => statement![m, " is a learner and has no vote"],
+            Some(lag) if lag > 0 => sentence!("{} is a learner with a lag of {lag} entries", m),
+            _ => sentence!("{} is a learner and has no vote", m),
         };
         let promote = NextStep::new("promote it when it is in sync", member_command("promote", m));
         let mut next = match input.view.outage() {
@@ -74,7 +73,7 @@ fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
         if requests.is_some() {
             next = next.then("until then, remove it from the endpoints of its clients");
         }
-        found.add(Severity::Note, m.id, line, next).observations.extend(requests);
+        found.add(Severity::Note, m.id, line, next).observations.extend(requests.map(Sentence::from));
     }
 }
 

@@ -7,16 +7,16 @@ use super::file_limit::FileShortage;
 use super::{missing_voters, pod};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole, Pane, RuleId};
 use crate::diagnose::repair::host_of;
 use crate::diagnose::rules::data::split::{self, unhealthy};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details, local_member};
 use crate::model::cluster::verdict::unknown_state_line;
 use crate::model::log::Cause;
-use crate::model::member::join_labels;
 use crate::model::units::age;
-use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Outage, Severity, Term};
+use crate::model::{
+    ClusterEvidence, ClusterView, MemberState, MemberView, Outage, Part, Sentence, Severity, Term, sentence,
+};
 
 const OUTAGE: Rule = Rule {
     pane: Pane::Log,
@@ -119,7 +119,7 @@ fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     if let Some((m, (cause, next))) = failing.iter().find_map(|m| Some((m, pod::find_cause(input.view, m)?)))
     {
-        let line = statement![format!("unreachable: {outage}; "), *m, format!(": {cause}")];
+        let line = sentence!("unreachable: {outage}; {}: {cause}", *m);
         found.add(Severity::Critical, None, line, next);
         return;
     }
@@ -127,10 +127,9 @@ fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
         && input.view.row_of(etcd).is_some_and(MemberView::may_wait_for_peers)
         && let Some(missing) = missing_voters::find(input.view)
     {
-        let line =
-            statement![local_member(input.view, etcd), format!(" waits for a quorum: {}", missing.states)];
+        let line = sentence!("{} waits for a quorum: {}", local_member(input.view, etcd), missing.states);
         let f = found.add(Severity::Critical, None, line, missing.next);
-        f.past_statement = statement![local_member(input.view, etcd), " waited for a quorum"];
+        f.past_statement = sentence!("{} waited for a quorum", local_member(input.view, etcd));
         f.members = unhealthy(input.view);
         f.cause = Some(Cause::PeerUnreachable);
         return;
@@ -181,7 +180,7 @@ fn quorum_lost(input: &Evidence<'_>, found: &mut FindingCollector) {
     if split::is_left_behind(input.view) || split::has_second_cluster(input.view) {
         return;
     }
-    let responding = join_labels(input.view.responding().filter(|m| m.is_voter()));
+    let responding = Sentence::from_members(input.view.responding().filter(|m| m.is_voter()));
     let line = format!("quorum lost: {outage}");
     if responding.is_empty() {
         let next = "repair the voters: without a quorum no learner can be promoted";
@@ -189,7 +188,7 @@ fn quorum_lost(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     }
     // After a restart, a member answers no client until there is a quorum. Then no snapshot is possible.
-    let repair = format!("repair the other voters, and meanwhile do not restart {responding}");
+    let repair = sentence!("repair the other voters, and meanwhile do not restart {}", &responding);
     let next = if input.sources.backup_revision.is_some()
         && input.sources.backup_revision == input.view.revision
     {
@@ -206,7 +205,7 @@ fn quorum_lost(input: &Evidence<'_>, found: &mut FindingCollector) {
         .view
         .voters()
         .filter(|m| m.state.is_responding() || !m.state.has_problem())
-        .map(|m| format!("{}{}", m.describe_state(), leadership(input.view, m)))
+        .map(|m| m.describe_state().with(leadership(input.view, m)))
         .collect();
 }
 
@@ -215,7 +214,10 @@ fn check_cut_off_first(view: &ClusterView, line: String, next: NextStep) -> (Str
     let Some(cut_off) = view.describe_cut_off() else { return (line, next) };
     let check = NextStep::shell("check whether the cluster works", "etcdtop diagnose")
         .on("another member's host")
-        .then(format!("if it does, repair only the network of {}", join_labels(view.responding())))
+        .then(sentence!(
+            "if it does, repair only the network of {}",
+            Sentence::from_members(view.responding())
+        ))
         .then("continue only if it does not");
     (cut_off, check.then(next))
 }
@@ -223,7 +225,7 @@ fn check_cut_off_first(view: &ClusterView, line: String, next: NextStep) -> (Str
 /// The members on the other side of a partition may have had a quorum and a leader.
 fn doubt_past_outage(view: &ClusterView, finding: &mut Finding) {
     if view.describe_cut_off().is_some() {
-        finding.past_statement = statement![Part::members(view.responding()), " reached no quorum"];
+        finding.past_statement = sentence!("{} reached no quorum", Part::members(view.responding()));
     }
 }
 
@@ -240,11 +242,9 @@ fn no_leader(input: &Evidence<'_>, found: &mut FindingCollector) {
 
 /// A finding shows the remedy as its next step, so the reason does not repeat it.
 fn reason_and_remedy(m: &MemberView) -> (String, NextStep) {
-    let detail = m.detail.as_ref().map_or_else(|| "TLS fails".to_owned(), ToString::to_string);
-    match m.remedy.as_ref().zip(m.remedy_advice()) {
-        Some((remedy, next)) => (detail.replace(&format!(": {remedy}"), ""), next),
-        None => (detail, check_certificates()),
-    }
+    let reason = m.reason.as_ref().or(m.detail.as_ref());
+    let reason = reason.map_or_else(|| "TLS fails".to_owned(), ToString::to_string);
+    (reason, m.remedy_advice().unwrap_or_else(check_certificates))
 }
 
 /// If no member has a leader, the cluster has one finding instead of one for each member.
@@ -267,9 +267,9 @@ fn unhealthy_members(input: &Evidence<'_>, found: &mut FindingCollector) {
                 let host = host_of(m).map(|host| host.to_string());
                 let next = advise_on_member(input, m, host).map_or_else(|| next.clone(), |(_, own)| own);
                 let (state, next) = describe_with_pod(input.view, m, next);
-                let line = statement![m, format!(" {state}{}", leadership(input.view, m))];
+                let line = state.with(leadership(input.view, m));
                 let f = found.add(severity, m.id, line, next);
-                f.past_statement = statement![m, " ", past_state(m.state)];
+                f.past_statement = sentence!("{} {}", m, past_state(m.state));
                 if m.id.is_none() {
                     // The label changes when the settings of this host give the row a name.
                     f.key.subject =
@@ -282,10 +282,11 @@ fn unhealthy_members(input: &Evidence<'_>, found: &mut FindingCollector) {
             }
             continue;
         }
-        let line = statement!["etcd ", m.state.predicate(1), Part::place(input.view, group.iter().copied())];
+        let line =
+            sentence!("etcd {}{}", m.state.predicate(1), Part::place(input.view, group.iter().copied()));
         let f = found.add(severity, None, line, next);
         f.past_statement =
-            statement!["etcd ", past_state(m.state), Part::place(input.view, group.iter().copied())];
+            sentence!("etcd {}{}", past_state(m.state), Part::place(input.view, group.iter().copied()));
         f.key.subject = Some(m.state.label().to_owned());
         set_members(f, input.view, &group);
         f.evidence = details(group);
@@ -312,12 +313,12 @@ fn name_stall(input: &Evidence<'_>, finding: &mut Finding) {
     let peak = stall.describe_stall();
     let line = match finding.key.rule {
         RuleId::MemberNotServing => {
-            statement![m, " ", m.state.predicate(1), format!(": {peak}{}", leadership(input.view, m))]
+            sentence!("{} {}: {peak}{}", m, m.state.predicate(1), leadership(input.view, m))
         }
-        _ => statement![finding.statement.clone(), format!("; {peak} on "), m],
+        _ => sentence!("{}; {peak} on {}", finding.statement.clone(), m),
     };
-    finding.evidence.retain(|line| line != HUNG_AFTER_START);
-    finding.evidence.extend(m.detail.as_ref().map(ToString::to_string));
+    finding.evidence.retain(|line| *line != Sentence::from(HUNG_AFTER_START));
+    finding.extend_evidence(m.detail.as_ref().map(ToString::to_string));
     finding.statement = line;
     finding.next = stall.next_step(input.view);
     finding.cause = stall.signal.cause;
@@ -331,11 +332,11 @@ fn set_members(finding: &mut Finding, view: &ClusterEvidence, members: &[&Member
 }
 
 /// Returns the state of a member and its next step. A cause that its pod shows replaces the general words.
-fn describe_with_pod(view: &ClusterEvidence, m: &MemberView, general: NextStep) -> (String, NextStep) {
-    let state = m.state.predicate(1);
+fn describe_with_pod(view: &ClusterEvidence, m: &MemberView, general: NextStep) -> (Sentence, NextStep) {
+    let state = m.describe_state();
     match (pod::find_cause(view, m), &m.detail) {
-        (Some((cause, next)), _) => (format!("{state}: {cause}"), next),
-        (None, Some(detail)) => (format!("{state}: {detail}"), general),
+        (Some((cause, next)), _) => (state.with_detail(": ", cause), next),
+        (None, Some(detail)) => (state.with_detail(": ", detail), general),
         (None, None) => (state, general),
     }
 }
@@ -356,27 +357,28 @@ fn term_as_leader(m: &MemberView) -> Option<Term> {
     m.status.as_ref().filter(|last| last.leader == Some(last.member_id)).map(|last| last.raft_term)
 }
 
-fn member_evidence(view: &ClusterEvidence, m: &MemberView) -> Vec<String> {
+fn member_evidence(view: &ClusterEvidence, m: &MemberView) -> Vec<Sentence> {
     let response = match m.status_age(view.at) {
         Some(time) => format!("last response {} ago", age(time)),
         None if view.is_from_prometheus => "no successful scrape is known".to_owned(),
         None => "no response since the start of etcdtop".to_owned(),
     };
     let mut evidence =
-        vec![m.endpoint.as_ref().map_or_else(|| response.clone(), |e| format!("{e}: {response}"))];
+        vec![m.endpoint.as_ref().map_or_else(|| response.clone(), |e| format!("{e}: {response}")).into()];
     if let Some((quorum, leader)) = view.quorum().zip(view.leader)
         && view.outage().is_none()
     {
         let healthy = view.healthy_voter_count();
         let voters = view.voter_count();
-        let leader = view.name_of(leader);
-        evidence.push(format!("healthy voters: {healthy} of {voters}, needed: {quorum}, leader: {leader}"));
+        let leader = view.named(leader);
+        evidence
+            .push(sentence!("healthy voters: {healthy} of {voters}, needed: {quorum}, leader: {}", &leader));
     }
     // The poller notices the restart of a member that has responded before.
     if m.state == MemberState::Hung && m.status.is_none() {
         evidence.push(HUNG_AFTER_START.into());
     }
-    evidence.extend(pod::evidence(view, m));
+    evidence.extend(pod::evidence(view, m).into_iter().map(Sentence::from));
     evidence
 }
 

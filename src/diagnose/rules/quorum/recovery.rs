@@ -4,12 +4,11 @@ use super::missing_voters;
 use crate::advice::installation::Procedure;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::{Part, Statement, statement};
 use crate::diagnose::finding::{OutageRole, RuleId};
 use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair, repair_evidence};
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
-use crate::model::{ClusterEvidence, ClusterView, MemberState, Outage, Severity};
+use crate::model::{ClusterEvidence, ClusterView, MemberState, Outage, Part, Sentence, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::QuorumRecovery,
@@ -76,11 +75,11 @@ fn has_only_learners(view: &ClusterView) -> bool {
 }
 
 /// Returns `None` if the voters that were started are enough for a quorum.
-fn describe_unstarted_voters(view: &ClusterView) -> Option<Statement> {
+fn describe_unstarted_voters(view: &ClusterView) -> Option<Sentence> {
     let Some(Outage::QuorumLost { quorum, voters, .. }) = view.outage() else { return None };
     let unstarted: Vec<_> = view.voters().filter(|m| m.state == MemberState::Unstarted).collect();
     (voters - unstarted.len() < quorum).then(|| {
-        statement!["the quorum cannot return until ", Part::members(unstarted), " starts at exactly this URL"]
+        sentence!("the quorum cannot return until {} starts at exactly this URL", Part::members(unstarted))
     })
 }
 

@@ -55,5 +55,5 @@ pub fn cannot_connect(input: &Evidence<'_>, found: &mut FindingCollector) {
                 | ApiServerProblem::File("cert-file", _)
         );
     let f = found.add(if may_work { Severity::Note } else { Severity::Warning }, row.id, line, next);
-    f.evidence.push(format!("--etcd-servers in {source} has {url}; etcd listens at {served}"));
+    f.add_evidence(format!("--etcd-servers in {source} has {url}; etcd listens at {served}"));
 }

@@ -3,10 +3,9 @@
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::MemberKey;
-use crate::diagnose::finding::statement::Statement;
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::host::settings::{DEFAULT_PEER_URL, MemberSettings, SettingsReport, covers};
-use crate::model::{Bytes, ClusterEvidence, Endpoint, MemberView, Severity, UntrustedText};
+use crate::model::{Bytes, ClusterEvidence, Endpoint, MemberView, Sentence, Severity, UntrustedText};
 
 /// A member that runs on this host.
 pub struct ConfiguredMember<'a> {
@@ -55,13 +54,13 @@ impl ConfiguredMember<'_> {
         found: &mut FindingCollector,
         severity: Severity,
         names: &[&str],
-        line: impl Into<Statement>,
+        line: impl Into<Sentence>,
         next: impl Into<NextStep>,
     ) {
         let f = found.add(severity, self.row.id, line, next);
         f.members = vec![MemberKey::of(self.row)];
         f.key.subject = names.first().map(ToString::to_string);
-        f.evidence.extend(names.iter().map(|name| match self.settings.values.get(name) {
+        f.extend_evidence(names.iter().map(|name| match self.settings.values.get(name) {
             Some(value) => format!("--{name} is {value}"),
             None => format!("setting: --{name}"),
         }));

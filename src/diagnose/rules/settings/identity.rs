@@ -7,7 +7,6 @@ use super::urls::{REPLACE_ADDRESS, find_lost_listener};
 use crate::advice::next_step::{FixedStep, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::MemberKey;
-use crate::diagnose::finding::statement::statement;
 use crate::diagnose::repair::{
     Repair, advise, advise_on_moved_member, advise_on_two_clusters, choose_repair, list_copies,
     repair_evidence,
@@ -17,7 +16,7 @@ use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::repair::Peer;
 use crate::model::host::settings::DEFAULT_PEER_URL;
 use crate::model::text::{printable, shell_quoted};
-use crate::model::{ClusterEvidence, ClusterId, Endpoint, MemberView, Severity};
+use crate::model::{ClusterEvidence, ClusterId, Endpoint, MemberView, Severity, sentence};
 
 /// etcd computes this id from its default peer URL and its default token.
 const DEFAULT_CLUSTER_ID: ClusterId = ClusterId(0xcdf8_1819_4e3a_8c32);
@@ -68,8 +67,8 @@ pub fn started_alone(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     let running = evidence.peers.iter().filter(|peer| runs_with_its_name(peer)).collect_vec();
     let is_in_cluster = running.iter().filter_map(|peer| peer.running()).any(|etcd| etcd.members.len() > 1);
-    let (name, others) = (m.row.label(), peers.iter().map(|(name, _)| view.label_of_name(name)).join(", "));
-    let keep = format!("to keep the data of {name} and lose that of {others}");
+    let others = peers.iter().map(|(name, _)| view.label_of_name(name)).join(", ");
+    let keep = sentence!("to keep the data of {} and lose that of {others}", m.row);
     let urls = m.unlisted_peer_urls();
     let next = match choice {
         Some(choice) if is_in_cluster || !matches!(choice.repair, Repair::KeepOneCluster { .. }) => {
@@ -79,10 +78,9 @@ pub fn started_alone(input: &Evidence<'_>, found: &mut FindingCollector) {
         _ if urls.is_empty() => {
             let add =
                 format!("member add {} --peer-urls={}", shell_quoted(first_name), shell_quoted(first_url));
-            NextStep::new(format!("{keep}, add each"), Means::Etcdtop(add))
-                .after("save a snapshot on each host")
+            NextStep::new(keep.with(", add each"), Means::Etcdtop(add)).after("save a snapshot on each host")
         }
-        _ => NextStep::new(format!("{keep}, run this and diagnose again"), update_command(m.row, &urls))
+        _ => NextStep::new(keep.with(", run this and diagnose again"), update_command(m.row, &urls))
             .after("save a snapshot on each host"),
     };
     let next = if running.is_empty() { next } else { next.with_copies(list_copies(&evidence)) };
@@ -92,15 +90,14 @@ pub fn started_alone(input: &Evidence<'_>, found: &mut FindingCollector) {
         (true, true) => Severity::Warning,
         (true, false) => Severity::Note,
     };
-    let line = statement![m.row, format!(" is a cluster of its own: its data was made without {others}")];
+    let line = sentence!("{} is a cluster of its own: its data was made without {others}", m.row);
     let f = found.add(severity, m.row.id, line, next);
-    f.evidence.push(format!("--initial-cluster names {others}, but etcd ignores it once it has data"));
-    f.evidence.extend(
-        had_no_settings.then(|| "its cluster id shows a first start or a restore without settings".into()),
+    f.add_evidence(format!("--initial-cluster names {others}, but etcd ignores it once it has data"));
+    f.extend_evidence(
+        had_no_settings.then_some("its cluster id shows a first start or a restore without settings"),
     );
-    f.evidence
-        .push("stop the clients first; etcdtop snapshot diff shows the keys that only one host has".into());
-    f.evidence.push(format!("if {name} is meant to be alone, remove the others from --initial-cluster"));
+    f.add_evidence("stop the clients first; etcdtop snapshot diff shows the keys that only one host has");
+    f.add_evidence(sentence!("if {} is meant to be alone, remove the others from --initial-cluster", m.row));
 }
 
 pub fn peer_url_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -114,24 +111,25 @@ pub fn peer_url_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
         let Some((new, old)) = urls.first().zip(listed.first()) else { continue };
         let update = update_command(m.row, &urls);
         let (severity, line, next) = if old.is_loopback() && !new.is_loopback() {
-            let line = statement!["no other member can join ", m.row, format!(": its peer URL is {old}")];
+            let line = sentence!("no other member can join {}: its peer URL is {old}", m.row);
             // An only member needs no peer URL, and `member add` refuses the default one.
             let is_harmless = input.view.member_count() == 1 && m.has_default_peer_url();
             let severity = if is_harmless { Severity::Note } else { Severity::Warning };
             (severity, line, NextStep::new("give it the URL of its settings", update))
         } else if listed.iter().any(|url| may_serve(&m, url)) || m.settings.lacks_address_of(new) {
-            let line = statement!["the settings of ", m.row, " have another peer URL than the member list"];
+            let line = sentence!("the settings of {} have another peer URL than the member list", m.row);
             let next = NextStep::new("if not, update the member list", update);
             (Severity::Note, line, next.after(format!("if {old} is right, correct the settings")))
         } else {
-            let line = statement![m.row, format!(" is not at its peer URL in the member list, {old}")];
+            let line = sentence!("{} is not at its peer URL in the member list, {old}", m.row);
             let text = "unless NAT leads there, restart it with that URL, or update the list";
             (Severity::Warning, line, NextStep::new(text, update))
         };
         let f = found.add(severity, m.row.id, line, next);
-        f.evidence.push(format!("member list: {old}; --initial-advertise-peer-urls: {new}"));
-        f.evidence
-            .extend(m.settings.lacks_address_of(old).then(|| format!("its host lacks the address of {old}")));
+        f.add_evidence(format!("member list: {old}; --initial-advertise-peer-urls: {new}"));
+        f.extend_evidence(
+            m.settings.lacks_address_of(old).then(|| format!("its host lacks the address of {old}")),
+        );
     }
 }
 
@@ -192,9 +190,9 @@ fn address_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     };
     let is_needed = launcher.checks_peer_url || view.member_count() > 1;
     let severity = if is_needed { Severity::Warning } else { Severity::Note };
-    let f = found.add(severity, m.id, statement![m, " ", text], next);
+    let f = found.add(severity, m.id, sentence!("{} {}", m, text), next);
     f.members = vec![MemberKey::of(m)];
-    f.evidence.push(format!("{} chooses the address", launcher.address_setting));
+    f.add_evidence(format!("{} chooses the address", launcher.address_setting));
 }
 
 /// Returns the words after the name of the member, and the next step.

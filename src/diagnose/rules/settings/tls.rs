@@ -3,12 +3,11 @@
 use super::configured::{ConfiguredMember, configured_members};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::statement;
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::endpoint::Transport;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::settings::{TlsProblem, is_true};
-use crate::model::{ClusterView, MemberState, Severity};
+use crate::model::{ClusterView, MemberState, Severity, sentence};
 
 pub fn problems(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in configured_members(input) {
@@ -29,13 +28,7 @@ pub fn problems(input: &Evidence<'_>, found: &mut FindingCollector) {
             };
             let severity = if may_be_harmless { Severity::Note } else { Severity::Warning };
             let (text, next) = describe(problem);
-            m.add(
-                found,
-                severity,
-                &[setting],
-                statement![format!("--{setting} of "), m.row, format!(" {text}")],
-                next,
-            );
+            m.add(found, severity, &[setting], sentence!("--{setting} of {} {text}", m.row), next);
         }
         open_listeners(&m, found);
     }
@@ -91,7 +84,7 @@ fn open_listeners(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
         if let Some(url) = open
             && m.settings.get(auth).is_some_and(is_true)
         {
-            let line = statement![format!("--{auth} of "), m.row, format!(" does not protect {url}")];
+            let line = sentence!("--{auth} of {} does not protect {url}", m.row);
             let next = "change that URL to https://, also for those that connect to it";
             m.add(found, Severity::Note, &names, line, next);
         }

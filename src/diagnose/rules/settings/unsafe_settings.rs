@@ -3,12 +3,11 @@
 use itertools::Itertools;
 
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::statement;
 use crate::diagnose::finding::{Hazard, RuleId};
 use crate::diagnose::repair::REMOVE_FORCE_FLAG;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, local_member};
-use crate::model::Severity;
 use crate::model::installation::Installation;
+use crate::model::{Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::UnsafeSetting,
@@ -25,13 +24,13 @@ fn unsafe_settings(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(row) = input.view.row_of(etcd) else { return };
     let is_alone = input.view.member_count() == 1;
     if etcd.has_force_new_cluster {
-        let line = statement![
-            local_member(input.view, etcd),
-            " has --force-new-cluster: each start removes all other members"
-        ];
+        let line = sentence!(
+            "{} has --force-new-cluster: each start removes all other members",
+            local_member(input.view, etcd)
+        );
         let severity = if is_alone { Severity::Warning } else { Severity::Critical };
         let f = found.add(severity, row.id, line, REMOVE_FORCE_FLAG);
-        f.past_statement = statement![local_member(input.view, etcd), " had --force-new-cluster"];
+        f.past_statement = sentence!("{} had --force-new-cluster", local_member(input.view, etcd));
     }
     let unmounted =
         etcd.containers.iter().map(|c| &c.installation).filter(|c| c.unmounted_data_dir.is_some());

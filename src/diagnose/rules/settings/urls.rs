@@ -7,11 +7,10 @@ use itertools::Itertools;
 use super::configured::{ConfiguredMember, configured_members, is_served, parse_urls};
 use crate::advice::next_step::{FixedStep, NextStep};
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::host::settings::MemberSettings;
 use crate::model::text::printable;
-use crate::model::{ClusterEvidence, Endpoint, MemberView, Severity};
+use crate::model::{ClusterEvidence, Endpoint, MemberView, Part, Severity, sentence};
 
 pub const REPLACE_ADDRESS: &[FixedStep] = &[
     FixedStep::advice("give the host that address again"),
@@ -67,7 +66,7 @@ pub fn find_lost_listener(settings: &MemberSettings) -> Option<LostListener> {
 pub fn unusable(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in configured_members(input) {
         if let Some(LostListener { setting, text, may_float }) = find_lost_listener(m.settings) {
-            let line = statement![m.row, " ", text];
+            let line = sentence!("{} {}", m.row, text);
             if !may_float {
                 m.add(found, Severity::Warning, &[setting], line, REPLACE_ADDRESS);
                 continue;
@@ -107,7 +106,7 @@ fn check_peer_url(input: &Evidence<'_>, m: &ConfiguredMember<'_>, found: &mut Fi
         } else {
             Severity::Note
         };
-        let line = statement!["the peer URL of ", m.row, format!(", {url}, {problem}")];
+        let line = sentence!("the peer URL of {}, {url}, {problem}", m.row);
         m.add(found, severity, &["initial-advertise-peer-urls"], line, next);
     } else if let Some(url) = m.unserved(&urls, &LISTENERS[..1])
         && m.row.state.is_healthy()
@@ -115,7 +114,7 @@ fn check_peer_url(input: &Evidence<'_>, m: &ConfiguredMember<'_>, found: &mut Fi
         // A name can lead to a proxy or to a published port.
         let is_certain = has_peers && url.host().parse().is_ok_and(|ip| m.settings.addresses.contains(&ip));
         let severity = if is_certain { Severity::Warning } else { Severity::Note };
-        let line = statement![m.row, format!(" does not listen at its peer URL {url}")];
+        let line = sentence!("{} does not listen at its peer URL {url}", m.row);
         let next = "unless a proxy serves it, add it to --listen-peer-urls, and restart etcd";
         m.add(found, severity, &LISTENERS[..1], line, next);
     }
@@ -163,14 +162,14 @@ fn check_local_urls(view: &ClusterEvidence, found: &mut FindingCollector) {
     let next = NextStep::from("put only addresses of its host into --advertise-client-urls of each member")
         .then("check that --listen-client-urls covers them")
         .then("restart one member at a time");
-    let line = statement!["etcd", place, format!(" advertises {urls}, which other hosts cannot use")];
+    let line = sentence!("etcd{} advertises {urls}, which other hosts cannot use", place);
     found.add(Severity::Note, None, line, next).key.subject = Some("advertise-client-urls".into());
 }
 
 fn check_client_url(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
     let urls = parse_urls(&m.row.client_urls);
     if let Some(url) = m.unserved(&urls, &LISTENERS[1..3]) {
-        let line = statement![m.row, format!(" does not listen at its client URL {url}")];
+        let line = sentence!("{} does not listen at its client URL {url}", m.row);
         let next = "unless a proxy serves it, add it to --listen-client-urls, and restart etcd";
         m.add(found, Severity::Note, &LISTENERS[1..2], line, next);
     }

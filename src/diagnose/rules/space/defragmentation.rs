@@ -7,13 +7,12 @@ use jiff::Timestamp;
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{FindingKind, Layer, MemberKey, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details};
 use crate::model::cluster::defragmentation::{Defragmentation, LONG_STALL};
 use crate::model::metrics::RECENT;
 use crate::model::units::{latency, time_between};
-use crate::model::{Bytes, MemberId, MemberState, Severity};
+use crate::model::{Bytes, MemberId, MemberState, Part, Severity, sentence};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -53,20 +52,20 @@ fn running(input: &Evidence<'_>, found: &mut FindingCollector) {
     let severity = if are_all_blocked { Severity::Critical } else { Severity::Warning };
     if voters.len() > 1 {
         let place = Part::place(input.view, voters.iter().copied());
-        let line = statement!["defragmentations run at the same time", place.clone()];
+        let line = sentence!("defragmentations run at the same time{}", place.clone());
         let next = NextStep::from("wait, and restart no member")
             .then("change the jobs, so that they defragment one member at a time");
         let f = found.add(severity, None, line, next);
-        f.past_statement = statement!["defragmentations ran at the same time", place];
+        f.past_statement = sentence!("defragmentations ran at the same time{}", place);
         f.key.subject = Some("several voters".into());
         f.members = voters.iter().map(|m| MemberKey::of(m)).collect();
         f.evidence = details(voters);
         return;
     }
     for m in members.into_iter().filter(|m| m.id.is_none() || m.id != input.sources.defragmented_by_us) {
-        let line = statement![m, " does not respond: another client defragments it"];
+        let line = sentence!("{} does not respond: another client defragments it", m);
         let f = found.add(severity, m.id, line, "wait until the defragmentation ends");
-        f.evidence.extend(m.detail.as_ref().map(ToString::to_string));
+        f.extend_evidence(m.detail.as_ref().map(ToString::to_string));
     }
 }
 
@@ -82,15 +81,16 @@ fn repeated(input: &Evidence<'_>, found: &mut FindingCollector) {
         }
     }
     let Some(longest) = stalls.iter().map(|known| known.stall).max() else { return };
-    let line = statement![
-        format!("repeated defragmentations block clients for up to {}", latency(longest)),
+    let line = sentence!(
+        "repeated defragmentations block clients for up to {}{}",
+        latency(longest),
         Part::place(view, members.iter().copied())
-    ];
+    );
     let find = match stalls.iter().find_map(|known| Some((known.client?, known.member))) {
         Some((client, member)) if client.is_loopback() => {
-            format!("find the job on the host of {}", view.name_of(member))
+            sentence!("find the job on the host of {}", view.named(member))
         }
-        Some((client, _)) => format!("find the job that connects from {client}"),
+        Some((client, _)) => sentence!("find the job that connects from {client}"),
         None => "find the job: a cron job, a timer or an operator".into(),
     };
     let next = NextStep::from(find).then("let it run only when much of the db is reclaimable");
@@ -102,7 +102,7 @@ fn repeated(input: &Evidence<'_>, found: &mut FindingCollector) {
             Some(size) => format!("the last one reclaimed {size}"),
             None => "their gain is unknown".into(),
         };
-        f.evidence.push(format!("{}: {count} within an hour; {gain}", view.name_of(series[0].member)));
+        f.add_evidence(sentence!("{}: {count} within an hour; {gain}", view.named(series[0].member)));
     }
 }
 

@@ -3,13 +3,12 @@
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
-use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{Hazard, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, has_unhealthy_member, involved_members};
 use crate::model::host::WAL_SEGMENT;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::log::Cause;
-use crate::model::{Bytes, Severity};
+use crate::model::{Bytes, Part, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::DiskNearlyFull,
@@ -35,9 +34,9 @@ fn disk_space(input: &Evidence<'_>, found: &mut FindingCollector) {
                 .then("delete nothing in etcd's data directory")
         });
         if let Some(free) = disk.wal_free.filter(|free| *free < LOW_SPACE) {
-            let line = statement!["the WAL disk of ", m, " has only ", Part::Value, " free"];
+            let line = sentence!("the WAL disk of {} has only {} free", m, Part::VALUE);
             let f = found.add(severity(free), m.id, line, next.clone());
-            f.past_statement = statement!["the WAL disk of ", m, " had only ", Part::Value, " free"];
+            f.past_statement = sentence!("the WAL disk of {} had only {} free", m, Part::VALUE);
             f.measurement = Some(measure(free, LOW_SPACE));
             f.key.subject = Some("WAL".into());
         }
@@ -45,15 +44,15 @@ fn disk_space(input: &Evidence<'_>, found: &mut FindingCollector) {
         let is_settled = m.state.is_responding() && !input.history.is_in_maintenance();
         let needed = m.space_to_defragment().filter(|needed| is_settled && disk.free < *needed);
         let space = match needed {
-            Some(needed) => statement![Part::Value, format!(" free, and a defragmentation needs {needed}")],
-            None if disk.free < LOW_SPACE => statement!["only ", Part::Value, " free"],
+            Some(needed) => sentence!("{} free, and a defragmentation needs {needed}", Part::VALUE),
+            None if disk.free < LOW_SPACE => sentence!("only {} free", Part::VALUE),
             None => continue,
         };
-        let f = found.add(severity(disk.free), m.id, statement!["the disk of ", m, " has ", space], next);
-        f.past_statement = statement!["the disk of ", m, " had only ", Part::Value, " free"];
+        let f = found.add(severity(disk.free), m.id, sentence!("the disk of {} has {}", m, space), next);
+        f.past_statement = sentence!("the disk of {} had only {} free", m, Part::VALUE);
         f.measurement = Some(measure(disk.free, needed.unwrap_or(LOW_SPACE)));
         f.cause = Some(Cause::DiskFull);
-        f.evidence.push(format!("{} of {} are free", disk.free, disk.size));
+        f.add_evidence(format!("{} of {} are free", disk.free, disk.size));
     }
     found.join_common(input.view);
 }

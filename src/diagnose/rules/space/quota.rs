@@ -10,10 +10,9 @@ use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::SizeThreshold::{PercentOfDbSize, PercentOfQuota};
 use crate::diagnose::finding::measurement::{Measurement, Unit};
-use crate::diagnose::finding::statement::{MemberGroup, Part, statement};
 use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::history::forecast::{AHEAD, forecast};
-use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, has_unhealthy_member, member_with_id};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, has_unhealthy_member};
 use crate::diagnose::signals::thresholds::{
     self, IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING, to_share,
 };
@@ -21,9 +20,10 @@ use crate::model::cluster::FULL_SHARE;
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::Cause;
-use crate::model::member::join_labels;
 use crate::model::units::time_between;
-use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, MemberView, Quota, Severity};
+use crate::model::{
+    Alarm, AlarmKind, Bytes, ClusterView, MemberGroup, MemberView, Part, Quota, Sentence, Severity, sentence,
+};
 
 const MAX_HASH_AGE: Duration = Duration::from_secs(60);
 
@@ -133,15 +133,15 @@ fn is_fragmented(m: &MemberView) -> bool {
 fn name_raisers(input: &Evidence<'_>, kind: AlarmKind) -> Option<Part> {
     let view = input.view;
     if view.alarm_member_ids(kind).any(|id| id == Alarm::WHOLE_CLUSTER) {
-        return Some(Part::Text(view.alarm_members(kind)));
+        return Some(Part::Words(view.alarm_members(kind).to_string()));
     }
-    let group = MemberGroup::new(view, view.alarm_member_ids(kind).map(|id| member_with_id(view, id)));
+    let group = MemberGroup::new(view, view.alarm_member_ids(kind).map(|id| view.named(id)));
     (!group.members.is_empty()).then_some(Part::Members(group))
 }
 
 fn corrupt(input: &Evidence<'_>, found: &mut FindingCollector) {
     if let Some(raisers) = name_raisers(input, AlarmKind::Corrupt) {
-        let line = statement![format!("{} raised by ", AlarmKind::Corrupt), raisers.clone(), ": writes fail"];
+        let line = sentence!("CORRUPT raised by {}: writes fail", raisers.clone());
         let next = if input.sources.hashes.is_some_and(|check| proves_same_data(input, check)) {
             NextStep::with_action(
                 "disarm the alarm: the hash check found the same data on all members",
@@ -155,11 +155,11 @@ fn corrupt(input: &Evidence<'_>, found: &mut FindingCollector) {
         };
         let f = found.add(Severity::Critical, None, line, next);
         f.cause = Some(Cause::Corruption);
-        f.past_statement = statement!["CORRUPT was raised by ", raisers];
+        f.past_statement = sentence!("CORRUPT was raised by {}", raisers);
         if input.view.alarm_member_ids(AlarmKind::Corrupt).any(|id| id == Alarm::WHOLE_CLUSTER) {
             let reason =
                 "etcd names no member: the data differs, and no majority shows which member is wrong";
-            f.evidence.push(reason.into());
+            f.add_evidence(reason);
         }
     }
 }
@@ -177,13 +177,13 @@ fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
     // If the db is below its quota again, only the alarm is left.
     let fill = quota_use(input).into_iter().next().filter(|fill| fill.share >= FULL_SHARE);
     let raising = input.view.alarm_raisers(AlarmKind::NoSpace);
-    let down = join_labels(raising.filter(|m| m.state.has_problem() && !m.state.is_responding()));
+    let down = Sentence::from_members(raising.filter(|m| m.state.has_problem() && !m.state.is_responding()));
     let cause = fill.as_ref().and_then(|fill| explain_no_space(input, fill));
     let free_pages = describe_free_pages(input);
     let next = match fill.map(|fill| advise_on_space(input, &fill)) {
         // Its db may still be above the quota. Then it raises the alarm again.
         None if !down.is_empty() => {
-            format!("start and defragment {down} first, then disarm the alarm").into()
+            sentence!("start and defragment {} first, then disarm the alarm", &down).into()
         }
         None if input.view.is_below_quota_again() => {
             NextStep::with_action("disarm the alarm: the db is below the quota again", Action::Disarm)
@@ -199,13 +199,12 @@ fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
         (None, Some(cause)) => (format!("puts fail; {cause}"), next),
         (None, None) => ("puts fail on every member".into(), next),
     };
-    let line =
-        statement![format!("{} raised by ", AlarmKind::NoSpace), raisers.clone(), format!(": {effect}")];
+    let line = sentence!("NOSPACE raised by {}: {effect}", raisers.clone());
     let f = found.add(Severity::Critical, None, line, next);
 
     f.cause = Some(Cause::QuotaFull);
-    f.past_statement = statement!["NOSPACE was raised by ", raisers];
-    f.evidence.extend(sizes(input).map(|(m, size)| describe_sizes(m, size)));
+    f.past_statement = sentence!("NOSPACE was raised by {}", raisers);
+    f.extend_evidence(sizes(input).map(|(m, size)| describe_sizes(m, size)));
 }
 
 /// Returns what fills the db, and the next step, if a recovery alone does not help for long.
@@ -228,10 +227,10 @@ fn explain_no_space(input: &Evidence<'_>, full: &QuotaUse<'_>) -> Option<(String
 }
 
 /// Returns a text such as `m1: db 1.45 GiB, 45 MiB in use, quota 2.00 GiB`.
-fn describe_sizes(m: &MemberView, size: Bytes) -> String {
-    let in_use = m.in_use().map(|in_use| format!("{in_use} in use"));
-    let quota = m.quota().bytes().map(|quota| format!("quota {quota}"));
-    [Some(format!("{}: db {size}", m.label())), in_use, quota].into_iter().flatten().join(", ")
+fn describe_sizes(m: &MemberView, size: Bytes) -> Sentence {
+    let in_use = m.in_use().map(|in_use| format!(", {in_use} in use")).unwrap_or_default();
+    let quota = m.quota().bytes().map(|quota| format!(", quota {quota}")).unwrap_or_default();
+    sentence!("{}: db {size}{in_use}{quota}", m)
 }
 
 /// Returns the step that frees space. It depends on the cause: a smaller quota than the other members have,
@@ -268,17 +267,17 @@ fn quota(input: &Evidence<'_>, found: &mut FindingCollector) {
     let place = Part::place(input.view, over.iter().map(|u| u.member));
     let QuotaUse { size, quota, .. } = worst;
     let start = if over.len() > 1 { "the db fills up to " } else { "the db fills " };
-    let line =
-        statement![start, Part::Value, " of its quota", place.clone(), format!(" ({size} of {quota})")];
+    let line = sentence!("{}{} of its quota{}", start, Part::VALUE, place.clone())
+        .with_detail(" ", sentence!("({size} of {quota})"));
     let severity =
         if worst.share > to_share(QUOTA_CRITICAL) { Severity::Critical } else { Severity::Warning };
     let f = found.add(severity, None, line, advise_on_space(input, worst));
     let limit = if severity == Severity::Critical { QUOTA_CRITICAL } else { QUOTA_WARNING };
     f.pane = Pane::Sizes(PercentOfQuota(limit));
     f.measurement = Some(Measurement::new(worst.share, to_share(limit), Unit::Share));
-    f.past_statement = statement!["the db filled up to ", Part::Value, " of its quota", place];
+    f.past_statement = sentence!("the db filled up to {} of its quota{}", Part::VALUE, place);
     for u in &over {
-        f.evidence.push(describe_sizes(u.member, u.size));
+        f.add_evidence(describe_sizes(u.member, u.size));
     }
 }
 
@@ -301,17 +300,11 @@ fn quota_settings(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     }
     let (small, large) = (describe_quota(smallest.1), describe_quota(largest.1));
-    let line = statement![
-        "quotas differ: ",
-        smallest.0,
-        format!(" has {small}, "),
-        largest.0,
-        format!(" has {large}")
-    ];
-    let next = "set the same --quota-backend-bytes on every member, and restart one at a time";
+    let line = sentence!("quotas differ: {} has {small}, {} has {large}", smallest.0, largest.0);
+    let setting = input.view.quota_flag_or("quota");
+    let next = format!("set the same {setting} on every member, and restart one at a time");
     let f = found.add(Severity::Warning, None, line, input.view.quota_advice(next));
-    f.evidence
-        .extend(quotas.iter().map(|(m, quota)| format!("{}: quota {}", m.label(), describe_quota(*quota))));
+    f.extend_evidence(quotas.iter().map(|(m, quota)| sentence!("{}: quota {}", m, describe_quota(*quota))));
 }
 
 fn quota_large(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -322,16 +315,15 @@ fn quota_large(input: &Evidence<'_>, found: &mut FindingCollector) {
     let place = Part::place(input.view, large.iter().filter(|(_, own)| own == quota).map(|(m, _)| *m));
     let (line, next) = match quota {
         Some(quota) => (
-            statement![
-                format!("the quota is {quota}"),
-                place,
-                format!(", and etcd suggests at most {SUGGESTED}")
-            ],
-            "lower it if possible, or test how long a restart and a restore take",
+            sentence!("the quota is {quota}{}, and etcd suggests at most {SUGGESTED}", place),
+            "lower it if possible, or test how long a restart and a restore take".into(),
         ),
         None => (
-            statement!["there is no quota", place, ", so the db may grow until the disk is full"],
-            "set --quota-backend-bytes, and watch the free disk space until then",
+            sentence!("there is no quota{}, so the db may grow until the disk is full", place),
+            format!(
+                "set {}, and watch the free disk space until then",
+                input.view.quota_flag_or("the quota")
+            ),
         ),
     };
     let f = found.add(Severity::Note, None, line, input.view.quota_advice(next));
@@ -343,7 +335,7 @@ fn quota_soon(input: &Evidence<'_>, found: &mut FindingCollector) {
     let growing = input.view.responding().filter_map(|m| Some((m, forecast(m, input.history).growth()?)));
     let soon = growing.filter(|(_, f)| f.is_full_soon).sorted_by_key(|(_, f)| f.full_in).collect_vec();
     let Some((_, f)) = soon.first() else { return };
-    let mut line = statement!["the db will be full in about ", Part::Value];
+    let mut line = sentence!("the db will be full in about {}", Part::VALUE);
     // All members store the same writes.
     if soon.len() < input.view.responding().count() {
         line.push(Part::place(input.view, soon.iter().map(|(m, _)| *m)));
@@ -356,8 +348,8 @@ fn quota_soon(input: &Evidence<'_>, found: &mut FindingCollector) {
         Some(Measurement::new(f.full_in.as_secs_f64(), AHEAD, Unit::AgeSeconds).lower_is_worse());
 
     finding.members = soon.iter().map(|(m, _)| MemberKey::of(m)).collect();
-    finding.evidence.extend(soon.iter().map(|(m, f)| format!("{}: {}", m.label(), f.describe())));
-    finding.evidence.push("warning if the db reaches the quota within 4 h".into());
+    finding.extend_evidence(soon.iter().map(|(m, f)| sentence!("{}: {}", m, f.describe())));
+    finding.add_evidence("warning if the db reaches the quota within 4 h");
 }
 
 /// The largest free part of the file within 15 min. A compaction frees pages and each write takes some, so a
@@ -413,8 +405,8 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
     let free_now = m.status.as_ref().and_then(|s| Some(m.db_size()?.saturating_sub(s.db_size_in_use?)));
     let is_peak = over.len() > 1 || free_now.is_some_and(|now| now.share_of(*free) < 0.98);
     let start = if is_peak { "up to " } else { "" };
-    let line =
-        statement![start, Part::Value, " of the db size is reclaimable", place.clone(), format!(" ({free})")];
+    let line = sentence!("{}{} of the db size is reclaimable{}", start, Part::VALUE, place.clone())
+        .with_detail(" ", sentence!("({free})"));
     let all_healthy = view.healthy_voter_count() == view.voter_count();
     let next = match over.len() {
         _ if m.learner => {
@@ -426,6 +418,9 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
             "use --endpoints with a tunnel or another URL for each member, then defragment".into()
         }
         _ if !all_healthy => DEFRAGMENT_LATER.into(),
+        _ if input.sources.compacts_first => {
+            NextStep::with_action("compact first, then defragment", Action::Compact(1_000))
+        }
         1 => defragment("defragment it"),
         _ => defragment("defragment one member at a time"),
     };
@@ -436,13 +431,13 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
     // Near the quota, a smaller share is enough for a finding.
     let max_share = (*in_use < to_share(min_in_use)).then(|| to_share(100 - min_in_use));
     f.measurement = Some(Measurement::new(1.0 - in_use, max_share, Unit::Share));
-    f.past_statement = statement!["up to ", Part::Value, " of the db size was reclaimable", place];
-    f.evidence.extend(over.iter().filter_map(|(_, m, _)| Some(describe_sizes(m, m.db_size()?))));
+    f.past_statement = sentence!("up to {} of the db size was reclaimable{}", Part::VALUE, place);
+    f.extend_evidence(over.iter().filter_map(|(_, m, _)| Some(describe_sizes(m, m.db_size()?))));
     // etcd maps the whole file into its memory.
     if view.installation().row().embedded_in.is_none()
         && let Some(memory) = m.metrics.as_ref().and_then(|s| s.resident_memory)
     {
-        f.evidence.push(format!("{} uses {memory} of memory", m.label()));
+        f.add_evidence(sentence!("{} uses {memory} of memory", m));
     }
 }
 

@@ -6,13 +6,12 @@ use super::{live_keys, retention};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
-use crate::diagnose::finding::statement::{Part, statement};
 use crate::diagnose::finding::{Pane, RuleId, SizeThreshold};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::diagnose::signals::names;
 use crate::model::host::{Retention, is_zero};
 use crate::model::units::{age, time_between};
-use crate::model::{Revision, Severity};
+use crate::model::{Part, Revision, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::RevisionsPileUp,
@@ -65,20 +64,20 @@ fn pile_up(input: &Evidence<'_>, found: &mut FindingCollector) {
     } else {
         (Severity::Note, ", and the time of the last compaction is unknown".to_owned())
     };
-    let line = statement![Part::Value, format!(" revisions are kept{words}")];
+    let line = sentence!("{} revisions are kept{words}", Part::VALUE);
     let next =
         NextStep::with_action("compact", retention::compaction(input)).after(advise_on_compactions(input));
     let f = found.add(severity, None, line, next);
     f.measurement = Some(Measurement::from_count(kept, (kept > MAX_KEPT).then_some(MAX_KEPT), Unit::Number));
-    f.past_statement = statement!["up to ", Part::Value, " revisions were kept"];
+    f.past_statement = sentence!("up to {} revisions were kept", Part::VALUE);
 
-    f.evidence.push(format!("compacted up to {}", compact_revision.0));
+    f.add_evidence(format!("compacted up to {}", compact_revision.0));
     if let Some((age_of, exact)) = input.history.age_of(Revision(compact_revision.0.saturating_add(1))) {
         let at_least = if exact { "" } else { "at least " };
-        f.evidence.push(format!("the oldest was written {at_least}{} ago", age(age_of)));
+        f.add_evidence(format!("the oldest was written {at_least}{} ago", age(age_of)));
     }
     let warns_after = age(max_age);
-    f.evidence.push(format!("note above 100,000, warning when nothing was compacted for {warns_after}"));
+    f.add_evidence(format!("note above 100,000, warning when nothing was compacted for {warns_after}"));
 }
 
 fn advise_on_compactions(input: &Evidence<'_>) -> NextStep {
@@ -142,7 +141,7 @@ fn compaction_off(input: &Evidence<'_>, found: &mut FindingCollector) {
             && host.api_server_interval.as_ref().is_ok_and(is_zero)
             && host.flags.as_ref().is_ok_and(|flags| !flags.has_auto_compaction())
         {
-            let line = statement!["neither ", m, " nor the API server on its host compacts"];
+            let line = sentence!("neither {} nor the API server on its host compacts", m);
             let set = retention::advise(input, "1h");
             let next = NextStep::from("remove --etcd-compaction-interval=0 from the API server")
                 .then(format!("or {set}"));

@@ -25,7 +25,7 @@ fn follow(seconds: i64, mut change: impl FnMut(u64, &mut ClusterEvidence)) -> BT
 }
 
 fn lines(findings: &[Finding]) -> Vec<String> {
-    findings.iter().map(Finding::full_line).collect()
+    findings.iter().map(|f| f.full_line().to_string()).collect()
 }
 
 /// Returns each change of the verdict, with its second.
@@ -211,7 +211,10 @@ fn dashboard_and_command_agree_that_a_stall_is_over() {
             [VerdictKind::Critical, VerdictKind::Healthy]
         );
         let ended = diagnoses[&180].ended.iter().exactly_one().unwrap();
-        assert_eq!((&*ended.line(), ended.life.stage), ("fsync took over 8.2 s on m2", LifeStage::Ended));
+        assert_eq!(
+            (&*ended.line().to_string(), ended.life.stage),
+            ("fsync took over 8.2 s on m2", LifeStage::Ended)
+        );
     }
 }
 

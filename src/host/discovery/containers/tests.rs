@@ -124,7 +124,7 @@ fn advice_for_a_container_without_a_volume_has_no_placeholder() {
     assert!(advice.contains("/. /var/lib/a-e3-1-data);"), "{advice}");
     json["Args"].as_array_mut().unwrap().push("--wal-dir=/wal".into());
     assert!(!parse(json).unwrap().installation().volume_advice().unwrap().to_string().contains("docker"));
-    assert!(installation.rejoin_guide()[0].contains("an empty volume at /"));
+    assert!(installation.rejoin_guide()[0].to_string().contains("an empty volume at /"));
 }
 
 #[test]

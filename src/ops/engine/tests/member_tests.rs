@@ -37,7 +37,7 @@ struct MemberSim {
     /// The learner does not catch up before this time.
     stalled_until: Duration,
     changes: Vec<&'static str>,
-    waits: Vec<String>,
+    waits: Vec<crate::model::Sentence>,
 }
 
 fn is_working_voter(m: &MemberView) -> bool {
@@ -118,7 +118,7 @@ impl ClusterApi for &mut MemberSim {
         false
     }
 
-    async fn refresh_view(&mut self, _: PollScope) -> Arc<ClusterEvidence> {
+    async fn refresh_view(&mut self, _: PollScope) -> Arc<StepInput> {
         self.polls += 1;
         let view = &mut *self.view;
         let members = &mut view.members;
@@ -137,7 +137,7 @@ impl ClusterApi for &mut MemberSim {
         for status in members.iter_mut().filter_map(|m| m.status.as_mut()) {
             status.leader = view.leader;
         }
-        Arc::new(self.view.clone())
+        Arc::new(StepInput::new(Arc::new(self.view.clone()), Vec::new()))
     }
 
     async fn connect(&mut self, _: &StepAction) -> Result<(), EtcdError> {
@@ -309,7 +309,7 @@ fn resumed_plan_does_not_ask_to_move_the_data_of_a_started_learner() {
     assert!(defrag_plan(&view, &request).instructions.is_empty());
     view.members[2].name = "".into();
     view.members[2].state = MemberState::Unstarted;
-    assert!(defrag_plan(&view, &request).instructions[0].contains("move its data"));
+    assert!(defrag_plan(&view, &request).instructions[0].to_string().contains("move its data"));
 }
 
 #[test]
@@ -318,7 +318,11 @@ fn plan_names_a_release_that_does_not_store_promotions() {
         let mut view = healthy(3);
         view.members[1].status.as_mut().unwrap().version = version.into();
         let plan = defrag_plan(&view, &replace_request(&view.members[2]));
-        assert_eq!(plan.consequences.concat().contains("upgrade-check"), is_named, "{version}");
+        assert_eq!(
+            plan.consequences.iter().any(|line| line.contains("upgrade-check")),
+            is_named,
+            "{version}"
+        );
     }
 }
 

@@ -9,8 +9,9 @@ fn long_backup_of_one_member_does_not_keep_the_others_from_being_defragmented() 
     assert_eq!((end, log.defragmented), (OperationOutcome::Done, vec![1, 2, 0]));
     // A backup that never ends does not let the operation run for ever.
     let (end, log, _) = defragment_all(3, false, vec![(1, SimFault::OtherClientSaves(2, 90_000))]);
-    let is_named =
-        |reason: &str| reason.contains("timed out after 30 m") && reason.contains("a snapshot of m3");
+    let is_named = |reason: &crate::model::Sentence| {
+        reason.contains("timed out after 30 m") && reason.contains("a snapshot of m3")
+    };
     assert!(matches!(&end, OperationOutcome::CheckFailed(reason) if is_named(reason)), "{end:?}");
     assert_eq!(log.defragmented, [1]);
 }
@@ -54,7 +55,7 @@ fn wait_between_members_can_be_stopped() {
         vec![(6, SimFault::StopRequested(StopMode::SafePoint))],
     );
     assert!(
-        matches!(&end, OperationOutcome::StoppedByUser(point) if point.to_string().contains("before defragment m2")),
+        matches!(&end, OperationOutcome::StoppedByUser(point) if point.place == "before defragment m2"),
         "{end:?}"
     );
     assert_eq!(log.calls, [2]);

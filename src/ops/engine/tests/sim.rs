@@ -266,7 +266,7 @@ impl ClusterApi for SimCluster {
         }
     }
 
-    async fn refresh_view(&mut self, scope: PollScope) -> Arc<ClusterEvidence> {
+    async fn refresh_view(&mut self, scope: PollScope) -> Arc<StepInput> {
         self.next_moment();
         self.pass_time(self.status_latency.max(if scope == PollScope::StatusAndMetrics {
             self.metrics_latency
@@ -282,7 +282,7 @@ impl ClusterApi for SimCluster {
             m.scrape_requested_at = now;
             m.latency = Some(self.status_latency);
         }
-        Arc::new(self.view.clone())
+        Arc::new(StepInput::new(Arc::new(self.view.clone()), Vec::new()))
     }
 
     async fn execute(

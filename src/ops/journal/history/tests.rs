@@ -42,7 +42,7 @@ fn interrupted_operation_resumes_with_pending_members() {
     let history = read_journal(&view, &interrupted_journal(&view));
     let open = history.resumable_operation().unwrap();
     let (number, step) = open.interrupted_step().unwrap();
-    assert_eq!((number, &step.title), (2, &format!("defragment {}", view.members[2].id.unwrap())));
+    assert_eq!((number, step.title.to_string()), (2, format!("defragment {}", view.members[2].id.unwrap())));
     let Ok(PlanRequest::Defragment(DefragOptions { members, move_leader: Some(true), .. })) =
         history.remaining_request(open, &view)
     else {
@@ -329,7 +329,7 @@ fn failed_replacement_is_resumable_only_if_it_may_have_removed_the_member() {
                 end: Some(end),
                 ..PastStep::default()
             }],
-            end: Some(OperationOutcome::Failed(String::new())),
+            end: Some(OperationOutcome::Failed("".into())),
             ..PastOperation::default()
         };
         assert_eq!(past.is_resumable(), is_resumable, "{:?}", past.steps);
@@ -361,4 +361,14 @@ fn interrupted_replacement_is_offered_until_its_new_member_is_promoted() {
             OperationHistory { operations: vec![interrupted.clone(), later], ..OperationHistory::default() };
         assert_eq!(history.resumable_operation().is_some(), is_offered);
     }
+}
+
+#[test]
+fn plain_texts_of_an_older_journal_are_read_as_escaped_words() {
+    let view = healthy(3);
+    let mut journal = interrupted_journal(&view);
+    let older = r#""title":"Roll\u001b[2J","member_name":"cp1","full_names":{"cp1":"cp1.lan"}"#;
+    journal[0] = journal[0].replace(r#""title":"Roll""#, older);
+    let history = read_journal(&view, &journal);
+    assert_eq!(history.resumable_operation().unwrap().title, r"Roll\x1b[2J");
 }

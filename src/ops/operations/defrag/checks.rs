@@ -5,16 +5,19 @@ use std::time::Duration;
 use crate::diagnose::signals::thresholds::{QUOTA_WARNING, to_share};
 use crate::model::host::TIMED_OUT;
 use crate::model::units::percent;
-use crate::model::{ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState};
+use crate::model::{
+    ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, Part, Sentence, sentence,
+};
 use crate::ops::call::{LostCall, new_metrics};
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::conditions::Condition::Met;
 use crate::ops::plan::conditions::{
     Condition, Refusal, WAIT, all, check_member, has_leader, is_healthy, no_corrupt, not_yet, voter,
 };
+use crate::ops::plan::step_input::StepInput;
 use crate::ops::plan::{DefragOptions, Step, StepAction};
 
-pub fn check_before(cluster: ClusterId, view: &ClusterEvidence, member: MemberId) -> Condition {
+pub fn check_before(cluster: ClusterId, view: &StepInput, member: MemberId) -> Condition {
     let no_snapshot = running_snapshot(view, member).map_or(Met, |reason| not_yet(reason, WAIT));
     all([has_leader(view, cluster), no_corrupt(view), can_defragment(view, member), no_snapshot])
 }
@@ -22,20 +25,20 @@ pub fn check_before(cluster: ClusterId, view: &ClusterEvidence, member: MemberId
 /// Returns whether the cluster still has a healthy quorum while this voter is unavailable.
 /// Under NOSPACE the member itself counts: it votes while it is defragmented, clients cannot write anyway,
 /// and the defragmentation is the way out.
-fn can_spare(view: &ClusterEvidence, member: MemberId) -> Condition {
+fn can_spare(view: &StepInput, member: MemberId) -> Condition {
     let mut healthy = 0;
     let mut missing = Met;
     // The lag of a hidden voter is unknown, so it counts only while no voter at all is missing, or no client
     // can write.
-    let are_all_up = view.voters().all(|m| m.state.is_healthy() || view.of(m).is_confirmed);
+    let are_all_up = view.voters().all(|m| m.state.is_healthy() || view.is_confirmed(m));
     for m in view.voters().filter(|m| m.id != Some(member)) {
         match check_member(view, m) {
             Met => healthy += 1,
-            _ if view.of(m).is_confirmed => healthy += usize::from(are_all_up || view.has_no_space()),
+            _ if view.is_confirmed(m) => healthy += usize::from(are_all_up || view.has_no_space()),
             // The last message of a healthy leader gets old while etcdtop waits for a follower.
             // So the follower is named.
             _ if m.is_hidden() && (m.id != view.leader || missing == Met) => {
-                missing = not_yet(format!("no sign of life from {} yet", m.label()), "check that it runs");
+                missing = not_yet(sentence!("no sign of life from {} yet", m), "check that it runs");
             }
             // One member at a time, also if another client defragments it.
             reason if m.state == MemberState::Defragmenting => return reason,
@@ -48,7 +51,7 @@ fn can_spare(view: &ClusterEvidence, member: MemberId) -> Condition {
 }
 
 /// Returns whether the health of the members allows to defragment this voter.
-pub fn can_defragment(view: &ClusterEvidence, member: MemberId) -> Condition {
+pub fn can_defragment(view: &StepInput, member: MemberId) -> Condition {
     match voter(view, member) {
         Ok(m) => all([is_healthy(view, m), can_spare(view, member), check_member(view, m)]),
         Err(reason) => reason,
@@ -57,35 +60,38 @@ pub fn can_defragment(view: &ClusterEvidence, member: MemberId) -> Condition {
 
 /// etcd waits with a defragmentation until all snapshots of the member have been sent, and does not respond
 /// until then (measured with 3.4 to 3.7). Returns that reason to wait.
-fn running_snapshot(view: &ClusterView, member: MemberId) -> Option<String> {
+fn running_snapshot(view: &ClusterView, member: MemberId) -> Option<Sentence> {
     let m = view.member(member).filter(|m| m.state.is_responding() && m.metrics_error.is_none())?;
-    (m.metrics.as_ref()?.open_snapshots() > 0).then(|| format!("a snapshot of {} is being saved", m.label()))
+    (m.metrics.as_ref()?.open_snapshots() > 0).then(|| sentence!("a snapshot of {} is being saved", m))
 }
 
 /// Returns why the disk does not allow this action.
 /// A member exits if the copy of its database leaves no space for its log.
-pub fn find_full_disk(action: &StepAction, view: &ClusterEvidence) -> Option<String> {
+pub fn find_full_disk(action: &StepAction, view: &ClusterEvidence) -> Option<Sentence> {
     let m = view.member(action.defragmented_member()?)?;
     if view.known_host(m).is_some_and(|host| host.disk == Err(TIMED_OUT)) {
-        return Some(format!("the free disk space of {} is unknown: {TIMED_OUT}", m.label()));
+        return Some(sentence!("the free disk space of {} is unknown: {TIMED_OUT}", m));
     }
-    Some(Refusal::new(view.disk_shortage(m)?, FREE_DISK_SPACE).to_string())
+    Some(Refusal::new(view.disk_shortage(m)?, FREE_DISK_SPACE).line())
 }
 
 /// Returns the problem and its next step, if the data in use alone is near the quota.
-pub fn find_full_quota(view: &ClusterEvidence, options: &DefragOptions) -> Option<String> {
+pub fn find_full_quota(view: &ClusterEvidence, options: &DefragOptions) -> Option<Sentence> {
     let sizes = view.responding().filter_map(|m| m.in_use().zip(m.quota().bytes().or(options.quota)));
     let share = sizes.map(|(in_use, quota)| in_use.share_of(quota)).find(|s| *s > to_share(QUOTA_WARNING))?;
     // The size in use can be from before a compaction, because no client writes.
     if view.has_no_space() {
-        return Some(format!("NOSPACE is raised. Run: {}", view.connection.etcdtop("recover nospace")));
+        return Some(sentence!(
+            "NOSPACE is raised. Run: {}",
+            Part::Command(view.connection.etcdtop("recover nospace"))
+        ));
     }
     let arguments = format!("defrag --compaction --keep {}", view.revisions_to_keep());
-    Some(format!(
+    Some(sentence!(
         "{} of the quota is in use, and a defragmentation cannot free that. To remove old revisions, \
          run: {}. If that frees too little, delete keys or raise the quota",
         percent(share),
-        view.connection.etcdtop(&arguments)
+        Part::Command(view.connection.etcdtop(&arguments))
     ))
 }
 
@@ -93,7 +99,7 @@ pub(super) const FREE_DISK_SPACE: &str =
     "free space on that disk, or delete keys and compact, so that less is in use";
 
 /// Returns why the member of this step cannot be defragmented yet, if another client saves a snapshot of it.
-pub fn snapshot_of(step: &Step, view: &ClusterView) -> Option<String> {
+pub fn snapshot_of(step: &Step, view: &ClusterView) -> Option<Sentence> {
     running_snapshot(view, step.action.defragmented_member()?)
 }
 
@@ -106,7 +112,6 @@ pub fn resolve(lost: &LostCall<'_>, member: MemberId) -> Option<StepOutcome> {
     if !now.state.is_responding() {
         return None;
     }
-    let label = now.label();
     let has_shrunk = before.db_size().zip(now.db_size()).is_some_and(|(before, now)| now < before);
     let (old, new) = (new_metrics(before), new_metrics(now));
     let old_count = old.and_then(|metrics| metrics.defragmentations);
@@ -118,22 +123,23 @@ pub fn resolve(lost: &LostCall<'_>, member: MemberId) -> Option<StepOutcome> {
         if has_shrunk {
             return Some(StepOutcome::Done);
         }
-        let reason = format!("{label} was restarted, and its file is as large as before");
-        return lost.fail_if_expired(&reason);
+        let reason = sentence!("{} was restarted, and its file is as large as before", now);
+        return lost.fail_if_expired(reason);
     }
     match counts {
         Some((old, new)) if new > old => Some(StepOutcome::Done),
         // A snapshot from the leader makes the file smaller too, but a member that had caught up gets none.
         None if has_shrunk => Some(StepOutcome::Done),
         _ if new.is_some_and(|metrics| metrics.defrag_inflight == Some(true)) => None,
-        Some(_) => lost.fail_if_expired(&format!("{label} did not defragment")),
+        Some(_) => lost.fail_if_expired(sentence!("{} did not defragment", now)),
         // Status waits for the locks that etcd's `backend.defrag` holds.
         // If the member keeps responding, the call has finished: it failed, or it reclaimed nothing.
         None => {
             let wait = if old_count.is_some() { METRICS_TIMEOUT } else { Duration::ZERO };
             let error = &lost.call.error;
-            let reason = format!(
-                "{error}; {label} responds again, but its file is not smaller; it is safe to try again"
+            let reason = sentence!(
+                "{error}; {} responds again, but its file is not smaller; it is safe to try again",
+                now
             );
             lost.call.has_expired(lost.at.saturating_sub(wait)).then_some(StepOutcome::Unknown(reason))
         }

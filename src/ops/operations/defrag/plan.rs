@@ -2,6 +2,7 @@
 //! on clients.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools;
@@ -13,11 +14,11 @@ use super::rule::DefragRule;
 use crate::advice::cluster::advise_on_hidden;
 use crate::advice::next_step::NextStep;
 use crate::model::cluster::upgrade::release_of;
-use crate::model::member::{DEFAULT_QUOTA, join_labels};
+use crate::model::member::DEFAULT_QUOTA;
 use crate::model::units::{quantity, thousands};
 use crate::model::version::known_defects::{DEFECTS, DefectCondition};
 use crate::model::{
-    Bytes, ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, Quota, Revision, Role,
+    Bytes, ClusterView, MemberId, MemberState, MemberView, Part, Quota, Revision, Role, Sentence, sentence,
 };
 use crate::ops::journal::history::{PastOperation, PastStep};
 use crate::ops::operations::compact::COMPACTION_IS_FINAL;
@@ -26,6 +27,7 @@ use crate::ops::plan::conditions::{
     Condition, MAX_LAG, all, command_step, diagnose, has_leader, lag, no_corrupt, wait_or_diagnose,
 };
 use crate::ops::plan::hazards::find_slow_sync;
+use crate::ops::plan::step_input::StepInput;
 use crate::ops::plan::{OnStepFailure, PlanRequest, Step, StepAction, etcdctl_for_member};
 use crate::ops::table::StepKind;
 
@@ -46,29 +48,30 @@ impl<'a> PlanBuilder<'a> {
                 continue;
             }
             if options.excluded.contains(&id) {
-                self.plan.skipped.push(format!("{}: excluded", m.label()));
+                self.plan.skipped.push(sentence!("{}: excluded", m));
             } else if m.role == Role::Unstarted {
-                self.plan.skipped.push(format!("{}: never joined", m.label()));
+                self.plan.skipped.push(sentence!("{}: never joined", m));
             } else if m.learner {
-                self.plan.skipped.push(format!("{}: etcd does not defragment learners", m.label()));
+                self.plan.skipped.push(sentence!("{}: etcd does not defragment learners", m));
             } else if m.is_hidden() && options.members.is_empty() {
                 let detail = m.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
-                self.plan.skipped.push(format!("{}: not reachable from this host{detail}", m.label()));
+                self.plan.skipped.push(sentence!("{}: not reachable from this host{detail}", m));
             } else if !m.state.is_responding() {
-                down.push(format!("{}: it cannot be defragmented now", m.describe_state()));
+                down.push(sentence!("{}: it cannot be defragmented now", m.describe_state()));
             } else if let Some(reason) = rule.and_then(|r| r.reason_to_skip(m, m.in_use()?, options.quota)) {
-                self.plan.skipped.push(format!("{}: {reason}", m.label()));
+                self.plan.skipped.push(sentence!("{}: {reason}", m));
             } else {
                 targets.push(m);
             }
         }
         if targets.is_empty() && !down.is_empty() {
-            self.block(down.join("; "), wait_or_diagnose(&self.input.view));
+            self.block(Sentence::join(down, "; "), wait_or_diagnose(&self.input.view));
         } else {
             if !options.members.is_empty() && !down.is_empty() {
-                self.plan
-                    .missing
-                    .push(format!("{}. Run it again when every member responds", down.join("; ")));
+                self.plan.missing.push(sentence!(
+                    "{}. Run it again when every member responds",
+                    Sentence::join(&down, "; ")
+                ));
             }
             self.plan.skipped.extend(down);
         }
@@ -85,21 +88,21 @@ impl<'a> PlanBuilder<'a> {
         let targets = self.targets(options);
         self.plan.title = match options.members[..] {
             [id] => {
-                let name = self.input.view.name_of(id);
                 if let Some(m) = targets.first() {
                     self.plan.confirm_name = member_confirmation_name(id, m);
                 }
-                self.plan.member_name = Some(name.clone());
-                format!("Defragmentation of {name}")
+                sentence!("Defragmentation of {}", self.input.view.named(id))
             }
-            _ => format!("Rolling defragmentation of {}", self.input.cluster_name),
+            _ => sentence!("Rolling defragmentation{}", self.of_cluster()),
         };
         self.defragment_steps(&targets);
         if options.disarm {
             self.disarm_after_defragmentation();
         } else if self.input.view.has_no_space() {
             let command = self.input.view.connection.etcdtop("alarms disarm");
-            self.plan.skipped.push(format!("disarming NOSPACE: puts fail until you run: {command}"));
+            self.plan
+                .skipped
+                .push(sentence!("disarming NOSPACE: puts fail until you run: {}", Part::Command(command)));
         }
         if self.plan.options.continue_on_error {
             self.plan.after_failure = OnStepFailure::Continue;
@@ -115,14 +118,15 @@ impl<'a> PlanBuilder<'a> {
     /// If the plan has a rule and steps, the engine checks the size in use again at its end.
     fn quota_use_checks(&mut self, options: &DefragOptions) {
         let view = &self.input.view;
-        let unknown = join_labels(view.responding().filter(|m| m.quota() == Quota::Unknown));
+        let unknown = view.responding().filter(|m| m.quota() == Quota::Unknown).collect_vec();
         if !unknown.is_empty()
             && options.quota.is_none()
             && options.rule.as_ref().is_some_and(DefragRule::needs_quota)
         {
-            self.warn(format!(
-                "the quota of {unknown} is unknown, so the rule assumes {DEFAULT_QUOTA}: set --quota or \
-                 --metrics-url"
+            self.warn(sentence!(
+                "the quota of {} is unknown, so the rule assumes {DEFAULT_QUOTA}: set --quota or \
+                 --metrics-url",
+                Part::members(unknown)
             ));
         }
         if self.compacts() {
@@ -162,7 +166,7 @@ impl<'a> PlanBuilder<'a> {
                 0 => "there are no old revisions".into(),
                 _ => format!("the plan keeps {} revisions, and there are no older ones", thousands(keep)),
             };
-            self.plan.skipped.push(format!("compaction: {reason}"));
+            self.plan.skipped.push(sentence!("compaction: {reason}"));
         }
     }
 
@@ -175,42 +179,48 @@ impl<'a> PlanBuilder<'a> {
         }
         let voters = self.voters();
         let mut defragmented = self.plan.steps.iter().filter_map(|s| s.action.defragmented_member());
-        let is_safe = defragmented.all(|m| can_defragment(view, m) == Condition::Met);
+        let input = StepInput::new(Arc::clone(view), Vec::new());
+        let is_safe = defragmented.all(|m| can_defragment(&input, m) == Condition::Met);
         let (healthy, unhealthy): (Vec<_>, Vec<_>) =
             voters.iter().copied().partition(|m| m.state.is_healthy());
         let count = format!("{} of {} voters healthy", healthy.len(), voters.len());
-        let out_of_reach = view.out_of_reach_names();
         if unhealthy.is_empty() {
             self.pass(count);
         } else if unhealthy.iter().any(|m| m.state != MemberState::OutOfReach) {
-            let names = join_labels(unhealthy.iter().copied().filter(|m| m.state != MemberState::OutOfReach));
+            let names =
+                Part::members(unhealthy.iter().copied().filter(|m| m.state != MemberState::OutOfReach));
             let advice = if view.outage().is_some() {
                 diagnose(view)
                     .then("restore the quorum first, and do not remove a member while the quorum is lost")
             } else if is_safe && view.tolerated_failures() == Some(0) {
-                "If another member fails now, the quorum is lost".into()
+                "if another member fails now, the quorum is lost".into()
             } else if is_safe {
-                "The others keep the quorum while one of them is defragmented".into()
+                "the others keep the quorum while one of them is defragmented".into()
             } else {
-                NextStep::from(format!(
-                    "Repair {names} first: until then, the quorum could be lost while another member is \
-                     defragmented"
+                NextStep::from(sentence!(
+                    "repair {} first: until then, the quorum could be lost while another member is \
+                     defragmented",
+                    names
                 ))
             };
-            let states = unhealthy.iter().map(|m| m.describe_state()).join(", ");
-            self.block_or_warn(!is_safe, format!("{states} ({count})"), advice);
+            let states = Sentence::join(unhealthy.iter().map(|m| m.describe_state()), ", ");
+            self.block_or_warn(!is_safe, sentence!("{} ({count})", states), advice);
         } else {
-            let reason =
-                format!("{count}, and the health of {out_of_reach} is unknown: not reachable from this host");
+            let reason = sentence!(
+                "{count}, and the health of {} is unknown: not reachable from this host",
+                Part::members(view.out_of_reach())
+            );
             let next = "add a tunnel or another URL for each to --endpoints";
             self.block_or_warn(!is_safe, reason, next.into());
         }
-        let leader = view.leader.map(|id| view.name_of(id)).unwrap_or_default();
+        let leader = view.leader.map(|id| Sentence::from(view.named(id))).unwrap_or_default();
         let term = view.term.map_or_else(String::new, |t| format!(", term {}", t.0));
-        self.require(has_leader(view, self.plan.cluster), format!("one leader, {leader}{term}"));
+        self.require(has_leader(view, self.plan.cluster), sentence!("one leader, {}{term}", leader));
         let (known, unknown): (Vec<_>, Vec<_>) = healthy.into_iter().partition(|m| lag(view, m).is_some());
         match known.iter().filter_map(|m| lag(view, m)).max() {
-            _ if !unknown.is_empty() => self.warn(format!("the lag of {} is unknown", join_labels(unknown))),
+            _ if !unknown.is_empty() => {
+                self.warn(sentence!("the lag of {} is unknown", Part::members(unknown)))
+            }
             None => self.warn("no voter is healthy, so the lag is unknown"),
             Some(lag) if lag <= MAX_LAG => self.pass(format!("lag {lag}")),
             Some(lag) if is_safe => self.warn(format!("a voter has a lag of {} entries", thousands(lag))),
@@ -225,10 +235,8 @@ impl<'a> PlanBuilder<'a> {
     /// Checks a cluster whose voters are all healthy or hidden.
     /// The engine waits for a sign of life from the hidden ones.
     fn hidden_voter_checks(&mut self, targets: &[&MemberView]) {
-        let mut view = ClusterEvidence::clone(&self.input.view);
-        for index in 0..view.members.len() {
-            view.of_mut(index).is_confirmed = view.members[index].is_hidden();
-        }
+        let hidden = self.input.view.voters().filter(|m| m.is_hidden()).filter_map(|m| m.id).collect();
+        let view = StepInput::new(Arc::clone(&self.input.view), hidden);
         self.warn(advise_on_hidden(&view));
         let conditions = targets.iter().filter_map(|m| m.id).map(|id| can_defragment(&view, id));
         self.require(all(conditions), "no voter is known to be down");
@@ -316,17 +324,17 @@ impl<'a> PlanBuilder<'a> {
                 .filter(|m| release_of(m).is_some_and(|r| defect.affects(r)))
                 .collect_vec();
             if let Some(release) = affected.first().and_then(|m| release_of(m)) {
-                let members = affected.iter().map(|m| m.label()).join(", ");
-                found.push((release, format!("{members}: {}", defect.describe(release))));
+                let members = Part::members(affected);
+                found.push((release, sentence!("{}: {}", members, defect.describe(release))));
             }
         }
         let Some((release, _)) = found.first() else { return };
         let risk = format!("etcd {release} can lose data in a defragmentation");
-        let defects = found.iter().map(|(_, defect)| defect).join("; ");
+        let defects = Sentence::join(found.iter().map(|(_, defect)| defect), "; ");
         if self.has_new_snapshot() {
-            self.pass(format!("{risk}, but there is a new snapshot. {defects}"));
+            self.pass(sentence!("{risk}, but there is a new snapshot. {}", defects));
         } else {
-            self.warn(format!("{risk}: save a snapshot first. {defects}"));
+            self.warn(sentence!("{risk}: save a snapshot first").with_detail(". ", defects));
         }
     }
 
@@ -337,13 +345,12 @@ impl<'a> PlanBuilder<'a> {
         for m in targets {
             let Some(id) = m.id else { continue };
             let forecast = StallForecast::new(m, &past, find_slow_sync(self.input, m));
-            let title = format!("defragment {}", m.label());
+            let title = sentence!("defragment {}", *m);
             let etcdctl = etcdctl_for_member(&self.input.view, id, "defrag");
             self.plan.steps.push(Step {
                 forecast: Some(forecast),
                 before: m.db_size(),
                 after: m.in_use(),
-                member_name: Some(m.label()),
                 ..Step::new(StepAction::Defragment { member: id }, title, etcdctl)
             });
         }
@@ -352,14 +359,15 @@ impl<'a> PlanBuilder<'a> {
 
     fn kubernetes_check(&mut self) {
         let view = &self.input.view;
-        let is_of_kubernetes = view.has_kubernetes_keys || view.installation().kind.is_control_plane();
+        let is_of_kubernetes =
+            self.input.probes.has_kubernetes_keys || view.installation().kind.is_control_plane();
         let longest = self.plan.steps.iter().filter_map(|step| Some(step.forecast?.longest())).max();
         // Under NOSPACE no controller can renew its lease anyway.
         if is_of_kubernetes && longest >= Some(KUBERNETES_STALL) && !view.has_no_space() {
-            self.warn(
-                "a stall of 10 s can make Kubernetes controllers restart: they lose their lease, but running \
-                 pods are not affected. Choose a quiet time",
-            );
+            self.warn(sentence!("a stall of 10 s can make Kubernetes controllers restart").with_detail(
+                ": ",
+                "they lose their lease, but running pods are not affected. Choose a quiet time",
+            ));
         }
     }
 
@@ -372,26 +380,27 @@ impl<'a> PlanBuilder<'a> {
                 || condition == Condition::Met
         });
         for m in targets {
-            let name = m.label();
             let effect = if continues {
-                format!("{name} is skipped")
+                sentence!("{} is skipped", *m)
             } else {
-                format!("the operation stops at {name}")
+                sentence!("the operation stops at {}", *m)
             };
             match self.input.view.disk_shortage(m) {
                 Some(shortage) if self.compacts() => {
-                    self.warn(format!("{shortage}: {effect} unless the compaction frees enough"));
+                    self.warn(sentence!("{}: {} unless the compaction frees enough", shortage, effect));
                 }
                 Some(shortage) if helps_against_alarm => {
-                    self.warn(format!("{shortage}: {effect} unless you free space on that disk"));
+                    self.warn(sentence!("{}: {} unless you free space on that disk", shortage, effect));
                 }
                 Some(shortage) => self.block(shortage, FREE_DISK_SPACE),
                 None => self.describe_disk(m),
             }
             if self.can_snapshot_fill_disk(m) {
-                self.warn(format!(
-                    "the snapshot may leave too little space to defragment {name}: save it on another disk \
-                     than the data of {name}"
+                self.warn(sentence!(
+                    "the snapshot may leave too little space to defragment {}: save it on another disk \
+                     than the data of {}",
+                    *m,
+                    *m
                 ));
             }
         }
@@ -400,9 +409,9 @@ impl<'a> PlanBuilder<'a> {
     fn describe_disk(&mut self, m: &MemberView) {
         let Some(host) = self.input.view.of(m).host.as_deref() else { return };
         match host.as_ref().and_then(|host| host.disk.as_ref()) {
-            Ok(disk) => self.pass(format!("the disk of {} has {} free", m.label(), disk.free)),
+            Ok(disk) => self.pass(sentence!("the disk of {} has {} free", m, disk.free.to_string())),
             Err(reason) => {
-                self.add_consequence(format!("The disk of {} is not checked: {reason}.", m.label()));
+                self.add_consequence(sentence!("The disk of {} is not checked: {reason}.", m));
             }
         }
     }
@@ -462,9 +471,10 @@ pub fn remaining(
 mod tests {
 
     use super::*;
-    use crate::model::{Alarm, AlarmKind, MemberState};
+    use crate::model::{Alarm, AlarmKind, ClusterEvidence, MemberState};
     use crate::ops::operations::defrag::DefragOptions;
     use crate::ops::operations::defrag::checks::find_full_disk;
+    use crate::ops::plan::planner::{PlanInput, plan};
     use crate::ops::plan::{CheckResult, PlanRequest};
     use crate::testing::{defrag_plan, free_disk, healthy, with_host, with_state};
 
@@ -494,7 +504,7 @@ mod tests {
         let named = plan(vec![id(3), id(4)], Vec::new());
         assert_eq!((named.steps.len(), named.blocking_checks().count()), (1, 0), "{:?}", named.checks);
         assert_eq!(named.skipped, ["m5 refuses connections: it cannot be defragmented now"]);
-        assert!(named.missing[0].starts_with(&named.skipped[0]), "{:?}", named.missing);
+        assert!(named.missing[0].starts_with(&named.skipped[0].to_string()), "{:?}", named.missing);
         for left_out in [plan(vec![id(3), id(4)], vec![id(4)]), plan(Vec::new(), Vec::new())] {
             assert!(left_out.missing.is_empty(), "{:?}", left_out.missing);
         }
@@ -503,11 +513,13 @@ mod tests {
     #[test]
     fn long_stall_gets_one_warning_on_kubernetes() {
         for (has_kubernetes_keys, mib, warnings) in [(true, 1_000, 1), (true, 100, 0), (false, 1_000, 0)] {
-            let mut view = ClusterEvidence { has_kubernetes_keys, ..healthy(3) };
+            let mut view = healthy(3);
             for m in &mut view.members {
                 m.status.as_mut().unwrap().db_size_in_use = Some(Bytes(mib << 20));
             }
-            let plan = defrag_plan(&view, &PlanRequest::Defragment(DefragOptions::default()));
+            let mut input = PlanInput::new(&view, "prod", "k");
+            input.probes.has_kubernetes_keys = has_kubernetes_keys;
+            let plan = plan(&PlanRequest::Defragment(DefragOptions::default()), &input).unwrap();
             let results = plan.checks.iter().filter(|c| c.line.contains("Kubernetes")).map(|c| c.result);
             assert_eq!(results.collect_vec(), vec![CheckResult::Warn; warnings]);
         }

@@ -10,7 +10,7 @@ use crate::etcd::mutate::ListedKey;
 use crate::etcd::{Connection, Dialer, EtcdError};
 use crate::model::keys::successor;
 use crate::model::units::{quantity, thousands};
-use crate::model::{Bytes, Revision};
+use crate::model::{Bytes, Part, Revision, Sentence, sentence};
 use crate::ops::call::CallContext;
 use crate::ops::event::Progress;
 use crate::ops::lock::voter_for_reads;
@@ -115,7 +115,7 @@ struct Deletion<'a> {
 
 impl Deletion<'_> {
     /// Returns the note of the step.
-    async fn run(&self, target: &DeleteTarget) -> Result<String, EtcdError> {
+    async fn run(&self, target: &DeleteTarget) -> Result<Sentence, EtcdError> {
         let mut kept = KeptKeys::default();
         let reason = match self.delete_pages(target, &mut kept).await {
             Ok(revision) if kept.changed == 0 => {
@@ -123,9 +123,9 @@ impl Deletion<'_> {
                     0 => String::new(),
                     count => format!(", kept {} created after the plan", quantity(count, "key")),
                 };
-                let commands = reclaim_commands(&self.call.poll.view(), Some(revision));
+                let commands = Part::Command(reclaim_commands(&self.call.poll.view(), Some(revision)));
                 let keys = quantity(self.size.keys, "key");
-                return Ok(format!("{keys} gone{created}. To free the space, run: {commands}"));
+                return Ok(sentence!("{keys} gone{created}. To free the space, run: {}", commands));
             }
             Ok(revision) => format!(
                 "kept {} that a client changed after the plan: stop that client, then delete again. To \

@@ -3,7 +3,7 @@
 use super::{DeleteRequest, DeleteSize, DeleteTarget, reclaim_commands};
 use crate::model::keys::revisions::format_revision;
 use crate::model::units::{quantity, thousands};
-use crate::model::{ClusterEvidence, ClusterId, ClusterView};
+use crate::model::{ClusterEvidence, ClusterId, ClusterView, Part, sentence};
 use crate::ops::call::LostCall;
 use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::snapshot::VerifyLevel;
@@ -25,16 +25,16 @@ impl PlanBuilder<'_> {
             } else {
                 "does not exist (for all keys that start with it, add --prefix)"
             };
-            return Err(PlanError::NothingToDo(format!("the {target} {reason}")));
+            return Err(PlanError::NothingToDo(sentence!("the {target} {reason}")));
         }
         // The cluster lock and notifications show the title, so it does not name the key.
-        self.plan.title = format!("Deletion of keys of {}", self.input.cluster_name);
+        self.plan.title = sentence!("Deletion of keys{}", self.of_cluster());
         let rest = if request.is_resumed { "what is left of " } else { "" };
         self.add_consequence(format!("Deletes {rest}the {target}: {}.", describe_size(&size)));
         self.add_consequence(format!("Keys written after revision {} stay.", format_revision(size.revision)));
-        self.add_consequence(format!(
+        self.add_consequence(sentence!(
             "This frees no space yet. Afterwards run: {}",
-            reclaim_commands(&self.input.view, None)
+            Part::Command(reclaim_commands(&self.input.view, None))
         ));
         if target.is_prefix {
             self.add_consequence(format!(
@@ -116,7 +116,8 @@ pub fn check_before(cluster: ClusterId, view: &ClusterEvidence) -> Condition {
 /// No poll shows the outcome of a deletion, so the engine sends it again. Under CORRUPT it cannot do that.
 pub fn resolve(lost: &LostCall<'_>) -> Option<StepOutcome> {
     let Condition::Failed(refusal) = no_corrupt(lost.now) else { return None };
-    let reason = format!("{}; some of the keys may still exist; {refusal}", lost.call.error);
+    let reason =
+        sentence!("{}; some of the keys may still exist; {}", lost.call.error.to_string(), refusal.line());
     lost.call.has_expired(lost.at).then_some(StepOutcome::Unknown(reason))
 }
 
@@ -128,9 +129,10 @@ pub fn has_keys_to_delete(plan: &Plan, action: &StepAction, view: &ClusterView) 
     };
     let applied = view.member(*member).and_then(|m| Some(m.status.as_ref()?.revision));
     let Some(size) = request.size.filter(|size| applied < Some(size.revision)) else { return Met };
-    let name = view.name_of(*member);
+    let name = view.named(*member);
     let revision = format_revision(size.revision);
-    let reason = format!("{name} has not reached revision {revision}, so its snapshot could lack the keys");
+    let reason =
+        sentence!("{} has not reached revision {revision}, so its snapshot could lack the keys", name);
     not_yet(reason, "wait until it has caught up")
 }
 

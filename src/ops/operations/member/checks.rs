@@ -1,6 +1,5 @@
 //! What must be true before and after a change of the member list. No I/O.
 
-use std::fmt;
 use std::time::Duration;
 
 use itertools::Itertools;
@@ -12,7 +11,8 @@ use crate::model::endpoint::is_loopback_url;
 use crate::model::host::settings::DEFAULT_PEER_URL;
 use crate::model::units::thousands;
 use crate::model::{
-    ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, MemberView, Outage, UntrustedText,
+    ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, MemberView, Outage, Part, Sentence,
+    UntrustedText, sentence,
 };
 use crate::ops::call::LostCall;
 use crate::ops::outcome::StepOutcome;
@@ -21,6 +21,7 @@ use crate::ops::plan::conditions::{
     Condition, MAX_LAG, Refusal, all, check_member, command_step, diagnose, failed, has_leader, lag, not_yet,
     removed,
 };
+use crate::ops::plan::step_input::StepInput;
 
 /// Returns the member with this id, unless it was removed.
 /// A view keeps the row of a removed member while its endpoint is polled.
@@ -61,19 +62,19 @@ impl LearnerState {
             (_, lag) => Self::Lagging(lag),
         }
     }
-}
 
-impl fmt::Display for LearnerState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    pub fn describe(self) -> Sentence {
         match self {
-            Self::NeverStarted => f.write_str("never started, or still loading its data"),
+            Self::NeverStarted => "never started, or still loading its data".into(),
             Self::Unhealthy(MemberState::OutOfReach) => {
-                f.write_str("unknown: this host cannot reach it, or it refuses --user as all learners do")
+                "unknown: this host cannot reach it, or it refuses --user as all learners do".into()
             }
-            Self::Unhealthy(state) => write!(f, "not healthy ({})", state.label()),
-            Self::Lagging(None) => f.write_str("running, with an unknown lag"),
-            Self::Lagging(Some(lag)) => write!(f, "catching up, with a lag of {} entries", thousands(*lag)),
-            Self::Ready => f.write_str("ready to be promoted"),
+            Self::Unhealthy(state) => sentence!("not healthy ({})", state.label()),
+            Self::Lagging(None) => "running, with an unknown lag".into(),
+            Self::Lagging(Some(lag)) => {
+                sentence!("catching up, with a lag of {} entries", Part::Value(thousands(lag)))
+            }
+            Self::Ready => "ready to be promoted".into(),
         }
     }
 }
@@ -98,7 +99,7 @@ fn has_voters(
     view: &ClusterEvidence,
     except: Option<MemberId>,
     needed: usize,
-    risk: &str,
+    risk: impl Into<Sentence>,
     next: impl Into<NextStep>,
 ) -> Condition {
     let voters = view.voters().filter(|m| m.id != except).collect_vec();
@@ -109,8 +110,10 @@ fn has_voters(
         _ if healthy.len() >= needed => Met,
         // The voters that are down are not needed, so they are not the reason.
         _ if healthy.len() + late.len() >= needed => all(late.iter().map(|m| check_member(view, m))),
-        Some(NotYet(cause)) => not_yet(format!("{}; {risk}", cause.reason), next),
-        Some(Failed(cause)) => failed(format!("{}; {risk}", cause.reason), cause.next.clone().then(next)),
+        Some(NotYet(cause)) => not_yet(sentence!("{}; {}", &cause.reason, risk), next),
+        Some(Failed(cause)) => {
+            failed(sentence!("{}; {}", &cause.reason, risk), cause.next.clone().then(next))
+        }
         _ => failed(risk, "add another voter first"),
     }
 }
@@ -187,7 +190,7 @@ pub(super) fn url_is_taken(view: &ClusterEvidence, owner: &MemberView) -> Refusa
         }
         _ => advise_on_empty_member(view, owner).with_flags(&view.connection),
     };
-    Refusal::new(format!("{} has this peer URL", owner.label()), next)
+    Refusal::new(sentence!("{} has this peer URL", owner), next)
 }
 
 pub(in crate::ops) fn member_step(
@@ -223,7 +226,7 @@ fn can_add(view: &ClusterEvidence, peer_urls: &[String]) -> Condition {
     }
     let is_remote = !peer_urls.iter().any(|url| is_loopback_url(&url.as_str().into()));
     if is_remote && let Some(m) = view.voters().find(|m| m.peer_urls == [DEFAULT_PEER_URL.into()]) {
-        let reason = format!("the new member cannot reach {} at {DEFAULT_PEER_URL}", m.label());
+        let reason = sentence!("the new member cannot reach {} at {DEFAULT_PEER_URL}", m);
         let update = format!("member update {} --peer-urls=URL", m.argument());
         return failed(reason, command_step(view, "first give it the address of its host", &update));
     }
@@ -237,7 +240,7 @@ fn can_add(view: &ClusterEvidence, peer_urls: &[String]) -> Condition {
         if may_be_gone(m) {
             next = next.then(remove_if_gone(view, m));
         }
-        return failed(format!("{} is a learner", m.label()), next);
+        return failed(sentence!("{} is a learner", m), next);
     }
     // etcd before 3.5.30 and 3.6.11 refuses this too.
     // A replacement must know that before it removes a member.
@@ -247,63 +250,68 @@ fn can_add(view: &ClusterEvidence, peer_urls: &[String]) -> Condition {
 
 /// etcd accepts a promotion from 90% of the leader's index on, also of a learner that is down.
 /// The learner counts for the quorum at once.
-pub fn check_learner(view: &ClusterEvidence, peer_urls: &[String]) -> Condition {
+fn check_learner(view: &ClusterEvidence, peer_urls: &[String]) -> Condition {
     let Some(m) = member_at(view, peer_urls) else {
         return failed("the learner was removed", "add it again");
     };
     match LearnerState::new(view, m) {
-        LearnerState::NeverStarted if m.id.is_some_and(|id| view.separate_new_members.contains(&id)) => {
-            not_yet(
-                format!(
-                    "{}: never started in this cluster; its etcd runs as a separate cluster. Stop it, move \
-                     its data aside, and start it as the plan says",
-                    m.label()
-                ),
-                "wait until it has caught up",
-            )
-        }
         state if m.learner && state != LearnerState::Ready => {
-            not_yet(format!("{}: {state}", m.label()), "start it, and wait until it has caught up")
+            not_yet(sentence!("{}: {}", m, state.describe()), "start it, and wait until it has caught up")
         }
         _ => Met,
     }
 }
 
+/// Works like [`check_learner`], and also says if the learner runs with its old data or its old flags.
+pub(in crate::ops) fn check_new_learner(input: &StepInput, peer_urls: &[String]) -> Condition {
+    if let Some(m) = member_at(input, peer_urls)
+        && m.state == MemberState::Unstarted
+        && m.id.is_some_and(|id| input.separate_new_members.contains(&id))
+    {
+        let reason = sentence!(
+            "{}: never started in this cluster; its etcd runs as a separate cluster. Stop it, move its data \
+             aside, and start it as the plan says",
+            m
+        );
+        return not_yet(reason, "wait until it has caught up");
+    }
+    check_learner(input, peer_urls)
+}
+
 fn can_update(view: &ClusterEvidence, id: MemberId, peer_urls: &[String], quorum: usize) -> Condition {
     let Some(m) = listed(view, id) else { return Failed(removed(view, id)) };
-    let name = m.label();
     if m.learner {
         return failed(
-            format!(
-                "{name} is a learner, and etcd before 3.5.31 and 3.6.12 promotes a learner when it is updated"
+            sentence!(
+                "{} is a learner, and etcd before 3.5.31 and 3.6.12 promotes a learner when it is updated",
+                m
             ),
             "remove it, and add it with the new URL",
         );
     }
     let mut owners = peer_urls.chunks(1).filter_map(|url| member_at(view, url));
     if let Some(other) = owners.find(|other| other.id != m.id) {
-        return failed(format!("{} has this peer URL", other.label()), "choose another");
+        return failed(sentence!("{} has this peer URL", other), "choose another");
     }
     if view.voter_count() == 1 {
         return Met;
     }
-    let risk = format!("the quorum could be lost until {name} listens at the new URL");
-    all([has_voters(view, m.id, quorum, &risk, "repair that member first"), is_follower(view, m)])
+    let risk = sentence!("the quorum could be lost until {} listens at the new URL", m);
+    all([has_voters(view, m.id, quorum, risk, "repair that member first"), is_follower(view, m)])
 }
 
 fn can_remove(view: &ClusterEvidence, m: &MemberView) -> Condition {
-    let name = m.label();
     let others = view.voter_count().saturating_sub(1);
     if m.learner {
         return Met;
     }
     if others == 0 {
-        return failed(format!("{name} is the only voter"), "add another member first");
+        return failed(sentence!("{} is the only voter", m), "add another member first");
     }
     // The quorum that commits the removal of a dead voter is a quorum afterwards too.
     let needed = if may_be_healthy_voter(m) { others } else { 0 };
-    let risk = format!("without {name} the quorum could be lost");
-    all([has_voters(view, m.id, needed, &risk, advise_on_unhealthy_voter(view, m.id)), is_follower(view, m)])
+    let risk = sentence!("without {} the quorum could be lost", m);
+    all([has_voters(view, m.id, needed, risk, advise_on_unhealthy_voter(view, m.id)), is_follower(view, m)])
 }
 
 pub(in crate::ops) fn may_be_healthy_voter(m: &MemberView) -> bool {
@@ -314,7 +322,7 @@ fn is_follower(view: &ClusterView, m: &MemberView) -> Condition {
     if view.leader != m.id {
         return Met;
     }
-    failed(format!("{} is the leader", m.label()), "plan it again, so that the leader is moved first")
+    failed(sentence!("{} is the leader", m), "plan it again, so that the leader is moved first")
 }
 
 pub(in crate::ops) fn check_after(
@@ -351,28 +359,30 @@ pub(in crate::ops) fn resolve(lost: &LostCall<'_>, change: &MemberChange) -> Opt
 }
 
 /// Returns why nothing is left to do. None if something is.
-pub(super) fn finished_reason(request: &MemberRequest, view: &ClusterView) -> Option<String> {
+pub(super) fn finished_reason(request: &MemberRequest, view: &ClusterView) -> Option<Sentence> {
     match request {
         MemberRequest::Add { new, .. } | MemberRequest::AddVoter { new } => already_voter(joined(view, new)?),
         MemberRequest::Promote { member } => already_voter(listed(view, *member)?),
         MemberRequest::Update { member, peer_urls } => {
             let change = MemberChange::UpdateMember { member: *member, peer_urls: peer_urls.clone() };
             is_applied(&change, view)
-                .then(|| format!("{} already has these peer URLs", view.name_of(*member)))
+                .then(|| sentence!("{} already has these peer URLs", view.named(*member)))
         }
         MemberRequest::Remove { member, .. } => {
             is_applied(&MemberChange::RemoveMember { member: *member }, view)
-                .then(|| format!("member {member} was removed"))
+                .then(|| sentence!("member {member} was removed"))
         }
         MemberRequest::Replace { member, new, .. } => {
             let id = joined(view, new).filter(|m| m.is_voter() && listed(view, *member).is_none())?.id?;
-            Some(format!("member {member} was replaced by {id}; to replace that one too, name it by its id"))
+            Some(sentence!(
+                "member {member} was replaced by {id}; to replace that one too, name it by its id"
+            ))
         }
     }
 }
 
-fn already_voter(m: &MemberView) -> Option<String> {
-    m.is_voter().then(|| format!("{} is already a voter", m.label()))
+fn already_voter(m: &MemberView) -> Option<Sentence> {
+    m.is_voter().then(|| sentence!("{} is already a voter", m))
 }
 
 fn joined<'a>(view: &'a ClusterView, new: &NewMember) -> Option<&'a MemberView> {

@@ -4,9 +4,10 @@ use itertools::Itertools;
 
 use super::NewMember;
 use super::checks::{has_started, member_at};
+use crate::advice::guide::GuideLine::{self, Code, Text};
 use crate::advice::installation::Procedure;
-use crate::model::ClusterEvidence;
 use crate::model::text::shell_quoted;
+use crate::model::{ClusterEvidence, sentence};
 
 /// Returns whether a shell, a YAML file and `--initial-cluster` all take it as it is.
 pub(super) fn is_plain_name(name: &str) -> bool {
@@ -15,7 +16,7 @@ pub(super) fn is_plain_name(name: &str) -> bool {
 
 /// Says how to start the new member, which `view` already lists.
 /// It is empty if it has started: it must keep its data then.
-pub(super) fn instructions(view: &ClusterEvidence, new: &NewMember) -> Vec<String> {
+pub(super) fn instructions(view: &ClusterEvidence, new: &NewMember) -> Vec<GuideLine> {
     let Some(learner) = member_at(view, &new.peer_urls).filter(|m| !has_started(m)) else {
         return Vec::new();
     };
@@ -23,9 +24,9 @@ pub(super) fn instructions(view: &ClusterEvidence, new: &NewMember) -> Vec<Strin
     let pod = view.connection.pods.as_ref().and_then(|pods| pods.endpoint_of(&new.name, &learner.peer_urls));
     installation.pod = pod.map(|endpoint| endpoint.host().to_owned());
     let row = installation.row();
-    let name = view.label_of_name(&new.name);
+    let name = view.named_as(&new.name);
     if let Some(manual) = installation.manual(Procedure::Replace) {
-        return vec![format!("Start {name} without data, as this page says: {}", manual.url)];
+        return vec![Text(sentence!("Start {} without data, as this page says: {}", name, manual.url))];
     }
     let mut entries = Vec::new();
     for m in view.members.iter().filter(|m| m.listed) {
@@ -46,23 +47,23 @@ pub(super) fn instructions(view: &ClusterEvidence, new: &NewMember) -> Vec<Strin
     .map(|(flag, value)| (flag, shell_quoted(&value)));
     let leader_status = view.leader.and_then(|id| view.member(id)?.status.as_ref());
     let version = leader_status.map_or_else(String::new, |s| format!(" {}", s.version));
-    let mut lines = vec![if row.can_inspect_host {
-        format!("On the host of {name}: stop etcd, move its data aside, start etcd{version} with:")
+    let mut lines = vec![Text(if row.can_inspect_host {
+        sentence!("On the host of {}: stop etcd, move its data aside, start etcd{version} with:", &name)
     } else {
-        format!("The pod of {name} must start without data, with etcd{version} and these flags:")
-    }];
-    lines.extend(flags.iter().map(|(flag, value)| format!("  --{flag}={value}")));
+        sentence!("The pod of {} must start without data, with etcd{version} and these flags:", &name)
+    })];
+    lines.extend(flags.iter().map(|(flag, value)| Code(format!("--{flag}={value}").into())));
     if row.can_inspect_host {
-        lines.push(
+        lines.push(Text(
             "A --wal-dir must be empty too. Use the quota of the other members. Listen URLs, client URLs \
              and certificates must have the address of that host."
                 .into(),
-        );
+        ));
     }
-    if let Some(sentence) = row.rejoin_variables {
-        lines.push(sentence.into());
+    if let Some(text) = row.rejoin_variables {
+        lines.push(Text(text.into()));
         for (flag, value) in &flags {
-            lines.push(format!("  ETCD_{}={value}", flag.to_uppercase().replace('-', "_")));
+            lines.push(Code(format!("ETCD_{}={value}", flag.to_uppercase().replace('-', "_")).into()));
         }
     }
     lines.extend(installation.rejoin_guide());

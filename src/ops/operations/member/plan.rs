@@ -14,7 +14,9 @@ use crate::advice::next_step::Means;
 use crate::model::cluster::upgrade::release_of;
 use crate::model::text::shell_quoted;
 use crate::model::version::Release;
-use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState, MemberView};
+use crate::model::{
+    ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, Part, Sentence, sentence,
+};
 use crate::ops::journal::history::{PastOperation, PastStep};
 use crate::ops::operations::move_leader::is_far;
 use crate::ops::outcome::{OperationOutcome, StepOutcome};
@@ -51,20 +53,24 @@ impl PlanBuilder<'_> {
         let (title, name, effect) = match request {
             MemberRequest::Add { new, stays_learner } => {
                 let role = if *stays_learner { JoinAs::Learner } else { JoinAs::LearnerThenVoter };
-                ("Addition", view.label_of_name(&new.name), planner.add(new, role))
+                ("Addition", view.named_as(&new.name), planner.add(new, role))
             }
             MemberRequest::AddVoter { new } => {
-                ("Addition", view.label_of_name(&new.name), planner.add(new, JoinAs::Voter))
+                ("Addition", view.named_as(&new.name), planner.add(new, JoinAs::Voter))
             }
             MemberRequest::Promote { member } => {
                 let m = find_member(view, *member)?;
                 planner.promote(&m.full_label(), &NewMember::from_view(m).peer_urls);
                 let state = LearnerState::new(view, m);
-                ("Promotion", m.label(), format!("The learner gets a vote when it has caught up ({state})."))
+                (
+                    "Promotion",
+                    view.named(*member),
+                    sentence!("The learner gets a vote when it has caught up ({}).", state.describe()),
+                )
             }
             MemberRequest::Update { member, peer_urls } => (
                 "Update",
-                view.name_of(*member),
+                view.named(*member),
                 planner.update(*member, find_member(view, *member)?, peer_urls),
             ),
             MemberRequest::Remove { member, .. } => {
@@ -75,15 +81,17 @@ impl PlanBuilder<'_> {
                 } else {
                     "The member has never joined. It is removed from the member list."
                 };
-                ("Removal", view.name_of(*member), effect.into())
+                ("Removal", view.named(*member), effect.into())
             }
             MemberRequest::Replace { member, name, new } => {
-                ("Replacement", view.label_of_name(name), planner.replace(*member, new)?)
+                ("Replacement", view.named_as(name), planner.replace(*member, new)?)
             }
         };
         self.warn_of_owner(request);
-        let quorum = format!("Now {}.", describe_quorum(view));
-        self.plan.title = format!("{title} of member {name}");
+        let quorum = sentence!("Now {}.", describe_quorum(view));
+        // The form of the dashboard starts without a name.
+        let gap = if name.name.is_empty() { "" } else { " " };
+        self.plan.title = sentence!("{title} of member{gap}{}", name);
         self.plan.consequences.splice(..0, [effect, quorum]);
         Ok(())
     }
@@ -91,7 +99,7 @@ impl PlanBuilder<'_> {
     /// Without a quorum, another procedure is needed.
     fn refuse_replacement(&mut self, member: MemberId, name: &str, manual: &Manual) {
         let view = &self.input.view;
-        self.plan.title = format!("Replacement of member {}", view.label_of_name(name));
+        self.plan.title = sentence!("Replacement of member {}", view.named_as(name));
         let reason = format!("etcdtop does not replace a member of {}", view.installation().row().name);
         self.block(reason, manual);
         if view.outage().is_some() {
@@ -102,7 +110,7 @@ impl PlanBuilder<'_> {
         if view.responding().all(|m| m.id != Some(member))
             && let Some(newest) = view.describe_newest_member()
         {
-            self.add_consequence(format!("The best copy: {newest}."));
+            self.add_consequence(sentence!("The best copy: {}.", newest));
         }
         if let Some(m) = listed(view, member) {
             self.stop_check(m);
@@ -137,19 +145,18 @@ fn find_member(view: &ClusterEvidence, id: MemberId) -> Result<&MemberView, Plan
 }
 
 /// Returns `None` for a learner, and for a voter that is known to be down.
-fn removal_warning(m: &MemberView) -> Option<String> {
-    let name = m.label();
+fn removal_warning(m: &MemberView) -> Option<Sentence> {
     match m.state {
         _ if m.learner => None,
         MemberState::Ok | MemberState::Slow => {
-            Some(format!("{name} is healthy: its clients will need other endpoints"))
+            Some(sentence!("{} is healthy: its clients will need other endpoints", m))
         }
         // A member looks hung while another client defragments it.
         MemberState::Hung | MemberState::Starting | MemberState::NoLeader => {
-            Some(format!("{name} still runs ({}) and may recover: read its log first", m.state.label()))
+            Some(sentence!("{} still runs ({}) and may recover: read its log first", m, m.state.label()))
         }
         _ => may_be_healthy_voter(m)
-            .then(|| format!("{name} does not respond to this host, but may be healthy")),
+            .then(|| sentence!("{} does not respond to this host, but may be healthy", m)),
     }
 }
 
@@ -172,11 +179,11 @@ impl MemberPlanner<'_, '_> {
         arguments: &str,
         apply: impl FnOnce(&mut Vec<MemberView>),
     ) {
-        let title = format!("{} {}", change.label(), self.builder.input.view.label_of_name(name));
+        let title = sentence!("{} {}", change.label(), self.builder.input.view.named_as(name));
         // After a blocked step the expected cluster means nothing.
         if self.builder.plan.blocking_checks().next().is_none() {
             let condition = check_before(self.builder.plan.cluster, &self.expected, &change);
-            self.builder.require(condition, format!("{title} keeps the quorum"));
+            self.builder.require(condition, sentence!("{} keeps the quorum", &title));
         }
         let etcdctl = self.builder.input.view.connection.etcdctl(&format!("member {arguments}"));
         self.builder.step(StepAction::Member { change }, title, etcdctl);
@@ -202,7 +209,6 @@ impl MemberPlanner<'_, '_> {
     }
 
     fn remove(&mut self, member: MemberId, m: &MemberView) {
-        let name = m.label();
         self.move_leader_away(member);
         self.step(
             MemberChange::RemoveMember { member },
@@ -225,14 +231,14 @@ impl MemberPlanner<'_, '_> {
         if m.state.is_responding() {
             let voters = self.expected.voters();
             let endpoints = voters.filter_map(|m| m.endpoint.as_ref()).join(",");
-            builder.add_consequence(format!(
-                "If {name} is your only endpoint, later commands need --endpoints {endpoints}"
+            builder.add_consequence(sentence!(
+                "If {} is your only endpoint, later commands need --endpoints {endpoints}",
+                m
             ));
         }
     }
 
-    fn update(&mut self, member: MemberId, m: &MemberView, peer_urls: &[String]) -> String {
-        let name = m.label();
+    fn update(&mut self, member: MemberId, m: &MemberView, peer_urls: &[String]) -> Sentence {
         let urls = shell_quoted(&peer_urls.join(","));
         self.url_checks(peer_urls);
         self.move_leader_away(member);
@@ -245,23 +251,24 @@ impl MemberPlanner<'_, '_> {
         });
         self.builder.plan.confirm_name = member_confirmation_name(member, m);
         self.builder.plan.confirm_reason =
-            Some(format!("{name} can be cut off until it listens at the new URL"));
+            Some(sentence!("{} can be cut off until it listens at the new URL", m));
         let settings = self
             .expected
             .installation()
             .by_owner("--listen-peer-urls and --initial-advertise-peer-urls", "address");
-        format!(
-            "The other members will connect to the new URL. Afterwards restart {name} with the new \
-             {settings}."
+        sentence!(
+            "The other members will connect to the new URL. Afterwards restart {} with the new \
+             {settings}.",
+            m
         )
     }
 
-    fn replace(&mut self, member: MemberId, new: &NewMember) -> Result<String, PlanError> {
+    fn replace(&mut self, member: MemberId, new: &NewMember) -> Result<Sentence, PlanError> {
         let view = &self.builder.input.view;
         let first = match (listed(view, member), member_at(view, &new.peer_urls)) {
             // The learner may be the new member of a replacement that another host has started.
             (Some(m), _) if m.learner => {
-                let reason = format!("{} is a learner: promote it, or remove it", m.label());
+                let reason = sentence!("{} is a learner: promote it, or remove it", m);
                 return Err(PlanError::Impossible(reason.into()));
             }
             (Some(m), _) => {
@@ -279,7 +286,7 @@ impl MemberPlanner<'_, '_> {
         };
         // A repeated command must not confirm the removal of the new member, which can have the same name.
         self.builder.plan.confirm_name = member.to_string();
-        Ok(format!("{first} {}", self.add(new, JoinAs::LearnerThenVoter)))
+        Ok(sentence!("{first} {}", self.add(new, JoinAs::LearnerThenVoter)))
     }
 
     /// If the addition is the only step, a resumed plan keeps it until the member has started.
@@ -304,14 +311,14 @@ impl MemberPlanner<'_, '_> {
                 self.add_step(new, role);
             }
             Some(added) if !is_only_step || has_started(added) => {
-                self.builder.plan.skipped.push(format!("{} was already added", added.label()));
+                self.builder.plan.skipped.push(sentence!("{} was already added", added));
             }
             _ => self.add_step(new, role),
         }
         self.builder.plan.instructions = instructions(&self.expected, new);
     }
 
-    fn add(&mut self, new: &NewMember, role: JoinAs) -> String {
+    fn add(&mut self, new: &NewMember, role: JoinAs) -> Sentence {
         self.ensure_added(new, role);
         let effect = match role {
             JoinAs::Voter => {
@@ -382,10 +389,10 @@ impl MemberPlanner<'_, '_> {
         }
         let mut releases = self.expected.members.iter().filter_map(release_of);
         if let Some(release) = releases.find(|r| (Release(3, 5, 1)..Release(3, 5, 20)).contains(r)) {
-            self.builder.add_consequence(format!(
+            self.builder.add_consequence(sentence!(
                 "etcd {release} does not store the promotion where 3.6 reads it (etcd#19557): run {} \
                  before you upgrade.",
-                self.builder.input.view.connection.etcdtop("upgrade-check")
+                Part::Command(self.builder.input.view.connection.etcdtop("upgrade-check"))
             ));
         }
     }

@@ -53,8 +53,8 @@ impl ReplacementReminders {
     pub(crate) fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for reminder in &self.0 {
-            lines.push(reminder.message.first_line());
-            lines.extend(reminder.message.step_lines());
+            lines.push(reminder.message.first_line().to_string());
+            lines.extend(reminder.message.step_rows().iter().map(ToString::to_string));
         }
         lines
     }
@@ -108,7 +108,7 @@ mod tests {
         let refused = Operation::new(defrag_plan(&view, &replace_request(&view.members[2])), test_time());
         let mut started = refused.clone();
         started.steps[0].1 = StepState::Ended(StepOutcome::Done, StepStats::default());
-        let failed = OperationOutcome::CheckFailed(String::new());
+        let failed = OperationOutcome::CheckFailed("".into());
         let mut reminders = ReplacementReminders::default();
         for operation in [&started, &started, &refused] {
             reminders.update(operation, &failed, &view);
@@ -126,16 +126,16 @@ mod tests {
         let command = format!("member replace {} --new-name=m3 --peer-urls=", view.members[2].id.unwrap());
         for outcome in [
             OperationOutcome::Done,
-            OperationOutcome::StoppedByUser(StopPoint { cause: StopReason::CtrlC, place: String::new() }),
-            OperationOutcome::CheckFailed(String::new()),
-            OperationOutcome::Failed(String::new()),
-            OperationOutcome::Unknown(String::new()),
+            OperationOutcome::StoppedByUser(StopPoint { cause: StopReason::CtrlC, place: "".into() }),
+            OperationOutcome::CheckFailed("".into()),
+            OperationOutcome::Failed("".into()),
+            OperationOutcome::Unknown("".into()),
         ] {
             for removal in [
                 StepState::Pending,
                 StepState::Running(test_time()),
                 StepState::Settling(StepOutcome::Done, None),
-                StepState::Ended(StepOutcome::Unknown(String::new()), StepStats::default()),
+                StepState::Ended(StepOutcome::Unknown("".into()), StepStats::default()),
                 StepState::Ended(StepOutcome::Done, StepStats::default()),
             ] {
                 let mut operation = Operation::new(plan.clone(), test_time());

@@ -17,7 +17,7 @@ use super::{ClusterUsage, KEY_BYTES, KEYS_PER_LEASE, OBSERVATION_TIME, PerfOptio
 use crate::etcd::{Connection, Dialer, EtcdError, LeaseId};
 use crate::model::keys::{KUBERNETES_ROOTS, prefix_end};
 use crate::model::units::{quantity, span, thousands};
-use crate::model::{ClusterEvidence, ClusterId, Revision};
+use crate::model::{ClusterEvidence, ClusterId, Part, Revision, Sentence, sentence};
 use crate::ops::call::CallContext;
 use crate::ops::event::Progress;
 use crate::ops::lock::{self, voter_for_reads};
@@ -124,7 +124,7 @@ impl PerfCheck<'_> {
         leases.truncate(usize::try_from(max_sent / KEYS_PER_LEASE + 1).unwrap_or(usize::MAX));
         let removed = Box::pin(self.remove_keys(&leases)).await;
         let is_clean = removed.is_ok();
-        let note = removed.unwrap_or_else(|error| error.to_string());
+        let note = removed.unwrap_or_else(|error| error.to_string().into());
         let writes = thousands(micros.len() as u64);
         let reason = match written {
             Ok(elapsed) => match PerfReport::new(self.options.load, micros, elapsed) {
@@ -211,7 +211,7 @@ impl PerfCheck<'_> {
     }
 
     /// Returns the note of the step.
-    async fn remove_keys(&self, mut leases: &[LeaseId]) -> Result<String, CleanupError> {
+    async fn remove_keys(&self, mut leases: &[LeaseId]) -> Result<Sentence, CleanupError> {
         let Some(first) = leases.first() else { return Ok("it wrote no keys".into()) };
         let prefix = self.own_prefix(*first);
         self.call.progress.send_replace(Progress::RemovingKeys);
@@ -234,7 +234,10 @@ impl PerfCheck<'_> {
             match attempt.await {
                 Ok((0, revision)) => {
                     let commands = reclaim_commands(&poll.view(), Some(revision));
-                    return Ok(format!("no test key is left. To free the space, run: {commands}"));
+                    return Ok(sentence!(
+                        "no test key is left. To free the space, run: {}",
+                        Part::Command(commands)
+                    ));
                 }
                 Ok((left, _)) => return Err(CleanupError::ForeignKeys(left)),
                 Err(error) if advanced_at.elapsed() >= REMOVAL_TIMEOUT => {

@@ -3,10 +3,10 @@
 use super::{ClusterUsage, OBSERVATION_TIME, PerfOptions};
 use crate::advice::next_step::NextStep;
 use crate::model::host::WAL_SEGMENT;
-use crate::model::member::{DEFAULT_QUOTA, join_labels};
+use crate::model::member::DEFAULT_QUOTA;
 use crate::model::text::shell_quoted;
 use crate::model::units::{percent, quantity, span, thousands};
-use crate::model::{Bytes, ClusterEvidence, ClusterId, ClusterView, Quota};
+use crate::model::{Bytes, ClusterEvidence, ClusterId, ClusterView, Part, Quota, sentence};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::plan::builder::PlanBuilder;
 use crate::ops::plan::conditions::Condition::Met;
@@ -18,7 +18,7 @@ impl PlanBuilder<'_> {
         let PerfOptions { prefix, load, .. } = options;
         let rate = thousands(load.writes_per_second().into());
         let duration = span(options.duration());
-        self.plan.title = format!("Performance check of {}", self.input.cluster_name);
+        self.plan.title = sentence!("Performance check{}", self.of_cluster());
         self.add_consequence(format!(
             "Writes up to {} of 1 KiB with the {prefix}, up to {} at a time. Other clients get slower \
              responses. It stops if the cluster becomes unhealthy.",
@@ -42,10 +42,10 @@ impl PlanBuilder<'_> {
         let unknown: Vec<_> =
             self.input.view.members.iter().filter(|m| m.listed && m.quota() == Quota::Unknown).collect();
         if !unknown.is_empty() {
-            self.warn(format!(
+            self.warn(sentence!(
                 "the quota of {} is unknown: if it is below the default of {DEFAULT_QUOTA}, the check can \
                  raise NOSPACE",
-                join_labels(unknown)
+                Part::members(unknown)
             ));
         }
         if usage.prefix_keys > 0 {
@@ -58,7 +58,7 @@ impl PlanBuilder<'_> {
         let prefix = shell_quoted(&String::from_utf8_lossy(&prefix.key));
         let etcdctl =
             self.input.view.connection.etcdctl(&format!("check perf --load={load} --prefix={prefix}"));
-        let step = Step::new(action, format!("write {rate} keys/s for {duration}"), etcdctl);
+        let step = Step::new(action, sentence!("write {rate} keys/s for {duration}"), etcdctl);
         self.plan.steps.push(Step { fixed_estimate: Some(options.duration()), ..step });
     }
 
@@ -126,8 +126,11 @@ fn has_disk_space(view: &ClusterEvidence, options: &PerfOptions) -> Condition {
             None => vec![("disk", disk.free, growth + for_wal)],
         };
         let (name, free, needed) = disks.into_iter().find(|(_, free, needed)| free.0 < *needed)?;
-        let reason =
-            format!("the {name} of {} has {free} free, and the check needs {}", m.label(), Bytes(needed));
+        let reason = sentence!(
+            "the {name} of {} has {free} free, and the check needs {}",
+            m,
+            Bytes(needed).to_string()
+        );
         let smaller = if free.0 > WAL_SEGMENT.0 { ", or use a smaller --load or --duration" } else { "" };
         Some(failed(reason, format!("free space on that disk{smaller}")))
     }))
@@ -140,17 +143,17 @@ fn can_grow(view: &ClusterView, growth: Bytes) -> Condition {
         let size = Bytes(size.0.saturating_add(growth.0));
         let quota = m.quota().bytes().unwrap_or(DEFAULT_QUOTA);
         if size.share_of(quota) > MAX_PERF_QUOTA_SHARE {
-            let subject = format!("the db size of {}", m.label());
+            let subject = sentence!("the db size of {}", m);
             let excess = format!("{size}, above {} of its quota {quota}", percent(MAX_PERF_QUOTA_SHARE));
             if growth.0 > 0 {
                 return failed(
-                    format!("{subject} could reach {excess}"),
+                    sentence!("{} could reach {excess}", subject),
                     "use a smaller --load or --duration",
                 );
             }
             let next = NextStep::from("compact and defragment")
                 .then("if that frees too little, delete keys or raise --quota-backend-bytes");
-            return failed(format!("{subject} is {excess}"), next);
+            return failed(sentence!("{} is {excess}", subject), next);
         }
     }
     Met

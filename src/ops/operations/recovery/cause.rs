@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::model::sentence;
 use crate::model::text::shortened;
 use crate::model::units::percent;
 use crate::ops::outcome::StepStats;
@@ -24,7 +25,7 @@ pub async fn add_nospace_cause(stats: &mut StepStats) {
     let Some(file) = stats.file.clone() else { return };
     // The disk may hang.
     if let Ok(Ok(Some(cause))) = timeout(2 * READ_TIMEOUT, spawn_blocking(move || describe(&file))).await {
-        stats.note = stats.note.take().map(|note| format!("{note}; {cause}"));
+        stats.note = stats.note.take().map(|note| sentence!("{}; {}", note, &cause));
         stats.nospace_cause = Some(cause);
     }
 }

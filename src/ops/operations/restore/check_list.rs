@@ -6,6 +6,7 @@ use crate::advice::copy_table::CopyRow;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::ObjectionKind;
 use crate::host::Etcdutl;
+use crate::model::Sentence;
 use crate::ops::plan::CheckResult::{Pass, Warn};
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::guard::AccessMode;
@@ -27,25 +28,25 @@ pub struct RestoreChecks {
 impl RestoreChecks {
     pub(super) const LOCKED: &str = "another restore uses this data directory";
 
-    pub(super) fn pass(&mut self, line: impl Into<String>) {
+    pub(super) fn pass(&mut self, line: impl Into<Sentence>) {
         self.all.push(PreflightCheck::new(Pass, line));
     }
 
-    pub(super) fn warn(&mut self, line: impl Into<String>) {
+    pub(super) fn warn(&mut self, line: impl Into<Sentence>) {
         self.all.push(PreflightCheck::new(Warn, line));
     }
 
     /// `next` tells the user how to get further.
-    pub(super) fn block(&mut self, reason: impl Into<String>, next: impl Into<NextStep>) {
+    pub(super) fn block(&mut self, reason: impl Into<Sentence>, next: impl Into<NextStep>) {
         self.all.push(PreflightCheck::from_refusal(Refusal::new(reason, next)));
     }
 
     /// Adds a check that has not passed, with its `next` step.
-    pub fn block_or_warn(&mut self, blocks: bool, reason: impl Into<String>, next: impl Into<NextStep>) {
+    pub fn block_or_warn(&mut self, blocks: bool, reason: impl Into<Sentence>, next: impl Into<NextStep>) {
         if blocks {
             self.block(reason, next);
         } else {
-            self.warn(Refusal::new(reason, next).to_string());
+            self.warn(Refusal::new(reason, next).line());
         }
     }
 

@@ -72,7 +72,7 @@ impl RestoreChecks {
             let remedy = match damage.check {
                 _ if is_db => NextStep::shell("find the repair that loses least", "etcdtop diagnose"),
                 IntegrityCheck::Metadata => NextStep::from(format!(
-                    "If the snapshot is the right one, move {} away, and name the members with \
+                    "if the snapshot is the right one, move {} away, and name the members with \
                      --initial-cluster",
                     SnapshotMetadata::path_of(&restore.request.file).display()
                 )),
@@ -255,7 +255,7 @@ impl RestoreChecks {
         let MemberRestore { id, new_id, stage, data, .. } = restore;
         let first = &restore.members[0].0;
         let has_id = restore.request.restore_id.is_some();
-        let again = format!("To restore the whole cluster again, use --restore-id={new_id} on all hosts");
+        let again = format!("to restore the whole cluster again, use --restore-id={new_id} on all hosts");
         if !has_id && restore.name != *first {
             let without = format!("if the host of {first} is lost, restore the cluster without it");
             let next =
@@ -311,7 +311,7 @@ impl RestoreChecks {
             Ok(true) => self.block(problem, first.then(stop.on("every host"))),
             Err(e) => self.block(
                 format!("cannot check whether etcd uses {}: {e}", restore.data.path.display()),
-                "Run as root or as the user of etcd",
+                "run as root or as the user of etcd",
             ),
         }
     }
@@ -400,7 +400,7 @@ impl RestoreChecks {
                 )];
                 lines.extend(reasons.iter().map(ToString::to_string));
                 lines.extend(restore.release.is_none().then(|| "It also works for etcd 3.4".into()));
-                self.block(lines.join(". "), "Take it from the release archive of etcd, and use --etcdutl");
+                self.block(lines.join(". "), "take it from the release archive of etcd, and use --etcdutl");
             }
         }
     }
@@ -454,7 +454,7 @@ impl RestoreChecks {
             return self.block_or_warn(
                 moves_pods,
                 format!("etcd's static pod does not use {}", restore.data.path.display()),
-                format!("To restore that pod, use --data-dir={}", quoted_path(&directory)),
+                format!("to restore that pod, use --data-dir={}", quoted_path(&directory)),
             );
         }
         if !moves_pods && (pods.has_stopped_pods() || restore.stage < RestoreStage::Replaced) {

@@ -109,7 +109,7 @@ impl<'a> RestoreRun<'a> {
         for objection in self.restore.check_repair().await.objections {
             let mut reason = self.restore.describe(&objection);
             if objection.kind == ObjectionKind::QuorumWarning && !self.has_quorum_warning && has_old_data {
-                reason.reason += ". This is new since the plan";
+                reason.reason.push(". This is new since the plan");
                 reason.next = reason.next.then("to restore anyway, run the command again");
             } else if !objection.kind.is_blocking() {
                 continue;
@@ -186,10 +186,6 @@ impl<'a> RestoreRun<'a> {
     }
 }
 
-fn arguments_for(restore: &MemberRestore, name: &str) -> String {
-    restore.command_for(name).trim_start_matches("etcdtop ").to_owned()
-}
-
 fn start_entry(restore: &MemberRestore) -> RestoreEntry {
     let others = restore.members.iter().map(|(name, _)| name).filter(|name| **name != restore.name);
     RestoreEntry::Started(RestoreStart {
@@ -204,9 +200,9 @@ fn start_entry(restore: &MemberRestore) -> RestoreEntry {
                 wal.unwrap_or_default()
             )
         } else {
-            arguments_for(restore, &restore.name)
+            restore.arguments_for(&restore.name)
         },
-        other_members: others.map(|name| (name.clone(), arguments_for(restore, name))).collect(),
+        other_members: others.map(|name| (name.clone(), restore.arguments_for(name))).collect(),
         is_recovery: restore.request.survivor.is_some(),
         cluster_id: Some(restore.cluster_id()),
     })

@@ -9,6 +9,7 @@ use super::check_list::RestoreChecks;
 use super::expected_cluster::ExpectedCluster;
 use super::report::RestoreReport;
 use crate::advice::copy_table::CopyRow;
+use crate::advice::guide::GuideLine;
 use crate::advice::installation::Guide;
 use crate::advice::next_step::NextStep;
 use crate::model::installation::Installation;
@@ -109,7 +110,7 @@ impl GuidedRecovery {
     }
 
     /// Returns the steps for the user. They must not be shown if a check blocks.
-    pub fn guide(&self) -> Vec<String> {
+    pub fn guide(&self) -> Vec<GuideLine> {
         let GuidedRequest { installation, guide, file } = &self.request;
         let started = self.members.iter().filter(|m| !m.name.is_empty()).collect_vec();
         let members = started
@@ -118,14 +119,14 @@ impl GuidedRecovery {
             .join(",");
         let mut lines = Vec::new();
         for line in *guide {
-            if !line.contains("{name}") || started.is_empty() {
-                lines.push(installation.fill(line, &[("file", &file.to_string_lossy())]));
+            if !line.has_placeholder("{name}") || started.is_empty() {
+                lines.push(installation.fill_line(line, &[("file", &file.to_string_lossy())]));
                 continue;
             }
             for m in &started {
                 let urls = m.peer_urls.iter().join(",");
                 let values = [("name", m.name.raw()), ("peer_urls", &urls), ("members", &members)];
-                lines.push(installation.fill(line, &values));
+                lines.push(installation.fill_line(line, &values));
             }
         }
         lines

@@ -58,10 +58,10 @@ impl ManualRecovery {
             ];
         }
         let mut notes = vec!["The repair that loses least:".into()];
-        notes.extend(advise(evidence, &choice).lines(&self.connection));
+        notes.extend(advise(evidence, &choice).rows(&self.connection).iter().map(ToString::to_string));
         for other in alternatives(evidence, &choice) {
             notes.push(format!("Or, {}:", other.condition));
-            notes.extend(other.next.lines(&self.connection));
+            notes.extend(other.next.rows(&self.connection).iter().map(ToString::to_string));
         }
         notes
     }

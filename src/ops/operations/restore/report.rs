@@ -17,7 +17,7 @@ use crate::model::keys::revisions::format_revision;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::units::quantity;
 use crate::model::{ClusterId, ConnectionFlags, Endpoint, Revision};
-use crate::ops::plan::PreflightCheck;
+use crate::ops::plan::{PreflightCheck, serialize_checks};
 use crate::snapshot::Platform;
 
 /// The command for the host of another member, quoted for a shell.
@@ -39,6 +39,7 @@ pub struct RestoreReport {
     pub steps: Vec<&'static str>,
     /// The steps for the user, if etcd runs in a `StatefulSet`.
     pub guide: Vec<String>,
+    #[serde(serialize_with = "serialize_checks")]
     pub checks: Vec<PreflightCheck>,
     pub steps_done: usize,
     /// Empty until the restore is done, like the next fields, because the id of a dry run must not be used.
@@ -94,7 +95,12 @@ impl RestoreReport {
             details: Vec::new(),
             steps: Vec::new(),
             guide: Vec::new(),
-            checks: checks.all.iter().cloned().update(|c| c.line = printable(&c.line).into_owned()).collect(),
+            checks: checks
+                .all
+                .iter()
+                .cloned()
+                .update(|c| c.line = printable(&c.line.to_string()).into_owned().into())
+                .collect(),
             steps_done: 0,
             restore_id: None,
             revision: None,
@@ -109,7 +115,10 @@ impl RestoreReport {
         let id = restore.id.to_string();
         let others = restore.members.iter().map(|(name, _)| name).filter(|name| **name != restore.name);
         self.other_members = others
-            .map(|name| RestoreCommand { member: name.clone(), command: restore.command_for(name) })
+            .map(|name| RestoreCommand {
+                member: name.clone(),
+                command: format!("etcdtop {}", restore.arguments_for(name)),
+            })
             .collect();
         let flags = &connection_after(restore);
         let moves_pods = restore.request.moves_pods;

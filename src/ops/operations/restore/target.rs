@@ -319,21 +319,21 @@ impl MemberRestore {
         flags
     }
 
-    /// The command names all members, so that the other host needs no metadata file.
-    /// It has no `--etcdutl`: on the other host, that path could belong to any user.
-    pub(super) fn command_for(&self, member: &str) -> String {
-        self.command(member, &format!("--restore-id={}", self.id), &self.members)
+    /// The arguments of etcdtop name all members, so that the other host needs no metadata file.
+    /// They have no `--etcdutl`: on the other host, that path could belong to any user.
+    pub(super) fn arguments_for(&self, member: &str) -> String {
+        self.arguments(member, &format!("--restore-id={}", self.id), &self.members)
     }
 
     /// Returns the command for this host and a new cluster without its first member.
     pub(super) fn command_without_first_member(&self) -> String {
         let etcdutl = self.request.etcdutl.as_ref().map(|path| format!("--etcdutl={}", quoted_path(path)));
-        self.command(&self.name, &etcdutl.unwrap_or_default(), &self.members[1..])
+        format!("etcdtop {}", self.arguments(&self.name, &etcdutl.unwrap_or_default(), &self.members[1..]))
     }
 
-    fn command(&self, member: &str, flag: &str, members: &[(String, Vec<String>)]) -> String {
+    fn arguments(&self, member: &str, flag: &str, members: &[(String, Vec<String>)]) -> String {
         let mut words = vec![
-            format!("etcdtop snapshot restore {}", quoted_path(&self.file)),
+            format!("snapshot restore {}", quoted_path(&self.file)),
             format!("--name={}", shell_quoted(member)),
             flag.into(),
             format!("--initial-cluster={}", shell_quoted(&format_members(members))),

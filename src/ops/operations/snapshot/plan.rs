@@ -8,7 +8,7 @@ use super::{TIME_IN_NAME, VerifyLevel};
 use crate::diagnose::MAX_SNAPSHOT_AGE;
 use crate::model::text::shell_quoted;
 use crate::model::units::{age, thousands, time_between};
-use crate::model::{ClusterEvidence, MemberId, MemberView, Role};
+use crate::model::{ClusterEvidence, MemberId, MemberView, Role, sentence};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::Condition::{self, Failed, Met};
@@ -99,7 +99,7 @@ impl<'a> PlanBuilder<'a> {
             None => self.snapshot_source(),
         };
         let source = source.ok_or("no member responds, so no snapshot can be saved")?;
-        self.plan.title = format!("Snapshot of {}", self.input.cluster_name);
+        self.plan.title = sentence!("Snapshot{}", self.of_cluster());
         self.add_consequence(
             "Changes nothing in the cluster. The member reads its whole file once and sends it over the \
              network.",
@@ -109,7 +109,7 @@ impl<'a> PlanBuilder<'a> {
             self.block(source.describe_state(), "choose another member, or none");
             return Ok(());
         }
-        self.pass(format!("{} responds", source.label()));
+        self.pass(sentence!("{} responds", source));
         match source.lag {
             Some(..=MAX_LAG) => self.pass("it has caught up with the leader"),
             Some(lag) => self.warn(format!(
@@ -160,7 +160,7 @@ impl<'a> PlanBuilder<'a> {
         let path = shell_quoted(&file.display().to_string());
         let etcdctl = etcdctl_for_member(&self.input.view, id, &format!("snapshot save {path}"));
         let action = StepAction::Snapshot { member: id, file, numbered: name.is_none(), verify };
-        let title = format!("save a snapshot of {}", source.label());
+        let title = sentence!("save a snapshot of {}", source);
         let step = Step::new(action, title, etcdctl);
         self.plan.steps.push(Step { before: source.db_size(), ..step });
         self.space_check(source, directory);

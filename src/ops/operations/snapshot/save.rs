@@ -277,7 +277,7 @@ fn finalize(
     );
     let note = [vec![note], report.warnings].concat().join("; warning: ");
     Ok(StepStats {
-        note: Some(note),
+        note: Some(note.into()),
         file: Some(file.clone()),
         held: report.held.map(Box::new),
         is_first_snapshot: report.is_first,

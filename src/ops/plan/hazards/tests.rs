@@ -109,10 +109,7 @@ fn cause(hazard: Hazard, view: &mut ClusterEvidence, index: usize) -> &'static s
             }));
             "has lost data"
         }
-        Hazard::ClosedPeerUrl => {
-            view.closed_peer_urls.push(member);
-            "does not listen"
-        }
+        Hazard::ClosedPeerUrl => "does not listen",
         Hazard::Split => {
             view.members[index].separate =
                 Some(SeparateCluster { is_emptied: true, ..SeparateCluster::default() });
@@ -173,7 +170,11 @@ fn check_of(request: &PlanRequest, column: Column, hazard: Hazard, faulty: &[usi
         view.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
     }
     let findings = findings_after(&view, &history, Sources::default());
-    worst_check(&plan(request, &PlanInput { findings, ..PlanInput::new(&view, "prod", "k") }).unwrap(), text)
+    let mut input = PlanInput { findings, ..PlanInput::new(&view, "prod", "k") };
+    if hazard == Hazard::ClosedPeerUrl {
+        input.probes.closed_peer_urls.extend(faulty.iter().map(|index| id(&view, *index)));
+    }
+    worst_check(&plan(request, &input).unwrap(), text)
 }
 
 /// `is_own` says whether the member of the step has the fault. This must not read the table.
@@ -292,16 +293,24 @@ fn addition_at_the_peer_url_of_a_dead_voter_leads_to_its_replacement() {
     let view = crate::testing::with_state(healthy(3), 2, crate::model::MemberState::Refused, "refused");
     let new = NewMember::from_view(&view.members[2]);
     let request = PlanRequest::Member(MemberRequest::Add { new, stays_learner: false });
-    let refusal = plan_for(&request, &view).blocking_checks().next().unwrap().to_owned();
+    let refusal = plan_for(&request, &view).blocking_checks().next().unwrap().to_string();
     assert!(refusal.ends_with("etcdtop member replace m3"), "{refusal}");
 }
 
 #[test]
 fn member_with_an_unknown_lag_is_needed_for_the_quorum() {
     let mut view = healthy(3);
-    view.closed_peer_urls.push(id(&view, 2));
     view.members[1].lag = None;
     view.members[1].status_at = None;
     let (update, _) = request(Column::Update, &view);
-    assert_eq!(worst_check(&plan_for(&update, &view), "does not listen"), Some(CheckResult::Block));
+    let mut input = PlanInput::new(&view, "prod", "k");
+    input.probes.closed_peer_urls.push(id(&view, 2));
+    assert_eq!(worst_check(&plan(&update, &input).unwrap(), "does not listen"), Some(CheckResult::Block));
+}
+
+#[test]
+fn closed_peer_url_needs_no_check_by_the_engine() {
+    for Cell { own, other } in Column::iter().map(|column| Hazard::ClosedPeerUrl.cell(column)) {
+        assert!(own.max(other) < Response::Block);
+    }
 }

@@ -49,11 +49,16 @@ fn each_plan_has_the_words_of_its_kind() {
                 );
             }
             let lines = plan.checks.into_iter().map(|check| check.line);
-            texts.extend(lines.chain(plan.consequences).chain(plan.instructions).map(|line| (kind, line)));
+            texts.extend(lines.chain(plan.consequences).map(|line| (kind, line.to_string())));
+            texts.extend(plan.instructions.iter().map(|line| (kind, line.to_string())));
         }
         let Repairs::Guided { restore } = kind.row().repairs else { continue };
         let installation = view.installation_of(&view.members[2]);
-        texts.extend(restore.iter().map(|line| (kind, installation.fill(line, &[("file", "/last.db")]))));
+        texts.extend(
+            restore
+                .iter()
+                .map(|line| (kind, installation.fill_line(line, &[("file", "/last.db")]).to_string())),
+        );
     }
     assert_fit(texts);
 }
@@ -76,7 +81,10 @@ fn replacement_is_refused_with_the_manual_if_the_kind_has_one() {
                 assert!(plan.consequences[0].contains("has the newest data"), "{kind}: {plan:?}");
                 view.members[2].state = MemberState::Ok;
                 let plan = plan_for(&view, &replace_request(&view.members[2]));
-                assert!(!plan.consequences.concat().contains("has the newest data"), "{kind}: {plan:?}");
+                assert!(
+                    !plan.consequences.iter().any(|line| line.contains("has the newest data")),
+                    "{kind}: {plan:?}"
+                );
             }
             None => assert!(blocked.is_none() && plan.steps.len() == 3, "{kind}: {plan:?}"),
         }

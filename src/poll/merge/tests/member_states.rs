@@ -189,7 +189,7 @@ fn remedy_of_a_tls_error_is_kept_until_the_member_responds() {
     let mut w = TestMembers::typed(&[url]);
     w.report(url, ReportBody::Failed(EtcdError::tls("expired", Some("renew it"))));
     assert_eq!(w.view().members[0].detail, Some("expired: renew it".into()));
-    assert_eq!(w.view().members[0].remedy, Some("renew it".into()));
+    assert_eq!(w.view().members[0].remedy_steps, ["renew it".into()]);
     w.responds(url, status(1, 1));
-    assert_eq!(w.view().members[0].remedy, None);
+    assert_eq!(w.view().members[0].remedy_steps, []);
 }

@@ -254,11 +254,8 @@ fn only_a_fresh_message_confirms_a_hidden_member() {
     let first_scrape = w.1;
     receive(&mut w, [2, 2, 2]);
     for (age, expected) in [(1_000, true), (5_000, false), (-1_000, false)] {
-        let mut view = w.view();
-        crate::poll::confirm_hidden(&mut view, &[], at(first_scrape + age));
-        assert_eq!(
-            (view.of(&view.members[1]).is_confirmed, view.of(&view.members[2]).is_confirmed),
-            (expected, false)
-        );
+        let view = w.view();
+        let confirmed = crate::poll::confirm_hidden(&view, &[], at(first_scrape + age));
+        assert_eq!(confirmed, Vec::from_iter(view.members[1].id.filter(|_| expected)));
     }
 }

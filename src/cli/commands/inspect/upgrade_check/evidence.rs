@@ -92,7 +92,7 @@ async fn read_stores(
     for m in members {
         let label = m.label();
         let lists = match directories {
-            _ if !m.state.is_responding() => Err(m.describe_state()),
+            _ if !m.state.is_responding() => Err(m.describe_state().to_string()),
             Some(directories) => read_lists(reader, m, directories).await.map_err(|e| e.to_string()),
             None => {
                 let size = m.db_size().map_or_else(String::new, |size| format!(" ({size})"));
@@ -154,7 +154,7 @@ async fn read_v2(dialer: &Dialer, m: &MemberView) -> Result<V2Store, String> {
             let store = get_v2_keys(dialer, endpoint).await;
             store.map_err(|e| format!("GET /v2/keys on {}: {}", m.label(), printable(&e.to_string())))
         }
-        _ => Err(m.describe_state()),
+        _ => Err(m.describe_state().to_string()),
     }
 }
 

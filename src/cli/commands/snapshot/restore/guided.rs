@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
 
 use super::steps::{RestoreRunArgs, format_plan, print_report};
+use crate::advice::guide::GuideLine;
 use crate::cli::connect::{access, first_poll_timeout, require_one_cluster};
 use crate::cli::exit::Exit;
 use crate::cli::headless::text::MAX_WIDTH;
@@ -17,7 +18,7 @@ use crate::config::Settings;
 use crate::etcd::ConnectionOptions;
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::{printable, wrap};
-use crate::model::{ClusterEvidence, MemberStatus};
+use crate::model::{ClusterEvidence, MemberStatus, Part};
 use crate::ops::engine::launch::access_mode;
 use crate::ops::operations::restore::{ExpectedCluster, GuidedRecovery, GuidedRequest};
 use crate::ops::plan::CheckResult;
@@ -40,6 +41,7 @@ pub async fn run(settings: &Settings, args: &RestoreRunArgs, request: GuidedRequ
     }
     let guide = recovery.guide();
     let steps = format_guide(&guide);
+    let guide = guide.iter().map(GuideLine::to_string).collect();
     if args.dry_run {
         report.guide = guide;
         return print_report(settings, &report, &(plan + &steps), Exit::Done, None);
@@ -70,9 +72,12 @@ pub async fn run(settings: &Settings, args: &RestoreRunArgs, request: GuidedRequ
     report.cluster_id = Some(status.cluster_id);
     report.revision = Some(status.revision);
     let revision = format_revision(status.revision);
-    report.next = vec!["Finish the remaining steps. Then check all members:".into(), format!("  {diagnose}")];
-    let text =
-        format!("The new cluster has a leader, and revision {revision}.\n{}", format_guide(&report.next));
+    let next = [
+        GuideLine::Text("Finish the remaining steps. Then check all members:".into()),
+        GuideLine::Code(Part::Command(diagnose).into()),
+    ];
+    report.next = next.iter().map(GuideLine::to_string).collect();
+    let text = format!("The new cluster has a leader, and revision {revision}.\n{}", format_guide(&next));
     print_report(settings, &report, &text, Exit::Done, None)
 }
 
@@ -127,11 +132,14 @@ async fn wait(
 }
 
 /// A command stays on one line, so that it can be copied.
-fn format_guide(guide: &[String]) -> String {
+fn format_guide(guide: &[GuideLine]) -> String {
     let mut out = String::new();
     for line in guide {
-        let text = printable(line);
-        out += &if line.starts_with("  ") { text.into_owned() } else { wrap(&text, MAX_WIDTH).join("\n") };
+        let text = printable(&line.to_string()).into_owned();
+        out += &match line {
+            GuideLine::Code(_) => text,
+            GuideLine::Text(_) => wrap(&text, MAX_WIDTH).join("\n"),
+        };
         out.push('\n');
     }
     out

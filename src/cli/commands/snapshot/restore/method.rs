@@ -8,8 +8,7 @@ use super::steps::print_report;
 use crate::advice::copy_table::format_copies;
 use crate::advice::installation::{Guide, Procedure, Repairs};
 use crate::cli::exit::Exit;
-use crate::cli::headless::text::MAX_WIDTH;
-use crate::cli::output::wrap_note;
+use crate::cli::output::prefixed;
 use crate::config::Settings;
 use crate::host::data::restore::resolve;
 use crate::host::{EtcdSetup, HostFiles, stored_setups};
@@ -71,9 +70,9 @@ fn find_installation(
 
 pub async fn refuse(settings: &Settings, recovery: &ManualRecovery) -> Result<Exit> {
     let report = Box::pin(recovery.report()).await;
-    let notes = report.notes.iter().flat_map(|note| wrap_note(&printable(note), Some(MAX_WIDTH)));
-    let text: String =
-        format_copies(&report.copies, true).into_iter().chain(notes).map(|line| line + "\n").collect();
+    // The notes have commands, which must stay whole.
+    let notes = prefixed("", report.notes.iter().map(|note| printable(note)));
+    let text = prefixed("", format_copies(&report.copies, true)) + &notes;
     let reason = report.checks.first().map(PreflightCheck::message);
     print_report(settings, &report, &text, Exit::Refused, reason)
 }

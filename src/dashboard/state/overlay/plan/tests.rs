@@ -7,7 +7,7 @@ use super::*;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::update::tests::{press, state_with};
 use crate::dashboard::state::{Effect, Message, State, update};
-use crate::model::{Alarm, AlarmKind, Bytes, MemberState, Revision};
+use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence, MemberState, Revision};
 use crate::ops::plan::CheckResult;
 use crate::recording::RecordingEntry;
 use crate::snapshot::{DirectoryError, DirectoryListing, DirectorySpace};
@@ -39,9 +39,9 @@ fn has_step(s: &State, kind: StepKind) -> bool {
     dialog(s).plan.steps.iter().any(|step| step.action.kind() == kind)
 }
 
-fn problems(s: &State) -> Vec<&str> {
+fn problems(s: &State) -> Vec<String> {
     let checks = dialog(s).plan.checks.iter().filter(|check| check.result != CheckResult::Pass);
-    checks.map(|check| check.line.as_str()).collect()
+    checks.map(|check| check.line.to_string()).collect()
 }
 
 fn starts(s: &mut State, keys: &str) -> bool {
@@ -343,6 +343,7 @@ fn short_and_full_name_confirm_the_defragmentation_of_the_leader() {
         let effects = press(&mut s, "enter");
         let [Effect::Start(plan, typed)] = &effects[..] else { panic!("{effects:?}") };
         assert_eq!([&plan.confirm_name, typed], [&id, &id]);
-        assert_eq!(plan.full_names[SHORT], FULL);
+        let member = plan.title.members().next().unwrap();
+        assert_eq!([member.label(), member.name.as_str()], [SHORT, FULL]);
     }
 }

@@ -127,7 +127,7 @@ fn each_scenario_step_is_in_the_timeline_once() {
     feed(acted);
     feed(solved_coach_view());
     feed(solved_coach_view());
-    let lines: Vec<_> = s.shown.timeline.iter().map(|e| e.line.as_str()).collect();
+    let lines: Vec<_> = s.shown.timeline.iter().map(|e| e.line.clone()).collect();
     assert_eq!(
         lines,
         [

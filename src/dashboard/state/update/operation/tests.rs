@@ -79,7 +79,7 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
     // At the next start, the journal has no end for this operation.
     let mut s = state_with(healthy(3));
     let step = |i: usize, end| PastStep {
-        title: format!("defragment m{}", i + 1),
+        title: format!("defragment m{}", i + 1).into(),
         action: Some(StepAction::Defragment { member: s.shown.view.members[i].id.unwrap() }),
         is_started: true,
         end,
@@ -108,8 +108,8 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
     // The key opens the remaining steps and names the operation that it resumes.
     press(&mut s, "o");
     let Some(Overlay::Plan(dialog)) = s.overlay.take() else { panic!("no dialog: {:?}", s.toasts.current) };
-    let titles: Vec<_> = dialog.plan.steps.iter().map(|s| s.title.as_str()).collect();
-    assert_eq!((titles, dialog.plan.continues.is_some()), (vec!["defragment m2"], true));
+    let titles: Vec<_> = dialog.plan.steps.iter().map(|s| s.title.to_string()).collect();
+    assert_eq!((titles, dialog.plan.continues.is_some()), (vec!["defragment m2".to_owned()], true));
     assert!(!dialog.plan.checks.iter().any(|c| c.line.contains("started on")));
     // Clusters with the same id share a journal, so another cluster name gives a warning.
     s.shown.operations.history.operations[0].cluster_name = "staging".into();
@@ -220,4 +220,21 @@ fn hash_check_has_a_plan_and_is_refused_in_read_only_mode() {
     s.session.read_only = Some("--read-only".into());
     press(&mut s, "H");
     assert!(s.overlay.is_none() && s.toasts.current.as_ref().is_some_and(|t| t.text.contains("read-only")));
+}
+
+#[test]
+fn operation_from_a_file_is_shown_with_short_names() {
+    use crate::ops::journal::history::PastOperation;
+    use crate::ops::plan::DefragOptions;
+
+    let mut view = healthy(3);
+    view.members[1].name = "cp2.example.com".into();
+    let options = DefragOptions { members: Vec::from_iter(view.members[1].id), ..DefragOptions::default() };
+    let plan = crate::testing::defrag_plan(&view, &PlanRequest::Defragment(options));
+    let past: PastOperation = serde_json::from_value(serde_json::json!(plan)).unwrap();
+    assert_eq!(past.title, "Defragmentation of cp2.example.com");
+    assert_eq!(state_with(view.clone()).shown.plain_text(&past.title), "Defragmentation of cp2");
+    view.members.remove(1);
+    view.members[0].name = "cp1.example.com".into();
+    assert_eq!(state_with(view).shown.plain_text(&past.title), "Defragmentation of cp2");
 }

@@ -4,8 +4,8 @@ use crate::advice::next_step::{Action, NextStep};
 use crate::dashboard::state::State;
 use crate::dashboard::state::update::plan_dialog::resume_obstacle;
 use crate::diagnose::{Finding, RuleId};
-use crate::model::Severity;
 use crate::model::cluster::event::EventKind;
+use crate::model::{Severity, sentence};
 use crate::ops::journal::history::OperationHistory;
 
 const RULE: RuleId = RuleId::Interrupted;
@@ -48,12 +48,12 @@ fn finding(state: &State) -> Option<Finding> {
     if obstacle.is_some() {
         next = "resume it later: its plan cannot start now".into();
     }
-    let stored = format!("{} was interrupted {}", open.title, open.describe_position());
-    let line = state.shown.view.shorten_stored_text(&stored) + &left;
+    let line = sentence!("{} was interrupted {}{}", &open.title, open.describe_position(), left)
+        .with_short_names(&state.shown.view);
     let meaning = "The journal has the start of a step and no end: etcdtop was killed, or the host went \
         down. etcd finishes a call that was sent, and the dashboard shows the current state of the \
         members. Nothing resumes by itself: etcdtop makes a new plan for the remaining steps, and you \
         confirm it.";
     let finding = Finding::new(RULE, None, severity, line, next, meaning).with_subject(open.plan.to_string());
-    Some(Finding { observations: Vec::from_iter(obstacle), ..finding })
+    Some(Finding { observations: Vec::from_iter(obstacle.map(Into::into)), ..finding })
 }

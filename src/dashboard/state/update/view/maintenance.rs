@@ -10,7 +10,9 @@ use crate::diagnose::history::maintenance::CATCH_UP_TIME;
 use crate::model::cluster::defragmentation::DefragmentationState;
 use crate::model::cluster::event::EventKind;
 use crate::model::units::time_between;
-use crate::model::{ClusterEvidence, ClusterView, Event, MemberId, MemberState, MemberView, Role, Severity};
+use crate::model::{
+    ClusterEvidence, ClusterView, Event, MemberId, MemberState, MemberView, Role, Severity, sentence,
+};
 use crate::ops::journal::operation::Operation;
 use crate::ops::plan::StepAction;
 
@@ -82,7 +84,7 @@ pub(super) fn defragmentation_events(shown: &Observation, view: &ClusterView) ->
             severity: if is_done { Severity::Note } else { Severity::Warning },
             kind: EventKind::Member,
             member: Some(known.member),
-            line: format!("{} {}", view.name_of(known.member), known.describe()),
+            line: sentence!("{} {}", view.named(known.member), known.describe()),
         });
     }
     events

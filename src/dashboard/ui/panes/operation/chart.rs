@@ -10,12 +10,13 @@ use crate::dashboard::state::State;
 use crate::dashboard::state::queries::operation_progress::{OperationProgress, StepProgress};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, top, width};
 use crate::dashboard::ui::charts::cluster_charts::{draw_rates, rate_note};
-use crate::dashboard::ui::charts::latency_chart::{self, LatencyKind};
+use crate::dashboard::ui::charts::latency_chart::LatencyKind;
 use crate::dashboard::ui::charts::time_chart::{TimeAxis, newest, peak, peaks};
+use crate::dashboard::ui::widgets::rate::per_second;
 use crate::diagnose::history::series::{average, within};
 use crate::diagnose::history::{Period, WHOLE_CLUSTER};
 use crate::diagnose::signals::names;
-use crate::model::units::time_between;
+use crate::model::units::{latency, time_between};
 use crate::ops::journal::operation::StepState;
 
 /// The heading, the times without response, and two rows of writes.
@@ -99,7 +100,7 @@ fn writes(canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis, start: Tim
     let values = axis.values(WHOLE_CLUSTER, names::WRITES, Duration::ZERO);
     let now = newest(&values);
     draw_rates(canvas, axis.plot(area), &values, peak(&[peak(&values), before]));
-    axis.draw_labels(canvas, area, "writes/s", &[rate_note(now, "now"), rate_note(before, "before")]);
+    axis.draw_labels(canvas, area, "writes/s", (now.map(per_second), "now"), &rate_note(before, "before"));
 }
 
 /// Draws the slowest response of the members that were not being defragmented.
@@ -122,9 +123,10 @@ fn others(
     }));
     let now = newest(&values).map(Duration::from_secs_f64);
     let highest = peak(&values).map(Duration::from_secs_f64);
-    let notes = [latency_chart::note(now, "now"), latency_chart::note(highest, "highest")];
+    let note = highest.map_or_else(String::new, |highest| format!("{} highest", latency(highest)));
+    let name = if area.width < 100 { "others" } else { "ping of others" };
     LatencyKind::Ping.draw(canvas, axis.plot(area), &values);
-    axis.draw_labels(canvas, area, if area.width < 100 { "others" } else { "ping of others" }, &notes);
+    axis.draw_labels(canvas, area, name, (now.map(latency), "now"), &note);
 }
 
 fn is_in_silence(silence: Option<[Timestamp; 2]>, period: &Period) -> bool {

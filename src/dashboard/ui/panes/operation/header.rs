@@ -10,9 +10,10 @@ use crate::dashboard::state::observation::snapshot_directory::name_of;
 use crate::dashboard::state::queries::operation_progress::{OperationProgress, StepProgress};
 use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width, wrap, wrap_to};
+use crate::dashboard::ui::canvas::{ThemedBuffer, join_fitting, row, to_u16, width, wrap, wrap_to};
 use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::bar;
+use crate::model::Sentence;
 use crate::model::cluster::defragmentation::Defragmentation;
 use crate::model::text::printable;
 use crate::model::units::{age, latency, short_duration};
@@ -49,13 +50,13 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
 /// Returns the number of used rows.
 pub fn draw_summary(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation: &Operation) -> u16 {
     let theme = canvas.theme;
-    let name = short_title(operation);
+    let name = short_title(state, operation);
     let style = match &operation.end {
         None => {
             let progress = OperationProgress::new(&state.shown, operation);
             draw_position(canvas, area, &name, &progress);
             let (text, style) = if operation.is_stopping {
-                (format!("stops {}", stop_point(operation)), theme.warning)
+                (format!("stops {}", state.shown.plain_text(stop_point(operation))), theme.warning)
             } else {
                 (detail(state, operation, &progress), theme.text)
             };
@@ -114,9 +115,8 @@ fn result_style(theme: &Theme, end: &OperationOutcome, operation: &Operation) ->
 /// Draws the start of a result in one row, below the critical finding that has replaced it.
 pub fn draw_result_line(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, operation: &Operation) {
     let Some((end, _)) = &operation.end else { return };
-    let x = canvas.text(line, 1, &short_title(operation), canvas.theme.strong) + 2;
-    let text =
-        canvas.glyphs.fit_clauses(&result(state, end, operation).join(", "), line.width.saturating_sub(x));
+    let x = canvas.text(line, 1, &short_title(state, operation), canvas.theme.strong) + 2;
+    let text = join_fitting(&result(state, end, operation), line.width.saturating_sub(x));
     canvas.text(line, x, &text, result_style(canvas.theme, end, operation));
 }
 
@@ -130,7 +130,7 @@ pub fn draw_position(canvas: &mut ThemedBuffer<'_>, line: Rect, name: &str, prog
     let filled = glyphs.block.repeat(done.into());
     let rest = glyphs.shades[0].repeat((length - done).into());
     let x = canvas.spans(line, x, &[(&filled, theme.accent), (&rest, theme.muted), ("  ", theme.text)]);
-    canvas.text(line, x, &glyphs.fit_clauses(&position(progress), line.width.saturating_sub(x)), theme.text);
+    canvas.text(line, x, &join_fitting(&position(progress), line.width.saturating_sub(x)), theme.text);
 }
 
 fn close_key(state: &State) -> String {
@@ -144,8 +144,8 @@ fn end_time(state: &State, operation: &Operation) -> String {
 /// Returns the result of an operation that has ended. The first row stands beside its name.
 fn result_lines(state: &State, operation: &Operation, columns: u16) -> Vec<String> {
     let Some((end, _)) = &operation.end else { return Vec::new() };
-    let first =
-        columns.saturating_sub(width(&short_title(operation)) + width(&end_time(state, operation)) + 6);
+    let first = columns
+        .saturating_sub(width(&short_title(state, operation)) + width(&end_time(state, operation)) + 6);
     let below = columns.saturating_sub(width(&close_key(state)) + 4);
     wrap_result(&result(state, end, operation), first, below)
 }
@@ -177,26 +177,19 @@ fn wrap_result(parts: &[String], first: u16, room: u16) -> Vec<String> {
 }
 
 /// Returns the title without the cluster, which row 1 shows.
-fn short_title(operation: &Operation) -> String {
+fn short_title(state: &State, operation: &Operation) -> String {
     let plan = &operation.plan;
-    without_cluster(&plan.title, &plan.cluster_name)
-}
-
-pub fn without_cluster(title: &str, cluster: &str) -> String {
-    // The name can also be the start of another word.
-    match title.rsplit_once(&format!(" of {cluster}")) {
-        Some((start, end)) if end.is_empty() || end.starts_with(' ') => format!("{start}{end}"),
-        _ => title.to_owned(),
-    }
+    state.shown.plain_text(plan.title.clone().without_cluster(&plan.cluster_name))
 }
 
 /// Returns a text such as `after m2`. A defragmentation is named by its member alone.
-pub fn stop_point(operation: &Operation) -> String {
-    operation.safe_point_with(|step| step.member_name.as_deref().unwrap_or(&step.title))
+pub fn stop_point(operation: &Operation) -> Sentence {
+    operation
+        .safe_point_with(|step| step.defragmented_name().map_or_else(|| step.title.clone(), Sentence::from))
 }
 
 /// A rolling defragmentation counts its members, and any other operation its steps.
-fn position(progress: &OperationProgress) -> String {
+fn position(progress: &OperationProgress) -> Vec<String> {
     let is_rolling = progress.defragmentations().next().is_some()
         && progress.steps.iter().all(|s| s.action.is_rolling() || s.action.kind() == StepKind::Snapshot);
     let counted = progress.steps.iter().filter(|s| !is_rolling || s.action.defragmented_member().is_some());
@@ -209,7 +202,7 @@ fn position(progress: &OperationProgress) -> String {
         (all > 1).then(|| format!("{} of {all}", (ended + 1).min(all)))
     };
     let left = progress.left().map(|left| format!("about {} left", age(round_up(left))));
-    itertools::join(number.into_iter().chain(left), ", ")
+    number.into_iter().chain(left).collect()
 }
 
 fn round_up(left: Duration) -> Duration {
@@ -231,12 +224,12 @@ fn detail(state: &State, operation: &Operation, progress: &OperationProgress) ->
             } else {
                 operation.progress.to_string()
             };
-            return format!("{}: {known}", step.title);
+            return format!("{}: {known}", state.shown.plain_text(&step.title));
         }
         _ if !instructions::pending(state).is_empty() => {
             return format!("start the new member now: {} shows how", state.keymap.first(ActionId::Explain));
         }
-        (_, Some(reason)) => return format!("waiting: {reason}"),
+        (_, Some(reason)) => return format!("waiting: {}", state.shown.plain_text(reason)),
         _ => {}
     }
     reclaimed(progress)
@@ -257,7 +250,7 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
     let progress = OperationProgress::new(&state.shown, operation);
     let mut parts = vec![match end {
         OperationOutcome::Done => format!("done in {}", short_duration(progress.elapsed)),
-        other => other.to_string(),
+        other => state.shown.plain_text(other.describe()),
     }];
     if let Some(held) = operation.held_snapshot() {
         parts.push(format!("but {}", held.drop));
@@ -289,7 +282,7 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
         parts.push(format!("{}{}", if has_written { "writes work; " } else { "" }, printable(cause)));
         return parts;
     }
-    parts.extend(operation.result_notes().map(|note| printable(note).into_owned()));
+    parts.extend(operation.result_notes().map(|note| printable(&state.shown.plain_text(note)).into_owned()));
     // Other plans need the rows, and have the file in their log.
     if matches!(operation.plan.request, PlanRequest::Snapshot { .. } | PlanRequest::Compact(_))
         && let Some((_, StepState::Ended(_, stats))) = operation.steps.first()
@@ -309,22 +302,4 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
 fn longest_silence(state: &State, progress: &OperationProgress) -> Option<String> {
     let (silence, member) = progress.longest_silence()?;
     Some(format!("longest time without response {} ({})", latency(silence), state.shown.view.name_of(member)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn title_loses_only_the_whole_name_of_the_cluster() {
-        for (title, cluster, expected) in [
-            ("Deletion of keys of k", "k", "Deletion of keys"),
-            ("Deletion of keys of keys", "keys", "Deletion of keys"),
-            ("Recovery of a from NOSPACE", "a", "Recovery from NOSPACE"),
-            ("Defragmentation of etcd-1", "etcd", "Defragmentation of etcd-1"),
-            ("Snapshot of a", "", "Snapshot of a"),
-        ] {
-            assert_eq!(without_cluster(title, cluster), expected);
-        }
-    }
 }

@@ -2,6 +2,7 @@
 
 use ratatui::layout::Rect;
 
+use crate::advice::guide::GuideLine;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16, width};
 use crate::dashboard::ui::widgets::fields::wrap_all;
@@ -10,7 +11,7 @@ use crate::ops::operations::member::checks::has_started;
 pub const HEADING: &str = "START THE NEW MEMBER";
 
 /// Returns nothing once the learner has started, because it must keep its data then.
-pub(super) fn pending(state: &State) -> &[String] {
+pub(super) fn pending(state: &State) -> &[GuideLine] {
     let is_started = state.shown.view.members.iter().any(|m| m.listed && m.learner && has_started(m));
     let waiting =
         state.shown.operations.running().filter(|operation| operation.has_new_learner() && !is_started);
@@ -19,8 +20,8 @@ pub(super) fn pending(state: &State) -> &[String] {
 
 /// Returns the rows of each instruction, with the flags or variables below it.
 pub fn paragraphs(state: &State, columns: u16) -> Vec<Vec<String>> {
-    let groups = pending(state).chunk_by(|_, next| next.starts_with(' '));
-    groups.map(|group| group.iter().flat_map(|text| wrap_instruction(text, columns)).collect()).collect()
+    let groups = pending(state).chunk_by(|_, next| matches!(next, GuideLine::Code(_)));
+    groups.map(|group| group.iter().flat_map(|line| wrap_instruction(line, columns)).collect()).collect()
 }
 
 /// Returns the rows of the heading, the first instruction and the key that shows the others.
@@ -30,8 +31,11 @@ pub fn min_height(state: &State, columns: u16) -> u16 {
 }
 
 /// A flag or a variable is indented, and breaks between its URLs.
-pub fn wrap_instruction(text: &str, columns: u16) -> Vec<String> {
-    let Some(setting) = text.strip_prefix("  ") else { return wrap_all(text, columns) };
+pub fn wrap_instruction(line: &GuideLine, columns: u16) -> Vec<String> {
+    let setting = match line {
+        GuideLine::Code(code) => code.to_string(),
+        GuideLine::Text(text) => return wrap_all(&text.to_string(), columns),
+    };
     let start = setting.split_inclusive(',').next().unwrap_or_default();
     // The name gets a row of its own if that keeps the first URL whole.
     let name_end = if width(start) + 2 > columns { start.find('=').map_or(0, |at| at + 1) } else { 0 };

@@ -5,7 +5,7 @@ use ratatui::style::Style;
 
 use crate::dashboard::state::State;
 use crate::dashboard::state::queries::operation_progress::{OperationProgress, StepProgress};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, to_u16, width, wrap_to};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, join_fitting, to_u16, width, wrap_to};
 use crate::dashboard::ui::panes::members;
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::labels;
@@ -157,7 +157,7 @@ pub fn draw_condition(
         return 0;
     }
     if let Some(reason) = &operation.waiting {
-        let text = format!("waiting: {reason}");
+        let text = format!("waiting: {}", state.shown.plain_text(reason));
         let lines = wrap_to(&text, area.width.saturating_sub(2), area.height.max(1).into());
         canvas.lines(area, 1, &lines, canvas.theme.warning);
         return to_u16(lines.len());
@@ -171,11 +171,12 @@ pub fn draw_condition(
         Some((next, _)) if next.action.defragmented_member().is_some() => {
             format!("before {}", member_name(state, &next.action).unwrap_or_default())
         }
-        Some((next, _)) => format!("before \"{}\"", next.title),
+        Some((next, _)) => format!("before \"{}\"", state.shown.plain_text(&next.title)),
         None => "at the end".into(),
     };
-    let text = format!("{before}: wait until {now} responds, one leader, lag below {}", thousands(MAX_LAG));
-    let x = canvas.text(area, 1, &canvas.glyphs.fit_clauses(&text, area.width - 1), canvas.theme.muted);
+    let lag = format!("lag below {}", thousands(MAX_LAG));
+    let conditions = [format!("{before}: wait until {now} responds"), "one leader".into(), lag];
+    let x = canvas.text(area, 1, &join_fitting(&conditions, area.width - 1), canvas.theme.muted);
     let limit = format!("stops after {} without progress", age(EngineTimeouts::default().condition_timeout));
     if x + width(&limit) + 3 < area.width {
         canvas.right(Rect { width: area.width - 1, ..area }, &limit, canvas.theme.muted);

@@ -12,7 +12,7 @@ use crate::dashboard::ui::widgets::bar::{self, DbSizeBar};
 use crate::dashboard::ui::widgets::labels;
 use crate::dashboard::ui::widgets::rate::{entry_rate, per_second};
 use crate::diagnose::history::pages::{self, PageChange, PageEvent};
-use crate::model::units::thousands;
+use crate::model::units::{round_bytes, thousands};
 use crate::model::{MemberStatus, MemberView, RaftIndex, Role};
 
 /// The most important column comes first. Columns without space are left out.
@@ -211,8 +211,11 @@ pub fn draw_pages(
     let is_tall = rows_each > 1;
     let inner = canvas.section(area, "PAGES");
     let lead = label_width(state);
-    let legend =
-        format!("{}   a whole bar is {}", bar::legend(canvas.glyphs), bar::round_size(bar::scale(state)));
+    let legend = format!(
+        "{}   a whole bar is {}",
+        bar::legend(canvas.glyphs).join("  "),
+        round_bytes(bar::scale(state).0)
+    );
     // With more members, the end of the heading counts them.
     let x = if part.len() < state.members().rows.len() { lead.min(10) } else { lead };
     canvas.text(row(area, 0), x, &legend, canvas.theme.muted);

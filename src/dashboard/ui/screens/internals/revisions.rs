@@ -22,8 +22,10 @@ pub fn preferred_height(state: &State, columns: u16) -> u16 {
     // The height depends on the words only.
     let theme = Theme::new(state.display.style);
     let glyphs = Glyphs::new(state.display.style.symbols);
-    let lines =
-        state.shown.revisions().map_or(1, |line| sentences(state, line, columns, &theme, &glyphs).len());
+    let lines = state
+        .shown
+        .revisions()
+        .map_or(1, |line| sentences(state, line, columns, &theme, &glyphs).concat().len());
     GRAPHIC + to_u16(lines)
 }
 
@@ -41,11 +43,10 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     zones(canvas, row(track, 1), line);
     marks(state, canvas, row(track, 2), line);
     let mut sentences = sentences(state, line, area.width, canvas.theme, canvas.glyphs);
-    let mut fitting = sentences.iter().take(area.height.saturating_sub(GRAPHIC).into());
-    if let Some(last) = fitting.rposition(|(text, _)| text.ends_with('.')) {
-        sentences.truncate(last + 1);
+    while sentences.len() > 1 && sentences.concat().len() > area.height.saturating_sub(GRAPHIC).into() {
+        sentences.pop();
     }
-    canvas.styled_lines(below(inner, GRAPHIC - 1), 1, &sentences);
+    canvas.styled_lines(below(inner, GRAPHIC - 1), 1, &sentences.concat());
 }
 
 /// Draws 1, the compact revision and the current revision above the line. Numbers without space are left out.
@@ -119,7 +120,7 @@ fn sentences(
     columns: u16,
     theme: &Theme,
     glyphs: &Glyphs,
-) -> Vec<StyledText> {
+) -> Vec<Vec<StyledText>> {
     let mark = glyphs.points_up;
     let mut texts = Vec::new();
     if state.shown.view.outage() == Some(Outage::Unreachable) {
@@ -145,7 +146,7 @@ fn sentences(
     texts.push((format!("{mark} A watch from {} {watcher}{unless}.", format_revision(r)), style));
     texts.push((format!("{mark} A read at {} {read}{unless}.", format_revision(r)), style));
     texts.push((zones_in_words(state, line), theme.muted));
-    texts.iter().flat_map(|(text, style)| wrap_styled(text, columns.saturating_sub(3), *style)).collect()
+    texts.iter().map(|(text, style)| wrap_styled(text, columns.saturating_sub(3), *style)).collect()
 }
 
 /// Returns what the watcher of the lab does.

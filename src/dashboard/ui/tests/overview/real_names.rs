@@ -4,8 +4,9 @@ use itertools::{Itertools, iproduct};
 
 use super::super::{no_space, press, state, text};
 use crate::dashboard::state::State;
-use crate::diagnose::{Finding, Part, RuleId, Statement};
+use crate::diagnose::{Finding, RuleId};
 use crate::model::{ClusterEvidence, Severity, Verdict, VerdictKind};
+use crate::model::{Part, Sentence};
 use crate::testing::{AWS_NAMES, cluster_without_findings, with_names};
 
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 50)];
@@ -56,7 +57,7 @@ fn with_findings(view: &ClusterEvidence, count: usize, severity: Severity) -> St
     let mut s = state(&[view.clone(), view.clone()]);
     for number in 0..count {
         let place = Part::place(&s.shown.view, &s.shown.view.members[..=number % 3]);
-        let line = Statement::from(format!("problem {number:02} lasts")).with(place);
+        let line = Sentence::from(format!("problem {number:02} lasts")).with(place);
         let finding = Finding::new(RuleId::UnusualSignal, None, severity, line, "repair it", "");
         s.shown.findings.push(finding.with_subject(number.to_string()));
     }

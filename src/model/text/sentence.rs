@@ -1,0 +1,478 @@
+//! Text with parts: words, members, values, keys and commands. It becomes a string only when it is shown.
+
+use std::cell::RefCell;
+use std::fmt;
+
+use itertools::Itertools;
+use serde::{Deserialize, Serialize};
+use unicode_width::UnicodeWidthStr;
+
+use super::named_member::{MemberGroup, NamedMember};
+use super::printable;
+use crate::model::{ClusterView, MemberView, UntrustedText};
+
+/// Builds a [`Sentence`] as `format!` builds a string: `sentence!("{} has {free} free", m)`.
+///
+/// Each `{}` takes a member, a [`Part`] or another sentence, and keeps its parts. Each `{name}` becomes words.
+macro_rules! sentence {
+    ($format:literal $(, $part:expr)* $(,)?) => {{
+        let writer = $crate::model::text::sentence::SentenceWriter::default();
+        writer.write(format_args!($format $(, writer.argument($part))*));
+        writer.finish()
+    }};
+}
+pub(crate) use sentence;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Part {
+    Member(NamedMember),
+    Members(MemberGroup),
+    /// Where a problem is. Shown as ` on m1, m2`, or in a column of its own.
+    Place(MemberGroup),
+    /// The place of a problem whose sentence has one member as its example. Shown as `; this affects m1, m2`.
+    Affected(MemberGroup),
+    /// The cluster in the title of an operation. Shown as ` of prod`.
+    Cluster(String),
+    /// A measurement with its unit.
+    Value(String),
+    /// A flag of etcd, without its dashes. A host can have the same setting in another spelling.
+    Flag(String),
+    /// A key of the dashboard.
+    Key(String),
+    /// A command line, quoted for a shell. The user copies it, so it must stay whole.
+    Command(String),
+    /// The punctuation before a detail. A narrow place can end the sentence before it.
+    Detail(String),
+    #[serde(untagged)]
+    Words(String),
+}
+
+impl Part {
+    /// The place of a value that [`Sentence::with_value`] sets later.
+    pub const VALUE: Self = Self::Value(String::new());
+
+    /// Names each member.
+    pub fn members<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> Self {
+        Self::Members(members.into_iter().map(NamedMember::of).collect_vec().into())
+    }
+
+    pub fn place<'a>(view: &ClusterView, members: impl IntoIterator<Item = &'a MemberView>) -> Self {
+        Self::Place(MemberGroup::new(view, members.into_iter().map(NamedMember::of)))
+    }
+
+    fn named_members(&self) -> &[NamedMember] {
+        match self {
+            Self::Member(member) => std::slice::from_ref(member),
+            Self::Members(group) | Self::Place(group) | Self::Affected(group) => &group.members,
+            _ => &[],
+        }
+    }
+
+    fn named_members_mut(&mut self) -> &mut [NamedMember] {
+        match self {
+            Self::Member(member) => std::slice::from_mut(member),
+            Self::Members(group) | Self::Place(group) | Self::Affected(group) => &mut group.members,
+            _ => &mut [],
+        }
+    }
+
+    fn escape(&mut self) {
+        if let Self::Words(text)
+        | Self::Cluster(text)
+        | Self::Value(text)
+        | Self::Flag(text)
+        | Self::Detail(text)
+        | Self::Key(text)
+        | Self::Command(text) = self
+        {
+            *text = printable(text).into_owned();
+        }
+        for member in self.named_members_mut() {
+            member.name = printable(&member.name).into_owned();
+        }
+    }
+
+    const fn as_place(&self) -> Option<&MemberGroup> {
+        if let Self::Place(group) | Self::Affected(group) = self { Some(group) } else { None }
+    }
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Words(text)
+            | Self::Value(text)
+            | Self::Key(text)
+            | Self::Command(text)
+            | Self::Detail(text) => f.write_str(text),
+            Self::Flag(name) => write!(f, "--{name}"),
+            Self::Member(member) => member.fmt(f),
+            Self::Members(group) => group.fmt(f),
+            Self::Cluster(name) => write!(f, " of {name}"),
+            Self::Place(group) => write!(f, " on {group}"),
+            Self::Affected(group) => write!(f, "; this affects {group}"),
+        }
+    }
+}
+
+/// One line of text with parts. All parts are safe to print.
+///
+/// [`Display`](fmt::Display) makes plain text. `Serialize` writes the parts, for journals and recordings.
+/// `Deserialize` escapes them, because a file or a key of etcd is untrusted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(from = "StoredSentence", into = "StoredSentence")]
+pub struct Sentence {
+    parts: Vec<Part>,
+}
+
+/// A sentence that has only words is stored as a string.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum StoredSentence {
+    Words(String),
+    Parts(Vec<Part>),
+}
+
+impl From<Sentence> for StoredSentence {
+    fn from(sentence: Sentence) -> Self {
+        match sentence.parts() {
+            [] | [Part::Words(_)] => Self::Words(sentence.to_string()),
+            _ => Self::Parts(sentence.parts),
+        }
+    }
+}
+
+impl From<StoredSentence> for Sentence {
+    fn from(stored: StoredSentence) -> Self {
+        let mut sentence = match stored {
+            StoredSentence::Words(words) => words.into(),
+            StoredSentence::Parts(parts) => Self { parts },
+        };
+        sentence.parts.iter_mut().for_each(Part::escape);
+        sentence
+    }
+}
+
+impl Sentence {
+    /// Returns the items with `separator` between them.
+    pub fn join(items: impl IntoIterator<Item: Into<Self>>, separator: &str) -> Self {
+        let items = Itertools::intersperse(items.into_iter().map(Into::into), separator.into());
+        items.fold(Self::default(), Self::with::<Self>)
+    }
+
+    /// Returns [`Part::members`] as a sentence. It is empty without members.
+    pub fn from_members<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> Self {
+        Part::members(members).into()
+    }
+
+    /// Like [`Self::from_members`], for members that have no row, such as those in the files of etcd.
+    pub fn from_names<'a>(names: impl IntoIterator<Item = &'a UntrustedText>) -> Self {
+        Part::Members(names.into_iter().map(NamedMember::from_name).collect_vec().into()).into()
+    }
+
+    pub fn parts(&self) -> &[Part] {
+        &self.parts
+    }
+
+    pub const fn is_empty(&self) -> bool {
+        self.parts.is_empty()
+    }
+
+    /// Adds parts at the end.
+    pub fn push(&mut self, end: impl Into<Self>) {
+        for part in end.into().parts {
+            // Two sentences with the same words must be equal, however they were built.
+            match (self.parts.last_mut(), part) {
+                (Some(Part::Words(words)), Part::Words(more)) => words.push_str(&more),
+                (_, part) => self.parts.push(part),
+            }
+        }
+    }
+
+    /// See [`Self::push`].
+    #[must_use]
+    pub fn with<T: Into<Self>>(mut self, end: T) -> Self {
+        self.push(end);
+        self
+    }
+
+    /// Adds an end that a narrow place can leave out. `separator` is a text such as `: `.
+    #[must_use]
+    pub fn with_detail(self, separator: &str, detail: impl Into<Self>) -> Self {
+        self.with(Part::Detail(separator.into())).with(detail)
+    }
+
+    /// Returns the clauses with `; ` between them. All but the first are details.
+    pub fn from_clauses(clauses: impl IntoIterator<Item = Self>) -> Self {
+        clauses.into_iter().reduce(|all, next| all.with_detail("; ", next)).unwrap_or_default()
+    }
+
+    /// Returns the text with as many details as fit into `columns`. The headline alone can be wider.
+    pub fn shorten(&self, columns: usize) -> String {
+        let ends = self.parts.iter().positions(|part| matches!(part, Part::Detail(_)));
+        let mut text = self.to_string();
+        for end in ends.rev() {
+            if text.width() > columns {
+                text = self.parts[..end].iter().join("");
+            }
+        }
+        text
+    }
+
+    /// Returns each member once, in the order of the sentence.
+    pub fn members(&self) -> impl Iterator<Item = &NamedMember> {
+        self.parts.iter().flat_map(Part::named_members).unique_by(|&m| &m.key)
+    }
+
+    /// Returns the members of [`Part::Place`] or [`Part::Affected`].
+    pub fn place(&self) -> Option<&MemberGroup> {
+        self.parts.iter().find_map(Part::as_place)
+    }
+
+    /// Says that all members of `group` have the problem of this sentence.
+    pub(crate) fn extend_to(&mut self, group: MemberGroup) {
+        match self.parts.iter_mut().find(|part| matches!(part, Part::Place(_))) {
+            Some(place) => *place = Part::Place(group),
+            None if group.members.len() > 1 => self.parts.push(Part::Affected(group)),
+            None => {}
+        }
+    }
+
+    #[must_use]
+    pub(crate) fn without_place(mut self) -> Self {
+        self.parts.retain(|part| part.as_place().is_none());
+        self
+    }
+
+    /// Replaces each part by the result of `change`.
+    #[must_use]
+    pub(crate) fn map_parts(self, change: impl FnMut(Part) -> Part) -> Self {
+        Self::join(self.parts.into_iter().map(change), "")
+    }
+
+    /// Removes the [`Part::Cluster`] with this name, for a screen that shows the name already.
+    #[must_use]
+    pub(crate) fn without_cluster(mut self, name: &str) -> Self {
+        self.parts.retain(|part| !matches!(part, Part::Cluster(own) if own == name));
+        self
+    }
+
+    /// Returns whether the sentences differ at most in their values.
+    pub(crate) fn is_same_statement(&self, other: &Self) -> bool {
+        let [own, other] =
+            [self, other].map(|s| s.parts.iter().filter(|part| !matches!(part, Part::Value(_))));
+        own.eq(other)
+    }
+
+    /// Sets each [`Part::VALUE`].
+    #[must_use]
+    pub(crate) fn with_value(self, value: &str) -> Self {
+        self.map_parts(|part| if part == Part::VALUE { Part::Value(value.into()) } else { part })
+    }
+
+    /// Gives the members the short names of `view`, for a sentence from a file or from another process.
+    #[must_use]
+    pub(crate) fn with_short_names(mut self, view: &ClusterView) -> Self {
+        for member in self.parts.iter_mut().flat_map(Part::named_members_mut) {
+            if let Some(m) = member.key.find(view).filter(|m| m.full_label() == member.name) {
+                member.short_name.clone_from(&m.short_name);
+            } else if member.short_name.is_none() {
+                member.short_name = view.named_as(&member.name).short_name;
+            }
+        }
+        self
+    }
+}
+
+impl fmt::Display for Sentence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.parts.iter().join(""))
+    }
+}
+
+impl From<Part> for Sentence {
+    fn from(part: Part) -> Self {
+        let is_empty = match &part {
+            Part::Words(words) => words.is_empty(),
+            Part::Members(group) => group.members.is_empty(),
+            _ => false,
+        };
+        Self { parts: if is_empty { Vec::new() } else { vec![part] } }
+    }
+}
+
+impl From<String> for Sentence {
+    fn from(words: String) -> Self {
+        Part::Words(words).into()
+    }
+}
+
+impl From<&str> for Sentence {
+    fn from(words: &str) -> Self {
+        words.to_owned().into()
+    }
+}
+
+impl From<UntrustedText> for Sentence {
+    fn from(text: UntrustedText) -> Self {
+        text.to_string().into()
+    }
+}
+
+impl From<NamedMember> for Sentence {
+    fn from(member: NamedMember) -> Self {
+        Part::Member(member).into()
+    }
+}
+
+impl From<&MemberView> for Sentence {
+    fn from(m: &MemberView) -> Self {
+        NamedMember::of(m).into()
+    }
+}
+
+impl<T: Clone + Into<Self>> From<&T> for Sentence {
+    fn from(value: &T) -> Self {
+        value.clone().into()
+    }
+}
+
+/// Collects the output of `format_args!` for [`sentence!`]. An argument adds its parts when its turn comes.
+#[derive(Debug, Default)]
+pub(crate) struct SentenceWriter(RefCell<Sentence>);
+
+impl SentenceWriter {
+    pub fn argument(&self, parts: impl Into<Sentence>) -> impl fmt::Display {
+        Argument { writer: self, parts: parts.into() }
+    }
+
+    pub fn write(mut self: &Self, arguments: fmt::Arguments<'_>) {
+        // Only a broken `Display` can fail.
+        let _ = fmt::write(&mut self, arguments);
+    }
+
+    pub fn finish(self) -> Sentence {
+        self.0.into_inner()
+    }
+}
+
+impl fmt::Write for &SentenceWriter {
+    fn write_str(&mut self, words: &str) -> fmt::Result {
+        self.0.borrow_mut().push(words);
+        Ok(())
+    }
+}
+
+struct Argument<'a> {
+    writer: &'a SentenceWriter,
+    parts: Sentence,
+}
+
+impl fmt::Display for Argument<'_> {
+    fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.writer.0.borrow_mut().push(&self.parts);
+        Ok(())
+    }
+}
+
+/// Only a test can search a sentence.
+#[cfg(test)]
+impl Sentence {
+    pub fn contains(&self, text: &str) -> bool {
+        self.to_string().contains(text)
+    }
+
+    pub fn starts_with(&self, text: &str) -> bool {
+        self.to_string().starts_with(text)
+    }
+
+    pub fn ends_with(&self, text: &str) -> bool {
+        self.to_string().ends_with(text)
+    }
+}
+
+#[cfg(test)]
+impl PartialEq<&str> for Sentence {
+    fn eq(&self, text: &&str) -> bool {
+        self.to_string().as_str() == *text
+    }
+}
+
+#[cfg(test)]
+impl PartialEq<String> for Sentence {
+    fn eq(&self, text: &String) -> bool {
+        *self == text.as_str()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::healthy;
+
+    #[test]
+    fn arguments_stay_parts_and_names_become_words() {
+        let (view, count) = (healthy(1), 2);
+        let inner = sentence!("run {}", Part::Command("ls".into()));
+        let expected = [
+            Part::Member(NamedMember::of(&view.members[0])),
+            Part::Words(" has 2: run ".into()),
+            Part::Command("ls".into()),
+        ];
+        assert_eq!(sentence!("{} has {count}: {}", &view.members[0], inner).parts(), expected);
+    }
+
+    #[test]
+    fn narrow_place_loses_whole_details_from_the_end() {
+        let line = sentence!("a: b").with_detail("; ", "c").with_detail(", ", "d");
+        assert_eq!(
+            [10, 9, 6, 1].map(|columns| line.shorten(columns)),
+            ["a: b; c, d", "a: b; c", "a: b", "a: b"]
+        );
+    }
+
+    #[test]
+    fn place_names_some_members_in_a_fixed_order_and_has_one_word_for_all() {
+        for (size, count, place) in [(3, 1, "m1"), (3, 2, "m1, m2"), (3, 3, "all members"), (1, 1, "m1")] {
+            let view = healthy(size);
+            let members = Part::place(&view, view.members[..count].iter().rev());
+            let line = sentence!("lag is {}{}", Part::VALUE, members).with_value("7");
+            assert_eq!(line, format!("lag is 7 on {place}"));
+            assert_eq!(line.members().count(), count);
+            assert_eq!(line.without_place(), "lag is 7");
+        }
+    }
+
+    #[test]
+    fn each_text_from_a_file_is_escaped() {
+        let member = r#"{"key":{"label":"a"},"name":"TEXT"}"#;
+        let group = format!(r#"{{"members":[{member}],"is_whole_cluster":false}}"#);
+        let mut files =
+            vec![r#""TEXT""#.to_owned(), r#"["TEXT"]"#.into(), format!(r#"[{{"member":{member}}}]"#)];
+        files.extend(["members", "place", "affected"].map(|part| format!(r#"[{{"{part}":{group}}}]"#)));
+        files.extend(["cluster", "value", "key", "command"].map(|part| format!(r#"[{{"{part}":"TEXT"}}]"#)));
+        for file in files {
+            let read: Sentence = serde_json::from_str(&file.replace("TEXT", r"\u001b[2J")).unwrap();
+            assert!(read.ends_with(r"\x1b[2J"), "{file}");
+        }
+    }
+
+    #[test]
+    fn title_loses_only_the_cluster_with_the_given_name() {
+        let title = sentence!("Deletion of keys{}", Part::Cluster("keys".into()));
+        assert_eq!(title.clone().without_cluster("keys"), "Deletion of keys");
+        assert_eq!(title.without_cluster("prod"), "Deletion of keys of keys");
+    }
+
+    #[test]
+    fn file_has_full_names_and_only_members_are_shortened_again() {
+        let mut view = healthy(2).view;
+        view.members[0].name = "cp1.lan".into();
+        view.shorten_names();
+        let stored = serde_json::to_string(&sentence!("save {} as cp1.lan", &view.members[0])).unwrap();
+        let read: Sentence = serde_json::from_str(&stored).unwrap();
+        assert_eq!(read, "save cp1.lan as cp1.lan");
+        assert_eq!(read.with_short_names(&view), "save cp1 as cp1.lan");
+    }
+}
