@@ -74,14 +74,14 @@ pub(crate) const AWS_NAMES: [&str; 9] = [
 ];
 
 /// Renames the members `m1`, `m2` and so on. Their labels are the short names, as on a terminal.
-pub(crate) fn with_names(mut view: ClusterEvidence, names: &[&str]) -> ClusterEvidence {
-    for (number, (m, name)) in (1..).zip(view.members.iter_mut().zip(names)) {
+pub(crate) fn with_names(mut evidence: ClusterEvidence, names: &[&str]) -> ClusterEvidence {
+    for (number, (m, name)) in (1..).zip(evidence.members.iter_mut().zip(names)) {
         if m.name.raw() == format!("m{number}") {
             m.name = (*name).into();
         }
     }
-    view.shorten_names();
-    view
+    evidence.shorten_names();
+    evidence
 }
 
 /// Like [`healthy`], with the names of a real cluster.
@@ -128,12 +128,12 @@ fn member(i: u64, at: Timestamp) -> MemberView {
 
 /// The same, but one member is in another state.
 pub(crate) fn with_state(
-    mut view: ClusterEvidence,
+    mut evidence: ClusterEvidence,
     index: usize,
     state: MemberState,
     detail: &str,
 ) -> ClusterEvidence {
-    let m = &mut view.members[index];
+    let m = &mut evidence.members[index];
     m.state = state;
     m.detail = Some(detail.into());
     if !state.is_responding() {
@@ -143,21 +143,21 @@ pub(crate) fn with_state(
             m.role = Role::Unknown;
         }
     }
-    view
+    evidence
 }
 
 /// The same, at another time.
-pub(crate) fn with_time(mut view: ClusterEvidence, at: Timestamp) -> ClusterEvidence {
-    view.at = at;
-    view
+pub(crate) fn with_time(mut evidence: ClusterEvidence, at: Timestamp) -> ClusterEvidence {
+    evidence.at = at;
+    evidence
 }
 
 /// The fleet row of a context with this view.
-pub(crate) fn context(name: &str, view: &ClusterEvidence) -> ContextRow {
-    let found = Diagnoser::once(view, &Sources::default()).findings;
+pub(crate) fn context(name: &str, evidence: &ClusterEvidence) -> ContextRow {
+    let found = Diagnoser::once(evidence, &Sources::default()).findings;
     ContextRow {
         context: name.into(),
-        summary: Ok(ClusterSummary { rate: Some(42.0), ..crate::diagnose::summary(view, &found) }),
+        summary: Ok(ClusterSummary { rate: Some(42.0), ..crate::diagnose::summary(evidence, &found) }),
     }
 }
 
@@ -390,18 +390,18 @@ pub(crate) fn sample_recording() -> Vec<(Timestamp, RecordingEntry)> {
 }
 
 /// Entries that the user requested: two hash checks, two inspected snapshots, and a coach.
-fn sample_answers(s: u64, view: &ClusterEvidence) -> Vec<RecordingEntry> {
+fn sample_answers(s: u64, evidence: &ClusterEvidence) -> Vec<RecordingEntry> {
     let path = listing().snapshots[0].path.clone();
     let compared = |hashes: [Option<u32>; 3]| {
         let answer = |(m, hash): (&MemberView, Option<u32>)| MemberHash {
             member: m.id.unwrap(),
             name: m.label(),
             hash,
-            compact_revision: view.compact_revision,
+            compact_revision: evidence.compact_revision,
             problem: hash.is_none().then(|| "no response within 5 s".to_owned()),
         };
-        let answers = view.members.iter().zip(hashes).map(answer).collect();
-        RecordingEntry::Compared(Ok(HashCheck { revision: Revision(1_285_023), at: view.at, answers }))
+        let answers = evidence.members.iter().zip(hashes).map(answer).collect();
+        RecordingEntry::Compared(Ok(HashCheck { revision: Revision(1_285_023), at: evidence.at, answers }))
     };
     let coach = |coach: CoachView| {
         let watcher = Some(WatcherView { next_revision: 1_285_100, paused: true, cancelled_at: None });
@@ -518,9 +518,9 @@ pub(crate) fn lock_of_alice(plan: &str, since: Timestamp, announcement: &str) ->
     LockStatus::Held(Box::new(OtherOperation::from_lock(LockValue::Readable(Box::new(record)))))
 }
 
-pub(crate) fn defrag_plan(view: &ClusterEvidence, request: &PlanRequest) -> Plan {
+pub(crate) fn defrag_plan(evidence: &ClusterEvidence, request: &PlanRequest) -> Plan {
     let space = Ok(DirectorySpace { free: Bytes(9 << 30), can_be_filled: false });
-    let input = PlanInput::new(view, "prod-eu1", "etcdtop/proof");
+    let input = PlanInput::new(evidence, "prod-eu1", "etcdtop/proof");
     planner::plan(request, &PlanInput { snapshot_space: Some(space), ..input }).unwrap()
 }
 
@@ -550,7 +550,7 @@ pub(crate) fn replace_request(m: &MemberView) -> PlanRequest {
 
 /// Puts a member on this host, which has no problem before `change`.
 pub(crate) fn with_host(
-    mut view: ClusterEvidence,
+    mut evidence: ClusterEvidence,
     index: usize,
     change: impl FnOnce(&mut MemberHost),
 ) -> ClusterEvidence {
@@ -582,8 +582,8 @@ pub(crate) fn with_host(
         api_server_interval: Ok("5m".into()),
     };
     change(&mut host);
-    view.of_mut(index).host = Some(Arc::new(Ok(host)));
-    view
+    evidence.of_mut(index).host = Some(Arc::new(Ok(host)));
+    evidence
 }
 
 pub(crate) fn free_disk(mib: u64) -> impl Fn(&mut MemberHost) {
@@ -597,16 +597,16 @@ pub fn stored_cases(cases: u32) -> ProptestConfig {
     ProptestConfig { cases, ..ProptestConfig::with_failure_persistence(directory) }
 }
 
-/// Returns the findings after the views of `history`. An empty history gets `view`.
+/// Returns the findings after the views of `history`. An empty history gets `evidence`.
 pub fn findings_after(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     history: &ClusterHistory,
     sources: Sources<'_>,
 ) -> Vec<Finding> {
     let mut diagnoser = Diagnoser::default();
     diagnoser.history = history.clone();
     if history.started_at().is_none() {
-        diagnoser.history.push(view);
+        diagnoser.history.push(evidence);
     }
-    diagnoser.conclude(view, &sources).findings
+    diagnoser.conclude(evidence, &sources).findings
 }

@@ -195,12 +195,14 @@ fn peer_host(m: &MemberView) -> Option<String> {
 
 /// Returns the command for the hosts of hidden voters.
 /// Unlike `recover nospace`, it also works after the alarm has ended.
-pub fn advise_on_hidden(view: &ClusterEvidence) -> Sentence {
-    let hidden = view.voters().filter(|m| m.is_hidden()).collect_vec();
-    let arguments = if view.has_no_space() { "defrag --auto-disarm" } else { "defrag" };
+pub fn advise_on_hidden(evidence: &ClusterEvidence) -> Sentence {
+    let hidden = evidence.voters().filter(|m| m.is_hidden()).collect_vec();
+    let arguments = if evidence.has_no_space() { "defrag --auto-disarm" } else { "defrag" };
     let urls = hidden.iter().filter_map(|m| m.client_urls.first());
-    let commands =
-        urls.map(|url| view.connection.etcdtop_at(&url.to_string(), arguments)).unique().map(Part::Command);
+    let commands = urls
+        .map(|url| evidence.connection.etcdtop_at(&url.to_string(), arguments))
+        .unique()
+        .map(Part::Command);
     let commands = Sentence::join(commands, ", then ");
     sentence!(
         "this host cannot reach {}. On each of their hosts, one at a time, run: {}",

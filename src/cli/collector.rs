@@ -163,7 +163,7 @@ impl Collector {
     }
 }
 
-async fn read_host(poll: PollHandle, view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-    let view = poll.read_host_and_logs(view).await;
-    Box::pin(poll.inspect_host(view)).await
+async fn read_host(poll: PollHandle, evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+    let evidence = poll.read_host_and_logs(evidence).await;
+    Box::pin(poll.inspect_host(evidence)).await
 }

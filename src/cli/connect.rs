@@ -181,33 +181,33 @@ fn only_endpoint(view: &ClusterView) -> Option<&Endpoint> {
 }
 
 /// Returns an error if the endpoints belong to two clusters. The status of only one of them could mislead.
-pub fn require_one_cluster(view: &ClusterEvidence) -> Result<()> {
+pub fn require_one_cluster(evidence: &ClusterEvidence) -> Result<()> {
     let mut others = Vec::new();
-    for conflict in &view.conflicts {
+    for conflict in &evidence.conflicts {
         if let Conflict::OtherCluster { endpoint, cluster_id } = conflict {
-            others.push(format!("{endpoint} belongs to {}", view.other_cluster(*cluster_id)));
+            others.push(format!("{endpoint} belongs to {}", evidence.other_cluster(*cluster_id)));
         }
     }
-    match view.cluster_id {
+    match evidence.cluster_id {
         Some(id) if !others.is_empty() => Err(usage_error!(
             "the endpoints belong to different clusters: {}, the others to {id}; {}",
             others.join(", "),
-            view.other_cluster_advice()
+            evidence.other_cluster_advice()
         )),
         _ => Ok(()),
     }
 }
 
 /// Returns what has changed and the next step, if a job finds another cluster than last time.
-pub fn describe_change(view: &ClusterEvidence) -> Option<Refusal> {
-    let reason = format!("since the last run, {}", view.alarming_change()?.describe());
-    let accept = command_step(view, "if the change is intended, accept it", "diagnose --accept-change");
-    Some(Refusal::new(reason, conditions::diagnose(view).then(accept)))
+pub fn describe_change(evidence: &ClusterEvidence) -> Option<Refusal> {
+    let reason = format!("since the last run, {}", evidence.alarming_change()?.describe());
+    let accept = command_step(evidence, "if the change is intended, accept it", "diagnose --accept-change");
+    Some(Refusal::new(reason, conditions::diagnose(evidence).then(accept)))
 }
 
 /// Returns the verdict of one poll, for the message of a command that cannot go on.
-pub fn first_verdict(view: &ClusterEvidence) -> Verdict {
-    Diagnoser::once(view, &Sources::default()).verdict
+pub fn first_verdict(evidence: &ClusterEvidence) -> Verdict {
+    Diagnoser::once(evidence, &Sources::default()).verdict
 }
 
 pub fn verdict_line(verdict: &Verdict) -> String {

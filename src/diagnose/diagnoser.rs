@@ -70,40 +70,40 @@ impl Diagnoser {
     }
 
     /// Diagnoses one view. The past comes only from its stored totals and its logs.
-    pub fn once(view: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
+    pub fn once(evidence: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
         let mut diagnoser = Self::default();
-        diagnoser.history.push(view);
-        diagnoser.conclude(view, sources)
+        diagnoser.history.push(evidence);
+        diagnoser.conclude(evidence, sources)
     }
 
     /// Returns the findings for the plan of a command: those of one view, and those that have just ended.
-    pub(crate) fn findings_for_plan(view: &ClusterEvidence) -> Vec<Finding> {
-        let diagnosis = Self::once(view, &Sources::default());
-        let ended = diagnosis.just_ended(view.at);
+    pub(crate) fn findings_for_plan(evidence: &ClusterEvidence) -> Vec<Finding> {
+        let diagnosis = Self::once(evidence, &Sources::default());
+        let ended = diagnosis.just_ended(evidence.at);
         [diagnosis.findings, ended].concat()
     }
 
     /// Adds the next view of a series. A finding appears as its [`Onset`](super::Onset) says.
-    pub fn follow(&mut self, view: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
-        self.history.push(view);
-        let signals = self.readings.read(view, &self.history);
-        let input = Evidence { view, history: &self.history, sources, signals: &signals };
+    pub fn follow(&mut self, evidence: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
+        self.history.push(evidence);
+        let signals = self.readings.read(evidence, &self.history);
+        let input = Evidence { view: evidence, history: &self.history, sources, signals: &signals };
         let mut found = run_rules(&input);
         self.tracker.delay(&mut found, &input);
         let findings = track(&mut self.tracker, found, &input);
-        let (verdict, reasons) = verdict(view, &findings);
-        Diagnosis { verdict, reasons, findings, ended: merge(view, self.tracker.ended()), signals }
+        let (verdict, reasons) = verdict(evidence, &findings);
+        Diagnosis { verdict, reasons, findings, ended: merge(evidence, self.tracker.ended()), signals }
     }
 
     /// Diagnoses the last view, which must be in the history.
     /// No finding is delayed, and a member that has not responded yet counts as missing.
-    pub fn conclude(&self, view: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
-        let signals = read_signals(view, &self.history);
-        let input = Evidence { view, history: &self.history, sources, signals: &signals };
+    pub fn conclude(&self, evidence: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
+        let signals = read_signals(evidence, &self.history);
+        let input = Evidence { view: evidence, history: &self.history, sources, signals: &signals };
         let mut tracker = self.tracker.clone();
         let findings = track(&mut tracker, run_rules(&input), &input);
-        let (verdict, reasons) = final_verdict(view, &findings);
-        Diagnosis { verdict, reasons, findings, ended: merge(view, tracker.ended()), signals }
+        let (verdict, reasons) = final_verdict(evidence, &findings);
+        Diagnosis { verdict, reasons, findings, ended: merge(evidence, tracker.ended()), signals }
     }
 
     /// Returns what has started, changed and ended since the last call, the ends first.

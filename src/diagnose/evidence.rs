@@ -140,27 +140,27 @@ pub struct NotRead {
 }
 
 /// Returns the unread sources of the members that have a state. Members with the same reason share an entry.
-pub fn list_not_read(view: &ClusterEvidence) -> Vec<NotRead> {
+pub fn list_not_read(evidence: &ClusterEvidence) -> Vec<NotRead> {
     let mut list = Vec::<NotRead>::new();
-    for (source, m) in ["metrics", "host", "log"].into_iter().cartesian_product(&view.members) {
-        if view.is_unmatched_endpoint(m) {
+    for (source, m) in ["metrics", "host", "log"].into_iter().cartesian_product(&evidence.members) {
+        if evidence.is_unmatched_endpoint(m) {
             continue;
         }
-        let Some(reason) = reason(view, m, source) else { continue };
+        let Some(reason) = reason(evidence, m, source) else { continue };
         match list.iter_mut().find(|entry| entry.source == source && entry.reason == reason) {
             Some(entry) => entry.members.push(m.label()),
             None => list.push(NotRead { source, members: vec![m.label()], reason }),
         }
     }
-    for hung in &view.hung_mounts {
+    for hung in &evidence.hung_mounts {
         list.push(NotRead { source: "files", members: Vec::new(), reason: hung.to_string() });
     }
     list
 }
 
-fn reason(view: &ClusterEvidence, m: &MemberView, source: &str) -> Option<String> {
-    let is_inspected = view.local_etcd.as_deref().is_some_and(|etcd| view.row_of(etcd) == Some(m));
-    let reason = match (source, view.of(m).host.as_deref(), view.of(m).log.as_deref()) {
+fn reason(evidence: &ClusterEvidence, m: &MemberView, source: &str) -> Option<String> {
+    let is_inspected = evidence.local_etcd.as_deref().is_some_and(|etcd| evidence.row_of(etcd) == Some(m));
+    let reason = match (source, evidence.of(m).host.as_deref(), evidence.of(m).log.as_deref()) {
         ("metrics", ..) if !m.state.is_responding() => m.state.label(),
         ("metrics", ..) if m.metrics_error.is_some() => {
             return m.metrics_error.as_ref().map(ToString::to_string);
@@ -168,7 +168,7 @@ fn reason(view: &ClusterEvidence, m: &MemberView, source: &str) -> Option<String
         ("metrics", ..) if m.metrics.is_none() => "not scraped",
         ("metrics", ..) | ("host", Some(Ok(_)), _) => return None,
         ("host", None, _) if is_inspected => return None,
-        ("log", ..) if view.log_of(m).is_some() => return None,
+        ("log", ..) if evidence.log_of(m).is_some() => return None,
         ("log", _, Some(Err(reason))) | (_, Some(Err(reason)), _) => reason,
         ("log", host, _) if is_inspected || host.is_some() => "no log was found",
         _ => "not found on this host",
@@ -177,10 +177,10 @@ fn reason(view: &ClusterEvidence, m: &MemberView, source: &str) -> Option<String
 }
 
 /// Returns one line that names the members whose clients cannot be read, and what helps.
-pub fn describe_unread_clients(view: &ClusterEvidence) -> Option<String> {
+pub fn describe_unread_clients(evidence: &ClusterEvidence) -> Option<String> {
     let mut elsewhere = 0;
-    for m in &view.members {
-        match (view.of(m).host.as_deref(), view.of(m).clients.as_deref()) {
+    for m in &evidence.members {
+        match (evidence.of(m).host.as_deref(), evidence.of(m).clients.as_deref()) {
             (Some(Err(reason)), _) | (_, Some(Err(reason))) => {
                 return Some(format!("{}: {reason}", m.label()));
             }
@@ -189,12 +189,14 @@ pub fn describe_unread_clients(view: &ClusterEvidence) -> Option<String> {
         }
     }
     match elsewhere {
-        0 if view.has_surveyed_quorum() => Some("run etcdtop on the other hosts to see their clients".into()),
-        0 if view.members.iter().all(|m| view.of(m).host.is_none()) => {
+        0 if evidence.has_surveyed_quorum() => {
+            Some("run etcdtop on the other hosts to see their clients".into())
+        }
+        0 if evidence.members.iter().all(|m| evidence.of(m).host.is_none()) => {
             Some("unknown: no member responds".into())
         }
         0 => None,
-        count if count == view.members.len() => {
+        count if count == evidence.members.len() => {
             Some("no member was found on this host. For clients, run etcdtop on a member's host".into())
         }
         _ => Some("run etcdtop on the other hosts to see their clients".into()),

@@ -14,12 +14,12 @@ pub use self::layout::SectionLayout;
 pub use self::section::{HostRow, HostSection};
 
 /// Returns the sections that have rows, with their times in `zone`. Members on other hosts have none.
-pub fn host_sections(view: &ClusterEvidence, m: &MemberView, zone: &TimeZone) -> Vec<HostSection> {
+pub fn host_sections(evidence: &ClusterEvidence, m: &MemberView, zone: &TimeZone) -> Vec<HostSection> {
     let mut sections = vec![
-        service::describe_service(view, m, zone),
-        files::describe_files(view, m, zone),
-        links::describe_links(view, m),
-        service::describe_last_errors(view, m, zone),
+        service::describe_service(evidence, m, zone),
+        files::describe_files(evidence, m, zone),
+        links::describe_links(evidence, m),
+        service::describe_last_errors(evidence, m, zone),
     ];
     sections.retain(|section| !section.rows.is_empty());
     sections

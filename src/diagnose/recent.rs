@@ -55,7 +55,7 @@ impl RecentEvent {
 
 /// Returns the events in the order of their time, with repeats folded. `operations` are those of etcdtop.
 pub fn list_recent_events(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     history: &ClusterHistory,
     diagnosis: &Diagnosis,
     operations: &[RecentEvent],
@@ -63,38 +63,39 @@ pub fn list_recent_events(
     let mut all = operations.to_vec();
     let ended = diagnosis.ended.iter().flat_map(Finding::parts).collect_vec();
     // In an outage, requests still fail while no client sends one.
-    let over = diagnosis.ended.iter().filter(|f| view.outage().is_none() || f.layer != Some(Layer::Requests));
+    let over =
+        diagnosis.ended.iter().filter(|f| evidence.outage().is_none() || f.layer != Some(Layer::Requests));
     all.extend(over.filter_map(RecentEvent::from_finding));
-    for m in &view.members {
+    for m in &evidence.members {
         let started_at = m.metrics.as_ref().and_then(|sample| sample.started_at);
-        if let Some(log) = view.log_of(m) {
-            all.extend(from_log(view, m, log, history, &ended));
+        if let Some(log) = evidence.log_of(m) {
+            all.extend(from_log(evidence, m, log, history, &ended));
             if log.times_of(LogEvent::Started).next().is_some() {
                 continue;
             }
         }
-        let text = if is_rolling_restart(view) {
+        let text = if is_rolling_restart(evidence) {
             "started (all members in turn, as in a planned restart)"
         } else {
             "started"
         };
         all.extend(started_at.map(|at| RecentEvent::new(at, m.label(), text.into())));
     }
-    all.extend(from_files(view));
-    all.extend(from_defragmentations(view, history));
+    all.extend(from_files(evidence));
+    all.extend(from_defragmentations(evidence, history));
     for (at, id) in history.leader_changes() {
         let cause = if history.has_maintenance_at(at) { " (during our operation)" } else { "" };
-        all.push(RecentEvent::new(at, view.name_of(id), format!("became the leader{cause}")));
+        all.push(RecentEvent::new(at, evidence.name_of(id), format!("became the leader{cause}")));
     }
     // All members count the same elections.
     let counted = diagnosis.signals.iter().filter(|r| matches!(r.signal.measure, Measure::Events(..)));
     let counted =
-        counted.filter_map(|reading| Some((reading, from_counter(view, history, reading, &ended)?)));
+        counted.filter_map(|reading| Some((reading, from_counter(evidence, history, reading, &ended)?)));
     let distinct = counted.unique_by(|(r, _)| {
-        (r.signal.name, r.subject_label(view), (!r.signal.is_of_cluster()).then_some(&r.member))
+        (r.signal.name, r.subject_label(evidence), (!r.signal.is_of_cluster()).then_some(&r.member))
     });
     all.extend(distinct.map(|(_, event)| event));
-    all.retain(|event| time_between(event.at, view.at) <= RECENT);
+    all.retain(|event| time_between(event.at, evidence.at) <= RECENT);
     all.sort_by_key(|event| event.at);
     let mut folded = Vec::<RecentEvent>::new();
     for mut event in all {
@@ -111,10 +112,10 @@ pub fn list_recent_events(
 }
 
 /// A change also counts if a restart has followed it. The installation of the member does not.
-fn from_files(view: &ClusterEvidence) -> Vec<RecentEvent> {
+fn from_files(evidence: &ClusterEvidence) -> Vec<RecentEvent> {
     let mut events = Vec::new();
-    let Some(etcd) = view.local_etcd.as_deref() else { return events };
-    let Some(m) = view.row_of(etcd) else { return events };
+    let Some(etcd) = evidence.local_etcd.as_deref() else { return events };
+    let Some(m) = evidence.row_of(etcd) else { return events };
     let report = &etcd.settings.files;
     // A key changes together with its certificate.
     for file in report.files.iter().filter(|file| !matches!(file.role, FileRole::Key | FileRole::Generated)) {
@@ -126,16 +127,16 @@ fn from_files(view: &ClusterEvidence) -> Vec<RecentEvent> {
     events
 }
 
-fn from_defragmentations(view: &ClusterEvidence, history: &ClusterHistory) -> Vec<RecentEvent> {
-    let mut all = history.defragmentations.list(view);
-    all.retain(|known| !known.is_running() && time_between(known.from, view.at) <= RECENT);
+fn from_defragmentations(evidence: &ClusterEvidence, history: &ClusterHistory) -> Vec<RecentEvent> {
+    let mut all = history.defragmentations.list(evidence);
+    all.retain(|known| !known.is_running() && time_between(known.from, evidence.at) <= RECENT);
     let mut events = Vec::new();
     for known in &all {
         let similar = all.iter().filter(|other| {
             other.member == known.member && other.state == known.state && other.is_planned == known.is_planned
         });
         let stalls = similar.map(|other| other.stall).sorted().collect_vec();
-        let mut event = RecentEvent::new(known.to, view.name_of(known.member), known.describe());
+        let mut event = RecentEvent::new(known.to, evidence.name_of(known.member), known.describe());
         if let [shortest, .., longest] = stalls[..]
             && stalls.len() > MAX_DEFRAGMENTATION_ROWS
         {
@@ -162,25 +163,26 @@ fn covers(finding: &Finding, member: &MemberKey, at: Timestamp) -> bool {
 }
 
 fn from_counter(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     history: &ClusterHistory,
     reading: &Reading,
     ended: &[&Finding],
 ) -> Option<RecentEvent> {
-    let m = reading.member.find(view)?;
+    let m = reading.member.find(evidence)?;
     let name = reading.signal.name;
 
     let findings = ended.iter().filter(|f| f.signal.as_ref().is_some_and(|(other, _)| *other == name));
-    let periods =
-        within(history.periods_of(m.id?, name, &reading.subject), RECENT, view.at).iter().filter(|period| {
+    let periods = within(history.periods_of(m.id?, name, &reading.subject), RECENT, evidence.at)
+        .iter()
+        .filter(|period| {
             period.is_dated
                 && period.sum > 0.0
-                && !(reading.signal.is_of_link() && is_near_start(view, None, period.from))
+                && !(reading.signal.is_of_link() && is_near_start(evidence, None, period.from))
                 && !findings.clone().any(|f| covers(f, &reading.member, period.to))
         });
     let periods = periods.collect_vec();
     let (first, last) = periods.first().zip(periods.last())?;
-    let text = reading.describe_events(view, increase(periods.iter().copied()));
+    let text = reading.describe_events(evidence, increase(periods.iter().copied()));
     Some(RecentEvent { first_at: first.from, ..RecentEvent::new(last.to, m.label(), text) })
 }
 
@@ -200,23 +202,23 @@ fn is_rolling_restart(view: &ClusterView) -> bool {
 }
 
 /// Returns whether the restart of a member explains an event. With `None`, any member counts.
-fn is_near_start(view: &ClusterEvidence, id: Option<MemberId>, at: Timestamp) -> bool {
-    view.members.iter().filter(|m| id.is_none() || m.id == id).any(|m| {
-        let logged = view.log_of(m).into_iter().flat_map(|log| log.times_of(LogEvent::Started));
+fn is_near_start(evidence: &ClusterEvidence, id: Option<MemberId>, at: Timestamp) -> bool {
+    evidence.members.iter().filter(|m| id.is_none() || m.id == id).any(|m| {
+        let logged = evidence.log_of(m).into_iter().flat_map(|log| log.times_of(LogEvent::Started));
         let mut starts = logged.chain(m.metrics.as_ref().and_then(|sample| sample.started_at));
         starts.any(|start| time_between(at, start) <= RESTART_TIME && time_between(start, at) <= SPREAD_TIME)
     })
 }
 
 fn from_log(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     m: &MemberView,
     log: &LogReport,
     history: &ClusterHistory,
     ended: &[&Finding],
 ) -> Vec<RecentEvent> {
     let mut events = Vec::new();
-    let logs = view.members.iter().filter_map(|m| view.log_of(m));
+    let logs = evidence.members.iter().filter_map(|m| evidence.log_of(m));
     let moves = logs.flat_map(|log| log.times_of(LogEvent::LeaderMoved)).collect_vec();
     let mut end = None;
     for &(at, event) in &log.events {
@@ -228,7 +230,7 @@ fn from_log(
             (LogEvent::Started, Some(LogEvent::Started)) => "restarted after a kill or a crash",
             (LogEvent::Started, _) => "started",
             (LogEvent::Failed, _) => "exited with an error",
-            (LogEvent::LeaderLost | LogEvent::LeaderMoved, _) if is_near_start(view, None, at) => "",
+            (LogEvent::LeaderLost | LogEvent::LeaderMoved, _) if is_near_start(evidence, None, at) => "",
             (LogEvent::LeaderLost, Some(LogEvent::Started) | None) if !is_near_move => "lost its leader",
             (LogEvent::LeaderMoved, _) => "took part in a move of the leader",
             (LogEvent::DefragmentationFailed, _) => "failed to defragment",
@@ -247,7 +249,7 @@ fn from_log(
         let tally: Tally = group
             .periods
             .iter()
-            .filter(|period| is_worth_listing(view, m, group.peer, period))
+            .filter(|period| is_worth_listing(evidence, m, group.peer, period))
             .filter(|period| counted_since.is_none() || period.first_at < counted_since)
             .filter(|period| {
                 !findings.clone().any(|f| period.last_at.is_some_and(|at| covers(f, &MemberKey::of(m), at)))
@@ -259,7 +261,7 @@ fn from_log(
                 format!("slow fsync, up to {}", latency(tally.worst.unwrap_or_default()))
             }
             (Some(Cause::PeerLost), Some(peer)) => {
-                format!("lost its connection to {}", view.name_of(peer))
+                format!("lost its connection to {}", evidence.name_of(peer))
             }
             _ => continue,
         };
@@ -281,8 +283,14 @@ fn losses_counted_since(
 }
 
 /// Warnings about a peer are expected while either end restarts.
-fn is_worth_listing(view: &ClusterEvidence, m: &MemberView, peer: Option<MemberId>, period: &Tally) -> bool {
+fn is_worth_listing(
+    evidence: &ClusterEvidence,
+    m: &MemberView,
+    peer: Option<MemberId>,
+    period: &Tally,
+) -> bool {
     let Some(at) = period.last_at else { return false };
-    let is_restart = peer.is_some() && (is_near_start(view, peer, at) || is_near_start(view, m.id, at));
-    time_between(at, view.at) <= RECENT && !is_restart
+    let is_restart =
+        peer.is_some() && (is_near_start(evidence, peer, at) || is_near_start(evidence, m.id, at));
+    time_between(at, evidence.at) <= RECENT && !is_restart
 }

@@ -38,12 +38,12 @@ use crate::model::{ClusterEvidence, Endpoint, MemberView, UntrustedText};
 
 /// Returns the evidence of this host, with the newest poll.
 /// It is `None` while the member needs no repair, and on other hosts.
-pub fn repair_evidence(view: &ClusterEvidence) -> Option<RepairEvidence> {
-    let etcd = view.local_etcd.as_deref()?;
-    let mut evidence = etcd.repair.clone()?;
-    evidence.merge_view(view, etcd);
-    evidence.set_labels(view);
-    Some(evidence)
+pub fn repair_evidence(evidence: &ClusterEvidence) -> Option<RepairEvidence> {
+    let etcd = evidence.local_etcd.as_deref()?;
+    let mut repair = etcd.repair.clone()?;
+    repair.merge_view(evidence, etcd);
+    repair.set_labels(evidence);
+    Some(repair)
 }
 
 /// The advertised URLs come first, because the endpoint may be a tunnel. A loopback address comes last.

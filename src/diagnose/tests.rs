@@ -31,8 +31,8 @@ use crate::model::{
 };
 use crate::testing::{free_disk, healthy, test_time, with_host, with_state};
 
-fn diagnosed(view: &ClusterEvidence) -> Vec<crate::diagnose::Finding> {
-    findings_after(view, &ClusterHistory::default(), Sources::default())
+fn diagnosed(evidence: &ClusterEvidence) -> Vec<crate::diagnose::Finding> {
+    findings_after(evidence, &ClusterHistory::default(), Sources::default())
 }
 
 /// Three members without a finding. (The first member of the usual test view is fragmented.)
@@ -54,21 +54,21 @@ fn changed(change: impl FnOnce(&mut ClusterEvidence)) -> ClusterEvidence {
     view
 }
 
-fn size(view: &mut ClusterEvidence, index: usize, size: u64, in_use: u64) {
-    if let Some(s) = &mut view.members[index].status {
+fn size(evidence: &mut ClusterEvidence, index: usize, size: u64, in_use: u64) {
+    if let Some(s) = &mut evidence.members[index].status {
         s.db_size = Some(Bytes(size));
         s.db_size_in_use = Some(Bytes(in_use));
     }
 }
 
-fn quota(view: &mut ClusterEvidence, index: usize, quota: u64) {
-    if let Some(s) = &mut view.members[index].status {
+fn quota(evidence: &mut ClusterEvidence, index: usize, quota: u64) {
+    if let Some(s) = &mut evidence.members[index].status {
         s.db_quota = Some(Bytes(quota));
     }
 }
 
-fn version(view: &mut ClusterEvidence, index: usize, version: &str) {
-    if let Some(s) = &mut view.members[index].status {
+fn version(evidence: &mut ClusterEvidence, index: usize, version: &str) {
+    if let Some(s) = &mut evidence.members[index].status {
         s.version = version.into();
     }
 }

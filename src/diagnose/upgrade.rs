@@ -25,10 +25,10 @@ pub use self::from_3_5::{MemberLists, MemberStores, V2Store, members_to_read};
 /// The release that etcd's upgrade guide asks for.
 const MIN_3_6: Release = Release(3, 6, 11);
 
-fn add_finding(check: &mut UpgradeCheck, view: &ClusterEvidence, f: Finding) {
+fn add_finding(check: &mut UpgradeCheck, evidence: &ClusterEvidence, f: Finding) {
     let name = if f.kind == FindingKind::Downgrade { "downgrade" } else { f.key.rule.as_str() };
     let line = itertools::join([&f.line()].into_iter().chain(&f.observations), "; ");
-    check.add(name, f.severity, line, f.next.with_flags(&view.connection));
+    check.add(name, f.severity, line, f.next.with_flags(&evidence.connection));
 }
 
 /// The minor version after that of the oldest member. `None` if no member has reported a version.
@@ -38,37 +38,37 @@ pub fn default_target(view: &ClusterView) -> Option<MinorVersion> {
 
 /// Runs the checks of `upgrade-check`. Without a `target`, only those of health, versions and backup.
 pub fn check_upgrade(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     sources: &Sources<'_>,
     target: Option<MinorVersion>,
-    evidence: &UpgradeEvidence,
+    upgrade: &UpgradeEvidence,
 ) -> Vec<UpgradeCheck> {
-    let mut health = check_voters(view);
-    let mut versions = check_versions(view, target, evidence);
+    let mut health = check_voters(evidence);
+    let mut versions = check_versions(evidence, target, upgrade);
     let mut backup = UpgradeCheck::new("backup", "a verified snapshot of the last 24 h on this host");
     if sources.backup == LatestSnapshot::Unknown {
         backup.not_checked.push("the cluster id is unknown, or the snapshot directory cannot be read".into());
     }
-    let findings = Diagnoser::once(view, sources).findings;
-    let upgrade = findings.iter().find(|f| f.kind == FindingKind::Upgrade).map(|f| f.key.rule.as_str());
+    let findings = Diagnoser::once(evidence, sources).findings;
+    let unfinished = findings.iter().find(|f| f.kind == FindingKind::Upgrade).map(|f| f.key.rule.as_str());
     for f in findings {
         match f.kind {
             // The note about a restore drill has a subject.
             FindingKind::Backup if f.key.subject.is_none() => {
                 let next = NextStep::with_action("save a snapshot", Action::SaveSnapshot);
-                add_finding(&mut backup, view, Finding { severity: Severity::Warning, next, ..f });
+                add_finding(&mut backup, evidence, Finding { severity: Severity::Warning, next, ..f });
             }
             _ if f.severity == Severity::Note => {}
             FindingKind::Downgrade => {
-                add_finding(&mut versions, view, Finding { severity: Severity::Critical, ..f });
+                add_finding(&mut versions, evidence, Finding { severity: Severity::Critical, ..f });
             }
-            FindingKind::Upgrade | FindingKind::Defect => add_finding(&mut versions, view, f),
-            _ => add_finding(&mut health, view, f),
+            FindingKind::Upgrade | FindingKind::Defect => add_finding(&mut versions, evidence, f),
+            _ => add_finding(&mut health, evidence, f),
         }
     }
-    add_release_notes(&mut versions, view);
+    add_release_notes(&mut versions, evidence);
     let mut checks = vec![health, versions, backup];
-    checks.extend(target.into_iter().flat_map(|target| check_members(view, target, evidence)));
+    checks.extend(target.into_iter().flat_map(|target| check_members(evidence, target, upgrade)));
     // The finding about a running upgrade knows nothing of the other checks, and may advise to go on.
     let next = if checks.iter().any(|check| check.severity() == Some(Severity::Critical)) {
         "resolve the critical findings before you upgrade another member"
@@ -77,7 +77,7 @@ pub fn check_upgrade(
     } else {
         return checks;
     };
-    for f in checks.iter_mut().flat_map(|c| &mut c.findings).filter(|f| Some(f.name) == upgrade) {
+    for f in checks.iter_mut().flat_map(|c| &mut c.findings).filter(|f| Some(f.name) == unfinished) {
         f.next = next.into();
     }
     checks
@@ -109,13 +109,13 @@ fn check_voters(view: &ClusterView) -> UpgradeCheck {
 }
 
 fn check_versions(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     target: Option<MinorVersion>,
-    evidence: &UpgradeEvidence,
+    upgrade: &UpgradeEvidence,
 ) -> UpgradeCheck {
     let mut check =
         UpgradeCheck::new("versions", "upgrade path, defects, support, cluster version, downgrade");
-    let members = view.members.iter().filter(|m| !view.is_unmatched_endpoint(m));
+    let members = evidence.members.iter().filter(|m| !evidence.is_unmatched_endpoint(m));
     let unknown = members.clone().filter(|m| release_of(m).is_none());
     check.not_checked.extend(unknown.map(|m| format!("the version of {} is unknown", m.label())));
     let Some(target) = target else { return check };
@@ -137,7 +137,7 @@ fn check_versions(
             check.add("version_too_new", Severity::Critical, line, next);
         } else if minor.next() < target {
             let line = format!("{subject} cannot skip a minor version");
-            let command = view.connection.etcdtop(&format!("upgrade-check --to {}", minor.next()));
+            let command = evidence.connection.etcdtop(&format!("upgrade-check --to {}", minor.next()));
             let next = NextStep::shell(format!("upgrade to {} first", minor.next()), command);
             check.add("version_skipped", Severity::Critical, line, next);
         } else if let Some(required) = required.filter(|required| release < *required) {
@@ -149,8 +149,8 @@ fn check_versions(
             check.add("patch_too_old", severity, line, next);
         }
     }
-    check_cluster_version(&mut check, view, target);
-    if evidence.has_auth && members.filter_map(minor_of).any(|minor| minor < V3_5) {
+    check_cluster_version(&mut check, evidence, target);
+    if upgrade.has_auth && members.filter_map(minor_of).any(|minor| minor < V3_5) {
         let line =
             "authentication is on, and etcd does not support a rolling upgrade from 3.4 with it (etcd#11943)";
         let next = "plan a downtime: stop all members, and start them with 3.5";
@@ -180,19 +180,19 @@ fn add_release_notes(check: &mut UpgradeCheck, view: &ClusterView) {
 }
 
 /// The last upgrade is complete only when the leader has raised the cluster version.
-fn check_cluster_version(check: &mut UpgradeCheck, view: &ClusterEvidence, target: MinorVersion) {
-    let Some(oldest) = view.members.iter().filter_map(minor_of).min() else { return };
-    match cluster_version(view) {
+fn check_cluster_version(check: &mut UpgradeCheck, evidence: &ClusterEvidence, target: MinorVersion) {
+    let Some(oldest) = evidence.members.iter().filter_map(minor_of).min() else { return };
+    match cluster_version(evidence) {
         None => check
             .not_checked
             .push("the cluster version is unknown without /metrics: use --metrics-url".into()),
-        Some(version) if version < oldest && downgrade_target(view).is_none() => {
+        Some(version) if version < oldest && downgrade_target(evidence).is_none() => {
             let severity = if target > oldest { Severity::Critical } else { Severity::Warning };
             let line =
                 format!("the cluster version is still {version}, so the upgrade to {oldest} is not complete");
             let next = NextStep::shell(
                 "if it stays so, start or remove each member that is down, also a learner",
-                view.connection.etcdtop("member list"),
+                evidence.connection.etcdtop("member list"),
             )
             .after("wait some seconds");
             check.add("cluster_version_old", severity, line, next);

@@ -9,22 +9,23 @@ use crate::model::{
 };
 
 /// Returns the verdict, and the findings that its reason quotes. `findings` has the worst one first.
-pub(super) fn verdict(view: &ClusterEvidence, findings: &[Finding]) -> (Verdict, Vec<FindingKey>) {
-    let state = assess_cluster(view);
-    let conflicts = quoted_conflicts(view, state.kind, findings);
+pub(super) fn verdict(evidence: &ClusterEvidence, findings: &[Finding]) -> (Verdict, Vec<FindingKey>) {
+    let state = assess_cluster(evidence);
+    let conflicts = quoted_conflicts(evidence, state.kind, findings);
     match state.kind {
         VerdictKind::Healthy | VerdictKind::Warning | VerdictKind::Degraded => {}
         // Only the member list is missing.
-        VerdictKind::Connecting if view.has_responses() && !view.has_member_in(MemberState::Connecting) => {}
+        VerdictKind::Connecting
+            if evidence.has_responses() && !evidence.has_member_in(MemberState::Connecting) => {}
         VerdictKind::Unreachable => return name_cause(state.kind, findings).unwrap_or((state, conflicts)),
         _ => return (state, conflicts),
     }
     let is_degraded = state.kind == VerdictKind::Degraded;
     let mut critical = findings.iter().filter(|f| f.severity == Severity::Critical);
-    if let Some(f) = critical.find(|f| !(is_degraded && is_about_failed_member(view, f))) {
+    if let Some(f) = critical.find(|f| !(is_degraded && is_about_failed_member(evidence, f))) {
         return quote(VerdictKind::Critical, f);
     }
-    if is_degraded && let Some(reason) = describe_missing_majority(view) {
+    if is_degraded && let Some(reason) = describe_missing_majority(evidence) {
         let critical = Verdict::new(VerdictKind::Critical, sentence!("{reason}; {}", state.reason));
         return name_cause(critical.kind, findings).unwrap_or((critical, conflicts));
     }
@@ -41,10 +42,10 @@ fn quote(kind: VerdictKind, finding: &Finding) -> (Verdict, Vec<FindingKey>) {
 }
 
 /// Returns the findings about the conflicts that [`assess_cluster`] has in its reason.
-fn quoted_conflicts(view: &ClusterEvidence, state: VerdictKind, findings: &[Finding]) -> Vec<FindingKey> {
+fn quoted_conflicts(evidence: &ClusterEvidence, state: VerdictKind, findings: &[Finding]) -> Vec<FindingKey> {
     let quoted = findings.iter().filter(|f| match &f.conflict {
         Some(Conflict::Proxy { endpoint }) => {
-            state == VerdictKind::Warning && view.blocking_proxy() == Some(endpoint)
+            state == VerdictKind::Warning && evidence.blocking_proxy() == Some(endpoint)
         }
         Some(_) => state == VerdictKind::Degraded,
         None => false,
@@ -60,10 +61,10 @@ fn name_cause(kind: VerdictKind, findings: &[Finding]) -> Option<(Verdict, Vec<F
 }
 
 /// The verdict of a command that waits no longer.
-pub(super) fn final_verdict(view: &ClusterEvidence, findings: &[Finding]) -> (Verdict, Vec<FindingKey>) {
-    let (verdict, reasons) = verdict(view, findings);
+pub(super) fn final_verdict(evidence: &ClusterEvidence, findings: &[Finding]) -> (Verdict, Vec<FindingKey>) {
+    let (verdict, reasons) = verdict(evidence, findings);
     let kind = match verdict.kind {
-        VerdictKind::Connecting if view.has_responses() => VerdictKind::Degraded,
+        VerdictKind::Connecting if evidence.has_responses() => VerdictKind::Degraded,
         VerdictKind::Connecting => VerdictKind::Unreachable,
         _ => return (verdict, reasons),
     };
@@ -93,13 +94,13 @@ fn describe_missing_majority(view: &ClusterView) -> Option<String> {
 }
 
 /// Returns the row of a cluster in the fleet. Keys do not work there, so the next step has none.
-pub fn summary(view: &ClusterEvidence, findings: &[Finding]) -> ClusterSummary {
-    let (verdict, reasons) = verdict(view, findings);
+pub fn summary(evidence: &ClusterEvidence, findings: &[Finding]) -> ClusterSummary {
+    let (verdict, reasons) = verdict(evidence, findings);
     let advice = findings.first().filter(|f| f.severity > Severity::Note).and_then(|f| {
         let (first, rest) = f.next.steps().split_first()?;
         let count = if rest.is_empty() { String::new() } else { format!(" (step 1 of {})", rest.len() + 1) };
         let is_in_verdict = reasons.contains(&f.key) || f.is_unavailability() && f.cause.is_none();
         Some(((!is_in_verdict).then(|| f.line()), first.sentence().with(count)))
     });
-    ClusterSummary::new(view, verdict, advice)
+    ClusterSummary::new(evidence, verdict, advice)
 }

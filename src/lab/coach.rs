@@ -215,37 +215,37 @@ impl Coach {
     }
 
     /// Reads the next observation. One view finishes at most one step.
-    pub fn observe(&mut self, view: &Arc<ClusterEvidence>, observation: LabObservation) {
+    pub fn observe(&mut self, evidence: &Arc<ClusterEvidence>, observation: LabObservation) {
         if self.state != ScenarioState::Sandbox {
-            self.report_changes(view, &observation);
+            self.report_changes(evidence, &observation);
         }
         self.observation = observation;
-        self.now = Some(Arc::clone(view));
+        self.now = Some(Arc::clone(evidence));
         match self.state {
-            ScenarioState::Preparing(_) => self.check_symptom(view),
-            ScenarioState::Running => self.check_goal(view),
+            ScenarioState::Preparing(_) => self.check_symptom(evidence),
+            ScenarioState::Running => self.check_goal(evidence),
             ScenarioState::Sandbox | ScenarioState::Solved | ScenarioState::Lost(_) => {}
         }
     }
 
     /// The user can start as soon as the symptom is visible.
-    fn check_symptom(&mut self, view: &Arc<ClusterEvidence>) {
+    fn check_symptom(&mut self, evidence: &Arc<ClusterEvidence>) {
         let Some(injected_at) = self.injected_at else { return };
-        self.history.add_view(view);
-        let symptom = (self.scenario.check_symptom)(&self.goal_context(view));
+        self.history.add_view(evidence);
+        let symptom = (self.scenario.check_symptom)(&self.goal_context(evidence));
         match symptom {
             Ok(()) => {
                 self.state = ScenarioState::Running;
                 self.history.start();
-                self.start = Some(Arc::clone(view));
-                self.step_start = Some(Arc::clone(view));
+                self.start = Some(Arc::clone(evidence));
+                self.step_start = Some(Arc::clone(evidence));
                 self.missing = None;
                 // The events before the symptom would give the cause away.
                 self.changes.clear();
             }
             Err(missing) => {
                 let missing = self.slots.fill_in_names(&missing);
-                if view.at.duration_since(injected_at).unsigned_abs() > SYMPTOM_TIMEOUT {
+                if evidence.at.duration_since(injected_at).unsigned_abs() > SYMPTOM_TIMEOUT {
                     self.fail(&format!("the symptom did not appear: {missing}"));
                 }
                 self.missing = Some(missing);
@@ -253,9 +253,9 @@ impl Coach {
         }
     }
 
-    fn check_goal(&mut self, view: &Arc<ClusterEvidence>) {
-        self.history.add_view(view);
-        let context = self.goal_context(view);
+    fn check_goal(&mut self, evidence: &Arc<ClusterEvidence>) {
+        self.history.add_view(evidence);
+        let context = self.goal_context(evidence);
         let made = self.scenario.mistakes.iter().filter(|(was_made, _)| was_made(&context));
         let mut mistakes: Vec<_> = made.map(|(_, mistake)| *mistake).collect();
         if self.history.lost_quorum && !matches!(context.start.outage(), Some(Outage::QuorumLost { .. })) {
@@ -283,7 +283,7 @@ impl Coach {
         self.missing = None;
         self.step += 1;
         self.shown_hints = 0;
-        self.step_start = Some(Arc::clone(view));
+        self.step_start = Some(Arc::clone(evidence));
         if self.step == self.scenario.goals.len() {
             self.state = ScenarioState::Solved;
         }
@@ -307,17 +307,17 @@ impl Coach {
     }
 
     /// Adds what changed since the last view, and the effect on clients.
-    fn report_changes(&mut self, view: &ClusterEvidence, observation: &LabObservation) {
+    fn report_changes(&mut self, evidence: &ClusterEvidence, observation: &LabObservation) {
         let Some(before) = self.now.clone() else { return };
-        let verdicts = (assess_cluster(&before), assess_cluster(view));
-        for event in diff_views(&before, view, (&verdicts.0, &verdicts.1)) {
-            self.add_change(view.at, event.line.to_string());
+        let verdicts = (assess_cluster(&before), assess_cluster(evidence));
+        for event in diff_views(&before, evidence, (&verdicts.0, &verdicts.1)) {
+            self.add_change(evidence.at, event.line.to_string());
         }
         for (name, now) in &observation.write_probes {
             let worked = self.observation.write_probes.get(name).is_none_or(|before| before.works);
             if worked != now.works {
                 let change = if now.works { "work again" } else { "fail" };
-                self.add_change(view.at, format!("writes through {name} {change}"));
+                self.add_change(evidence.at, format!("writes through {name} {change}"));
             }
         }
         if let (Some(before), Some(now)) = (&self.observation.consumer, &observation.consumer)
@@ -326,7 +326,7 @@ impl Coach {
             let next = now.next_revision;
             let line =
                 format!("the watch of the consumer at {next} was cancelled: compacted up to {compacted}");
-            self.add_change(view.at, line);
+            self.add_change(evidence.at, line);
         }
     }
 

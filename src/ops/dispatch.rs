@@ -89,7 +89,7 @@ pub fn dialog_title(plan: &Plan) -> String {
 }
 
 /// Returns the names that confirm a plan in a dialog or at the prompt. Both ask for the first one.
-pub fn dialog_names(plan: &Plan, view: &ClusterEvidence) -> Vec<String> {
+pub fn dialog_names(plan: &Plan, evidence: &ClusterEvidence) -> Vec<String> {
     // A replacement needs the id, because the new member can have the same name.
     let id = match &plan.request {
         PlanRequest::Defragment(options)
@@ -112,7 +112,7 @@ pub fn dialog_names(plan: &Plan, view: &ClusterEvidence) -> Vec<String> {
         | PlanRequest::CheckPerf { .. } => None,
     };
     let name = plan.confirm_name.clone();
-    match id.and_then(|id| view.member(id)) {
+    match id.and_then(|id| evidence.member(id)) {
         Some(m) if !m.name.is_empty() => vec![name_to_type(&m.label(), &name), m.full_label(), name],
         _ => vec![name],
     }
@@ -259,12 +259,12 @@ pub(super) fn leftovers(action: &StepAction) -> Option<String> {
 }
 
 /// Returns what must be true after a step, before the next one starts.
-pub(super) fn check_after(cluster: ClusterId, action: &StepAction, view: &ClusterEvidence) -> Condition {
+pub(super) fn check_after(cluster: ClusterId, action: &StepAction, evidence: &ClusterEvidence) -> Condition {
     match action {
-        StepAction::Defragment { member } => is_back(cluster, view, *member),
-        StepAction::MoveLeader { to, .. } => move_leader::check_after(cluster, view, *to),
-        StepAction::Disarm { member, alarm, .. } => disarm::check_after(view, *member, *alarm),
-        StepAction::Member { change } => member::checks::check_after(cluster, view, change),
+        StepAction::Defragment { member } => is_back(cluster, evidence, *member),
+        StepAction::MoveLeader { to, .. } => move_leader::check_after(cluster, evidence, *to),
+        StepAction::Disarm { member, alarm, .. } => disarm::check_after(evidence, *member, *alarm),
+        StepAction::Member { change } => member::checks::check_after(cluster, evidence, change),
         StepAction::Compact { .. }
         | StepAction::Snapshot { .. }
         | StepAction::HashCheck

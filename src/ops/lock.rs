@@ -94,21 +94,22 @@ pub(in crate::ops) async fn read_value(
 
 /// Returns the healthy voters that this host can reach, the leader first.
 /// A slow leader comes after the followers that have caught up and are not slow.
-pub(in crate::ops) fn reachable_voters(view: &ClusterEvidence) -> Vec<&MemberView> {
-    let mut voters: Vec<_> = view.voters().filter(|m| m.state.is_healthy() && m.endpoint.is_some()).collect();
+pub(in crate::ops) fn reachable_voters(evidence: &ClusterEvidence) -> Vec<&MemberView> {
+    let mut voters: Vec<_> =
+        evidence.voters().filter(|m| m.state.is_healthy() && m.endpoint.is_some()).collect();
     voters.sort_by_key(|m| {
-        let is_follower = m.id != view.leader;
-        (is_follower && !has_caught_up(view, m), m.state == MemberState::Slow, is_follower)
+        let is_follower = m.id != evidence.leader;
+        (is_follower && !has_caught_up(evidence, m), m.state == MemberState::Slow, is_follower)
     });
     voters
 }
 
 /// Returns a healthy follower that is not slow, or else the leader.
 /// A voter with a lag is the last choice: its reads wait until it has caught up.
-pub(crate) fn voter_for_reads(view: &ClusterEvidence) -> Option<&MemberView> {
-    reachable_voters(view)
+pub(crate) fn voter_for_reads(evidence: &ClusterEvidence) -> Option<&MemberView> {
+    reachable_voters(evidence)
         .into_iter()
-        .max_by_key(|m| (lag(view, m).is_none_or(|lag| lag <= MAX_LAG), m.state != MemberState::Slow))
+        .max_by_key(|m| (lag(evidence, m).is_none_or(|lag| lag <= MAX_LAG), m.state != MemberState::Slow))
 }
 
 /// The lock of one operation. It is renewed until this value is dropped.

@@ -130,9 +130,9 @@ pub(crate) fn serialize_checks<S: Serializer>(
 }
 
 /// A command line of etcdctl that asks only this member.
-pub(super) fn etcdctl_for_member(view: &ClusterEvidence, id: MemberId, arguments: &str) -> String {
-    let endpoint = view.member(id).and_then(|m| m.endpoint.as_ref());
-    view.connection.etcdctl_at(endpoint.map_or("ENDPOINT", |e| e.raw()), arguments)
+pub(super) fn etcdctl_for_member(evidence: &ClusterEvidence, id: MemberId, arguments: &str) -> String {
+    let endpoint = evidence.member(id).and_then(|m| m.endpoint.as_ref());
+    evidence.connection.etcdctl_at(endpoint.map_or("ENDPOINT", |e| e.raw()), arguments)
 }
 
 /// What happens to the other steps when one fails.

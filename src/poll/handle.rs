@@ -61,10 +61,10 @@ pub struct PollHandle {
 impl PollHandle {
     /// Creates a handle without a poller, for tests.
     #[cfg(test)]
-    pub(crate) fn still(view: ClusterEvidence) -> Self {
+    pub(crate) fn still(evidence: ClusterEvidence) -> Self {
         let (commands, _) = mpsc::unbounded_channel();
         Self {
-            views: watch::channel(Arc::new(view)).1,
+            views: watch::channel(Arc::new(evidence)).1,
             commands,
             open: OpenConnections::default(),
             host: HostPoller::default(),
@@ -91,12 +91,12 @@ impl PollHandle {
         seen.ok()?.ok().map(|view| Arc::clone(&view))
     }
 
-    /// Reads the values of the members that run on this host, and adds them to `view`.
+    /// Reads the values of the members that run on this host, and adds them to `evidence`.
     /// All later views have them too.
-    pub async fn read_host(&self, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-        self.host.read(&view).await;
-        self.host.attach(Arc::make_mut(&mut view));
-        view
+    pub async fn read_host(&self, mut evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+        self.host.read(&evidence).await;
+        self.host.attach(Arc::make_mut(&mut evidence));
+        evidence
     }
 
     /// Asks whether the cluster has the keys of Kubernetes, unless that is known.
@@ -111,19 +111,19 @@ impl PollHandle {
     }
 
     /// Like [`Self::read_host`], with the logs of these members, or of the pods.
-    pub async fn read_host_and_logs(&self, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-        self.host.read(&view).await;
-        self.host.read_logs(&view, HostDemand::Findings).await;
-        self.host.attach(Arc::make_mut(&mut view));
-        view
+    pub async fn read_host_and_logs(&self, mut evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+        self.host.read(&evidence).await;
+        self.host.read_logs(&evidence, HostDemand::Findings).await;
+        self.host.attach(Arc::make_mut(&mut evidence));
+        evidence
     }
 
-    /// Collects the evidence about the etcd of this host, and adds it to `view`.
+    /// Collects the evidence about the etcd of this host, and adds it to `evidence`.
     /// This can take as long as reading its db.
-    pub(crate) async fn inspect_host(&self, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-        self.local.inspect(Arc::clone(&view)).await;
-        self.local.attach(Arc::make_mut(&mut view));
-        view
+    pub(crate) async fn inspect_host(&self, mut evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+        self.local.inspect(Arc::clone(&evidence)).await;
+        self.local.attach(Arc::make_mut(&mut evidence));
+        evidence
     }
 
     /// Returns whether [`Self::inspect_host`] has given up, so that the view lacks its evidence.
@@ -132,8 +132,8 @@ impl PollHandle {
     }
 
     /// Looks for members that do not listen at their peer URLs.
-    pub(crate) async fn probe_peer_urls(&self, view: &ClusterEvidence) {
-        self.local.probe_peer_urls(view).await;
+    pub(crate) async fn probe_peer_urls(&self, evidence: &ClusterEvidence) {
+        self.local.probe_peer_urls(evidence).await;
     }
 
     /// Returns the last results of [`Self::find_kubernetes`] and [`Self::probe_peer_urls`].
@@ -142,23 +142,23 @@ impl PollHandle {
         PlanProbes { closed_peer_urls: self.local.closed_peer_urls(), has_kubernetes_keys }
     }
 
-    /// Compares the cluster with earlier runs, and adds a change to `view`. All later views have it too.
-    pub(crate) async fn check_memory(&self, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+    /// Compares the cluster with earlier runs, and adds a change to `evidence`. All later views have it too.
+    pub(crate) async fn check_memory(&self, mut evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
         self.local.check_memory(self.views.clone()).await;
-        self.local.store_totals(Arc::clone(&view)).await;
-        self.local.attach(Arc::make_mut(&mut view));
-        if view.change.is_some() {
+        self.local.store_totals(Arc::clone(&evidence)).await;
+        self.local.attach(Arc::make_mut(&mut evidence));
+        if evidence.change.is_some() {
             // Plans read the published view.
-            self.clone().refresh(PollScope::Status, HUNG_TIMEOUT, |view| view.change.is_some()).await;
+            self.clone().refresh(PollScope::Status, HUNG_TIMEOUT, |evidence| evidence.change.is_some()).await;
         }
-        view
+        evidence
     }
 
-    /// Remembers the cluster of `view` instead of the earlier one.
+    /// Remembers the cluster of `evidence` instead of the earlier one.
     /// Fails without a leader, or if the memory cannot be written.
-    pub(crate) async fn accept_change(&self, view: &mut ClusterEvidence) -> std::io::Result<()> {
-        self.local.accept_change(view).await?;
-        view.change = None;
+    pub(crate) async fn accept_change(&self, evidence: &mut ClusterEvidence) -> std::io::Result<()> {
+        self.local.accept_change(evidence).await?;
+        evidence.change = None;
         Ok(())
     }
 
@@ -286,11 +286,15 @@ fn has_polled_member(view: &ClusterView) -> bool {
 
 /// Returns the hidden members that have just given a sign of life.
 /// `answered` is the result of [`PollHandle::ask_peer_ports`].
-pub(crate) fn confirm_hidden(view: &ClusterEvidence, answered: &[MemberId], now: Timestamp) -> Vec<MemberId> {
+pub(crate) fn confirm_hidden(
+    evidence: &ClusterEvidence,
+    answered: &[MemberId],
+    now: Timestamp,
+) -> Vec<MemberId> {
     let mut confirmed = Vec::new();
-    for m in view.members.iter().filter(|m| m.is_hidden()) {
+    for m in evidence.members.iter().filter(|m| m.is_hidden()) {
         let was_heard =
-            view.of(m).heard_at.is_some_and(|at| at <= now && now.duration_since(at) <= MAX_MESSAGE_AGE);
+            evidence.of(m).heard_at.is_some_and(|at| at <= now && now.duration_since(at) <= MAX_MESSAGE_AGE);
         confirmed.extend(m.id.filter(|id| was_heard || answered.contains(id)));
     }
     confirmed

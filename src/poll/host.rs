@@ -39,16 +39,16 @@ impl HostPoller {
     }
 
     /// Adds the last readings to a view.
-    pub(super) fn attach(&self, view: &mut ClusterEvidence) {
-        self.logs.attach(view);
+    pub(super) fn attach(&self, evidence: &mut ClusterEvidence) {
+        self.logs.attach(evidence);
         let readings = self.readings();
         let clients =
             self.clients.lock().unwrap_or_else(PoisonError::into_inner).upgrade().unwrap_or_default();
-        for index in 0..view.members.len() {
-            let Some(key) = key_of(&view.members[index]) else { continue };
-            let evidence = view.of_mut(index);
-            evidence.host = readings.get(&key).cloned();
-            evidence.clients = clients.get(&key).cloned();
+        for index in 0..evidence.members.len() {
+            let Some(key) = key_of(&evidence.members[index]) else { continue };
+            let own = evidence.of_mut(index);
+            own.host = readings.get(&key).cloned();
+            own.clients = clients.get(&key).cloned();
         }
     }
 
@@ -56,14 +56,14 @@ impl HostPoller {
     pub(super) async fn read_clients(
         &self,
         readers: &ClientReaders,
-        view: Arc<ClusterEvidence>,
+        evidence: Arc<ClusterEvidence>,
     ) -> Arc<ClientReadings> {
         let processes = self.processes.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let readings = readers.run(READ_TIMEOUT, move |readers| {
             readers.retain(|key, (reader, _)| processes.contains(&(key.clone(), reader.process.clone())));
             let mut readings = ClientReadings::new();
             for (key, process) in processes.into_iter().filter(|(_, process)| process.is_running()) {
-                let Some(m) = view.members.iter().find(|m| key_of(m).as_ref() == Some(&key)) else {
+                let Some(m) = evidence.members.iter().find(|m| key_of(m).as_ref() == Some(&key)) else {
                     continue;
                 };
                 let (reader, meter) = readers
@@ -99,9 +99,9 @@ impl HostPoller {
     }
 
     /// Uses the processes that [`Self::read`] has found.
-    pub(super) async fn read_logs(&self, view: &ClusterEvidence, demand: HostDemand) {
+    pub(super) async fn read_logs(&self, evidence: &ClusterEvidence, demand: HostDemand) {
         let processes = self.processes.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        self.logs.read(view, processes, demand).await;
+        self.logs.read(evidence, processes, demand).await;
     }
 }
 

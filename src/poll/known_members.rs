@@ -38,11 +38,11 @@ pub(super) fn configured(settings: &Settings) -> Vec<Endpoint> {
 }
 
 /// Writes down the members of a view for the next run.
-pub fn remember(settings: &Settings, view: &ClusterEvidence) {
-    let members: Vec<_> = view.members.iter().filter_map(MemberView::list_entry).collect();
+pub fn remember(settings: &Settings, evidence: &ClusterEvidence) {
+    let members: Vec<_> = evidence.members.iter().filter_map(MemberView::list_entry).collect();
     // Without a response, the view only has the stored members.
     // After a change, the stored members are the way back to the real cluster.
-    if members.is_empty() || view.responding().next().is_none() || view.alarming_change().is_some() {
+    if members.is_empty() || evidence.responding().next().is_none() || evidence.alarming_change().is_some() {
         return;
     }
     let Some((authority, file)) = authority(settings).zip(file()) else { return };

@@ -107,12 +107,12 @@ impl LocalOptions {
         }
     }
 
-    fn inspect(&self, view: &ClusterEvidence, reader: &mut DataReader) -> Option<LocalEtcd> {
+    fn inspect(&self, evidence: &ClusterEvidence, reader: &mut DataReader) -> Option<LocalEtcd> {
         let host = HostFiles::this();
         let file = state_directory().map(|directory| directory.join(PROCESS_FILE));
         let before = file.as_deref().and_then(read_json);
         let memory = |is_first| self.survey.memory(is_first);
-        let etcd = inspect_host(&host, view, self.is_found_here, before.as_ref(), reader, memory)?;
+        let etcd = inspect_host(&host, evidence, self.is_found_here, before.as_ref(), reader, memory)?;
         if etcd.is_found_by_endpoint && self.remembers_other_cluster(&etcd) {
             return None;
         }
@@ -133,10 +133,10 @@ impl LocalOptions {
     }
 
     /// `--installation` holds for one run, because the user may only try it.
-    fn kind_to_remember(&self, view: &ClusterEvidence) -> InstallationKind {
+    fn kind_to_remember(&self, evidence: &ClusterEvidence) -> InstallationKind {
         match (self.chosen_kind, self.remembered_kind) {
-            (None, _) => view.installation().kind,
-            (Some(_), Some(known)) if known.applies_to(view) => known.kind,
+            (None, _) => evidence.installation().kind,
+            (Some(_), Some(known)) if known.applies_to(evidence) => known.kind,
             (Some(_), _) => InstallationKind::Unknown,
         }
     }
@@ -207,36 +207,36 @@ impl LocalPoller {
         self.evidence().separate_new_members.clone()
     }
 
-    pub(super) fn attach(&self, view: &mut ClusterEvidence) {
-        let mut evidence = self.evidence();
+    pub(super) fn attach(&self, evidence: &mut ClusterEvidence) {
+        let mut own = self.evidence();
         // The reply can come through a new tunnel, so the next inspection must find the member again.
-        if evidence.etcd.take_if(|etcd| etcd.is_found_by_endpoint && !view.is_unidentified()).is_some() {
-            evidence.peer_links.clear();
-            evidence.peer_probes.clear();
+        if own.etcd.take_if(|etcd| etcd.is_found_by_endpoint && !evidence.is_unidentified()).is_some() {
+            own.peer_links.clear();
+            own.peer_probes.clear();
         }
-        view.connection.installation = self.options.kind_of(view, view.connection.installation);
-        view.local_etcd.clone_from(&evidence.etcd);
-        if let Some(etcd) = &evidence.etcd {
-            name_rows(view, etcd);
-            name_new_member(view, etcd);
+        evidence.connection.installation = self.options.kind_of(evidence, evidence.connection.installation);
+        evidence.local_etcd.clone_from(&own.etcd);
+        if let Some(etcd) = &own.etcd {
+            name_rows(evidence, etcd);
+            name_new_member(evidence, etcd);
         }
         if self.options.has_short_names {
-            view.shorten_names();
+            evidence.shorten_names();
         }
-        view.pod_reports.clone_from(&evidence.pod_reports);
-        view.change.clone_from(&evidence.change);
-        view.stored_totals.clone_from(&evidence.totals);
-        view.peer_probes.clone_from(&evidence.peer_probes);
-        view.peer_links.clone_from(&evidence.peer_links);
-        view.hung_mounts = mounts::hung_mounts().iter().map(|hung| hung.to_string().into()).collect();
-        view.lacks_local_etcd = evidence.lacks_etcd && view.hung_mounts.is_empty();
-        view.members_at_own_address.clone_from(&evidence.members_at_own_address);
+        evidence.pod_reports.clone_from(&own.pod_reports);
+        evidence.change.clone_from(&own.change);
+        evidence.stored_totals.clone_from(&own.totals);
+        evidence.peer_probes.clone_from(&own.peer_probes);
+        evidence.peer_links.clone_from(&own.peer_links);
+        evidence.hung_mounts = mounts::hung_mounts().iter().map(|hung| hung.to_string().into()).collect();
+        evidence.lacks_local_etcd = own.lacks_etcd && evidence.hung_mounts.is_empty();
+        evidence.members_at_own_address.clone_from(&own.members_at_own_address);
     }
 
     /// After `member update`, a member is healthy until its old connections break.
     /// If no peer URL is open, this host is probably not in the network of the peers.
-    pub(super) async fn probe_peer_urls(&self, view: &ClusterEvidence) {
-        let members = members_to_probe(view).filter(|m| m.listed && m.state.is_healthy());
+    pub(super) async fn probe_peer_urls(&self, evidence: &ClusterEvidence) {
+        let members = members_to_probe(evidence).filter(|m| m.listed && m.state.is_healthy());
         let probes = join_all(members.map(async |m| (m.id, probe_peer_port(&m.peer_urls).await))).await;
         let (open, closed): (Vec<_>, Vec<_>) =
             probes.into_iter().partition(|(_, state)| *state == PortState::Open);
@@ -245,21 +245,21 @@ impl LocalPoller {
     }
 
     /// Returns whether an etcd of this cluster answers at the peer URL of a member.
-    pub(super) async fn answers_peers(&self, view: &ClusterEvidence, m: &MemberView) -> bool {
-        let credentials = view.local_etcd.as_ref().and_then(|etcd| etcd.peer_credentials.as_ref());
+    pub(super) async fn answers_peers(&self, evidence: &ClusterEvidence, m: &MemberView) -> bool {
+        let credentials = evidence.local_etcd.as_ref().and_then(|etcd| etcd.peer_credentials.as_ref());
         let reply = self.options.survey.ask_peer_urls(&m.peer_urls, credentials).await;
         reply.is_some_and(|(cluster, members)| {
-            Some(cluster) == view.cluster_id && members.len() == view.member_count()
+            Some(cluster) == evidence.cluster_id && members.len() == evidence.member_count()
         })
     }
 
     /// A new member with its old data or its old flags never joins, and has no client URL in the member list.
-    async fn find_separate_new_members(&self, view: &ClusterEvidence) {
-        let credentials = view.local_etcd.as_ref().and_then(|etcd| etcd.peer_credentials.as_ref());
-        let new = members_to_probe(view).filter(|m| m.state == MemberState::Unstarted);
+    async fn find_separate_new_members(&self, evidence: &ClusterEvidence) {
+        let credentials = evidence.local_etcd.as_ref().and_then(|etcd| etcd.peer_credentials.as_ref());
+        let new = members_to_probe(evidence).filter(|m| m.state == MemberState::Unstarted);
         let separate = join_all(new.map(async |m| {
             let (cluster, members) = self.options.survey.ask_peer_urls(&m.peer_urls, credentials).await?;
-            if Some(cluster) != view.cluster_id || members.len() == 1 { m.id } else { None }
+            if Some(cluster) != evidence.cluster_id || members.len() == 1 { m.id } else { None }
         }))
         .await;
         self.evidence().separate_new_members = separate.into_iter().flatten().collect();
@@ -290,23 +290,23 @@ impl LocalPoller {
         }
     }
 
-    pub(super) async fn inspect(&self, view: Arc<ClusterEvidence>) {
+    pub(super) async fn inspect(&self, evidence: Arc<ClusterEvidence>) {
         let is_found_here = self.options.is_found_here;
         // The etcd of this host is not the cluster of the kubeconfig, even if it has one of its URLs.
-        if let Some(pods) = &view.connection.pods {
-            let reports = report_pods(&pods.context, &view).await;
+        if let Some(pods) = &evidence.connection.pods {
+            let reports = report_pods(&pods.context, &evidence).await;
             self.evidence().pod_reports = reports;
             return;
         }
         // Any endpoint on this host can be the published port of a container.
-        let may_be_container = view.members.iter().filter_map(|m| m.endpoint.as_ref()).any(is_here)
+        let may_be_container = evidence.members.iter().filter_map(|m| m.endpoint.as_ref()).any(is_here)
             && may_have_containers(&HostFiles::this());
         let mut probes = None;
-        let has_network_peers = view.members.iter().flat_map(|m| &m.peer_urls).any(is_remote);
-        if is_found_here || may_be_container || has_network_peers || view.is_unidentified() {
-            let own = view.members.iter().filter(|m| m.peer_urls.iter().any(has_own_address));
+        let has_network_peers = evidence.members.iter().flat_map(|m| &m.peer_urls).any(is_remote);
+        if is_found_here || may_be_container || has_network_peers || evidence.is_unidentified() {
+            let own = evidence.members.iter().filter(|m| m.peer_urls.iter().any(has_own_address));
             self.evidence().members_at_own_address = own.filter_map(|m| m.id).collect();
-            let inspected = Arc::clone(&view);
+            let inspected = Arc::clone(&evidence);
             let options = Arc::clone(&self.options);
             let inspect =
                 self.data_reader.run(Duration::MAX, move |reader| options.inspect(&inspected, reader));
@@ -315,35 +315,35 @@ impl LocalPoller {
             self.evidence().lacks_etcd = is_found_here && IS_LINUX && matches!(found, Some(Some(None)));
             let mut etcd = found.flatten().flatten();
             if let Some(etcd) = &mut etcd {
-                etcd.installation.kind = self.options.kind_of(&view, etcd.installation.kind);
-                etcd.settings.peer_addresses = resolve_peer_url(&view, etcd).await;
+                etcd.installation.kind = self.options.kind_of(&evidence, etcd.installation.kind);
+                etcd.settings.peer_addresses = resolve_peer_url(&evidence, etcd).await;
                 let mut repair = etcd.repair.take();
                 let survey = async {
-                    let Some(evidence) = &mut repair else { return };
-                    evidence.own.setup.installation.kind = etcd.installation.kind;
-                    evidence.merge_view(&view, etcd);
-                    self.options.survey.ask_peers(evidence, etcd.peer_credentials.as_ref()).await;
-                    if view.has_only_stopped_member(etcd) {
-                        self.options.survey.ask_for_health(evidence).await;
+                    let Some(repair) = &mut repair else { return };
+                    repair.own.setup.installation.kind = etcd.installation.kind;
+                    repair.merge_view(&evidence, etcd);
+                    self.options.survey.ask_peers(repair, etcd.peer_credentials.as_ref()).await;
+                    if evidence.has_only_stopped_member(etcd) {
+                        self.options.survey.ask_for_health(repair).await;
                     }
-                    if !evidence.own.has_quorum
+                    if !repair.own.has_quorum
                         && let Some(dialer) = &self.dialer
                     {
-                        compare_polled_members(evidence, &view, dialer).await;
+                        compare_polled_members(repair, &evidence, dialer).await;
                     }
                 };
-                probes = Some(tokio::join!(probe_peers(&view, Some(etcd)), survey).0);
+                probes = Some(tokio::join!(probe_peers(&evidence, Some(etcd)), survey).0);
                 etcd.repair = repair;
             }
             self.evidence().etcd = etcd.map(Arc::new);
         }
         let probes = match probes {
             Some(probes) => probes,
-            None => probe_peers(&view, None).await,
+            None => probe_peers(&evidence, None).await,
         };
         self.evidence().peer_probes = probes;
         self.link_reader.forget_addresses();
-        self.read_links(&view).await;
+        self.read_links(&evidence).await;
     }
 
     /// Uses the process that [`Self::inspect`] has found.
@@ -396,14 +396,14 @@ impl LocalPoller {
 
     /// While the member of this host is down, its former peers can lead to a cluster without it.
     /// That is not the cluster of this host.
-    fn record_of(&self, view: &ClusterEvidence) -> Option<PolledRecord> {
+    fn record_of(&self, evidence: &ClusterEvidence) -> Option<PolledRecord> {
         let own_urls = &self.options.peer_urls;
-        let own = view.members.iter().find(|m| m.peer_urls.iter().any(|url| own_urls.contains(url)));
-        let is_down = view.members.iter().any(|m| !m.listed && !m.state.is_healthy());
+        let own = evidence.members.iter().find(|m| m.peer_urls.iter().any(|url| own_urls.contains(url)));
+        let is_down = evidence.members.iter().any(|m| !m.listed && !m.state.is_healthy());
         if !own_urls.is_empty() && own.is_none() && is_down {
             return None;
         }
-        let mut polled = PolledRecord::from_view(view, self.options.kind_to_remember(view))?;
+        let mut polled = PolledRecord::from_view(evidence, self.options.kind_to_remember(evidence))?;
         polled.is_own_member_down = own.is_some_and(|m| !m.state.is_healthy());
         Some(polled)
     }
@@ -435,12 +435,12 @@ impl LocalPoller {
         Some(())
     }
 
-    pub(super) async fn store_totals(&self, view: Arc<ClusterEvidence>) {
-        if !has_scrape(&view) {
+    pub(super) async fn store_totals(&self, evidence: Arc<ClusterEvidence>) {
+        if !has_scrape(&evidence) {
             return;
         }
         let Some(file) = self.options.memory.clone() else { return };
-        let totals = self.memory_access.run(MEMORY_TIMEOUT, move |()| file.store_totals(&view)).await;
+        let totals = self.memory_access.run(MEMORY_TIMEOUT, move |()| file.store_totals(&evidence)).await;
         self.evidence().totals = totals.map(Arc::new);
     }
 
@@ -454,9 +454,9 @@ impl LocalPoller {
         }
     }
 
-    pub(super) async fn accept_change(&self, view: &ClusterEvidence) -> io::Result<()> {
+    pub(super) async fn accept_change(&self, evidence: &ClusterEvidence) -> io::Result<()> {
         let Some(file) = self.options.memory.clone() else { return Ok(()) };
-        let polled = PolledRecord::from_view(view, self.options.kind_to_remember(view))
+        let polled = PolledRecord::from_view(evidence, self.options.kind_to_remember(evidence))
             .ok_or_else(|| io::Error::other("no member with a leader responds; try again when one does"))?;
         let stored = self.memory_access.run(STALL_TIMEOUT, move |()| file.accept(&polled)).await;
         stored.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;
@@ -519,9 +519,10 @@ fn has_scrape(view: &ClusterView) -> bool {
 }
 
 /// Returns the checks whose change is a reason to inspect this host again. `false` is a problem.
-fn health_checks(view: &ClusterEvidence) -> Vec<bool> {
-    let mut checks = vec![view.alarming_change().is_none(), !needs_probes(view), !view.is_unidentified()];
-    checks.extend(view.members.iter().flat_map(|m| [m.state.is_healthy(), m.failing_pod().is_none()]));
+fn health_checks(evidence: &ClusterEvidence) -> Vec<bool> {
+    let mut checks =
+        vec![evidence.alarming_change().is_none(), !needs_probes(evidence), !evidence.is_unidentified()];
+    checks.extend(evidence.members.iter().flat_map(|m| [m.state.is_healthy(), m.failing_pod().is_none()]));
     checks
 }
 
@@ -546,8 +547,8 @@ fn is_here(url: &Endpoint) -> bool {
 }
 
 /// From outside of Kubernetes, the peer URLs of pods lead nowhere, or to other hosts.
-fn members_to_probe(view: &ClusterEvidence) -> impl Iterator<Item = &MemberView> {
-    if view.connection.pods.is_some() { [].iter() } else { view.members.iter() }
+fn members_to_probe(evidence: &ClusterEvidence) -> impl Iterator<Item = &MemberView> {
+    if evidence.connection.pods.is_some() { [].iter() } else { evidence.members.iter() }
 }
 
 /// Limits the number of kubectl processes.

@@ -54,7 +54,7 @@ impl Installation {
         let run_alone = self.stop_advice().then(self.steps(row.run_alone?, &[])).on("each server");
         let recover =
             NextStep::shell("free space and disarm the alarm", "etcdtop recover nospace").on("one server");
-        let start = self.start_advice().only_if(&format!("now that {} can write again", row.name));
+        let start = self.start_advice().only_if(format!("now that {} can write again", row.name));
         Some(run_alone.then(recover).then(start.after("end the separate etcd").on("each server")))
     }
 

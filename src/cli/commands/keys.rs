@@ -159,7 +159,7 @@ async fn print_sizes(
     member: &MemberReader,
     args: &KeysArgs,
     settings: &Settings,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
 ) -> Result<()> {
     let prefix = args.prefix.as_bytes();
     let format = output_format(settings);
@@ -187,7 +187,7 @@ async fn print_sizes(
     text += &section(["MOST CHANGED KEYS", "REVISIONS"], cells);
     // The rules need the sizes of all keys.
     let key_sizes = prefix.is_empty().then_some(&sizes);
-    let findings = findings(view, &Sources { key_sizes, ..Sources::default() });
+    let findings = findings(evidence, &Sources { key_sizes, ..Sources::default() });
     text += &format_findings(&findings);
     let json = SizesJson {
         keys: KeysJson { member_id: member.id, rows },
@@ -234,14 +234,14 @@ async fn print_names(member: &MemberReader, args: &KeysArgs, format: OutputForma
     Ok(())
 }
 
-fn findings(view: &ClusterEvidence, sources: &Sources<'_>) -> Vec<KeyFindingJson> {
-    let found = Diagnoser::once(view, sources).findings.into_iter().filter(Finding::is_about_keys);
+fn findings(evidence: &ClusterEvidence, sources: &Sources<'_>) -> Vec<KeyFindingJson> {
+    let found = Diagnoser::once(evidence, sources).findings.into_iter().filter(Finding::is_about_keys);
     found
         .map(|f| KeyFindingJson {
             name: f.key.rule.as_str(),
             severity: f.severity,
-            next: f.next.print(Reader::Shell, &view.connection).to_string(),
-            steps: f.next.rows(&view.connection),
+            next: f.next.print(Reader::Shell, &evidence.connection).to_string(),
+            steps: f.next.rows(&evidence.connection),
             line: f.line().to_string(),
         })
         .collect()

@@ -69,7 +69,7 @@ fn use_confirm(name: &str) -> String {
 /// The error says why the plan is not confirmed.
 pub(super) async fn ask(
     plan: &Plan,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     args: &ChangeArgs,
     is_plan_shown: &mut bool,
 ) -> Result<String, Refusal> {
@@ -80,20 +80,20 @@ pub(super) async fn ask(
     match Confirmation::new(args.confirm.as_deref(), args.yes) {
         Confirmation::Name(typed) if typed.trim() == name => Ok(name.to_owned()),
         Confirmation::Name(typed) => Err(format!("--confirm {typed:?} is not {name:?}").into()),
-        Confirmation::Yes => check_yes(plan, view).map(|()| name.to_owned()),
+        Confirmation::Yes => check_yes(plan, evidence).map(|()| name.to_owned()),
         Confirmation::Missing => Err(Refusal::new(NOT_CONFIRMED, "without a terminal, use --yes")),
         Confirmation::Prompt => {
             *is_plan_shown = true;
-            ask_at_prompt(plan, view).await
+            ask_at_prompt(plan, evidence).await
         }
     }
 }
 
 /// Fails if the plan is too dangerous for `--yes`.
-fn check_yes(plan: &Plan, view: &ClusterEvidence) -> Result<(), Refusal> {
+fn check_yes(plan: &Plan, evidence: &ClusterEvidence) -> Result<(), Refusal> {
     let remedy = use_confirm(&plan.confirm_name);
     if plan.steps.iter().any(|s| matches!(s.action, StepAction::Disarm { alarm: AlarmKind::Corrupt, .. })) {
-        let next = compare_hashes(view).then(format!("{remedy} when no member has different data"));
+        let next = compare_hashes(evidence).then(format!("{remedy} when no member has different data"));
         return Err(Refusal::new("--yes does not disarm CORRUPT", next));
     }
     let mut changes = plan.steps.iter().filter_map(|s| s.action.member_change());
@@ -107,8 +107,8 @@ fn check_yes(plan: &Plan, view: &ClusterEvidence) -> Result<(), Refusal> {
     Ok(())
 }
 
-async fn ask_at_prompt(plan: &Plan, view: &ClusterEvidence) -> Result<String, Refusal> {
-    let names = dialog_names(plan, view);
+async fn ask_at_prompt(plan: &Plan, evidence: &ClusterEvidence) -> Result<String, Refusal> {
+    let names = dialog_names(plan, evidence);
     let asked_name = plan.required_name().and(names.first()).map(String::as_str);
     let question = match asked_name {
         Some(name) if name == plan.cluster_name => {

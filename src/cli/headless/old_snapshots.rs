@@ -36,12 +36,12 @@ impl OldSnapshots {
     /// Decides which snapshots of the polled cluster to remove from a directory. Removes nothing.
     pub(super) async fn find(
         settings: &Settings,
-        view: &ClusterEvidence,
+        evidence: &ClusterEvidence,
         directory: &Path,
         policy: RetentionPolicy,
     ) -> Self {
         let none = Self { is_requested: !policy.is_empty(), ..Self::default() };
-        let Some(cluster) = view.cluster_id else { return none };
+        let Some(cluster) = evidence.cluster_id else { return none };
         if !none.is_requested {
             return none;
         }
@@ -57,9 +57,9 @@ impl OldSnapshots {
             Ok(Err(e)) => return none.keep_all(&format!("{}: {e}", directory.display())),
             Err(_) => return none.keep_all(&format!("{} does not respond", directory.display())),
         };
-        let own = (Some(cluster), name_in_metadata(view));
+        let own = (Some(cluster), name_in_metadata(evidence));
         snapshots.retain(|s| s.metadata.as_ref().is_some_and(|m| m.cluster() == own));
-        let name = settings.cluster_name(view.cluster_id);
+        let name = settings.cluster_name(evidence.cluster_id);
         partial_files.retain(|file| is_generated_name(file, &name));
         let deciding = spawn_blocking(move || {
             let shared_ids = mark_shared_ids(&mut snapshots);

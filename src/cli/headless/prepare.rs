@@ -220,59 +220,59 @@ async fn plan_when_steady(
 /// Reads this host as the dashboard does, so that both check a plan against the same hazards.
 pub async fn add_host_evidence(
     poll: &PollHandle,
-    view: Arc<ClusterEvidence>,
+    evidence: Arc<ClusterEvidence>,
     request: &PlanRequest,
 ) -> Arc<ClusterEvidence> {
-    let mut view = poll.read_host(view).await;
+    let mut evidence = poll.read_host(evidence).await;
     if matches!(request, PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. }) {
-        view = add_stall_evidence(poll, view).await;
+        evidence = add_stall_evidence(poll, evidence).await;
     }
-    let inspecting = Box::pin(poll.inspect_host(Arc::clone(&view)));
+    let inspecting = Box::pin(poll.inspect_host(Arc::clone(&evidence)));
     if request.is_member_operation() {
-        let view = inspecting.await;
-        poll.probe_peer_urls(&view).await;
-        return view;
+        let evidence = inspecting.await;
+        poll.probe_peer_urls(&evidence).await;
+        return evidence;
     }
-    if request.properties().scope == Scope::Space && !view.out_of_reach_names().is_empty() {
+    if request.properties().scope == Scope::Space && !evidence.out_of_reach_names().is_empty() {
         // The engine needs the peer certificate to ask hidden followers.
         return inspecting.await;
     }
     // In an incident, the inspection verifies whole files. That would slow a backup down.
-    if view.change.is_some() || view.members.iter().any(|m| !m.state.is_healthy()) {
-        return view;
+    if evidence.change.is_some() || evidence.members.iter().any(|m| !m.state.is_healthy()) {
+        return evidence;
     }
     timeout(INSPECTION_TIMEOUT, inspecting).await.unwrap_or_else(|_| {
         warning!("the etcd of this host was not checked, because that takes too long");
-        view
+        evidence
     })
 }
 
 /// Reads what the forecast of a stall and its warning need.
-async fn add_stall_evidence(poll: &PollHandle, view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+async fn add_stall_evidence(poll: &PollHandle, evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
     poll.find_kubernetes().await;
     // The log of a pod needs another call of kubectl, which can take seconds.
-    if view.connection.pods.is_some() {
-        return view;
+    if evidence.connection.pods.is_some() {
+        return evidence;
     }
-    timeout(INSPECTION_TIMEOUT, poll.read_host_and_logs(Arc::clone(&view))).await.unwrap_or(view)
+    timeout(INSPECTION_TIMEOUT, poll.read_host_and_logs(Arc::clone(&evidence))).await.unwrap_or(evidence)
 }
 
 /// One late response leaves the lag of a healthy voter unknown until the next poll.
-fn awaits_lag(view: &ClusterEvidence) -> bool {
-    view.responding().any(|m| m.id == view.leader)
-        && view.voters().any(|m| m.state.is_healthy() && conditions::lag(view, m).is_none())
+fn awaits_lag(evidence: &ClusterEvidence) -> bool {
+    evidence.responding().any(|m| m.id == evidence.leader)
+        && evidence.voters().any(|m| m.state.is_healthy() && conditions::lag(evidence, m).is_none())
 }
 
 async fn plan(
     settings: &Settings,
     command: &PlanCommand<'_>,
-    view: &Arc<ClusterEvidence>,
+    evidence: &Arc<ClusterEvidence>,
     poll: &PollHandle,
     lister: &SnapshotLister,
     request: &PlanRequest,
 ) -> Result<(Plan, OperationHistory, OldSnapshots), PlanError> {
     let journal = async {
-        let Some(cluster) = view.cluster_id else { return OperationHistory::default() };
+        let Some(cluster) = evidence.cluster_id else { return OperationHistory::default() };
         let mut history = read_history(cluster).await;
         lister.check_journal(&mut history).await;
         history
@@ -282,7 +282,7 @@ async fn plan(
         else {
             return OldSnapshots::default();
         };
-        OldSnapshots::find(settings, view, directory, policy).await
+        OldSnapshots::find(settings, evidence, directory, policy).await
     };
     let space = async {
         let directory = request.snapshot_directory()?.to_owned();
@@ -312,10 +312,10 @@ async fn plan(
         space.free.0 = space.free.0.saturating_add(old_snapshots.size().0);
     }
     let input = PlanInput {
-        view: Arc::clone(view),
+        view: Arc::clone(evidence),
         probes: poll.plan_probes(),
-        findings: Diagnoser::findings_for_plan(view),
-        cluster_name: settings.cluster_name(view.cluster_id),
+        findings: Diagnoser::findings_for_plan(evidence),
+        cluster_name: settings.cluster_name(evidence.cluster_id),
         endpoints: settings.given_endpoints(),
         test_key: format!("{}proof", settings.test_key_prefix.value),
         snapshot_directory,

@@ -359,8 +359,8 @@ impl<'a> ClusterSource<'a> {
 
     /// Reads the journal and lists the snapshot directory from time to time: another etcdtop may have changed
     /// them.
-    fn check_files(&mut self, state: &State, view: &ClusterEvidence) {
-        let Some(id) = known_cluster(view) else { return };
+    fn check_files(&mut self, state: &State, evidence: &ClusterEvidence) {
+        let Some(id) = known_cluster(evidence) else { return };
         if known_cluster(&state.newest().view) != Some(id) {
             self.operations.read(id);
             self.snapshots.start(SnapshotTask::List);
@@ -506,6 +506,6 @@ async fn next_value<T: Clone>(values: &mut Option<watch::Receiver<T>>) -> Option
     Some(receiver.borrow_and_update().clone())
 }
 
-fn known_cluster(view: &ClusterEvidence) -> Option<ClusterId> {
-    view.cluster_id.or_else(|| view.lost_cluster())
+fn known_cluster(evidence: &ClusterEvidence) -> Option<ClusterId> {
+    evidence.cluster_id.or_else(|| evidence.lost_cluster())
 }

@@ -241,7 +241,7 @@ pub struct State {
 
 impl State {
     pub fn new(
-        view: Arc<ClusterEvidence>,
+        evidence: Arc<ClusterEvidence>,
         session: SessionInfo,
         style: DisplayStyle,
         keymap: Keymap,
@@ -250,8 +250,8 @@ impl State {
         let zone = TimeZone::system();
         let frame = FrameLayout::default();
         Self {
-            wall_time: view.at,
-            shown: Observation::new(view, interval),
+            wall_time: evidence.at,
+            shown: Observation::new(evidence, interval),
             mode: DashboardMode::Live,
             session,
             display: DisplayState { style, zone, size: (80, 24), frame, mouse: false, notifies: false },

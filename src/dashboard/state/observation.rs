@@ -81,9 +81,9 @@ impl Observation {
         text.into().with_short_names(&self.view).to_string()
     }
 
-    pub(super) fn new(view: Arc<ClusterEvidence>, interval: Duration) -> Self {
+    pub(super) fn new(evidence: Arc<ClusterEvidence>, interval: Duration) -> Self {
         Self {
-            verdict: assess_cluster(&view),
+            verdict: assess_cluster(&evidence),
             findings: Vec::new(),
             findings_since: BTreeMap::new(),
             ended_findings: Vec::new(),
@@ -104,10 +104,10 @@ impl Observation {
             keys: KeyData::default(),
             leases: None,
             coach: None,
-            display_time: view.at,
-            data_time: view.at,
+            display_time: evidence.at,
+            data_time: evidence.at,
             clock_ahead: SignedDuration::ZERO,
-            view,
+            view: evidence,
         }
     }
 

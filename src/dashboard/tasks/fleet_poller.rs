@@ -178,9 +178,9 @@ async fn follow(name: &str, settings: &Settings, updates: &RowUpdates, mut rate:
     }
 }
 
-fn summarize(diagnoser: &mut Diagnoser, view: &ClusterEvidence) -> ClusterSummary {
-    let found = diagnoser.follow(view, &Sources::default()).findings;
-    ClusterSummary { rate: diagnoser.history.write_rate(), ..diagnose::summary(view, &found) }
+fn summarize(diagnoser: &mut Diagnoser, evidence: &ClusterEvidence) -> ClusterSummary {
+    let found = diagnoser.follow(evidence, &Sources::default()).findings;
+    ClusterSummary { rate: diagnoser.history.write_rate(), ..diagnose::summary(evidence, &found) }
 }
 
 #[cfg(test)]

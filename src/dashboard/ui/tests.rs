@@ -49,13 +49,13 @@ fn state(views: &[ClusterEvidence]) -> State {
 }
 
 /// Sends the view as that of a poll after this many seconds.
-fn send_view(s: &mut State, mut view: ClusterEvidence, seconds: u64) {
+fn send_view(s: &mut State, mut evidence: ClusterEvidence, seconds: u64) {
     let later = Duration::from_secs(seconds);
-    view.at = view.at.checked_add(later).unwrap();
-    for m in view.members.iter_mut().filter(|m| m.state.is_responding()) {
+    evidence.at = evidence.at.checked_add(later).unwrap();
+    for m in evidence.members.iter_mut().filter(|m| m.state.is_responding()) {
         m.status_at = m.status_at.map(|t| t.checked_add(later).unwrap());
     }
-    update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+    update(s, Message::Recorded(RecordingEntry::View(Arc::new(evidence))));
 }
 
 /// Stored screens have the names of a real cluster. Only a lab has `m1`, `m2` and `m3`.

@@ -65,15 +65,15 @@ impl ClusterHistory {
     }
 
     /// Adds the new samples of a view. The old values of a member that does not respond are not new.
-    pub fn push(&mut self, view: &ClusterEvidence) {
-        self.latest = Some(view.at);
-        self.started_at.get_or_insert(view.at);
-        self.add_states(view);
-        self.defragmentations.push(view);
+    pub fn push(&mut self, evidence: &ClusterEvidence) {
+        self.latest = Some(evidence.at);
+        self.started_at.get_or_insert(evidence.at);
+        self.add_states(evidence);
+        self.defragmentations.push(evidence);
         let elections = self.leader_changes.iter().map(|(at, _)| *at).collect_vec();
-        self.store.push(view, &elections);
+        self.store.push(evidence, &elections);
         // Without this, a cluster that replaces members often would use more and more memory.
-        self.store.members.retain(|id, _| *id == WHOLE_CLUSTER || view.member(*id).is_some());
+        self.store.members.retain(|id, _| *id == WHOLE_CLUSTER || evidence.member(*id).is_some());
     }
 
     fn add_states(&mut self, view: &ClusterView) {

@@ -48,13 +48,13 @@ struct MemberDefragmentations {
 }
 
 impl DefragmentationHistory {
-    pub(super) fn push(&mut self, view: &ClusterEvidence) {
+    pub(super) fn push(&mut self, evidence: &ClusterEvidence) {
         self.just_measured.clear();
-        self.members.retain(|id, _| view.member(*id).is_some());
-        for m in &view.members {
+        self.members.retain(|id, _| evidence.member(*id).is_some());
+        for m in &evidence.members {
             let Some(id) = m.id else { continue };
             let member = self.members.entry(id).or_default();
-            member.add_poll(id, m, view.at);
+            member.add_poll(id, m, evidence.at);
             if let Some(measured) = member.add_scrape(id, m) {
                 if member.measured.len() == MAX_COUNT {
                     member.measured.remove(0);
@@ -93,16 +93,16 @@ impl DefragmentationHistory {
     }
 
     /// Returns the defragmentations from all sources, each once, in the order of their ends.
-    pub(crate) fn list(&self, view: &ClusterEvidence) -> Vec<Defragmentation> {
+    pub(crate) fn list(&self, evidence: &ClusterEvidence) -> Vec<Defragmentation> {
         let mut all = Vec::new();
-        for m in &view.members {
+        for m in &evidence.members {
             let Some(id) = m.id else { continue };
             let first_scrape = self.members.get(&id).and_then(|member| member.first_scrape.clone());
             if let Some(first) = first_scrape.or_else(|| scrape_of(m)) {
-                all.extend(count_before(view, id, &first));
+                all.extend(count_before(evidence, id, &first));
             }
             all.extend(self.watched(id));
-            for logged in view.log_of(m).iter().flat_map(|log| &log.defragmentations) {
+            for logged in evidence.log_of(m).iter().flat_map(|log| &log.defragmentations) {
                 let exact = Defragmentation {
                     before: logged.before,
                     after: logged.after,
@@ -222,8 +222,8 @@ fn scrape_of(m: &MemberView) -> Option<Scrape> {
 }
 
 /// Returns what a member has counted from its start until `first`. Earlier runs of etcdtop divide that time.
-fn count_before(view: &ClusterEvidence, id: MemberId, first: &Scrape) -> Vec<Defragmentation> {
-    let stored = view.stored_totals.iter().flat_map(|totals| totals.of(id));
+fn count_before(evidence: &ClusterEvidence, id: MemberId, first: &Scrape) -> Vec<Defragmentation> {
+    let stored = evidence.stored_totals.iter().flat_map(|totals| totals.of(id));
     let mut scrapes: Vec<_> = stored.filter(|scrape| scrape.at < first.at).collect();
     scrapes.push(first);
     let later = scrapes.windows(2).filter_map(|pair| count_between(id, pair[0], pair[1]));

@@ -29,21 +29,21 @@ pub struct PastHistory {
 
 impl PastHistory {
     /// Adds the next view. Its samples are valid for `max_age`.
-    pub(crate) fn push(&mut self, view: &ClusterEvidence, max_age: Duration) {
-        self.phases.record(view);
-        if view.is_gap() {
-            self.gap_start.get_or_insert(view.at);
+    pub(crate) fn push(&mut self, evidence: &ClusterEvidence, max_age: Duration) {
+        self.phases.record(evidence);
+        if evidence.is_gap() {
+            self.gap_start.get_or_insert(evidence.at);
             self.store.interrupt();
             return;
         }
-        self.end_gap(view.at);
+        self.end_gap(evidence.at);
         if self.max_ages.last().is_none_or(|(_, last)| *last != max_age) {
-            self.max_ages.push((view.at, max_age));
+            self.max_ages.push((evidence.at, max_age));
         }
-        self.last_members = view.members.iter().filter_map(|m| m.id).collect();
-        self.names.extend(view.members.iter().filter_map(|m| Some((m.id?, m.full_label()))));
+        self.last_members = evidence.members.iter().filter_map(|m| m.id).collect();
+        self.names.extend(evidence.members.iter().filter_map(|m| Some((m.id?, m.full_label()))));
         self.store.detail = Detail::Archive;
-        self.store.push(view, &[]);
+        self.store.push(evidence, &[]);
     }
 
     /// Nothing is known after this time.

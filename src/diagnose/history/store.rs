@@ -204,16 +204,16 @@ impl SignalStore {
     }
 
     /// Adds the new samples of a view. `elections` has the times at which polls have shown a new leader.
-    pub(super) fn push(&mut self, view: &ClusterEvidence, elections: &[Timestamp]) {
-        if view.at.duration_since(self.thinned_at).unsigned_abs() >= THIN_OUT_INTERVAL {
-            self.thin_out(view.at);
+    pub(super) fn push(&mut self, evidence: &ClusterEvidence, elections: &[Timestamp]) {
+        if evidence.at.duration_since(self.thinned_at).unsigned_abs() >= THIN_OUT_INTERVAL {
+            self.thin_out(evidence.at);
         }
-        for m in &view.members {
-            self.add_member(view, m, elections);
+        for m in &evidence.members {
+            self.add_member(evidence, m, elections);
         }
         for signal in stored_signals().filter(|signal| signal.scope == Scope::Cluster) {
             if let Measure::Progress(read) = signal.measure {
-                self.add_cluster_index(view, signal, read);
+                self.add_cluster_index(evidence, signal, read);
             }
         }
     }
@@ -222,15 +222,15 @@ impl SignalStore {
         if matches!(self.detail, Detail::Brief) { LEVEL_STEP } else { POLL_STEP }
     }
 
-    fn add_member(&mut self, view: &ClusterEvidence, m: &MemberView, elections: &[Timestamp]) {
+    fn add_member(&mut self, evidence: &ClusterEvidence, m: &MemberView, elections: &[Timestamp]) {
         let Some(id) = m.id else { return };
-        let polled_at = self.on_this_clock(m.status_at.unwrap_or(view.at), view.at);
-        let scraped_at = m.metrics_at.map(|at| self.on_this_clock(at, view.at));
+        let polled_at = self.on_this_clock(m.status_at.unwrap_or(evidence.at), evidence.at);
+        let scraped_at = m.metrics_at.map(|at| self.on_this_clock(at, evidence.at));
         let step = self.poll_step();
         let member = self.members.entry(id).or_default();
         for signal in stored_signals() {
             match signal.measure {
-                Measure::Level(read) => member.add_level(signal, view.at, read(view, m), LEVEL_STEP),
+                Measure::Level(read) => member.add_level(signal, evidence.at, read(evidence, m), LEVEL_STEP),
                 // The view keeps the last response of a member that does not respond.
                 _ if !m.state.is_responding() => {}
                 Measure::Poll(read) => member.add_level(signal, polled_at, read(m), step),
@@ -243,12 +243,12 @@ impl SignalStore {
             }
         }
         if let (Some(sample), Some(at)) = (&m.metrics, scraped_at) {
-            member.add_scrape(Scrape { at, sample: Arc::clone(sample) }, m, view, elections);
+            member.add_scrape(Scrape { at, sample: Arc::clone(sample) }, m, evidence, elections);
         }
         if !member.has_earlier_runs
-            && let Some(stored) = &view.stored_totals
+            && let Some(stored) = &evidence.stored_totals
         {
-            member.add_earlier_runs(stored.of(id), m, view);
+            member.add_earlier_runs(stored.of(id), m, evidence);
         }
     }
 

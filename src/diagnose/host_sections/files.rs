@@ -11,12 +11,12 @@ use crate::model::host::files::{
 use crate::model::host::settings::MemberSettings;
 use crate::model::{ClusterEvidence, MemberView};
 
-pub(super) fn describe_files(view: &ClusterEvidence, m: &MemberView, zone: &TimeZone) -> HostSection {
+pub(super) fn describe_files(evidence: &ClusterEvidence, m: &MemberView, zone: &TimeZone) -> HostSection {
     let mut rows = Vec::new();
-    if let Some(etcd) = local_etcd(view, m) {
+    if let Some(etcd) = local_etcd(evidence, m) {
         let report = &etcd.settings.files;
         for file in &report.files {
-            let mut row = describe_change(report, file, view.at, zone);
+            let mut row = describe_change(report, file, evidence.at, zone);
             add_version(&mut row, file, m);
             for difference in &file.differences {
                 mark(&mut row, describe_difference(difference));

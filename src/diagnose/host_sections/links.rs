@@ -7,16 +7,16 @@ use crate::model::{ClusterEvidence, MemberView};
 
 const NO_VALUE: &str = "-";
 
-pub(super) fn describe_links(view: &ClusterEvidence, m: &MemberView) -> HostSection {
+pub(super) fn describe_links(evidence: &ClusterEvidence, m: &MemberView) -> HostSection {
     let mut rows = Vec::new();
-    if local_etcd(view, m).is_some() {
-        rows.extend(view.peer_links.iter().map(|link| describe_link(view, link)));
+    if local_etcd(evidence, m).is_some() {
+        rows.extend(evidence.peer_links.iter().map(|link| describe_link(evidence, link)));
     }
     HostSection { title: "PEERS", columns: &["ADDRESS", "STATE", "UNSENT", "RESENT", "RTT", "MTU"], rows }
 }
 
-fn describe_link(view: &ClusterEvidence, link: &PeerLink) -> HostRow {
-    let name = if link.name.is_empty() { NO_VALUE.into() } else { view.label_of_name(link.name.raw()) };
+fn describe_link(evidence: &ClusterEvidence, link: &PeerLink) -> HostRow {
+    let name = if link.name.is_empty() { NO_VALUE.into() } else { evidence.label_of_name(link.name.raw()) };
     let mut cells = vec![name, link.address.clone(), link.state.to_string()];
     match link.traffic {
         Some(traffic) => cells.extend([

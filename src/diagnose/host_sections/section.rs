@@ -38,8 +38,8 @@ pub enum RowSubject {
 }
 
 /// Returns the etcd of this host if `m` is its row.
-pub(super) fn local_etcd<'a>(view: &'a ClusterEvidence, m: &MemberView) -> Option<&'a LocalEtcd> {
-    view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd) == Some(m))
+pub(super) fn local_etcd<'a>(evidence: &'a ClusterEvidence, m: &MemberView) -> Option<&'a LocalEtcd> {
+    evidence.local_etcd.as_deref().filter(|etcd| evidence.row_of(etcd) == Some(m))
 }
 
 /// Returns a text such as `13:58:02`, or `41 d ago` for a time before today.

@@ -13,10 +13,10 @@ use crate::model::log::{Cause, LogEvent, LogReport};
 use crate::model::text::printable;
 use crate::model::{ClusterEvidence, Endpoint, MemberState, MemberView};
 
-pub(super) fn describe_service(view: &ClusterEvidence, m: &MemberView, zone: &TimeZone) -> HostSection {
+pub(super) fn describe_service(evidence: &ClusterEvidence, m: &MemberView, zone: &TimeZone) -> HostSection {
     let mut rows = Vec::new();
-    if let Some(etcd) = local_etcd(view, m) {
-        let text = format!("{}: {}", name_service(etcd), describe_state(view, m, etcd, zone));
+    if let Some(etcd) = local_etcd(evidence, m) {
+        let text = format!("{}: {}", name_service(etcd), describe_state(evidence, m, etcd, zone));
         let details = describe_units(etcd).into_iter().chain(describe_proxy(etcd)).collect();
         let subject = RowSubject::Service {
             is_responding: m.state.is_responding(),
@@ -24,7 +24,7 @@ pub(super) fn describe_service(view: &ClusterEvidence, m: &MemberView, zone: &Ti
             unit: etcd.supervisor.as_ref().map(|unit| unit.state),
         };
         rows.push(HostRow { details, subject: Some(subject), ..row(m, &text) });
-    } else if view.lacks_local_etcd
+    } else if evidence.lacks_local_etcd
         && m.state == MemberState::Refused
         && m.endpoint.as_ref().is_some_and(Endpoint::is_loopback)
     {
@@ -34,16 +34,20 @@ pub(super) fn describe_service(view: &ClusterEvidence, m: &MemberView, zone: &Ti
     HostSection { title: "SERVICE", columns: &[], rows }
 }
 
-pub(super) fn describe_last_errors(view: &ClusterEvidence, m: &MemberView, zone: &TimeZone) -> HostSection {
+pub(super) fn describe_last_errors(
+    evidence: &ClusterEvidence,
+    m: &MemberView,
+    zone: &TimeZone,
+) -> HostSection {
     let mut section = HostSection { title: "LAST ERRORS", columns: &[], rows: Vec::new() };
-    let Some(etcd) = local_etcd(view, m) else { return section };
-    let log = view.newest_log_of(m);
+    let Some(etcd) = local_etcd(evidence, m) else { return section };
+    let log = evidence.newest_log_of(m);
     let entries = log.map(last_errors).unwrap_or_default();
     for entry in &entries {
-        let mut text = entry.describe(view);
+        let mut text = entry.describe(evidence);
         // A log can lack times.
         if entry.last_at != Timestamp::default() {
-            text = format!("{}  {text}", format_time(entry.last_at, view.at, zone));
+            text = format!("{}  {text}", format_time(entry.last_at, evidence.at, zone));
         }
         let counts = entry.describe_counts();
         if !counts.is_empty() {
@@ -112,20 +116,20 @@ fn name_service(etcd: &LocalEtcd) -> String {
     }
 }
 
-fn describe_state(view: &ClusterEvidence, m: &MemberView, etcd: &LocalEtcd, zone: &TimeZone) -> String {
+fn describe_state(evidence: &ClusterEvidence, m: &MemberView, etcd: &LocalEtcd, zone: &TimeZone) -> String {
     let mut parts = Vec::new();
     if m.state.is_responding() && etcd.blocker.is_none() {
         parts.push("running".to_owned());
         let started_at = m.metrics.as_ref().and_then(|metrics| metrics.started_at);
-        parts.extend(started_at.map(|at| format!("started {}", format_time(at, view.at, zone))));
-        parts.extend(view.known_host(m).map(|host| format!("pid {}", host.pid)));
+        parts.extend(started_at.map(|at| format!("started {}", format_time(at, evidence.at, zone))));
+        parts.extend(evidence.known_host(m).map(|host| format!("pid {}", host.pid)));
         parts.extend(m.status.as_ref().map(|status| format!("etcd {}", status.version)));
     } else if etcd.has_process {
         parts.push("has a process".into());
-        parts.extend(view.known_host(m).map(|host| format!("pid {} ({})", host.pid, host.state)));
+        parts.extend(evidence.known_host(m).map(|host| format!("pid {} ({})", host.pid, host.state)));
     } else {
         parts.push(match find_clean_stop(etcd) {
-            Some(at) => format!("stopped cleanly ({})", format_time(at, view.at, zone)),
+            Some(at) => format!("stopped cleanly ({})", format_time(at, evidence.at, zone)),
             None => "no process found".into(),
         });
         // systemd also calls a unit inactive that does not exist.
@@ -139,7 +143,7 @@ fn describe_state(view: &ClusterEvidence, m: &MemberView, etcd: &LocalEtcd, zone
             _ => {}
         }
     }
-    let restarts = view.log_of(m).and_then(|log| log.restarts).filter(|count| *count > 0);
+    let restarts = evidence.log_of(m).and_then(|log| log.restarts).filter(|count| *count > 0);
     parts.extend(restarts.map(|count| format!("restarts: {count}")));
     parts.join(", ")
 }

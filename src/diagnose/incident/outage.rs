@@ -11,22 +11,22 @@ fn includes_outage(finding: &Finding) -> bool {
 }
 
 /// Returns the outage that a lasting finding states. A cause that only includes one gives `None`.
-fn stated_outage(view: &ClusterEvidence, finding: &Finding) -> Option<Outage> {
-    if finding.is_outage() { view.outage() } else { None }
+fn stated_outage(evidence: &ClusterEvidence, finding: &Finding) -> Option<Outage> {
+    if finding.is_outage() { evidence.outage() } else { None }
 }
 
 /// Leaves one finding of an outage: its known cause, or else the outage with the steps for its members.
 /// In the order of the rules, causes come before the outage, and members after it.
-pub(super) fn fold_outage(view: &ClusterEvidence, findings: &mut Vec<Finding>) {
+pub(super) fn fold_outage(evidence: &ClusterEvidence, findings: &mut Vec<Finding>) {
     let Some(mut index) = findings.iter().position(|f| includes_outage(f) && f.life.is_lasting()) else {
         return;
     };
     let mut outage = findings.remove(index);
-    let is_quorum_lost = matches!(stated_outage(view, &outage), Some(Outage::QuorumLost { .. }));
+    let is_quorum_lost = matches!(stated_outage(evidence, &outage), Some(Outage::QuorumLost { .. }));
     let missing = findings.extract_if(index.., |f| f.role == Some(OutageRole::MissingMember)).collect_vec();
-    outage.next = outage.next.clone().then(advise_on_members(view, &outage, &missing));
-    if let ([only], [_]) = (missing.as_slice(), view.members.as_slice())
-        && stated_outage(view, &outage) == Some(Outage::Unreachable)
+    outage.next = outage.next.clone().then(advise_on_members(evidence, &outage, &missing));
+    if let ([only], [_]) = (missing.as_slice(), evidence.members.as_slice())
+        && stated_outage(evidence, &outage) == Some(Outage::Unreachable)
         && outage.cause.is_none()
         && !outage.members.is_empty()
     {
@@ -50,8 +50,9 @@ pub(super) fn fold_outage(view: &ClusterEvidence, findings: &mut Vec<Finding>) {
         }
         cause.add_observed_effect(&outage);
         // After a restart, a member answers no client until there is a quorum.
-        let survivors =
-            Sentence::from_members(view.responding().filter(|m| !cause.members.contains(&MemberKey::of(m))));
+        let survivors = Sentence::from_members(
+            evidence.responding().filter(|m| !cause.members.contains(&MemberKey::of(m))),
+        );
         if is_quorum_lost
             && has_whole_repair(&cause)
             && cause.next.copies().is_empty()
@@ -84,11 +85,11 @@ fn has_whole_repair(finding: &Finding) -> bool {
 }
 
 /// Members with the same steps share them.
-fn advise_on_members(view: &ClusterEvidence, outage: &Finding, missing: &[Finding]) -> NextStep {
+fn advise_on_members(evidence: &ClusterEvidence, outage: &Finding, missing: &[Finding]) -> NextStep {
     let mut groups = Vec::<(&NextStep, Vec<&MemberView>)>::new();
     for finding in missing.iter().filter(|f| f.life.is_lasting() && f.next != outage.next) {
-        for m in finding.members.iter().filter_map(|key| key.find(view)) {
-            if !needs_own_steps(view, outage, m) {
+        for m in finding.members.iter().filter_map(|key| key.find(evidence)) {
+            if !needs_own_steps(evidence, outage, m) {
                 continue;
             }
             match groups.iter_mut().find(|(next, _)| next.is_same_work(&finding.next)) {
@@ -99,7 +100,7 @@ fn advise_on_members(view: &ClusterEvidence, outage: &Finding, missing: &[Findin
     }
     let mut all = NextStep::default();
     for (next, members) in groups {
-        if view.members.len() == 1 {
+        if evidence.members.len() == 1 {
             return next.clone();
         }
         all = all.then(next.clone().for_members(&Part::members(members).into()));
@@ -107,12 +108,12 @@ fn advise_on_members(view: &ClusterEvidence, outage: &Finding, missing: &[Findin
     all
 }
 
-fn needs_own_steps(view: &ClusterEvidence, outage: &Finding, m: &MemberView) -> bool {
-    match stated_outage(view, outage) {
+fn needs_own_steps(evidence: &ClusterEvidence, outage: &Finding, m: &MemberView) -> bool {
+    match stated_outage(evidence, outage) {
         _ if has_whole_repair(outage) => false,
         // Its steps already come from the states of all members, but do not say how to start one safely.
         Some(Outage::Unreachable) => {
-            outage.cause.is_none() && m.state == MemberState::Refused || view.pod_report_of(m).is_some()
+            outage.cause.is_none() && m.state == MemberState::Refused || evidence.pod_report_of(m).is_some()
         }
         _ => true,
     }

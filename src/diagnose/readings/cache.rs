@@ -32,18 +32,18 @@ pub struct ReadingCache {
 
 impl ReadingCache {
     /// Like [`read_signals`], but the readings of scrapes can be up to [`MAX_CACHE_AGE`] old.
-    pub fn read(&mut self, view: &ClusterEvidence, history: &ClusterHistory) -> Vec<Reading> {
+    pub fn read(&mut self, evidence: &ClusterEvidence, history: &ClusterHistory) -> Vec<Reading> {
         let key = CacheKey {
-            members: view.members.iter().map(|m| (m.id, m.state, m.metrics_at)).collect(),
-            alarm_count: view.alarms.len(),
+            members: evidence.members.iter().map(|m| (m.id, m.state, m.metrics_at)).collect(),
+            alarm_count: evidence.alarms.len(),
             is_in_maintenance: history.is_in_maintenance(),
-            has_stored_totals: view.stored_totals.is_some(),
+            has_stored_totals: evidence.stored_totals.is_some(),
         };
-        let age = view.at.duration_since(self.measured_at);
+        let age = evidence.at.duration_since(self.measured_at);
         if key == self.key && age.is_positive() && age < MAX_CACHE_AGE {
-            return read_between_scrapes(view, history, &self.readings);
+            return read_between_scrapes(evidence, history, &self.readings);
         }
-        *self = Self { key, measured_at: view.at, readings: read_signals(view, history).into() };
+        *self = Self { key, measured_at: evidence.at, readings: read_signals(evidence, history).into() };
         self.readings.to_vec()
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct SignalSamples<'a> {
 
 impl<'a> SignalSamples<'a> {
     pub(super) fn new(
-        view: &'a ClusterEvidence,
+        evidence: &'a ClusterEvidence,
         history: &'a ClusterHistory,
         member: &'a MemberView,
         signal: &'static Signal,
@@ -37,7 +37,7 @@ impl<'a> SignalSamples<'a> {
     ) -> Self {
         let owner = if signal.has_one_series() { Some(WHOLE_CLUSTER) } else { member.id };
         let periods = owner.map_or(&[][..], |id| history.periods_of(id, signal.name, subject));
-        Self { view, history, member, signal, subject, periods, owner }
+        Self { view: evidence, history, member, signal, subject, periods, owner }
     }
 
     /// Returns the time that the value of now covers. etcd measures a round trip only every 30 s.

@@ -11,18 +11,18 @@ use crate::model::ClusterEvidence;
 
 /// Returns the readings of all members, in the order of the signals.
 /// A signal without a value now and in the last hour has no reading.
-pub fn read_signals(view: &ClusterEvidence, history: &ClusterHistory) -> Vec<Reading> {
-    let excuses = Excuses::new(view, history);
-    all_signals().flat_map(|signal| read_signal(signal, view, history, &excuses)).collect()
+pub fn read_signals(evidence: &ClusterEvidence, history: &ClusterHistory) -> Vec<Reading> {
+    let excuses = Excuses::new(evidence, history);
+    all_signals().flat_map(|signal| read_signal(signal, evidence, history, &excuses)).collect()
 }
 
 /// Like [`read_signals`], but the signals of scrapes keep the `known` readings.
 pub(super) fn read_between_scrapes(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     history: &ClusterHistory,
     known: &[Reading],
 ) -> Vec<Reading> {
-    let excuses = Excuses::new(view, history);
+    let excuses = Excuses::new(evidence, history);
     let mut all = Vec::with_capacity(known.len());
     let mut known = known.chunk_by(|a, b| std::ptr::eq(a.signal, b.signal)).peekable();
     for signal in all_signals() {
@@ -30,7 +30,7 @@ pub(super) fn read_between_scrapes(
         if signal.is_scraped() {
             all.extend_from_slice(own.unwrap_or_default());
         } else {
-            all.extend(read_signal(signal, view, history, &excuses));
+            all.extend(read_signal(signal, evidence, history, &excuses));
         }
     }
     all
@@ -38,13 +38,13 @@ pub(super) fn read_between_scrapes(
 
 fn read_signal(
     signal: &'static Signal,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     history: &ClusterHistory,
     excuses: &Excuses,
 ) -> Vec<Reading> {
     let mut readings = Vec::new();
-    for m in &view.members {
-        let mut subjects = signal.subjects(view, m, m.metrics.as_deref());
+    for m in &evidence.members {
+        let mut subjects = signal.subjects(evidence, m, m.metrics.as_deref());
         // After a restart, the metrics lack the methods that no client has called yet.
         if let Some(id) = m.id
             && signal.is_of_method()
@@ -54,7 +54,7 @@ fn read_signal(
             subjects.dedup();
         }
         for subject in &subjects {
-            let samples = SignalSamples::new(view, history, m, signal, subject);
+            let samples = SignalSamples::new(evidence, history, m, signal, subject);
             if let Some(mut reading) = measure(&samples) {
                 judge(&mut reading, &samples, excuses);
                 readings.push(reading);
@@ -65,8 +65,8 @@ fn read_signal(
         compare_link_ends(&mut readings);
     }
     if signal.scope == Scope::Peer {
-        blame_common_end(&mut readings, view);
+        blame_common_end(&mut readings, evidence);
     }
-    compare_members(&mut readings, view.at);
+    compare_members(&mut readings, evidence.at);
     readings
 }

@@ -268,42 +268,42 @@ impl Reading {
     }
 
     /// Returns what the user can do about a high value.
-    pub fn next_step(&self, view: &ClusterEvidence) -> NextStep {
+    pub fn next_step(&self, evidence: &ClusterEvidence) -> NextStep {
         if let Some(action) = &self.signal.action
             && let [step] = self.signal.next
         {
             return NextStep::with_action(step.text, action.clone());
         }
-        let host = self.member.find(view).and_then(|m| view.known_host(m));
+        let host = self.member.find(evidence).and_then(|m| evidence.known_host(m));
         let pid = host.map_or_else(|| "PID".into(), |host| host.pid.to_string());
-        view.installation().steps(self.signal.next, &[("pid", &pid)])
+        evidence.installation().steps(self.signal.next, &[("pid", &pid)])
     }
 }
 
 /// Returns sentences about a signal: its most unusual value, why members have no value, and its meaning.
-pub fn explain_values(signal: &Signal, readings: &[Reading], view: &ClusterEvidence) -> Vec<String> {
+pub fn explain_values(signal: &Signal, readings: &[Reading], evidence: &ClusterEvidence) -> Vec<String> {
     let own = readings.iter().filter(|r| r.signal.name == signal.name).collect_vec();
     let mut sentences = Vec::new();
     let unusual = own.iter().filter(|r| r.is_unusual());
     if let Some(worst) =
         unusual.max_by(|a, b| a.severity().cmp(&b.severity()).then(a.number().total_cmp(&b.number())))
     {
-        let name = worst.member.find(view).map(MemberView::label).unwrap_or_default();
+        let name = worst.member.find(evidence).map(MemberView::label).unwrap_or_default();
         sentences.push(match (worst.severity(), worst.past_peak()) {
             (None, Some(peak)) => {
                 format!("The worst value of {name} was {}.", signal.unit.format_quantity(peak))
             }
-            _ => format!("Unusual: {}.", worst.describe_with_member(view)),
+            _ => format!("Unusual: {}.", worst.describe_with_member(evidence)),
         });
     } else if own.iter().any(|r| signal.limits.severity(r.number()).is_some()) {
         sentences.push("Not marked: it has ended, was planned, or has few samples.".into());
     }
     let mut missing = Vec::new();
-    for m in &view.members {
+    for m in &evidence.members {
         let mut of_member = own.iter().filter(|r| r.member == MemberKey::of(m));
         if of_member.clone().all(|r| r.now.is_none()) {
             let is_idle = of_member.any(|r| r.judgement != Judgement::Unknown);
-            missing.push((m, if is_idle { "no calls now" } else { missing_reason(signal, view, m) }));
+            missing.push((m, if is_idle { "no calls now" } else { missing_reason(signal, evidence, m) }));
         }
     }
     for group in missing.chunk_by(|a, b| a.1 == b.1) {
@@ -311,17 +311,17 @@ pub fn explain_values(signal: &Signal, readings: &[Reading], view: &ClusterEvide
         sentences.push(format!("No value for {names} ({}).", group[0].1));
     }
     let is_of_process = signal.is_scraped() && matches!(signal.layer, Layer::Cpu | Layer::Memory);
-    let scope = if is_of_process { view.process_scope() } else { String::new() };
+    let scope = if is_of_process { evidence.process_scope() } else { String::new() };
     sentences.push(format!("{}{scope}", signal.meaning));
     sentences
 }
 
-fn missing_reason(signal: &Signal, view: &ClusterEvidence, m: &MemberView) -> &'static str {
+fn missing_reason(signal: &Signal, evidence: &ClusterEvidence, m: &MemberView) -> &'static str {
     if !m.state.is_responding() {
         m.state.label()
     } else if signal.is_scraped() && (m.metrics.is_none() || m.metrics_error.is_some()) {
         "/metrics was not read"
-    } else if signal.needs_host && view.known_host(m).is_none() {
+    } else if signal.needs_host && evidence.known_host(m).is_none() {
         "needs etcdtop on that host, as root"
     } else {
         "not measured"

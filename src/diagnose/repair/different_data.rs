@@ -12,46 +12,46 @@ use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::{ClusterEvidence, ClusterView, Conflict, MemberView, Sentence, sentence};
 
 /// Returns the steps that save and compare all sides, and then the repair for each choice.
-pub fn advise_on_different_data(view: &ClusterEvidence, hashes: Option<&HashCheck>) -> NextStep {
-    let majority = find_majority(view, hashes);
-    let others = view.responding().filter(|m| m.listed && !majority.contains(m));
-    let others = others.filter(|m| majority.is_empty() || is_named(view, hashes, m)).collect_vec();
+pub fn advise_on_different_data(evidence: &ClusterEvidence, hashes: Option<&HashCheck>) -> NextStep {
+    let majority = find_majority(evidence, hashes);
+    let others = evidence.responding().filter(|m| m.listed && !majority.contains(m));
+    let others = others.filter(|m| majority.is_empty() || is_named(evidence, hashes, m)).collect_vec();
     let sides = majority.iter().take(1).chain(&others).copied().collect_vec();
     let mut next = save_and_compare(&sides);
     if sides.len() < 2 {
-        next =
-            next.then(view.installation().diagnose_advice("each host").after("keep the data of all members"));
+        next = next
+            .then(evidence.installation().diagnose_advice("each host").after("keep the data of all members"));
     } else if majority.is_empty() {
         next = next.then("choose the member whose data you keep").then(keep_only(
-            view,
+            evidence,
             &"that member".into(),
             "FILE",
         ));
     } else {
-        next = next.then(list_choices(view, &majority, &others));
+        next = next.then(list_choices(evidence, &majority, &others));
     }
-    next.after("stop all writes").with_copies(list_members(view))
+    next.after("stop all writes").with_copies(list_members(evidence))
 }
 
 /// Choice A probably loses least. Choice B has only shell commands, so `NextStep::command` is that of A.
-fn list_choices(view: &ClusterEvidence, majority: &[&MemberView], others: &[&MemberView]) -> NextStep {
+fn list_choices(evidence: &ClusterEvidence, majority: &[&MemberView], others: &[&MemberView]) -> NextStep {
     let mut keep_majority = NextStep::default();
     for m in others {
-        keep_majority = keep_majority.then(give_up(view, m));
+        keep_majority = keep_majority.then(give_up(evidence, m));
     }
     let Some(best) = others.iter().max_by_key(|m| (m.last_revision(), key_count(m))) else {
         return keep_majority;
     };
     let name = Sentence::from(*best);
-    let keep_best = keep_only(view, &name, &file_of(best));
+    let keep_best = keep_only(evidence, &name, &file_of(best));
     let mut choices = [(Sentence::from_members(majority.iter().copied()), keep_majority), (name, keep_best)];
-    if is_ahead(view, best, majority) {
+    if is_ahead(evidence, best, majority) {
         choices.reverse();
     }
     let [(a, keep_a), (b, keep_b)] = choices;
     NextStep::from(sentence!("choose only one: A keeps the data of {}, and B that of {}", &a, &b))
         .then(keep_a.with_label("A"))
-        .then(keep_b.with_label("B").with_flags(&view.connection))
+        .then(keep_b.with_label("B").with_flags(&evidence.connection))
 }
 
 /// Returns the step for a learner with different data. It has got all of it from a leader.
@@ -124,17 +124,17 @@ fn save_and_compare(sides: &[&MemberView]) -> NextStep {
     next
 }
 
-fn give_up(view: &ClusterEvidence, m: &MemberView) -> NextStep {
+fn give_up(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
     let condition = sentence!("if you need nothing that only {} has", m);
     if m.learner {
         return advise_on_learner(m).only_if(&condition);
     }
-    replace_step(view, sentence!("{}, replace it", &condition), m)
+    replace_step(evidence, sentence!("{}, replace it", &condition), m)
 }
 
 /// Returns the steps that make a new cluster with the data of one member. `file` is its snapshot.
-fn keep_only(view: &ClusterEvidence, name: &Sentence, file: &str) -> NextStep {
-    let installation = view.installation();
+fn keep_only(evidence: &ClusterEvidence, name: &Sentence, file: &str) -> NextStep {
+    let installation = evidence.installation();
     if installation.row().repairs != Repairs::Etcdtop {
         let restore = Means::Etcdtop(format!("snapshot restore {file}"));
         return installation.repair_step(

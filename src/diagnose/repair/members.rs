@@ -12,21 +12,21 @@ use crate::model::units::{age, time_between};
 use crate::model::{ClusterEvidence, MemberView, Sentence};
 
 /// Returns a row for each member. etcd stores no time of a write, so only this host knows the age of its data.
-pub fn list_members(view: &ClusterEvidence) -> Vec<CopyRow> {
-    view.members.iter().filter(|m| m.listed).map(|m| member_row(view, m)).collect()
+pub fn list_members(evidence: &ClusterEvidence) -> Vec<CopyRow> {
+    evidence.members.iter().filter(|m| m.listed).map(|m| member_row(evidence, m)).collect()
 }
 
-fn member_row(view: &ClusterEvidence, m: &MemberView) -> CopyRow {
+fn member_row(evidence: &ClusterEvidence, m: &MemberView) -> CopyRow {
     if let Some(other) = m.separate {
         return CopyRow::new(m.label(), Some(other.revision), "runs another cluster");
     }
     if !m.state.is_responding() {
         return CopyRow::new(m.label(), None, "no response: not checked");
     }
-    let mut state = String::from(if view.member_count() == 1 { "runs alone" } else { "runs" });
-    let local = view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd) == Some(m));
+    let mut state = String::from(if evidence.member_count() == 1 { "runs alone" } else { "runs" });
+    let local = evidence.local_etcd.as_deref().filter(|etcd| evidence.row_of(etcd) == Some(m));
     if let Some(at) = local.and_then(|etcd| etcd.data_created_at) {
-        state += &format!(", directory made {} ago", age(time_between(at, view.at)));
+        state += &format!(", directory made {} ago", age(time_between(at, evidence.at)));
     }
     CopyRow { keys: key_count(m), ..CopyRow::new(m.label(), m.last_revision(), state) }
 }
@@ -41,33 +41,37 @@ pub(super) fn stop_etcd_step(installation: &Installation) -> NextStep {
 }
 
 /// Returns the step that gives a member the data of the others. `text` is such as `replace it`.
-pub(super) fn replace_step(view: &ClusterEvidence, text: impl Into<Sentence>, m: &MemberView) -> NextStep {
+pub(super) fn replace_step(
+    evidence: &ClusterEvidence,
+    text: impl Into<Sentence>,
+    m: &MemberView,
+) -> NextStep {
     let means = match m.id {
         Some(_) => Means::Etcdtop(format!("member replace {}", m.argument())),
         None => Means::Advice,
     };
-    view.installation().repair_step(Procedure::Replace, text, means)
+    evidence.installation().repair_step(Procedure::Replace, text, means)
 }
 
 /// Returns the steps for a member that is down, and whose data was not compared.
 /// The quorum of the others proves nothing: they may have started empty.
-pub fn advise_on_uncompared_member(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    replace_step(view, "if the others have your keys, replace it", m)
+pub fn advise_on_uncompared_member(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    replace_step(evidence, "if the others have your keys, replace it", m)
         .then("if they lack keys, keep its data: it may be the only copy")
-        .with_copies(list_members(view))
+        .with_copies(list_members(evidence))
 }
 
 /// Returns the step for a member that may have no data to lose.
-pub fn advise_on_empty_member(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    replace_step(view, "if it has lost its data, replace it", m)
+pub fn advise_on_empty_member(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    replace_step(evidence, "if it has lost its data, replace it", m)
 }
 
 /// Returns the alternative to giving a host its old address back.
-pub fn advise_on_moved_member(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    if view.voter_count() > 1 {
-        return replace_step(view, "or let it join again", m);
+pub fn advise_on_moved_member(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    if evidence.voter_count() > 1 {
+        return replace_step(evidence, "or let it join again", m);
     }
-    view.installation().repair_step(
+    evidence.installation().repair_step(
         Procedure::Restore,
         "or save a snapshot, and restore it here",
         Means::Advice,
@@ -75,8 +79,8 @@ pub fn advise_on_moved_member(view: &ClusterEvidence, m: &MemberView) -> NextSte
 }
 
 /// Returns the step for a host that has no member, so its data directory is unknown.
-pub fn advise_remote_restore(view: &ClusterEvidence, backup_file: Option<&Path>) -> NextStep {
-    let installation = view.installation();
+pub fn advise_remote_restore(evidence: &ClusterEvidence, backup_file: Option<&Path>) -> NextStep {
+    let installation = evidence.installation();
     // Without a known file, the hosts may have a better copy.
     if let Some(manual) = installation.manual(Procedure::Restore)
         && (backup_file.is_some() || !installation.row().can_inspect_host)

@@ -17,9 +17,9 @@ const DEFAULT_PEER_PORT: u16 = 2380;
 
 /// Returns the steps if the log of `member` shows an etcd that its cluster does not know.
 /// The lines are the same if `member` has started empty, and the senders are the real cluster.
-pub fn advise_on_unknown_side(view: &ClusterEvidence, member: Option<&MemberView>) -> NextStep {
+pub fn advise_on_unknown_side(evidence: &ClusterEvidence, member: Option<&MemberView>) -> NextStep {
     let mut next = NextStep::from("stop nothing yet: the other side may be the cluster with your data");
-    if view.installation().row().can_inspect_host {
+    if evidence.installation().row().can_inspect_host {
         let port = member.and_then(peer_port).unwrap_or(DEFAULT_PEER_PORT);
         let command = format!("ss -tn state connected '( sport = :{port} or dport = :{port} )'");
         next = next
@@ -28,7 +28,7 @@ pub fn advise_on_unknown_side(view: &ClusterEvidence, member: Option<&MemberView
     } else {
         next = next.then("connect etcdtop to each etcd that has this peer URL in its member list");
     }
-    let mut rows = list_members(view);
+    let mut rows = list_members(evidence);
     if !rows.is_empty() {
         rows.push(CopyRow::new("other side", None, "not checked"));
     }
@@ -43,7 +43,7 @@ fn peer_port(m: &MemberView) -> Option<u16> {
 }
 
 /// Returns the steps for a member that runs alone on `host`, with far less data than the polled cluster.
-pub fn advise_on_emptied_member(view: &ClusterEvidence, m: &MemberView, host: &str) -> NextStep {
+pub fn advise_on_emptied_member(evidence: &ClusterEvidence, m: &MemberView, host: &str) -> NextStep {
     let mut next = NextStep::default();
     let mut loss = String::new();
     if let Some(other) = m.separate.filter(|other| other.revision > Revision(1)) {
@@ -53,23 +53,23 @@ pub fn advise_on_emptied_member(view: &ClusterEvidence, m: &MemberView, host: &s
             .then("check that the other members have your keys");
         loss = format!(" (loses its writes up to revision {})", format_revision(other.revision));
     }
-    let replace = match view.outage() {
-        None => replace_step(view, format!("replace it{loss}"), m),
+    let replace = match evidence.outage() {
+        None => replace_step(evidence, format!("replace it{loss}"), m),
         Some(_) => format!("repair the other voters, and replace it when they have a quorum{loss}").into(),
     };
-    next.then(format!("stop etcd on {host}")).then(replace).with_copies(list_members(view))
+    next.then(format!("stop etcd on {host}")).then(replace).with_copies(list_members(evidence))
 }
 
 /// Returns the steps if the polled member is alone, and an earlier run has seen it with others and far more
 /// data. While it runs, a command on this host reaches it, and not the others.
 pub fn advise_on_lone_member(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     name: &UntrustedText,
     change: &ClusterChange,
 ) -> NextStep {
-    let installation = view.installation();
+    let installation = evidence.installation();
     let replace = Means::Etcdtop(format!("member replace {}", shell_quoted(name.raw())));
-    let mut rows = list_members(view);
+    let mut rows = list_members(evidence);
     rows.push(CopyRow::new("former members", Some(change.before.revision), "seen earlier: not checked"));
     NextStep::from("continue only if its former members still run with your data")
         .then(stop_etcd_step(&installation).on(NamedMember::from_name(name)))

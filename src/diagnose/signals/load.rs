@@ -497,15 +497,16 @@ fn call_time<'a>(sample: &'a MetricsSample, method: &Subject) -> Option<&'a Hist
 }
 
 /// A sum far above the limit comes from many connections.
-fn stream_use(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
+fn stream_use(evidence: &ClusterEvidence, m: &MemberView) -> Option<f64> {
     if !m.state.is_responding() {
         return None;
     }
-    let limit: f64 = view.known_host(m)?.settings.as_ref()?.get("max-concurrent-streams")?.parse().ok()?;
+    let limit: f64 =
+        evidence.known_host(m)?.settings.as_ref()?.get("max-concurrent-streams")?.parse().ok()?;
     Some(float(m.metrics.as_ref()?.open_streams()) / limit).filter(|share| *share <= 1.05)
 }
 
-fn election_timeout(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
-    let milliseconds = view.known_host(m)?.settings.as_ref()?.get("election-timeout").unwrap_or("1000");
+fn election_timeout(evidence: &ClusterEvidence, m: &MemberView) -> Option<f64> {
+    let milliseconds = evidence.known_host(m)?.settings.as_ref()?.get("election-timeout").unwrap_or("1000");
     Some(milliseconds.parse::<f64>().ok()? / 1_000.0)
 }

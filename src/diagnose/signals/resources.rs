@@ -440,9 +440,9 @@ fn of_peer(counters: &[(MemberId, u64)], peer: &Subject) -> u64 {
     counters.iter().find(|(id, _)| *peer == Subject::Peer(*id)).map_or(0, |(_, count)| *count)
 }
 
-fn starts(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
-    let recent = view.log_of(m)?.events.iter().filter(|(at, event)| {
-        matches!(event, LogEvent::Started | LogEvent::Ready) && time_between(*at, view.at) <= RECENT
+fn starts(evidence: &ClusterEvidence, m: &MemberView) -> Option<f64> {
+    let recent = evidence.log_of(m)?.events.iter().filter(|(at, event)| {
+        matches!(event, LogEvent::Started | LogEvent::Ready) && time_between(*at, evidence.at) <= RECENT
     });
     let started = recent.clone().filter(|(_, event)| *event == LogEvent::Started).count();
     // The log may lack the first lines of a start. etcd logs that it is ready once for each listener.
@@ -456,18 +456,18 @@ fn file_use(sample: &MetricsSample) -> Option<f64> {
     Some((float(sample.open_fds?) / float(for_clients.max(1))).min(1.0))
 }
 
-fn logged_fsync(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
-    let groups = view.log_of(m)?.warnings.iter().filter(|group| group.cause == Some(Cause::SlowDisk));
+fn logged_fsync(evidence: &ClusterEvidence, m: &MemberView) -> Option<f64> {
+    let groups = evidence.log_of(m)?.warnings.iter().filter(|group| group.cause == Some(Cause::SlowDisk));
     let periods = groups.flat_map(|group| &group.periods).filter(|period| {
-        period.last_at.is_some_and(|at| time_between(at, view.at) <= Duration::from_secs(30))
+        period.last_at.is_some_and(|at| time_between(at, evidence.at) <= Duration::from_secs(30))
     });
     Some(periods.filter_map(|period| period.worst).max()?.as_secs_f64())
 }
 
 const MAX_MEMORY_SHARE: f64 = 0.8;
 
-fn memory_use(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
-    let host = view.known_host(m)?;
+fn memory_use(evidence: &ClusterEvidence, m: &MemberView) -> Option<f64> {
+    let host = evidence.known_host(m)?;
     let memory = host.memory.ok()?;
     let limit = host.memory_limit.ok().flatten().map_or(memory.total, |limit| limit.min(memory.total));
     let share = memory.anonymous.share_of(limit);
@@ -476,12 +476,12 @@ fn memory_use(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
 }
 
 /// Returns the median, so that one wrong clock does not count for the other members.
-fn clock_difference(view: &ClusterEvidence, m: &MemberView) -> Option<f64> {
+fn clock_difference(evidence: &ClusterEvidence, m: &MemberView) -> Option<f64> {
     if !m.state.is_responding() {
         return None;
     }
     let own = m.clock?;
-    let others = view.responding().filter(|other| other.id != m.id).filter_map(|other| other.clock);
+    let others = evidence.responding().filter(|other| other.id != m.id).filter_map(|other| other.clock);
     let mut differences: Vec<_> = others.map(|other| own.min_difference(other)).collect();
     differences.sort_by(f64::total_cmp);
     differences.get(differences.len().checked_sub(1)? / 2).copied()

@@ -24,21 +24,21 @@ fn changed(change: impl FnOnce(&mut ClusterEvidence)) -> ClusterEvidence {
     view
 }
 
-fn sizes(view: &mut ClusterEvidence, index: usize, size: u64, in_use: u64, quota: u64) {
-    let status = view.members[index].status.as_mut().unwrap();
+fn sizes(evidence: &mut ClusterEvidence, index: usize, size: u64, in_use: u64, quota: u64) {
+    let status = evidence.members[index].status.as_mut().unwrap();
     let bytes = |mib: u64| Some(Bytes(mib * MIB));
     status.db_size = bytes(size);
     status.db_size_in_use = bytes(in_use);
     status.db_quota = bytes(quota);
 }
 
-fn raise_nospace(view: &mut ClusterEvidence, index: usize) {
-    let member = view.members[index].id.unwrap();
-    view.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
+fn raise_nospace(evidence: &mut ClusterEvidence, index: usize) {
+    let member = evidence.members[index].id.unwrap();
+    evidence.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
 }
 
-fn found(view: &ClusterEvidence, rule: &str) -> Finding {
-    let all = findings_after(view, &ClusterHistory::default(), Sources::default());
+fn found(evidence: &ClusterEvidence, rule: &str) -> Finding {
+    let all = findings_after(evidence, &ClusterHistory::default(), Sources::default());
     let of_rule = all.iter().find(|f| f.key.rule.as_str() == rule);
     of_rule.unwrap_or_else(|| panic!("no {rule}: {all:#?}")).clone()
 }

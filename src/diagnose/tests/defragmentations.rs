@@ -21,9 +21,9 @@ pub(super) fn watch_job(interval: u64, gain_mib: u64, end: u64) -> (Diagnoser, D
     (diagnoser, diagnosis)
 }
 
-fn recent_stalls(diagnoser: &Diagnoser, view: &ClusterEvidence) -> Vec<String> {
-    let diagnosis = diagnoser.conclude(view, &Sources::default());
-    let events = list_recent_events(view, &diagnoser.history, &diagnosis, &[]);
+fn recent_stalls(diagnoser: &Diagnoser, evidence: &ClusterEvidence) -> Vec<String> {
+    let diagnosis = diagnoser.conclude(evidence, &Sources::default());
+    let events = list_recent_events(evidence, &diagnoser.history, &diagnosis, &[]);
     events
         .iter()
         .filter(|e| e.text.contains("defragment"))

@@ -20,17 +20,17 @@ use crate::model::{
 };
 use crate::testing::{classify_exit, test_time, with_state};
 
-fn first(view: &ClusterEvidence, rule: RuleId) -> Finding {
-    let found = diagnosed(view);
+fn first(evidence: &ClusterEvidence, rule: RuleId) -> Finding {
+    let found = diagnosed(evidence);
     assert_eq!(found.first().map(|f| f.key.rule), Some(rule), "{found:#?}");
     found[0].clone()
 }
 
 /// The third member runs on this host.
-pub(super) fn with_local(mut view: ClusterEvidence, etcd: LocalEtcd) -> ClusterEvidence {
-    let peer_urls = view.members[2].peer_urls.clone();
-    view.local_etcd = Some(Arc::new(LocalEtcd { name: "m3".into(), peer_urls, ..etcd }));
-    view
+pub(super) fn with_local(mut evidence: ClusterEvidence, etcd: LocalEtcd) -> ClusterEvidence {
+    let peer_urls = evidence.members[2].peer_urls.clone();
+    evidence.local_etcd = Some(Arc::new(LocalEtcd { name: "m3".into(), peer_urls, ..etcd }));
+    evidence
 }
 
 /// The db is valid, and has `member_count` members.

@@ -14,17 +14,17 @@ use crate::model::log::{Cause, LogError, LogReport};
 use crate::model::{ClusterEvidence, MemberState, Role};
 use crate::testing::with_state;
 
-fn diagnosed(view: &ClusterEvidence) -> Vec<Finding> {
-    let findings = Diagnoser::once(view, &Sources::default()).findings;
+fn diagnosed(evidence: &ClusterEvidence) -> Vec<Finding> {
+    let findings = Diagnoser::once(evidence, &Sources::default()).findings;
     assert_clear_steps(&findings);
     findings
 }
 
 /// Puts m3 on this host.
-fn with_local_etcd(mut view: ClusterEvidence, etcd: LocalEtcd) -> ClusterEvidence {
-    let peer_urls = view.members[2].peer_urls.clone();
-    view.local_etcd = Some(LocalEtcd { name: "m3".into(), peer_urls, ..etcd }.into());
-    view
+fn with_local_etcd(mut evidence: ClusterEvidence, etcd: LocalEtcd) -> ClusterEvidence {
+    let peer_urls = evidence.members[2].peer_urls.clone();
+    evidence.local_etcd = Some(LocalEtcd { name: "m3".into(), peer_urls, ..etcd }.into());
+    evidence
 }
 
 #[test]

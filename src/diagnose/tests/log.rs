@@ -42,10 +42,10 @@ pub(super) fn log(warnings: &[WarningGroup], events: &[(u64, LogEvent)]) -> Memb
 }
 
 /// Gives the log to m3.
-fn judge_in(mut view: ClusterEvidence, log: MemberLog) -> Vec<Finding> {
-    view.of_mut(2).log = Some(Arc::new(Ok(log)));
-    let mut found = findings_after(&view, &ClusterHistory::default(), Sources::default());
-    found.retain(|f| f.key.member == view.members[2].id);
+fn judge_in(mut evidence: ClusterEvidence, log: MemberLog) -> Vec<Finding> {
+    evidence.of_mut(2).log = Some(Arc::new(Ok(log)));
+    let mut found = findings_after(&evidence, &ClusterHistory::default(), Sources::default());
+    found.retain(|f| f.key.member == evidence.members[2].id);
     found
 }
 

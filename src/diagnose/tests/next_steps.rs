@@ -13,20 +13,24 @@ use crate::model::{ClusterEvidence, ConnectionFlags};
 
 /// Returns the findings. Each rule that has one runs again for each kind of installation.
 pub(super) fn findings_after(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     history: &ClusterHistory,
     sources: Sources<'_>,
 ) -> Vec<Finding> {
     let mut diagnoser = Diagnoser::default();
     diagnoser.history = history.clone();
     if history.started_at().is_none() {
-        diagnoser.history.push(view);
+        diagnoser.history.push(evidence);
     }
-    let diagnosis = diagnoser.conclude(view, &sources);
+    let diagnosis = diagnoser.conclude(evidence, &sources);
     assert_clear_steps(&diagnosis.findings);
-    if view.connection.pods.is_none() {
-        let input =
-            Evidence { view, history: &diagnoser.history, sources: &sources, signals: &diagnosis.signals };
+    if evidence.connection.pods.is_none() {
+        let input = Evidence {
+            view: evidence,
+            history: &diagnoser.history,
+            sources: &sources,
+            signals: &diagnosis.signals,
+        };
         repeat_for_each_kind(&input, &diagnosis.findings);
     }
     diagnosis.findings
@@ -70,12 +74,12 @@ fn repeat_for_each_kind(input: &Evidence<'_>, findings: &[Finding]) {
     }
 }
 
-pub(super) fn with_kind(mut view: ClusterEvidence, kind: InstallationKind) -> ClusterEvidence {
-    view.connection.installation = kind;
+pub(super) fn with_kind(mut evidence: ClusterEvidence, kind: InstallationKind) -> ClusterEvidence {
+    evidence.connection.installation = kind;
     if !kind.row().can_inspect_host {
-        view.local_etcd = None;
+        evidence.local_etcd = None;
     }
-    if let Some(etcd) = view.local_etcd.as_mut().map(std::sync::Arc::make_mut) {
+    if let Some(etcd) = evidence.local_etcd.as_mut().map(std::sync::Arc::make_mut) {
         etcd.installation = kind.into();
         if kind.supervisor().0.is_none() {
             etcd.supervisor = None;
@@ -83,8 +87,8 @@ pub(super) fn with_kind(mut view: ClusterEvidence, kind: InstallationKind) -> Cl
         if kind.layout().static_pod.is_none() {
             etcd.definition_error = None;
         }
-        if let Some(evidence) = &mut etcd.repair {
-            evidence.own.setup.installation = kind.into();
+        if let Some(repair) = &mut etcd.repair {
+            repair.own.setup.installation = kind.into();
         }
         if kind != InstallationKind::Kubeadm {
             for file in &mut etcd.certificates {
@@ -92,7 +96,7 @@ pub(super) fn with_kind(mut view: ClusterEvidence, kind: InstallationKind) -> Cl
             }
         }
     }
-    view
+    evidence
 }
 
 pub(super) fn print(finding: &Finding) -> String {

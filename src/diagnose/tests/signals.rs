@@ -38,8 +38,8 @@ fn observed(uptime: i64, seconds: i64, mut change: impl FnMut(u64, &mut ClusterE
     })
 }
 
-fn m2(view: &mut ClusterEvidence) -> &mut MetricsSample {
-    view.members[1].metrics_mut()
+fn m2(evidence: &mut ClusterEvidence) -> &mut MetricsSample {
+    evidence.members[1].metrics_mut()
 }
 
 fn problems(cluster: &Cluster) -> Vec<String> {
@@ -78,8 +78,8 @@ fn method(name: &str, handled: u64, failed: u64) -> (GrpcMethod, MethodStats) {
     )
 }
 
-fn change_host(view: &mut ClusterEvidence, index: usize, change: fn(&mut MemberHost)) {
-    view.of_mut(index).host = with_host(healthy(1), 0, change).of_mut(0).host.take();
+fn change_host(evidence: &mut ClusterEvidence, index: usize, change: fn(&mut MemberHost)) {
+    evidence.of_mut(index).host = with_host(healthy(1), 0, change).of_mut(0).host.take();
 }
 
 #[test]

@@ -20,8 +20,8 @@ fn cluster(limit: u64, sizes: [u64; 3], in_use: u64) -> ClusterEvidence {
     })
 }
 
-fn rules(view: &ClusterEvidence) -> Vec<(RuleId, Severity)> {
-    diagnosed(view).iter().map(|f| (f.key.rule, f.severity)).collect()
+fn rules(evidence: &ClusterEvidence) -> Vec<(RuleId, Severity)> {
+    diagnosed(evidence).iter().map(|f| (f.key.rule, f.severity)).collect()
 }
 
 #[test]

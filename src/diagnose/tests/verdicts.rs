@@ -11,10 +11,10 @@ use crate::testing::{cluster_without_findings, test_time, with_state};
 
 /// Asks as a command, as the dashboard and as the fleet do.
 #[track_caller]
-fn verdict_of(view: &ClusterEvidence) -> VerdictKind {
-    let once = Diagnoser::once(view, &Sources::default()).verdict;
+fn verdict_of(evidence: &ClusterEvidence) -> VerdictKind {
+    let once = Diagnoser::once(evidence, &Sources::default()).verdict;
     for mut diagnoser in [Diagnoser::default(), Diagnoser::brief()] {
-        assert_eq!(diagnoser.follow(view, &Sources::default()).verdict, once);
+        assert_eq!(diagnoser.follow(evidence, &Sources::default()).verdict, once);
     }
     once.kind
 }

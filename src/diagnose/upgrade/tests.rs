@@ -15,9 +15,9 @@ fn cluster(versions: [&str; 3]) -> ClusterEvidence {
     view
 }
 
-fn check(view: &ClusterEvidence, target: &str, stores: Vec<MemberStores>) -> Vec<UpgradeCheck> {
-    let evidence = UpgradeEvidence { stores, ..UpgradeEvidence::default() };
-    check_upgrade(view, &Sources::default(), target.parse().ok(), &evidence)
+fn check(evidence: &ClusterEvidence, target: &str, stores: Vec<MemberStores>) -> Vec<UpgradeCheck> {
+    let upgrade = UpgradeEvidence { stores, ..UpgradeEvidence::default() };
+    check_upgrade(evidence, &Sources::default(), target.parse().ok(), &upgrade)
 }
 
 /// Lists the findings that change the exit code.

@@ -48,12 +48,12 @@ const START_TIME: Duration = Duration::from_secs(10);
 /// After this time, a member with another cluster id has a new problem, and must not get the old snapshot.
 const MAX_RESTORE_AGE: Duration = Duration::from_secs(3 * 86_400);
 
-/// Returns `None` if no etcd of this host belongs to the cluster of `view`. `is_found_here` means that
+/// Returns `None` if no etcd of this host belongs to the cluster of `evidence`. `is_found_here` means that
 /// the user has not selected the cluster. The files of a member are verified only if it is down, and has
 /// not been stopped on purpose. `memory` gets whether this is the first etcd of the host.
 pub fn inspect_host(
     host: &HostFiles,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     is_found_here: bool,
     last_process: Option<&SeenProcess>,
     reader: &mut DataReader,
@@ -67,34 +67,34 @@ pub fn inspect_host(
     if is_found_here
         && processes.is_empty()
         && let Some(mut etcd) = etcd_with_invalid_manifest(host)
-        && is_down(view, &etcd)
+        && is_down(evidence, &etcd)
     {
         etcd.settings.files = report_invalid_manifest(host);
         return Some(etcd);
     }
-    let search = MemberSearch { host, view, is_found_here };
+    let search = MemberSearch { host, view: evidence, is_found_here };
     let Some(member) = search.find(&processes, last_process) else {
-        let mut etcd = etcd_with_invalid_unit(host, view.at)?;
+        let mut etcd = etcd_with_invalid_unit(host, evidence.at)?;
         etcd.settings.files = report_invalid_unit(host);
-        return (is_found_here && processes.is_empty() && is_down(view, &etcd)).then_some(etcd);
+        return (is_found_here && processes.is_empty() && is_down(evidence, &etcd)).then_some(etcd);
     };
     let host = host.with_unit(member.setup.unit.clone());
     // The user of a second unit is trusted only for the member of that unit.
     let is_other_unit = !member.is_default && member.setup.unit.is_some();
     let processes = if is_other_unit { etcd_processes(&host) } else { processes };
-    inspect_member(&host, view, member, processes, reader, memory)
+    inspect_member(&host, evidence, member, processes, reader, memory)
 }
 
 fn inspect_member(
     host: &HostFiles,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     member: HostMember,
     processes: Vec<HostProcess>,
     reader: &mut DataReader,
     memory: impl FnOnce(bool) -> RememberedState,
 ) -> Option<LocalEtcd> {
     let HostMember { mut setup, mut etcd, is_default } = member;
-    let row = view.row_of(&etcd)?;
+    let row = evidence.row_of(&etcd)?;
     if setup.is_name_guessed && row.listed && !row.name.is_empty() {
         setup.settings.set("name", row.name.raw());
         etcd.name = row.name.clone();
@@ -119,7 +119,7 @@ fn inspect_member(
         etcd.unmounted_files = unmounted_files(host, &setup);
         etcd.denied_file = denied_file(host, &setup);
         if process.is_none() {
-            etcd.supervisor = read_supervisor(host, &setup, view.at);
+            etcd.supervisor = read_supervisor(host, &setup, evidence.at);
         }
     }
     let data = DataDir::from_setup(host, &setup);
@@ -146,7 +146,7 @@ fn inspect_member(
         etcd.settings.files.baseline = find_baseline(etcd.log.as_ref(), wal.as_deref());
     }
     if etcd.blocker.is_none() && (row.state.is_responding() || row.separate.is_some()) {
-        etcd.blocker = find_other_etcd(host, &setup, view.alarming_change().is_some());
+        etcd.blocker = find_other_etcd(host, &setup, evidence.alarming_change().is_some());
     }
     let Some((data, file_times)) = data.zip(file_times) else {
         return Some(with_error_context(host, &setup, etcd));
@@ -160,7 +160,7 @@ fn inspect_member(
     etcd.has_deleted_db =
         process.is_some() && !data.database().exists() && data.has_etcd_with_deleted_database();
     etcd.restore_directories = data.restore_directories();
-    read_last_restore(&data, &mut etcd, view.at);
+    read_last_restore(&data, &mut etcd, evidence.at);
     let pods = StaticPods::on_host(host);
     if pods.has_stopped_pods() || !has_started {
         etcd.interrupted_restore = data.interrupted_restore(&pods);
@@ -169,9 +169,9 @@ fn inspect_member(
         etcd.data = Some(reader.read(&data.database(), &wal));
     }
     // A learner still reports a leader that is dead.
-    let has_problem =
-        !row.state.is_healthy() || row.learner || view.outage().is_some() || view.alarming_change().is_some();
-    let may_be_split = view.member_count() == 1 && etcd.initial_peer_urls.len() > etcd.peer_urls.len();
+    let is_cluster_broken = evidence.outage().is_some() || evidence.alarming_change().is_some();
+    let has_problem = !row.state.is_healthy() || row.learner || is_cluster_broken;
+    let may_be_split = evidence.member_count() == 1 && etcd.initial_peer_urls.len() > etcd.peer_urls.len();
     // After a restore, the members of the old cluster may start again.
     if has_problem || may_be_split || !etcd.restore_directories.is_empty() {
         let files = MemberFiles {
@@ -179,21 +179,21 @@ fn inspect_member(
             wal: &wal,
             setup: Some(&setup),
             report: etcd.data.as_ref(),
-            is_copy_needed: view.leader.is_none() || view.change.is_some(),
+            is_copy_needed: evidence.leader.is_none() || evidence.change.is_some(),
         };
-        let mut evidence = read_repair_evidence(host, files, &memory(is_default), reader);
-        evidence.own.setup.is_default = is_default;
-        etcd.old_peer_url = old_peer_url(&setup, &etcd, &evidence.own.peer_urls);
+        let mut repair = read_repair_evidence(host, files, &memory(is_default), reader);
+        repair.own.setup.is_default = is_default;
+        etcd.old_peer_url = old_peer_url(&setup, &etcd, &repair.own.peer_urls);
         if let Some(log) = &mut etcd.log {
-            let changed_at = settings_changed_at(host).filter(|at| !etcd.has_process && *at <= view.at);
+            let changed_at = settings_changed_at(host).filter(|at| !etcd.has_process && *at <= evidence.at);
             if etcd.has_process || row.state == MemberState::Unstarted {
                 forget_removal(log, &file_times);
             }
             forget_error_of_former_files(log, &file_times);
-            forget_old_error(log, evidence.own.data, changed_at, view.at);
-            apply_exit_error(log, &mut evidence);
+            forget_old_error(log, repair.own.data, changed_at, evidence.at);
+            apply_exit_error(log, &mut repair);
         }
-        etcd.repair = Some(evidence);
+        etcd.repair = Some(repair);
     }
     Some(with_error_context(host, &setup, etcd))
 }

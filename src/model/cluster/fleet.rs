@@ -214,10 +214,10 @@ mod tests {
 
     use crate::testing::{healthy, with_state};
 
-    fn row(context: &str, view: &ClusterEvidence) -> ContextRow {
+    fn row(context: &str, evidence: &ClusterEvidence) -> ContextRow {
         ContextRow {
             context: context.into(),
-            summary: Ok(ClusterSummary::new(view, assess_cluster(view), None)),
+            summary: Ok(ClusterSummary::new(evidence, assess_cluster(evidence), None)),
         }
     }
 

@@ -83,65 +83,65 @@ impl Verdict {
 
 /// Returns the state that the polls alone show.
 /// The findings can make the verdict worse: see `diagnose::Diagnoser`.
-pub fn assess_cluster(view: &ClusterEvidence) -> Verdict {
-    if view.is_gap() {
+pub fn assess_cluster(evidence: &ClusterEvidence) -> Verdict {
+    if evidence.is_gap() {
         let reason = "Prometheus has no current samples of this cluster".into();
         return Verdict { kind: VerdictKind::Connecting, headline: NO_DATA.into(), reason };
     }
-    if let Some(reason) = view.describe_cut_off() {
+    if let Some(reason) = evidence.describe_cut_off() {
         return Verdict::new(VerdictKind::NoLeader, reason);
     }
-    if let Some(quorum) = view.surveyed_quorum() {
-        let parts = problems(view).into_iter().chain([sentence!("{quorum}")]);
+    if let Some(quorum) = evidence.surveyed_quorum() {
+        let parts = problems(evidence).into_iter().chain([sentence!("{quorum}")]);
         return Verdict::new(VerdictKind::Degraded, Sentence::from_clauses(parts));
     }
-    if let Some(outage) = view.outage() {
+    if let Some(outage) = evidence.outage() {
         let kind = match outage {
             Outage::Unreachable => VerdictKind::Unreachable,
             Outage::QuorumLost { .. } => VerdictKind::QuorumLost,
             Outage::NoLeader { .. } => VerdictKind::NoLeader,
         };
-        return Verdict::new(kind, outage_reason(view, outage));
+        return Verdict::new(kind, outage_reason(evidence, outage));
     }
-    if !view.has_responses() && !view.has_member_in(MemberState::Defragmenting) {
-        return Verdict::new(VerdictKind::Connecting, waiting_for(view));
+    if !evidence.has_responses() && !evidence.has_member_in(MemberState::Defragmenting) {
+        return Verdict::new(VerdictKind::Connecting, waiting_for(evidence));
     }
-    let corrupt = view.alarm_members(AlarmKind::Corrupt);
+    let corrupt = evidence.alarm_members(AlarmKind::Corrupt);
     if !corrupt.is_empty() {
         return Verdict::new(
             VerdictKind::Corrupt,
             sentence!("CORRUPT alarm raised by {}", &corrupt).with_detail(": ", "writes fail"),
         );
     }
-    let nospace = view.alarm_members(AlarmKind::NoSpace);
+    let nospace = evidence.alarm_members(AlarmKind::NoSpace);
     if !nospace.is_empty() {
-        return Verdict::new(VerdictKind::ReadOnly, no_space_reason(view, &nospace));
+        return Verdict::new(VerdictKind::ReadOnly, no_space_reason(evidence, &nospace));
     }
-    let mut parts = match view.blocker() {
+    let mut parts = match evidence.blocker() {
         Some(blocker) => vec![sentence!("the etcd of this host does not start: {blocker}")],
-        None => Vec::from_iter(view.alarming_change().map(|change| change.describe().into())),
+        None => Vec::from_iter(evidence.alarming_change().map(|change| change.describe().into())),
     };
-    parts.extend(problems(view));
+    parts.extend(problems(evidence));
     // A gRPC proxy beside the members is harmless.
-    let conflicts = view.conflicts.iter().filter(|c| !matches!(c, Conflict::Proxy { .. }));
-    parts.extend(conflicts.map(|c| conflict_line(view, c)));
+    let conflicts = evidence.conflicts.iter().filter(|c| !matches!(c, Conflict::Proxy { .. }));
+    parts.extend(conflicts.map(|c| conflict_line(evidence, c)));
     if !parts.is_empty() {
-        parts.extend(view.tolerated_failures().map(|n| tolerated_failures_text(n).into()));
+        parts.extend(evidence.tolerated_failures().map(|n| tolerated_failures_text(n).into()));
         return Verdict::new(VerdictKind::Degraded, Sentence::from_clauses(parts));
     }
-    if let Some(endpoint) = view.blocking_proxy() {
+    if let Some(endpoint) = evidence.blocking_proxy() {
         return Verdict::new(VerdictKind::Warning, proxy_line(endpoint));
     }
-    if view.member_count() == 0 && view.members.iter().all(|m| m.learner) {
+    if evidence.member_count() == 0 && evidence.members.iter().all(|m| m.learner) {
         let reason = "only a learner was asked, so the quorum is unknown: use the endpoint of a voter";
         return Verdict::new(VerdictKind::Warning, reason);
     }
     // The other members may be unhealthy, so the cluster cannot be called healthy yet.
-    if view.voter_count() == 0 || view.has_member_in(MemberState::Connecting) {
-        return Verdict::new(VerdictKind::Connecting, waiting_for(view));
+    if evidence.voter_count() == 0 || evidence.has_member_in(MemberState::Connecting) {
+        return Verdict::new(VerdictKind::Connecting, waiting_for(evidence));
     }
 
-    let out_of_reach = view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
+    let out_of_reach = evidence.members.iter().filter(|m| m.state == MemberState::OutOfReach);
     let (not_asked, hidden): (Vec<_>, Vec<_>) = out_of_reach.partition(|m| m.is_password_withheld);
     if !hidden.is_empty() {
         parts.push(sentence!("{} not reachable from this host", Sentence::from_members(hidden)));

@@ -10,20 +10,20 @@ use crate::ops::plan::conditions::{MAX_LAG, lag};
 use crate::ops::plan::run_options::Permille;
 use crate::testing::{healthy, with_state};
 
-fn check_before(cluster: ClusterId, action: &StepAction, view: &ClusterEvidence) -> Condition {
-    super::check_before(cluster, action, &StepInput::new(Arc::new(view.clone()), Vec::new()))
+fn check_before(cluster: ClusterId, action: &StepAction, evidence: &ClusterEvidence) -> Condition {
+    super::check_before(cluster, action, &StepInput::new(Arc::new(evidence.clone()), Vec::new()))
 }
 
-fn can_defragment(view: &ClusterEvidence, member: MemberId, confirmed: &[MemberId]) -> Condition {
-    defrag::checks::can_defragment(&StepInput::new(Arc::new(view.clone()), confirmed.to_vec()), member)
+fn can_defragment(evidence: &ClusterEvidence, member: MemberId, confirmed: &[MemberId]) -> Condition {
+    defrag::checks::can_defragment(&StepInput::new(Arc::new(evidence.clone()), confirmed.to_vec()), member)
 }
 
 fn cluster() -> ClusterId {
     healthy(1).cluster_id.unwrap()
 }
 
-fn id(view: &ClusterEvidence, i: usize) -> MemberId {
-    view.members[i].id.unwrap()
+fn id(evidence: &ClusterEvidence, i: usize) -> MemberId {
+    evidence.members[i].id.unwrap()
 }
 
 #[test]

@@ -167,10 +167,10 @@ fn unneeded_members(plan: &Plan, view: &ClusterView) -> Vec<MemberId> {
 /// Returns the view with only what members reported to requests after `since`.
 /// Members that did not respond count as hung: neither a condition nor an outcome may depend on old data.
 /// An `unneeded` member keeps its last `Status`, and has no metrics.
-fn without_old_data(view: &ClusterEvidence, since: Timestamp, unneeded: &[MemberId]) -> ClusterEvidence {
-    let mut view = view.clone();
-    let now = view.at;
-    for m in &mut view.members {
+fn without_old_data(evidence: &ClusterEvidence, since: Timestamp, unneeded: &[MemberId]) -> ClusterEvidence {
+    let mut evidence = evidence.clone();
+    let now = evidence.at;
+    for m in &mut evidence.members {
         if m.id.is_some_and(|id| unneeded.contains(&id)) {
             m.metrics = None;
         } else if m.state.is_responding() && !is_between(m.status_requested_at, since, now) {
@@ -180,11 +180,11 @@ fn without_old_data(view: &ClusterEvidence, since: Timestamp, unneeded: &[Member
         m.metrics_requested_at.take_if(|at| !is_between(Some(*at), since, now));
     }
     let is_leader_reported =
-        view.responding().filter_map(|m| m.status.as_ref()).any(|s| s.leader == view.leader);
+        evidence.responding().filter_map(|m| m.status.as_ref()).any(|s| s.leader == evidence.leader);
     if !is_leader_reported {
-        view.leader = None;
+        evidence.leader = None;
     }
-    view
+    evidence
 }
 
 /// A time in the future comes from a clock that was set back since: it counts as old.

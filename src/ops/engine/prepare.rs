@@ -130,11 +130,11 @@ impl<C: ClusterApi> Engine<'_, C> {
         Ok(PreparedStep { target: Ok(target), view: before, until })
     }
 
-    async fn prepare_late_move(&mut self, target: &C::Target, view: &ClusterEvidence) -> LateMoveState {
-        let Some(LeaderChoice::MoveIfLate(leader)) = self.choose_for_leader(view) else {
+    async fn prepare_late_move(&mut self, target: &C::Target, evidence: &ClusterEvidence) -> LateMoveState {
+        let Some(LeaderChoice::MoveIfLate(leader)) = self.choose_for_leader(evidence) else {
             return LateMoveState::Unused;
         };
-        let follower = match choose_late_target(&self.plan, view, leader, &self.avoided_leaders()) {
+        let follower = match choose_late_target(&self.plan, evidence, leader, &self.avoided_leaders()) {
             Ok(follower) => follower,
             Err(obstacle) => return LateMoveState::Impossible(obstacle),
         };

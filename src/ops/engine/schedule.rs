@@ -233,15 +233,15 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 
     /// Returns `None` unless the current step defragments the leader of several voters.
-    pub(super) fn choose_for_leader(&self, view: &ClusterEvidence) -> Option<LeaderChoice> {
+    pub(super) fn choose_for_leader(&self, evidence: &ClusterEvidence) -> Option<LeaderChoice> {
         let leader = self.step().action.defragmented_member()?;
-        if view.leader != Some(leader) || view.voter_count() < 2 {
+        if evidence.leader != Some(leader) || evidence.voter_count() < 2 {
             return None;
         }
         let previous = self.steps[..self.current].last().map(|step| &step.action);
         let has_move_failed =
             matches!(previous, Some(StepAction::MoveLeader { from, .. }) if *from == leader);
-        let forecast = self.forecast(view.member(leader).and_then(MemberView::in_use))?;
+        let forecast = self.forecast(evidence.member(leader).and_then(MemberView::in_use))?;
         let reason = match self.plan.request.leader_move() {
             Some(false) => return Some(LeaderChoice::Stay("as requested")),
             Some(true) => "as requested".into(),
@@ -250,8 +250,8 @@ impl<C: ClusterApi> Engine<'_, C> {
             }
             None => format!("expected stall: {}", forecast.describe_time()),
         };
-        let step = move_to_best_voter(view, leader, &self.plan.different_data, &self.avoided_leaders());
-        let Some(step) = step.filter(|_| can_move_leader(view)) else {
+        let step = move_to_best_voter(evidence, leader, &self.plan.different_data, &self.avoided_leaders());
+        let Some(step) = step.filter(|_| can_move_leader(evidence)) else {
             return Some(LeaderChoice::Stay("too few voters respond to this host"));
         };
         let note = Some(format!("leader moved first ({reason})"));
@@ -267,8 +267,8 @@ impl<C: ClusterApi> Engine<'_, C> {
 
     /// Returns a new order of the remaining steps, if the current one defragments the leader too early:
     /// before a follower, or before the leader was moved.
-    pub(super) fn postpone_leader(&self, view: &ClusterEvidence) -> Option<Vec<Step>> {
-        let choice = self.choose_for_leader(view)?;
+    pub(super) fn postpone_leader(&self, evidence: &ClusterEvidence) -> Option<Vec<Step>> {
+        let choice = self.choose_for_leader(evidence)?;
         let mut steps = self.steps[self.current..].to_vec();
         let last = steps.iter().rposition(|s| s.action.defragmented_member().is_some())?;
         if last > 0 {
@@ -277,6 +277,6 @@ impl<C: ClusterApi> Engine<'_, C> {
         }
         let LeaderChoice::Move(step) = choice else { return None };
         steps.insert(0, *step);
-        self.reason_to_skip(view).is_none().then_some(steps)
+        self.reason_to_skip(evidence).is_none().then_some(steps)
     }
 }

@@ -180,13 +180,13 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 }
 
-fn check_after(plan: &Plan, action: &StepAction, view: &ClusterEvidence) -> Condition {
+fn check_after(plan: &Plan, action: &StepAction, evidence: &ClusterEvidence) -> Condition {
     // An election may have chosen another member since. That is as good for a rolling defragmentation.
     if matches!(plan.request, PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. })
         && let StepAction::MoveLeader { from, .. } = *action
-        && let Some(to) = view.leader
+        && let Some(to) = evidence.leader
     {
-        return dispatch::check_after(plan.cluster, &StepAction::MoveLeader { from, to }, view);
+        return dispatch::check_after(plan.cluster, &StepAction::MoveLeader { from, to }, evidence);
     }
-    dispatch::check_after(plan.cluster, action, view)
+    dispatch::check_after(plan.cluster, action, evidence)
 }

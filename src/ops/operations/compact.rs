@@ -107,13 +107,13 @@ pub fn remaining(past: &PastOperation, view: &ClusterView) -> Result<PlanRequest
     Ok(PlanRequest::Compact(KeepRevisions::From(revision)))
 }
 
-pub fn check_before(cluster: ClusterId, view: &ClusterEvidence, revision: Revision) -> Condition {
-    match view.revision {
+pub fn check_before(cluster: ClusterId, evidence: &ClusterEvidence, revision: Revision) -> Condition {
+    match evidence.revision {
         Some(current) if revision > current => failed(
             format!("revision {} is in the future: the current revision is {}", revision.0, current.0),
             "use --keep N instead",
         ),
-        _ => has_leader(view, cluster),
+        _ => has_leader(evidence, cluster),
     }
 }
 

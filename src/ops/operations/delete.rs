@@ -168,15 +168,15 @@ impl fmt::Display for DeleteTarget {
 
 /// Returns the commands that free the space of deleted keys.
 /// `deleted_at` is the revision of the last batch, if it is known.
-pub(in crate::ops) fn reclaim_commands(view: &ClusterEvidence, deleted_at: Option<Revision>) -> String {
-    if view.has_no_space() {
-        return view.connection.etcdtop("recover nospace");
+pub(in crate::ops) fn reclaim_commands(evidence: &ClusterEvidence, deleted_at: Option<Revision>) -> String {
+    if evidence.has_no_space() {
+        return evidence.connection.etcdtop("recover nospace");
     }
     let range = deleted_at.map_or_else(|| "--keep 0".into(), |at| format!("--revision {}", at.0));
     format!(
         "{} && {}",
-        view.connection.etcdtop(&format!("compact {range}")),
-        view.connection.etcdtop("defrag")
+        evidence.connection.etcdtop(&format!("compact {range}")),
+        evidence.connection.etcdtop("defrag")
     )
 }
 

@@ -152,17 +152,17 @@ pub async fn send(
 
 pub fn check_before(
     cluster: ClusterId,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     member: Option<MemberId>,
     alarm: AlarmKind,
     below: Permille,
 ) -> Condition {
-    all([has_leader(view, cluster), can_disarm(view, member, alarm, below)])
+    all([has_leader(evidence, cluster), can_disarm(evidence, member, alarm, below)])
 }
 
-pub fn check_after(view: &ClusterEvidence, member: Option<MemberId>, alarm: AlarmKind) -> Condition {
-    if is_raised(view, member, alarm) {
-        not_yet(format!("{alarm} is still raised"), diagnose(view))
+pub fn check_after(evidence: &ClusterEvidence, member: Option<MemberId>, alarm: AlarmKind) -> Condition {
+    if is_raised(evidence, member, alarm) {
+        not_yet(format!("{alarm} is still raised"), diagnose(evidence))
     } else {
         Met
     }
@@ -177,9 +177,9 @@ pub fn resolve(lost: &LostCall<'_>, member: Option<MemberId>, alarm: AlarmKind) 
 }
 
 /// Returns the command that removes all old revisions. `None` if there are none.
-pub fn recovery_command(view: &ClusterEvidence) -> Option<String> {
-    let has_old_revisions = view.revision? > view.compact_revision.unwrap_or(Revision(0));
-    has_old_revisions.then(|| view.connection.etcdtop("recover nospace"))
+pub fn recovery_command(evidence: &ClusterEvidence) -> Option<String> {
+    let has_old_revisions = evidence.revision? > evidence.compact_revision.unwrap_or(Revision(0));
+    has_old_revisions.then(|| evidence.connection.etcdtop("recover nospace"))
 }
 
 /// Returns whether the size in use may be from before the last compaction.
@@ -211,21 +211,21 @@ pub fn first_above(view: &ClusterView, size: SizeOf, share: f64) -> Option<Quota
 /// NOSPACE is disarmed only while every db is below the quota, because the next write would raise it again.
 /// Members that do not respond, and members without a known quota, are ignored: the plan warns of them.
 fn can_disarm(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     member: Option<MemberId>,
     alarm: AlarmKind,
     below: Permille,
 ) -> Condition {
     // Another client may have disarmed it.
-    if !is_raised(view, member, alarm) || alarm == AlarmKind::Corrupt {
+    if !is_raised(evidence, member, alarm) || alarm == AlarmKind::Corrupt {
         return Met;
     }
     // Up to etcd 3.5 disarming one alarm allows writes, whatever else is raised (`applierV3backend.Alarm`).
-    if let condition @ Failed(_) = no_corrupt(view) {
+    if let condition @ Failed(_) = no_corrupt(evidence) {
         return condition;
     }
     let below = below.share();
-    let Some(QuotaUse { member: m, size, quota }) = first_above(view, MemberView::db_size, below) else {
+    let Some(QuotaUse { member: m, size, quota }) = first_above(evidence, MemberView::db_size, below) else {
         return Met;
     };
     let in_use = m.in_use().unwrap_or(size);
@@ -235,27 +235,31 @@ fn can_disarm(
         percent(size.share_of(quota)),
         percent(below)
     );
-    let next = if let Some(advice) = view.advise_larger_quota(size) {
+    let next = if let Some(advice) = evidence.advise_larger_quota(size) {
         advice
     } else if m.learner {
         reason.push("; a learner cannot be defragmented");
-        view.installation().learner_advice("promote it or remove it")
+        evidence.installation().learner_advice("promote it or remove it")
     } else if in_use.share_of(quota) < below {
-        command_step(view, "defragment all members first", "defrag --auto-disarm")
-    } else if may_be_in_use_stale(m) && recovery_command(view).is_none() {
-        advise_on_full_quota(view, Some(command_step(view, "defragment, if you have not done so", "defrag")))
+        command_step(evidence, "defragment all members first", "defrag --auto-disarm")
+    } else if may_be_in_use_stale(m) && recovery_command(evidence).is_none() {
+        advise_on_full_quota(
+            evidence,
+            Some(command_step(evidence, "defragment, if you have not done so", "defrag")),
+        )
     } else {
         reason.push(": all of it is in use");
         let first =
-            recovery_command(view).map(|command| NextStep::shell("remove the old revisions", command));
-        advise_on_full_quota(view, first)
+            recovery_command(evidence).map(|command| NextStep::shell("remove the old revisions", command));
+        advise_on_full_quota(evidence, first)
     };
-    failed(reason, next.with_flags(&view.connection))
+    failed(reason, next.with_flags(&evidence.connection))
 }
 
 /// `first` frees space without deleting a key.
-pub fn advise_on_full_quota(view: &ClusterEvidence, first: Option<NextStep>) -> NextStep {
-    let last = view.quota_advice(format!("delete keys, or raise {}", view.quota_flag_or("the quota")));
+pub fn advise_on_full_quota(evidence: &ClusterEvidence, first: Option<NextStep>) -> NextStep {
+    let last =
+        evidence.quota_advice(format!("delete keys, or raise {}", evidence.quota_flag_or("the quota")));
     match first {
         Some(first) => first.then(last.only_if("if that frees too little")),
         None => last,

@@ -34,17 +34,17 @@ impl PlanBuilder<'_> {
 
 /// A hash check needs no leader, only two voters. It must not run during a defragmentation,
 /// because writes would then wait for two members.
-pub fn check_before(cluster: ClusterId, view: &ClusterEvidence) -> Condition {
-    if let Some(m) = view.voters().find(|m| m.state == MemberState::Defragmenting) {
+pub fn check_before(cluster: ClusterId, evidence: &ClusterEvidence) -> Condition {
+    if let Some(m) = evidence.voters().find(|m| m.state == MemberState::Defragmenting) {
         return not_yet(sentence!("{} is being defragmented", m), WAIT);
     }
-    if view.voters().filter(|m| m.state.is_responding()).count() < 2 {
+    if evidence.voters().filter(|m| m.state.is_responding()).count() < 2 {
         return not_yet(
             "fewer than two voters respond: there is nothing to compare",
             "to check the data of one member, save a snapshot",
         );
     }
-    same_cluster(view, cluster)
+    same_cluster(evidence, cluster)
 }
 
 pub async fn send(call: &CallContext<'_>) -> Result<StepStats, EtcdError> {

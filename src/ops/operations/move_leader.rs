@@ -45,22 +45,18 @@ impl PlanBuilder<'_> {
             None => self.warn(sentence!("the lag of {} is unknown", &name)),
             Some(..=MAX_LAG) => self.pass(sentence!("{} has caught up", &name)),
             Some(lag) => {
-                self.warn(sentence!("{} has a lag of {} entries", &name, thousands(lag)).with_detail(
-                    ": ",
-                    sentence!(
-                        "the leader accepts no writes until {} has caught up, or until the election timeout",
-                        &name
-                    ),
-                ))
+                let line = sentence!("{} has a lag of {} entries", &name, thousands(lag));
+                let until = sentence!("until {} has caught up, or until the election timeout", &name);
+                self.warn(line.with_detail(": ", "the leader accepts no writes ").with(until));
             }
         }
     }
 }
 
 impl Step {
-    pub(in crate::ops) fn move_leader(view: &ClusterEvidence, from: MemberId, to: MemberId) -> Self {
-        let title = sentence!("move leader {} to {}", view.named(from), view.named(to));
-        let etcdctl = etcdctl_for_member(view, from, &format!("move-leader {to}"));
+    pub(in crate::ops) fn move_leader(evidence: &ClusterEvidence, from: MemberId, to: MemberId) -> Self {
+        let title = sentence!("move leader {} to {}", evidence.named(from), evidence.named(to));
+        let etcdctl = etcdctl_for_member(evidence, from, &format!("move-leader {to}"));
         Self::new(StepAction::MoveLeader { from, to }, title, etcdctl)
     }
 }
@@ -68,21 +64,21 @@ impl Step {
 /// Returns the step that moves the leader from a member to a healthy voter. It prefers members that are near
 /// a quorum, have caught up, and are not `avoided`. None if no other voter is healthy.
 pub fn move_to_best_voter(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     from: MemberId,
     different_data: &[MemberId],
     avoided: &[MemberId],
 ) -> Option<Step> {
-    let best = other_healthy_voters(view, Some(from)).min_by_key(|m| {
+    let best = other_healthy_voters(evidence, Some(from)).min_by_key(|m| {
         (
-            view.has_different_data(m) || m.id.is_some_and(|id| different_data.contains(&id)),
-            is_far(view, m, from),
-            !has_caught_up(view, m),
+            evidence.has_different_data(m) || m.id.is_some_and(|id| different_data.contains(&id)),
+            is_far(evidence, m, from),
+            !has_caught_up(evidence, m),
             m.id.is_some_and(|id| avoided.contains(&id)),
             m.latency,
         )
     })?;
-    Some(Step { fixed_estimate: Some(Duration::from_secs(1)), ..Step::move_leader(view, from, best.id?) })
+    Some(Step { fixed_estimate: Some(Duration::from_secs(1)), ..Step::move_leader(evidence, from, best.id?) })
 }
 
 fn other_healthy_voters(view: &ClusterView, except: Option<MemberId>) -> impl Iterator<Item = &MemberView> {
@@ -119,22 +115,22 @@ pub fn remaining(view: &ClusterView, to: MemberId) -> Result<PlanRequest, PlanEr
 }
 
 /// The lag does not matter: the old leader waits until the new one has caught up.
-pub fn check_before(cluster: ClusterId, view: &ClusterEvidence, to: MemberId) -> Condition {
-    match voter(view, to) {
-        Ok(m) => all([has_leader(view, cluster), is_healthy(view, m)]),
+pub fn check_before(cluster: ClusterId, evidence: &ClusterEvidence, to: MemberId) -> Condition {
+    match voter(evidence, to) {
+        Ok(m) => all([has_leader(evidence, cluster), is_healthy(evidence, m)]),
         Err(reason) => reason,
     }
 }
 
-pub fn check_after(cluster: ClusterId, view: &ClusterEvidence, to: MemberId) -> Condition {
-    let voters = view.voters().filter(|m| m.state.is_responding());
+pub fn check_after(cluster: ClusterId, evidence: &ClusterEvidence, to: MemberId) -> Condition {
+    let voters = evidence.voters().filter(|m| m.state.is_responding());
     let following = voters.filter(|m| m.status.as_ref().is_some_and(|s| s.leader == Some(to)));
-    if following.count() >= view.quorum().unwrap_or(1) {
-        return has_leader(view, cluster);
+    if following.count() >= evidence.quorum().unwrap_or(1) {
+        return has_leader(evidence, cluster);
     }
     all([
-        has_leader(view, cluster),
-        not_yet("fewer members than a quorum report the new leader", diagnose(view)),
+        has_leader(evidence, cluster),
+        not_yet("fewer members than a quorum report the new leader", diagnose(evidence)),
     ])
 }
 

@@ -189,15 +189,15 @@ mod tests {
     use crate::snapshot::DirectoryError;
     use crate::testing::{healthy, with_state};
 
-    fn plan_for(request: &PlanRequest, view: &ClusterEvidence) -> Plan {
-        let input = PlanInput { last_snapshot: Some(view.at), ..PlanInput::new(view, "prod", "k") };
+    fn plan_for(request: &PlanRequest, evidence: &ClusterEvidence) -> Plan {
+        let input = PlanInput { last_snapshot: Some(evidence.at), ..PlanInput::new(evidence, "prod", "k") };
         plan(request, &input).unwrap()
     }
 
-    fn with_alarms(mut view: ClusterEvidence, kinds: &[AlarmKind]) -> ClusterEvidence {
-        let alarm = |kind: &AlarmKind| Alarm { member: view.members[0].id.unwrap(), kind: *kind };
-        view.alarms = kinds.iter().map(alarm).collect();
-        view
+    fn with_alarms(mut evidence: ClusterEvidence, kinds: &[AlarmKind]) -> ClusterEvidence {
+        let alarm = |kind: &AlarmKind| Alarm { member: evidence.members[0].id.unwrap(), kind: *kind };
+        evidence.alarms = kinds.iter().map(alarm).collect();
+        evidence
     }
 
     const RECOVER: PlanRequest =

@@ -55,9 +55,14 @@ pub struct PlanInput {
 
 impl PlanInput {
     /// Nothing is known but the view.
-    pub fn new(view: &ClusterEvidence, cluster_name: &str, test_key: &str) -> Self {
-        let view = Arc::new(view.clone());
-        Self { view, cluster_name: cluster_name.into(), test_key: test_key.into(), ..Self::default() }
+    pub fn new(evidence: &ClusterEvidence, cluster_name: &str, test_key: &str) -> Self {
+        let evidence = Arc::new(evidence.clone());
+        Self {
+            view: evidence,
+            cluster_name: cluster_name.into(),
+            test_key: test_key.into(),
+            ..Self::default()
+        }
     }
 }
 
@@ -120,9 +125,9 @@ pub fn member_confirmation_name(id: MemberId, m: &MemberView) -> String {
 }
 
 /// Returns the name that the user types to confirm a change of the whole cluster.
-pub(crate) fn confirmation_name(view: &ClusterEvidence, cluster: ClusterId, name: &str) -> String {
+pub(crate) fn confirmation_name(evidence: &ClusterEvidence, cluster: ClusterId, name: &str) -> String {
     // A name that many clusters have would also confirm a plan for the wrong one.
-    let is_shared = view.connection.pods.as_ref().is_some_and(|pods| pods.context.has_default_name());
+    let is_shared = evidence.connection.pods.as_ref().is_some_and(|pods| pods.context.has_default_name());
     name_to_type(if is_shared { "" } else { name }, &cluster.short_name())
 }
 

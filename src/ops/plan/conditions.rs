@@ -3,8 +3,6 @@
 
 use std::fmt;
 
-use itertools::Itertools;
-
 use crate::advice::next_step::{Means, NextStep, Reader, StepRow};
 use crate::model::units::thousands;
 use crate::model::{
@@ -91,23 +89,27 @@ pub(in crate::ops) fn failed(reason: impl Into<Sentence>, next: impl Into<NextSt
 pub const WAIT: &str = "wait until it has finished";
 
 /// Returns a step with a command of etcdtop for this cluster.
-pub(crate) fn command_step(view: &ClusterEvidence, text: impl Into<Sentence>, arguments: &str) -> NextStep {
-    NextStep::shell(text, view.connection.etcdtop(arguments))
+pub(crate) fn command_step(
+    evidence: &ClusterEvidence,
+    text: impl Into<Sentence>,
+    arguments: &str,
+) -> NextStep {
+    NextStep::shell(text, evidence.connection.etcdtop(arguments))
 }
 
-pub(in crate::ops) fn wait_or_diagnose(view: &ClusterEvidence) -> NextStep {
-    command_step(view, "wait, or find the cause", "diagnose")
+pub(in crate::ops) fn wait_or_diagnose(evidence: &ClusterEvidence) -> NextStep {
+    command_step(evidence, "wait, or find the cause", "diagnose")
 }
 
 /// Returns the next step for a problem of the whole cluster.
-pub(crate) fn diagnose(view: &ClusterEvidence) -> NextStep {
-    command_step(view, "find the cause", "diagnose")
+pub(crate) fn diagnose(evidence: &ClusterEvidence) -> NextStep {
+    command_step(evidence, "find the cause", "diagnose")
 }
 
-pub(in crate::ops) fn removed(view: &ClusterEvidence, id: MemberId) -> Refusal {
+pub(in crate::ops) fn removed(evidence: &ClusterEvidence, id: MemberId) -> Refusal {
     Refusal::new(
         format!("member {id} was removed"),
-        command_step(view, "choose another member", "member list"),
+        command_step(evidence, "choose another member", "member list"),
     )
 }
 
@@ -116,48 +118,48 @@ pub(in crate::ops) fn all(conditions: impl IntoIterator<Item = Condition>) -> Co
     conditions.into_iter().find(|c| *c != Met).unwrap_or(Met)
 }
 
-pub(in crate::ops) fn same_cluster(view: &ClusterEvidence, cluster: ClusterId) -> Condition {
-    match view.cluster_id {
+pub(in crate::ops) fn same_cluster(evidence: &ClusterEvidence, cluster: ClusterId) -> Condition {
+    match evidence.cluster_id {
         Some(id) if id != cluster => failed(
             format!("the endpoints belong to cluster {id}, but the plan is for {cluster}"),
             "check --endpoints, and make a new plan",
         ),
         Some(_) => Met,
-        None => not_yet("no member responds", diagnose(view)),
+        None => not_yet("no member responds", diagnose(evidence)),
     }
 }
 
 /// Checks that the view is of the right cluster, and has exactly one leader.
-pub(in crate::ops) fn has_leader(view: &ClusterEvidence, cluster: ClusterId) -> Condition {
-    let differ = view.conflicts.iter().any(|c| matches!(c, Conflict::LeadersDiffer { .. }));
-    let leader = match view.leader {
+pub(in crate::ops) fn has_leader(evidence: &ClusterEvidence, cluster: ClusterId) -> Condition {
+    let differ = evidence.conflicts.iter().any(|c| matches!(c, Conflict::LeadersDiffer { .. }));
+    let leader = match evidence.leader {
         _ if differ => not_yet("members report different leaders", "wait until the election ends"),
         Some(_) => Met,
-        None => not_yet("no leader", diagnose(view)),
+        None => not_yet("no leader", diagnose(evidence)),
     };
-    all([same_cluster(view, cluster), leader])
+    all([same_cluster(evidence, cluster), leader])
 }
 
-pub(crate) fn compare_hashes(view: &ClusterEvidence) -> NextStep {
-    command_step(view, "compare the data of the members", "diagnose --hashkv")
+pub(crate) fn compare_hashes(evidence: &ClusterEvidence) -> NextStep {
+    command_step(evidence, "compare the data of the members", "diagnose --hashkv")
 }
 
-pub(in crate::ops) fn no_corrupt(view: &ClusterEvidence) -> Condition {
-    if !is_raised(view, None, AlarmKind::Corrupt) {
+pub(in crate::ops) fn no_corrupt(evidence: &ClusterEvidence) -> Condition {
+    if !is_raised(evidence, None, AlarmKind::Corrupt) {
         return Met;
     }
-    let next = compare_hashes(view)
+    let next = compare_hashes(evidence)
         .then("if the data differs, follow the steps that it prints")
         .then("disarm CORRUPT");
-    failed(sentence!("CORRUPT raised by {}", view.alarm_members(AlarmKind::Corrupt)), next)
+    failed(sentence!("CORRUPT raised by {}", evidence.alarm_members(AlarmKind::Corrupt)), next)
 }
 
 /// Returns whether there is a leader and every voter is healthy.
 /// If this is [`NotYet`], a plan that is blocked now may be possible soon.
-pub fn is_steady(view: &ClusterEvidence) -> Condition {
-    let voters = view.voters().filter(|m| m.state != MemberState::Unstarted);
-    let leader = view.cluster_id.map(|id| has_leader(view, id));
-    let conditions: Vec<_> = leader.into_iter().chain(voters.map(|m| check_member(view, m))).collect();
+pub fn is_steady(evidence: &ClusterEvidence) -> Condition {
+    let voters = evidence.voters().filter(|m| m.state != MemberState::Unstarted);
+    let leader = evidence.cluster_id.map(|id| has_leader(evidence, id));
+    let conditions: Vec<_> = leader.into_iter().chain(voters.map(|m| check_member(evidence, m))).collect();
     match conditions.iter().find(|c| matches!(c, Failed(_))) {
         Some(condition) => condition.clone(),
         None => all(conditions),
@@ -168,38 +170,38 @@ pub fn is_steady(view: &ClusterEvidence) -> Condition {
 /// The `Status` of a slow leader is newer than that of its followers and cannot be compared with theirs.
 /// Then the member is compared with the others of which the `Status` is equally old: a quorum knows what is
 /// committed, so one of them is ahead of a member that has a lag.
-pub fn lag(view: &ClusterEvidence, m: &MemberView) -> Option<u64> {
-    find_lag(view, m, false)
+pub fn lag(evidence: &ClusterEvidence, m: &MemberView) -> Option<u64> {
+    find_lag(evidence, m, false)
 }
 
 /// Works like [`lag`]. `hears_leader` says that the member gets the heartbeats of a hidden leader.
-pub(super) fn find_lag(view: &ClusterEvidence, m: &MemberView, hears_leader: bool) -> Option<u64> {
+pub(super) fn find_lag(evidence: &ClusterEvidence, m: &MemberView, hears_leader: bool) -> Option<u64> {
     if m.lag.is_some() {
         return m.lag;
     }
     let at = m.status_time()?;
     let applied = m.status.as_ref()?.raft_applied_index;
     // A member can be compared with itself only if it knows what is committed.
-    let comparable = view
+    let comparable = evidence
         .responding()
-        .filter(|o| o.id != m.id || m.id == view.leader || hears_leader)
+        .filter(|o| o.id != m.id || m.id == evidence.leader || hears_leader)
         .filter(|o| o.status_time().is_some_and(|t| t.duration_since(at).unsigned_abs() <= SAME_MOMENT));
     if let Some(committed) = comparable.filter_map(|o| Some(o.status.as_ref()?.raft_index)).max() {
         return Some(applied.behind(committed));
     }
     // The `Status` of a slow follower is older than all others. The leader's then gives an upper limit, which
     // can only prove that the follower has caught up.
-    let leader = view.responding().find(|o| o.id == view.leader)?;
+    let leader = evidence.responding().find(|o| o.id == evidence.leader)?;
     let limit = applied.behind(leader.status.as_ref()?.raft_index);
     (m.state.is_healthy() && leader.status_time()? > at && limit <= MAX_LAG).then_some(limit)
 }
 
 /// An unknown lag does not count as caught up.
-pub(in crate::ops) fn has_caught_up(view: &ClusterEvidence, m: &MemberView) -> bool {
-    lag(view, m).is_some_and(|lag| lag <= MAX_LAG)
+pub(in crate::ops) fn has_caught_up(evidence: &ClusterEvidence, m: &MemberView) -> bool {
+    lag(evidence, m).is_some_and(|lag| lag <= MAX_LAG)
 }
 
-pub(in crate::ops) fn is_healthy(view: &ClusterEvidence, m: &MemberView) -> Condition {
+pub(in crate::ops) fn is_healthy(evidence: &ClusterEvidence, m: &MemberView) -> Condition {
     // A detail can change with each poll, such as the time since the last response.
     let detail = m.detail.as_ref().map(|d| sentence!(": {}", Part::Value(d.to_string()))).unwrap_or_default();
     match m.state {
@@ -218,13 +220,13 @@ pub(in crate::ops) fn is_healthy(view: &ClusterEvidence, m: &MemberView) -> Cond
             sentence!("{} is not reachable from this host, so its health is unknown", m),
             "add its tunnel or another URL to --endpoints",
         ),
-        _ => not_yet(sentence!("{}{}", m.describe_state(), detail), wait_or_diagnose(view)),
+        _ => not_yet(sentence!("{}{}", m.describe_state(), detail), wait_or_diagnose(evidence)),
     }
 }
 
 /// Returns whether a member is healthy and has caught up.
-pub(in crate::ops) fn check_member(view: &ClusterEvidence, m: &MemberView) -> Condition {
-    let caught_up = match lag(view, m) {
+pub(in crate::ops) fn check_member(evidence: &ClusterEvidence, m: &MemberView) -> Condition {
+    let caught_up = match lag(evidence, m) {
         Some(lag) if lag > MAX_LAG => not_yet(
             sentence!("the lag of {} is {} entries", m, Part::Value(thousands(lag))),
             "wait until it has caught up",
@@ -234,17 +236,17 @@ pub(in crate::ops) fn check_member(view: &ClusterEvidence, m: &MemberView) -> Co
             not_yet(sentence!("the lag of {} is unknown", m), "wait until it and the leader respond in time")
         }
     };
-    all([is_healthy(view, m), caught_up])
+    all([is_healthy(evidence, m), caught_up])
 }
 
-pub(in crate::ops) fn voter(view: &ClusterEvidence, id: MemberId) -> Result<&MemberView, Condition> {
-    match view.member(id) {
+pub(in crate::ops) fn voter(evidence: &ClusterEvidence, id: MemberId) -> Result<&MemberView, Condition> {
+    match evidence.member(id) {
         Some(m) if m.is_voter() => Ok(m),
         Some(m) if m.learner => Err(failed(
             sentence!("{} is a learner and does not support this call", m),
-            view.installation().by_owner("promote it, or choose a voter", "choose a voter"),
+            evidence.installation().by_owner("promote it, or choose a voter", "choose a voter"),
         )),
-        _ => Err(Failed(removed(view, id))),
+        _ => Err(Failed(removed(evidence, id))),
     }
 }
 
@@ -254,8 +256,8 @@ pub(in crate::ops) fn is_raised(view: &ClusterView, member: Option<MemberId>, al
 }
 
 /// Returns whether the member of a step is healthy again, and has caught up.
-pub(in crate::ops) fn is_back(cluster: ClusterId, view: &ClusterEvidence, member: MemberId) -> Condition {
-    all([has_leader(view, cluster), view.member(member).map_or(Met, |m| check_member(view, m))])
+pub(in crate::ops) fn is_back(cluster: ClusterId, evidence: &ClusterEvidence, member: MemberId) -> Condition {
+    all([has_leader(evidence, cluster), evidence.member(member).map_or(Met, |m| check_member(evidence, m))])
 }
 
 #[cfg(test)]
@@ -283,7 +285,7 @@ mod tests {
         ] {
             let refusal = Refusal::new("why", next);
             assert_eq!(refusal.first_line(), lines[0]);
-            assert_eq!(refusal.step_rows().iter().map(ToString::to_string).collect_vec(), lines[1..]);
+            assert_eq!(refusal.step_rows().iter().map(ToString::to_string).collect::<Vec<_>>(), lines[1..]);
             assert_eq!(refusal.to_string(), stored);
         }
     }

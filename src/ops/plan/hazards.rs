@@ -123,44 +123,51 @@ struct FoundHazard {
 }
 
 /// `different_data` has the members that the last hash check has named.
-fn find_in_view(view: &ClusterEvidence, different_data: &[MemberId]) -> Vec<FoundHazard> {
+fn find_in_view(evidence: &ClusterEvidence, different_data: &[MemberId]) -> Vec<FoundHazard> {
     let mut found = Vec::new();
     let mut add =
         |hazard, member, refusal| found.push(FoundHazard { hazard, member, refusal, is_lasting: true });
-    let has_hash_result = different_data.iter().any(|id| listed(view, *id).is_some());
-    for m in view.members.iter().filter(|m| m.listed) {
+    let has_hash_result = different_data.iter().any(|id| listed(evidence, *id).is_some());
+    for m in evidence.members.iter().filter(|m| m.listed) {
         let Some(id) = m.id else { continue };
         if different_data.contains(&id)
-            || view.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
+            || evidence.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
         {
             let reason = sentence!("{} has different data than the majority", m);
-            add(Hazard::DifferentData, m.id, Refusal::new(reason, advise_repair(view, m, different_data)));
-        } else if view.has_different_data(m) && !has_hash_result {
+            add(
+                Hazard::DifferentData,
+                m.id,
+                Refusal::new(reason, advise_repair(evidence, m, different_data)),
+            );
+        } else if evidence.has_different_data(m) && !has_hash_result {
             let reason = sentence!("CORRUPT says that {} has different data", m);
             // A hash check compares only the voters.
-            let next =
-                if m.learner { advise_repair(view, m, different_data) } else { advise_hash_check(view) };
+            let next = if m.learner {
+                advise_repair(evidence, m, different_data)
+            } else {
+                advise_hash_check(evidence)
+            };
             add(Hazard::DifferentData, m.id, Refusal::new(reason, next));
         }
     }
     let without_majority = Conflict::RevisionsDiffer { member: None };
-    if view.conflicts.contains(&without_majority) {
-        let next = compare_hashes(view);
-        add(Hazard::UnknownDifference, None, Refusal::new(conflict_line(view, &without_majority), next));
+    if evidence.conflicts.contains(&without_majority) {
+        let next = compare_hashes(evidence);
+        add(Hazard::UnknownDifference, None, Refusal::new(conflict_line(evidence, &without_majority), next));
     }
-    if let Condition::Failed(refusal) = no_corrupt(view) {
+    if let Condition::Failed(refusal) = no_corrupt(evidence) {
         if different_data.is_empty() {
             let reason = "it is unknown which members have the right data";
-            add(Hazard::UnknownDifference, None, Refusal::new(reason, advise_hash_check(view)));
+            add(Hazard::UnknownDifference, None, Refusal::new(reason, advise_hash_check(evidence)));
         }
         add(Hazard::Corrupt, None, refusal);
     }
-    if view.has_no_space() {
-        let next = command_step(view, "first free space", "recover nospace");
+    if evidence.has_no_space() {
+        let next = command_step(evidence, "first free space", "recover nospace");
         add(Hazard::NoSpace, None, Refusal::new("NOSPACE is raised", next));
     }
-    if let Some(change) = view.alarming_change() {
-        add(Hazard::LostData, None, Refusal::new(change.describe(), diagnose(view)));
+    if let Some(change) = evidence.alarming_change() {
+        add(Hazard::LostData, None, Refusal::new(change.describe(), diagnose(evidence)));
     }
     found
 }
@@ -178,24 +185,24 @@ fn find_closed_peer_urls(input: &PlanInput) -> Vec<FoundHazard> {
     found
 }
 
-fn advise_hash_check(view: &ClusterEvidence) -> NextStep {
-    compare_hashes(view).then("disarm CORRUPT if all members agree, or after the repair that it prints")
+fn advise_hash_check(evidence: &ClusterEvidence) -> NextStep {
+    compare_hashes(evidence).then("disarm CORRUPT if all members agree, or after the repair that it prints")
 }
 
 /// The majority may be the wrong side, so the comparison comes first.
 /// The leader cannot be replaced while another voter is down, and a hash check skips learners.
-fn advise_repair(view: &ClusterEvidence, m: &MemberView, different_data: &[MemberId]) -> NextStep {
+fn advise_repair(evidence: &ClusterEvidence, m: &MemberView, different_data: &[MemberId]) -> NextStep {
     if m.learner {
-        return advise_on_learner(m).with_flags(&view.connection);
+        return advise_on_learner(m).with_flags(&evidence.connection);
     }
-    let compare = compare_hashes(view);
-    if let Some(leader) = view.leader
+    let compare = compare_hashes(evidence);
+    if let Some(leader) = evidence.leader
         && m.id == Some(leader)
-        && let Some(step) = move_to_best_voter(view, leader, different_data, &[])
-        && let Some(to) = step.action.member().and_then(|id| view.member(id))
+        && let Some(step) = move_to_best_voter(evidence, leader, different_data, &[])
+        && let Some(to) = step.action.member().and_then(|id| evidence.member(id))
     {
         let text = "if you keep the data of the majority, first move the leader";
-        return compare.then(command_step(view, text, &format!("move-leader {}", to.argument())));
+        return compare.then(command_step(evidence, text, &format!("move-leader {}", to.argument())));
     }
     compare
 }
@@ -370,9 +377,13 @@ impl PlanBuilder<'_> {
 }
 
 /// The engine checks right before each step whether a hazard has appeared that blocks it.
-pub(in crate::ops) fn check_before(plan: &Plan, action: &StepAction, view: &ClusterEvidence) -> Condition {
-    let Some((column, own)) = classify(action, view, view.leader) else { return Condition::Met };
-    let mut found = find_in_view(view, &plan.different_data).into_iter();
+pub(in crate::ops) fn check_before(
+    plan: &Plan,
+    action: &StepAction,
+    evidence: &ClusterEvidence,
+) -> Condition {
+    let Some((column, own)) = classify(action, evidence, evidence.leader) else { return Condition::Met };
+    let mut found = find_in_view(evidence, &plan.different_data).into_iter();
     found
         .find(|found| found.response(column, &own) == Response::Block)
         .map_or(Condition::Met, |found| Condition::Failed(found.refusal))

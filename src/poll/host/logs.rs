@@ -53,27 +53,28 @@ impl LogPoller {
         })
     }
 
-    pub(crate) fn attach(&self, view: &mut ClusterEvidence) {
+    pub(crate) fn attach(&self, evidence: &mut ClusterEvidence) {
         let readings = self.readings();
-        for index in 0..view.members.len() {
-            view.of_mut(index).log = key_of(&view.members[index]).and_then(|key| readings.get(&key).cloned());
+        for index in 0..evidence.members.len() {
+            evidence.of_mut(index).log =
+                key_of(&evidence.members[index]).and_then(|key| readings.get(&key).cloned());
         }
     }
 
     pub(crate) async fn read(
         &self,
-        view: &ClusterEvidence,
+        evidence: &ClusterEvidence,
         processes: Vec<(RowKey, HostProcess)>,
         demand: HostDemand,
     ) {
-        if let Some(pods) = &view.connection.pods {
-            self.read_pods(&pods.context, view, demand).await;
+        if let Some(pods) = &evidence.connection.pods {
+            self.read_pods(&pods.context, evidence, demand).await;
         } else if let Some(directory) = self.lab_directory.get() {
-            self.read_lab(directory, view).await;
+            self.read_lab(directory, evidence).await;
         } else {
             self.read_processes(processes, demand).await;
         }
-        let keys: Vec<_> = view.members.iter().filter_map(key_of).collect();
+        let keys: Vec<_> = evidence.members.iter().filter_map(key_of).collect();
         self.readings().retain(|key, _| keys.contains(key));
     }
 

@@ -17,28 +17,28 @@ use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberView, Untrusted
 const MAX_WARNING_AGE: Duration = Duration::from_secs(15);
 
 /// A member with TLS logs a warning for each probe, so a cluster without a sign of trouble gets none.
-pub(super) fn needs_probes(view: &ClusterEvidence) -> bool {
+pub(super) fn needs_probes(evidence: &ClusterEvidence) -> bool {
     let mut warnings =
-        view.members.iter().filter_map(|m| view.known_log(m)).flat_map(|log| &log.report.warnings);
-    view.members.iter().any(MemberView::may_wait_for_peers)
+        evidence.members.iter().filter_map(|m| evidence.known_log(m)).flat_map(|log| &log.report.warnings);
+    evidence.members.iter().any(MemberView::may_wait_for_peers)
         || warnings.any(|group| {
             matches!(group.cause, Some(Cause::PeerRefuses | Cause::PeerUnreachable | Cause::PeerNameUnknown))
-                && group.peer.and_then(|id| view.member(id)).is_some_and(|peer| peer.state.is_healthy())
-                && group.total.last_at.is_some_and(|at| time_between(at, view.at) < MAX_WARNING_AGE)
+                && group.peer.and_then(|id| evidence.member(id)).is_some_and(|peer| peer.state.is_healthy())
+                && group.total.last_at.is_some_and(|at| time_between(at, evidence.at) < MAX_WARNING_AGE)
         })
 }
 
 /// etcd opens its peer port before its client port.
 /// So each member that accepts clients must accept peers too.
-pub(super) async fn probe_peers(view: &ClusterEvidence, etcd: Option<&LocalEtcd>) -> Vec<PeerProbe> {
+pub(super) async fn probe_peers(evidence: &ClusterEvidence, etcd: Option<&LocalEtcd>) -> Vec<PeerProbe> {
     // This host cannot resolve the names in a network of containers.
     let has_own_network = etcd.iter().flat_map(|etcd| &etcd.containers).any(|c| !c.has_host_network);
-    if has_own_network || !needs_probes(view) {
+    if has_own_network || !needs_probes(evidence) {
         return Vec::new();
     }
-    let running = view.members.iter().filter(|m| m.may_wait_for_peers() || m.state.is_healthy());
-    let members = running.filter(|m| !view.is_unmatched_endpoint(m));
-    join_all(members.map(|m| probe(view, etcd, m))).await.into_iter().flatten().collect()
+    let running = evidence.members.iter().filter(|m| m.may_wait_for_peers() || m.state.is_healthy());
+    let members = running.filter(|m| !evidence.is_unmatched_endpoint(m));
+    join_all(members.map(|m| probe(evidence, etcd, m))).await.into_iter().flatten().collect()
 }
 
 async fn probe(view: &ClusterView, etcd: Option<&LocalEtcd>, m: &MemberView) -> Option<PeerProbe> {

@@ -22,11 +22,12 @@ pub(crate) struct FormerLeaderDetector {
 impl FormerLeaderDetector {
     /// A voter that follows a former leader for longer than an election takes cannot commit writes, so it
     /// gets the state `NoLeader`.
-    pub(crate) fn correct(&mut self, mut view: ClusterEvidence) -> ClusterEvidence {
-        let now = view.at;
-        let following = view.members.iter().filter(|m| follows_former_leader(&view, m)).filter_map(|m| m.id);
+    pub(crate) fn correct(&mut self, mut evidence: ClusterEvidence) -> ClusterEvidence {
+        let now = evidence.at;
+        let following =
+            evidence.members.iter().filter(|m| follows_former_leader(&evidence, m)).filter_map(|m| m.id);
         self.since = following.map(|id| (id, self.since.get(&id).copied().unwrap_or(now))).collect();
-        for m in &mut view.members {
+        for m in &mut evidence.members {
             let since = m.id.and_then(|id| self.since.get(&id));
             if let Some(since) = since.filter(|since| outlasts_election(**since, now)) {
                 m.state = MemberState::NoLeader;
@@ -34,7 +35,7 @@ impl FormerLeaderDetector {
                 m.detail = Some(UntrustedText::from("follows a former leader"));
             }
         }
-        view
+        evidence
     }
 
     /// Returns whether a voter follows a former leader, but not for long enough to be sure.

@@ -160,9 +160,9 @@ async fn clients_are_read_only_while_they_are_followed() {
     assert!(watch.next_views(2).await.iter().all(|view| has_no_clients(view)));
 }
 
-fn slow_requests(view: &ClusterEvidence, label: &str) -> Option<SlowRequests> {
-    let log = view.known_log(view.members.iter().find(|m| m.label() == "m1")?)?;
-    let sums = SlowRequests::sum_recent(log.report.slow_requests.iter(), view.at);
+fn slow_requests(evidence: &ClusterEvidence, label: &str) -> Option<SlowRequests> {
+    let log = evidence.known_log(evidence.members.iter().find(|m| m.label() == "m1")?)?;
+    let sums = SlowRequests::sum_recent(log.report.slow_requests.iter(), evidence.at);
     sums.into_iter().find(|sum| sum.label() == label)
 }
 

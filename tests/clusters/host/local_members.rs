@@ -78,9 +78,9 @@ impl ContainedMember {
     }
 }
 
-fn is_polled(view: &ClusterEvidence) -> bool {
-    view.leader.is_some()
-        && view.members.iter().all(|m| m.listed && m.state.is_healthy() && m.metrics.is_some())
+fn is_polled(evidence: &ClusterEvidence) -> bool {
+    evidence.leader.is_some()
+        && evidence.members.iter().all(|m| m.listed && m.state.is_healthy() && m.metrics.is_some())
 }
 
 async fn check_full_disk(version: &str) {

@@ -97,8 +97,8 @@ impl ProxiedCluster {
         ClusterEvidence::clone(&*self.poll_watch.wait_until("a healthy cluster", is_healthy).await)
     }
 
-    fn index(&self, view: &ClusterEvidence, id: MemberId) -> usize {
-        self.cluster.members().iter().position(|m| m.name == view.name_of(id)).unwrap()
+    fn index(&self, evidence: &ClusterEvidence, id: MemberId) -> usize {
+        self.cluster.members().iter().position(|m| m.name == evidence.name_of(id)).unwrap()
     }
 
     fn cause_fault(&mut self, i: usize, fault: MemberFault) {
@@ -215,21 +215,21 @@ fn check_journal(ran: &OperationResult, id: etcdtop::model::ClusterId, journals:
 /// The members that get a fault during an operation on `target`: the target, the leader, and another follower.
 fn fault_members(
     test: &ProxiedCluster,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     target: MemberId,
 ) -> Vec<(&'static str, usize)> {
-    let leader = view.leader.unwrap();
-    let mut found = vec![("target", test.index(view, target))];
+    let leader = evidence.leader.unwrap();
+    let mut found = vec![("target", test.index(evidence, target))];
     if leader != target {
-        found.push(("leader", test.index(view, leader)));
+        found.push(("leader", test.index(evidence, leader)));
     }
-    let other = view.members.iter().filter_map(|m| m.id).find(|id| *id != target && *id != leader);
-    found.push(("other", test.index(view, other.unwrap())));
+    let other = evidence.members.iter().filter_map(|m| m.id).find(|id| *id != target && *id != leader);
+    found.push(("other", test.index(evidence, other.unwrap())));
     found
 }
 
-fn follower(view: &ClusterEvidence) -> MemberId {
-    view.members.iter().filter_map(|m| m.id).find(|id| Some(*id) != view.leader).unwrap()
+fn follower(evidence: &ClusterEvidence) -> MemberId {
+    evidence.members.iter().filter_map(|m| m.id).find(|id| Some(*id) != evidence.leader).unwrap()
 }
 
 /// Causes each fault on the defragmented member, on the leader, and on another follower.

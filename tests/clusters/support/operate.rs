@@ -21,8 +21,9 @@ pub fn dialer(cluster: &TestCluster) -> Dialer {
     Dialer::new(cluster.access().clone(), &cluster.endpoints()).unwrap()
 }
 
-pub fn plan(request: &PlanRequest, view: &ClusterEvidence) -> Result<Plan, String> {
-    let input = PlanInput { last_snapshot: Some(view.at), ..PlanInput::new(view, "test", "etcdtop/proof") };
+pub fn plan(request: &PlanRequest, evidence: &ClusterEvidence) -> Result<Plan, String> {
+    let input =
+        PlanInput { last_snapshot: Some(evidence.at), ..PlanInput::new(evidence, "test", "etcdtop/proof") };
     planner::plan(request, &input).map_err(|e| e.to_string())
 }
 

@@ -28,10 +28,10 @@ const GATEWAY_PATH: &str = "/v3/maintenance/status";
 pub(super) async fn read(
     reader: &KeyReader,
     first: &ClusterEvidence,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
 ) -> Vec<HostRow> {
-    let users = timeout(READ_TIMEOUT, read_denied_users(reader, first, view));
-    let (users, gateway) = tokio::join!(users, probe_gateways(&reader.dialer, view));
+    let users = timeout(READ_TIMEOUT, read_denied_users(reader, first, evidence));
+    let (users, gateway) = tokio::join!(users, probe_gateways(&reader.dialer, evidence));
     let mut rows = users.unwrap_or_else(|_| vec![row("the roles were not read: timed out".into(), vec![])]);
     rows.extend(gateway);
     rows
@@ -49,8 +49,8 @@ fn row(text: String, details: Vec<String>) -> HostRow {
     HostRow { is_marked: true, cells: vec![text], details, subject: None }
 }
 
-async fn probe_gateways(dialer: &Dialer, view: &ClusterEvidence) -> Option<HostRow> {
-    let names = join_all(view.members.iter().map(|m| name_if_without_gateway(dialer, m))).await;
+async fn probe_gateways(dialer: &Dialer, evidence: &ClusterEvidence) -> Option<HostRow> {
+    let names = join_all(evidence.members.iter().map(|m| name_if_without_gateway(dialer, m))).await;
     let names = names.into_iter().flatten().join(", ");
     if names.is_empty() {
         return None;
@@ -75,12 +75,12 @@ async fn name_if_without_gateway(dialer: &Dialer, m: &MemberView) -> Option<Stri
 async fn read_denied_users(
     reader: &KeyReader,
     first: &ClusterEvidence,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
 ) -> Vec<HostRow> {
-    let logged = logged_users(view);
+    let logged = logged_users(evidence);
     // For any other user, the counters also have the calls of etcdtop.
     let is_root = reader.dialer.options().user.as_ref().is_some_and(|user| user.name == "root");
-    let has_denials = !logged.is_empty() || is_root && has_new_denials(first, view);
+    let has_denials = !logged.is_empty() || is_root && has_new_denials(first, evidence);
     if !has_denials {
         return Vec::new();
     }
@@ -101,16 +101,17 @@ async fn read_denied_users(
 }
 
 /// etcd logs a denied write with its user. It only counts a denied read.
-fn logged_users(view: &ClusterEvidence) -> Vec<&UntrustedText> {
-    let entries = view.members.iter().filter_map(|m| view.log_of(m)).flat_map(|log| log.entries.iter());
+fn logged_users(evidence: &ClusterEvidence) -> Vec<&UntrustedText> {
+    let entries =
+        evidence.members.iter().filter_map(|m| evidence.log_of(m)).flat_map(|log| log.entries.iter());
     let denials = entries.filter(|entry| {
-        entry.cause == Some(Cause::AccessDenied) && time_between(entry.last_at, view.at) <= MAX_DENIAL_AGE
+        entry.cause == Some(Cause::AccessDenied) && time_between(entry.last_at, evidence.at) <= MAX_DENIAL_AGE
     });
     denials.filter_map(|entry| entry.user.as_ref()).unique_by(|user| user.raw()).take(MAX_USERS).collect()
 }
 
-fn has_new_denials(first: &ClusterEvidence, view: &ClusterEvidence) -> bool {
-    view.members.iter().any(|m| {
+fn has_new_denials(first: &ClusterEvidence, evidence: &ClusterEvidence) -> bool {
+    evidence.members.iter().any(|m| {
         let before = m.id.and_then(|id| count_denials(first.member(id)?));
         before.is_some() && count_denials(m) > before
     })

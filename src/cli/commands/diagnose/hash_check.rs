@@ -37,12 +37,12 @@ pub(super) async fn run(
 
 /// Writes only a result that differs from the stored one: a monitoring system can run the check every few
 /// minutes.
-pub(super) async fn store(settings: &Settings, view: &ClusterEvidence, check: &HashCheck) -> Result<()> {
+pub(super) async fn store(settings: &Settings, evidence: &ClusterEvidence, check: &HashCheck) -> Result<()> {
     let different = check.different_members();
     if !check.all_same() && different.is_empty() {
         return Ok(());
     }
-    let Some(cluster) = view.cluster_id else { return Ok(()) };
+    let Some(cluster) = evidence.cluster_id else { return Ok(()) };
     let directory = journal_directory();
     let selector = settings.selector();
     let opening = spawn_blocking(move || {
@@ -51,8 +51,8 @@ pub(super) async fn store(settings: &Settings, view: &ClusterEvidence, check: &H
         if is_new { Journal::open(&directory, cluster).map(Some) } else { Ok(None) }
     });
     let Some(journal) = timeout(DIRECTORY_TIMEOUT, opening).await??? else { return Ok(()) };
-    let name = settings.cluster_name(view.cluster_id);
-    let input = PlanInput { endpoints: settings.given_endpoints(), ..PlanInput::new(view, &name, "") };
+    let name = settings.cluster_name(evidence.cluster_id);
+    let input = PlanInput { endpoints: settings.given_endpoints(), ..PlanInput::new(evidence, &name, "") };
     let plan = planner::plan(&PlanRequest::HashCheck, &input)?;
     let stats = StepStats { hashes: Some(check.clone()), ..StepStats::default() };
     let events = [

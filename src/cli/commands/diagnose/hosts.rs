@@ -35,9 +35,9 @@ pub(super) struct HostJson<'a> {
 }
 
 impl<'a> HostJson<'a> {
-    pub(super) fn from_member(view: &'a ClusterEvidence, m: &MemberView) -> Option<Self> {
+    pub(super) fn from_member(evidence: &'a ClusterEvidence, m: &MemberView) -> Option<Self> {
         let mut json = Self { member_id: m.id, member: m.label(), ..Self::default() };
-        let Some(host) = json.known("process", view.of(m).host.as_deref()?) else { return Some(json) };
+        let Some(host) = json.known("process", evidence.of(m).host.as_deref()?) else { return Some(json) };
         json.pid = Some(host.pid);
         if let Some(disk) = json.known("disk", &host.disk) {
             json.disk_free = Some(disk.free);
@@ -65,12 +65,12 @@ impl<'a> HostJson<'a> {
             json.auto_compaction_retention = flags.compaction_retention.as_ref();
         }
         json.api_server_compaction_interval = json.known("api_server", &host.api_server_interval);
-        json.log_warnings = view
+        json.log_warnings = evidence
             .of(m)
             .log
             .as_deref()
             .and_then(|log| json.known("log_warnings", log))
-            .and(view.logged_warnings(m));
+            .and(evidence.logged_warnings(m));
         Some(json)
     }
 
@@ -86,25 +86,25 @@ fn rounded(share: f64) -> f64 {
 
 /// Returns how to check a log, unless one was read.
 /// The findings about members that are down say that already.
-pub(super) fn advise_on_unread_logs(view: &ClusterEvidence) -> Option<String> {
-    if view.members.iter().any(|m| view.log_of(m).is_some()) {
+pub(super) fn advise_on_unread_logs(evidence: &ClusterEvidence) -> Option<String> {
+    if evidence.members.iter().any(|m| evidence.log_of(m).is_some()) {
         return None;
     }
-    let m = view
-        .responding()
-        .min_by_key(|m| (view.of(m).log.is_none(), view.of(m).host.is_none(), m.id != view.leader))?;
-    Some(format!("  {}\n", view.log_check_advice(m)))
+    let m = evidence.responding().min_by_key(|m| {
+        (evidence.of(m).log.is_none(), evidence.of(m).host.is_none(), m.id != evidence.leader)
+    })?;
+    Some(format!("  {}\n", evidence.log_check_advice(m)))
 }
 
-pub(super) fn format_table(view: &ClusterEvidence) -> String {
+pub(super) fn format_table(evidence: &ClusterEvidence) -> String {
     if let Err(reason) = require_linux("inspecting a host", "run etcdtop on the Linux host of a member") {
         return format!("\n{}", paragraph("", reason.to_string()));
     }
     let mut out = String::new();
-    for m in &view.members {
-        match view.of(m).host.as_deref() {
+    for m in &evidence.members {
+        match evidence.of(m).host.as_deref() {
             None => {
-                for line in view.log_lines(m) {
+                for line in evidence.log_lines(m) {
                     out += &paragraph("", format!("log of {}: {line}", m.label()));
                 }
             }
@@ -114,7 +114,7 @@ pub(super) fn format_table(view: &ClusterEvidence) -> String {
             }
             Some(Ok(host)) => {
                 out.push_str(&format!("\n{} runs on this host as process {}\n", m.label(), host.pid));
-                let log = view.log_lines(m).into_iter().map(|line| ("log", line));
+                let log = evidence.log_lines(m).into_iter().map(|line| ("log", line));
                 for (label, value) in host.disk_rows().into_iter().chain(host.setting_rows()).chain(log) {
                     out += &row(&[&format!("  {label:<15}")], value);
                 }

@@ -54,19 +54,19 @@ struct InstructionJson {
 }
 
 impl<'a> FindingJson<'a> {
-    pub(super) fn new(view: &ClusterEvidence, f: &'a Finding, keys: &Keymap) -> Self {
+    pub(super) fn new(evidence: &ClusterEvidence, f: &'a Finding, keys: &Keymap) -> Self {
         let steps = f.next.steps().iter().map(|step| InstructionJson {
             host: step.host.as_ref().map(ToString::to_string),
             text: step.text.to_string(),
-            command: step.command(&view.connection),
+            command: step.command(&evidence.connection),
         });
         Self {
             name: f.key.rule.as_str(),
             severity: f.severity,
             member_id: f.key.member,
-            member: f.key.member.map(|id| view.name_of(id)),
+            member: f.key.member.map(|id| evidence.name_of(id)),
             subject: f.key.subject.as_deref(),
-            members: member_labels(view, f),
+            members: member_labels(evidence, f),
             line: f.line().to_string(),
             value: if f.life.is_lasting() { f.measurement.map(|m| m.value) } else { None },
             limit: f.measurement.and_then(|m| m.limit),
@@ -83,7 +83,7 @@ impl<'a> FindingJson<'a> {
             copies: f.next.copies(),
             next: f.next.to_string(),
             key: keys.of_step(&f.next),
-            command: f.next.command(&view.connection),
+            command: f.next.command(&evidence.connection),
             steps: steps.collect(),
         }
     }

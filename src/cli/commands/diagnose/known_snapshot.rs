@@ -41,13 +41,13 @@ impl KnownSnapshot {
 /// Looks in the snapshot directory and in the journal, as the checks of a plan do.
 pub async fn latest_snapshot(
     settings: &Settings,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     lister: &SnapshotLister,
 ) -> KnownSnapshot {
-    if let Some(cluster) = view.lost_cluster() {
+    if let Some(cluster) = evidence.lost_cluster() {
         let directory = snapshot_dir(settings);
-        let change = view.alarming_change().cloned();
-        let now = view.at;
+        let change = evidence.alarming_change().cloned();
+        let now = evidence.at;
         let search = spawn_blocking(move || {
             last_good_snapshot(state_directory().as_deref(), &directory, cluster, change.as_ref(), now)
         });
@@ -56,8 +56,8 @@ pub async fn latest_snapshot(
         };
         return KnownSnapshot { file: Some(good.file), copies: good.copies, ..KnownSnapshot::default() };
     }
-    let Some(cluster) = view.cluster_id else { return KnownSnapshot::default() };
-    let search = find_newest(settings, view, lister, cluster);
+    let Some(cluster) = evidence.cluster_id else { return KnownSnapshot::default() };
+    let search = find_newest(settings, evidence, lister, cluster);
     timeout(DIRECTORY_TIMEOUT, search).await.ok().flatten().unwrap_or_default()
 }
 

@@ -101,14 +101,14 @@ impl<'k> DiagnosisReport<'k> {
     /// Creates the report of a cluster from Prometheus, which has only findings.
     pub fn from_findings(
         keys: &'k Keymap,
-        view: ClusterEvidence,
+        evidence: ClusterEvidence,
         verdict: Verdict,
         findings: Vec<Finding>,
     ) -> Self {
         Self {
             keys,
             name: String::new(),
-            view: Arc::new(view),
+            view: Arc::new(evidence),
             verdict,
             findings,
             ended: Vec::new(),

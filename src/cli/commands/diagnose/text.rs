@@ -26,7 +26,7 @@ fn format_time(view: &ClusterView, at: Timestamp) -> String {
 }
 
 pub(super) fn format_findings(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     findings: &[Finding],
     keys: &Keymap,
     explain: bool,
@@ -35,15 +35,16 @@ pub(super) fn format_findings(
     let mut tables = Vec::new();
     let (advice, urgent): (Vec<_>, Vec<_>) = findings.iter().partition(|f| f.can_wait && !explain);
     for f in urgent {
-        let since = f.since.map(|at| format!(" (since {})", format_time(view, at))).unwrap_or_default();
+        let since = f.since.map(|at| format!(" (since {})", format_time(evidence, at))).unwrap_or_default();
         out += "\n";
         out += &row(&[&format!("{:<8}", f.severity.as_str())], sentence!("{}{since}", f.line()));
         // The steps that lose data would push the safe ones out of the window.
-        let is_last_resort =
-            f.is_alternative() && !f.is_problem() && matches!(view.outage(), Some(Outage::QuorumLost { .. }));
+        let is_last_resort = f.is_alternative()
+            && !f.is_problem()
+            && matches!(evidence.outage(), Some(Outage::QuorumLost { .. }));
         if is_last_resort && !explain && output_width().is_some() {
             let show = NextStep::etcdtop("only then, see the steps", "diagnose --explain");
-            out += &format_steps(view, &show, keys);
+            out += &format_steps(evidence, &show, keys);
             continue;
         }
         out += &paragraphs(&" ".repeat(10), &f.observations);
@@ -51,7 +52,7 @@ pub(super) fn format_findings(
             tables.push(f.next.copies());
             out += &format!("\n{}\n", prefixed("", format_copies(f.next.copies(), explain)));
         }
-        out += &format_steps(view, &f.next, keys);
+        out += &format_steps(evidence, &f.next, keys);
         if explain {
             out += &paragraphs("  ", &f.evidence);
             out += &paragraph("  ", f.meaning);
@@ -74,12 +75,12 @@ fn format_advice(advice: &[&Finding]) -> String {
     format!("\ncan wait  {} (see --explain)\n", quantity(advice.len() as u64, "note"))
 }
 
-pub(super) fn format_steps(view: &ClusterEvidence, next: &NextStep, keys: &Keymap) -> String {
+pub(super) fn format_steps(evidence: &ClusterEvidence, next: &NextStep, keys: &Keymap) -> String {
     let with_key = next.steps().iter().find(|step| step.action().is_some());
-    let with_key = with_key.and_then(|step| step.command_row(&view.connection));
+    let with_key = with_key.and_then(|step| step.command_row(&evidence.connection));
     let comment = keys.of_step(next).map(|key| format!("  # key {key} in the dashboard")).unwrap_or_default();
     let mut out = String::new();
-    for step in next.rows(&view.connection) {
+    for step in next.rows(&evidence.connection) {
         let commented = format!("{step}{comment}\n");
         out += &match step {
             StepRow::Text(text) => paragraph("  ", text),

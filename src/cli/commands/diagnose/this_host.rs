@@ -14,9 +14,9 @@ pub(super) struct ThisHost {
 }
 
 impl ThisHost {
-    pub(super) fn find(view: &ClusterEvidence) -> Option<Self> {
-        view.members.iter().find_map(|m| {
-            let sections = host_sections(view, m, &TimeZone::UTC);
+    pub(super) fn find(evidence: &ClusterEvidence) -> Option<Self> {
+        evidence.members.iter().find_map(|m| {
+            let sections = host_sections(evidence, m, &TimeZone::UTC);
             (!sections.is_empty()).then(|| Self { member: m.label(), sections })
         })
     }

@@ -162,10 +162,10 @@ const OPTIONAL_COLUMNS: [&str; 8] =
     ["TERM", "ID", "ENDPOINT", "PING", "VERSION", "OF QUOTA", "LAG", "IN USE"];
 
 /// Returns a text such as `NOSPACE (m1, m2)`.
-fn describe_alarms(view: &ClusterEvidence) -> String {
-    let kinds = view.alarms.iter().map(|alarm| alarm.kind).sorted().dedup();
-    let raised = kinds.map(|kind| format!("{kind} ({})", view.alarm_members(kind))).join(", ");
-    if raised.is_empty() { view.describe_no_alarms().into() } else { raised }
+fn describe_alarms(evidence: &ClusterEvidence) -> String {
+    let kinds = evidence.alarms.iter().map(|alarm| alarm.kind).sorted().dedup();
+    let raised = kinds.map(|kind| format!("{kind} ({})", evidence.alarm_members(kind))).join(", ");
+    if raised.is_empty() { evidence.describe_no_alarms().into() } else { raised }
 }
 
 /// Returns one cell for each of [`COLUMNS`].
@@ -189,23 +189,23 @@ fn member_row(m: &MemberView) -> Vec<String> {
     ]
 }
 
-fn format_table(name: &str, view: &ClusterEvidence, verdict: &Verdict, width: Option<u16>) -> String {
-    let rows: Vec<_> = view.members.iter().map(member_row).collect();
+fn format_table(name: &str, evidence: &ClusterEvidence, verdict: &Verdict, width: Option<u16>) -> String {
+    let rows: Vec<_> = evidence.members.iter().map(member_row).collect();
     let right = COLUMNS.iter().positions(|title| !LEFT_COLUMNS.contains(title)).collect_vec();
     let mut out = fitted_table(&COLUMNS, &rows, &right, &OPTIONAL_COLUMNS, width);
     out.push('\n');
-    if let Some(id) = view.cluster_id {
+    if let Some(id) = evidence.cluster_id {
         out.push_str(&fitted_sentence(&format!("cluster: {} (id {id})", printable(name)), width));
     }
     // The verdict names a single alarm. Scripts look for this line.
     let is_repeated = matches!(verdict.kind, VerdictKind::ReadOnly | VerdictKind::Corrupt)
-        && view.alarms.iter().map(|alarm| alarm.kind).all_equal();
+        && evidence.alarms.iter().map(|alarm| alarm.kind).all_equal();
     if width.is_none() || !is_repeated {
-        out.push_str(&fitted_sentence(&format!("alarms: {}", describe_alarms(view)), width));
+        out.push_str(&fitted_sentence(&format!("alarms: {}", describe_alarms(evidence)), width));
     }
     out.push_str(&fitted_sentence(&verdict_line(verdict), width));
-    if let (Some(n), VerdictKind::Healthy) = (view.tolerated_failures(), verdict.kind) {
-        out.push_str(&format!("{}, {}\n", view.describe_health(), tolerated_failures_text(n)));
+    if let (Some(n), VerdictKind::Healthy) = (evidence.tolerated_failures(), verdict.kind) {
+        out.push_str(&format!("{}, {}\n", evidence.describe_health(), tolerated_failures_text(n)));
     }
     out
 }

@@ -167,9 +167,9 @@ fn print_reports(
     kept: Option<&WriteReport>,
     args: &WritersArgs,
     format: OutputFormat,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
 ) -> Result<()> {
-    let mut text = format!("watch on {} for {}", view.name_of(report.member), span(report.span));
+    let mut text = format!("watch on {} for {}", evidence.name_of(report.member), span(report.span));
     let (tables, watched) = format_report(report, args, format);
     if kept.is_some() && report.total.writes() == 0 {
         text += ": no writes\n";
@@ -180,7 +180,7 @@ fn print_reports(
         let (tables, json) = format_report(kept, args, format);
         text += &format!(
             "\nrevisions that {} has kept; all numbers are sums\n\n{tables}",
-            view.name_of(kept.member)
+            evidence.name_of(kept.member)
         );
         json
     });
@@ -190,7 +190,7 @@ fn print_reports(
         sources.writes = Some(report);
         sources.kept_writes = kept;
     }
-    let findings = findings(view, &sources);
+    let findings = findings(evidence, &sources);
     text += &format_findings(&findings);
     let seconds = report.span.as_secs_f64();
     let missed_revisions = report.missed;

@@ -104,7 +104,7 @@ impl MemberChangeCommand {
         }
     }
 
-    fn request(&self, view: &ClusterEvidence) -> Result<PlanRequest> {
+    fn request(&self, evidence: &ClusterEvidence) -> Result<PlanRequest> {
         Ok(PlanRequest::Member(match self {
             Self::Add { name, peer_urls, voter: true, .. } => MemberRequest::AddVoter {
                 new: NewMember { name: name.clone(), peer_urls: peer_urls.clone() },
@@ -113,13 +113,13 @@ impl MemberChangeCommand {
                 new: NewMember { name: name.clone(), peer_urls: peer_urls.clone() },
                 stays_learner: *learner,
             },
-            Self::Promote(target) => MemberRequest::Promote { member: target.find(view)? },
+            Self::Promote(target) => MemberRequest::Promote { member: target.find(evidence)? },
             Self::Update { target, peer_urls } => {
-                MemberRequest::Update { member: target.find(view)?, peer_urls: peer_urls.clone() }
+                MemberRequest::Update { member: target.find(evidence)?, peer_urls: peer_urls.clone() }
             }
-            Self::Remove(target) => removal(view, &target.member, read_history)?,
+            Self::Remove(target) => removal(evidence, &target.member, read_history)?,
             Self::Replace { target, new_name, peer_urls } => {
-                replacement(view, &target.member, new_name.as_deref(), peer_urls)?
+                replacement(evidence, &target.member, new_name.as_deref(), peer_urls)?
             }
         }))
     }
@@ -185,7 +185,7 @@ fn is_former_name(view: &ClusterView, name: &str, text: &str) -> bool {
 }
 
 fn replacement(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     text: &str,
     new_name: Option<&str>,
     peer_urls: &[String],
@@ -194,13 +194,13 @@ fn replacement(
         name: new_name.map_or(new.name, str::to_owned),
         peer_urls: if peer_urls.is_empty() { new.peer_urls } else { peer_urls.to_vec() },
     };
-    let history = read_history(view)?;
+    let history = read_history(evidence)?;
     if let Some(MemberRequest::Replace { member, name, new }) =
-        unfinished_replacement(&history, view, text).cloned()
+        unfinished_replacement(&history, evidence, text).cloned()
     {
         let changed = with_flags(new.clone());
         if changed != new
-            && let Some(id) = member_at(view, &new.peer_urls).and_then(|m| m.id)
+            && let Some(id) = member_at(evidence, &new.peer_urls).and_then(|m| m.id)
         {
             return Err(usage_error!(
                 "an earlier replacement of {name} has added member {id} with another name or URL: remove \
@@ -209,19 +209,20 @@ fn replacement(
         }
         return Ok(MemberRequest::Replace { member, name, new: changed });
     }
-    let advice = advise_addition(view, new_name, peer_urls);
-    let member = find_optional_member(view, text)?
-        .ok_or_else(|| usage_error!("{}. {advice}", describe_missing(view, text)))?;
+    let advice = advise_addition(evidence, new_name, peer_urls);
+    let member = find_optional_member(evidence, text)?
+        .ok_or_else(|| usage_error!("{}. {advice}", describe_missing(evidence, text)))?;
     let old =
-        listed(view, member).ok_or_else(|| usage_error!("{text} is not in the member list. {advice}"))?;
+        listed(evidence, member).ok_or_else(|| usage_error!("{text} is not in the member list. {advice}"))?;
     Ok(MemberRequest::Replace { member, name: old.full_label(), new: with_flags(NewMember::from_view(old)) })
 }
 
 /// Without the journal of the earlier run, only `member add` can finish a replacement.
-fn advise_addition(view: &ClusterEvidence, name: Option<&str>, peer_urls: &[String]) -> String {
+fn advise_addition(evidence: &ClusterEvidence, name: Option<&str>, peer_urls: &[String]) -> String {
     let name = shell_quoted(name.unwrap_or("NAME"));
     let urls = if peer_urls.is_empty() { "URL".to_owned() } else { peer_urls.join(",") };
-    let command = view.connection.etcdtop(&format!("member add {name} --peer-urls={}", shell_quoted(&urls)));
+    let command =
+        evidence.connection.etcdtop(&format!("member add {name} --peer-urls={}", shell_quoted(&urls)));
     format!("If the old member is already removed, add the new one: {command}")
 }
 
@@ -268,22 +269,22 @@ fn list(settings: &Settings) -> Result<Exit> {
     Ok(if view.has_surveyed_quorum() { Exit::Unreachable } else { report.exit() })
 }
 
-fn member_row(view: &ClusterEvidence, m: &MemberView) -> [String; 6] {
+fn member_row(evidence: &ClusterEvidence, m: &MemberView) -> [String; 6] {
     let role = if m.learner {
         "learner"
-    } else if m.id == view.leader {
+    } else if m.id == evidence.leader {
         "leader"
     } else {
         "voter"
     };
     [
         or_dash(m.id),
-        or_dash(Some(view.label_of_name(m.name.raw())).filter(|name| !name.is_empty())),
+        or_dash(Some(evidence.label_of_name(m.name.raw())).filter(|name| !name.is_empty())),
         role.to_owned(),
         m.peer_urls.iter().join(","),
         m.client_urls.iter().join(","),
         if m.learner {
-            LearnerState::new(view, m).describe().to_string()
+            LearnerState::new(evidence, m).describe().to_string()
         } else {
             m.state.label().to_owned()
         },
@@ -291,9 +292,9 @@ fn member_row(view: &ClusterEvidence, m: &MemberView) -> [String; 6] {
 }
 
 /// On a terminal that is too narrow, the URLs get lines of their own.
-fn format_members(view: &ClusterEvidence, width: Option<u16>) -> String {
-    let members = view.members.iter().filter(|m| m.listed).collect_vec();
-    let rows = members.iter().map(|m| member_row(view, m)).collect_vec();
+fn format_members(evidence: &ClusterEvidence, width: Option<u16>) -> String {
+    let members = evidence.members.iter().filter(|m| m.listed).collect_vec();
+    let rows = members.iter().map(|m| member_row(evidence, m)).collect_vec();
     let wide = table(&["ID", "NAME", "ROLE", "PEER URLS", "CLIENT URLS", "STATE"], &rows, &[]);
     if fits_width(&wide, width) {
         return wide;

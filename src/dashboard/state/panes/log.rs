@@ -51,12 +51,12 @@ pub enum LogSubject {
 }
 
 impl LogTable {
-    /// Makes the rows again. The lines of etcd come from `view`, up to the time `until`.
-    pub(crate) fn fill(&mut self, shown: &Observation, view: &ClusterEvidence, until: Timestamp) {
+    /// Makes the rows again. The lines of etcd come from `evidence`, up to the time `until`.
+    pub(crate) fn fill(&mut self, shown: &Observation, evidence: &ClusterEvidence, until: Timestamp) {
         self.rows.clear();
         self.add_own_rows(shown);
         if self.scope != LogScope::Etcdtop {
-            self.add_lines(view, until);
+            self.add_lines(evidence, until);
         }
         self.rows.sort_by_key(|row| row.at);
     }
@@ -101,9 +101,9 @@ impl LogTable {
         }
     }
 
-    fn add_lines(&mut self, view: &ClusterEvidence, until: Timestamp) {
-        for m in &view.members {
-            let entries = view.newest_log_of(m).into_iter().flat_map(|log| &log.entries);
+    fn add_lines(&mut self, evidence: &ClusterEvidence, until: Timestamp) {
+        for m in &evidence.members {
+            let entries = evidence.newest_log_of(m).into_iter().flat_map(|log| &log.entries);
             for entry in entries.filter(|entry| entry.listed_at <= until) {
                 let severity = match entry.level {
                     EntryLevel::Info if self.scope != LogScope::All => continue,
@@ -111,7 +111,7 @@ impl LogTable {
                     EntryLevel::Warning => Severity::Warning,
                     EntryLevel::Fatal => Severity::Critical,
                 };
-                let text = entry.describe(view);
+                let text = entry.describe(evidence);
                 let subject = LogSubject::Line(Arc::clone(entry));
                 self.rows.push(LogRow { at: entry.listed_at, source: m.label(), severity, text, subject });
             }

@@ -91,8 +91,8 @@ mod tests {
     use crate::recording::RecordingEntry;
     use crate::testing::{healthy, test_time, with_state, with_time};
 
-    fn show(state: &mut State, view: ClusterEvidence) {
-        update(state, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+    fn show(state: &mut State, evidence: ClusterEvidence) {
+        update(state, Message::Recorded(RecordingEntry::View(Arc::new(evidence))));
     }
 
     #[test]

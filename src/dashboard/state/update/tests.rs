@@ -32,9 +32,9 @@ pub(in crate::dashboard::state) fn press(state: &mut State, keys: &str) -> Vec<E
     keys.split(' ').flat_map(|k| update(state, Message::Key(Key::parse(k).unwrap()))).collect()
 }
 
-pub(in crate::dashboard::state) fn state_with(view: ClusterEvidence) -> State {
+pub(in crate::dashboard::state) fn state_with(evidence: ClusterEvidence) -> State {
     let mut s = state();
-    update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+    update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(evidence))));
     s
 }
 

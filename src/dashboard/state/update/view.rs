@@ -44,36 +44,36 @@ pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     add_event(state, Event { at, severity: Severity::Note, kind: EventKind::Clock(by), member: None, line });
 }
 
-pub(super) fn on_view(state: &mut State, mut view: Arc<ClusterEvidence>) {
-    if !view.is_shortened() {
-        Arc::make_mut(&mut view).shorten_names();
+pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
+    if !evidence.is_shortened() {
+        Arc::make_mut(&mut evidence).shorten_names();
     }
-    state.shown.data_time = view.at;
+    state.shown.data_time = evidence.at;
     if !state.mode.is_replay() {
-        state.set_wall_time(view.at);
+        state.set_wall_time(evidence.at);
     }
-    let view = state.shown.history().correct_since(view);
-    let view = maintenance::explain_states(&mut state.shown, view);
-    state.shown.display_time = view.at;
+    let evidence = state.shown.history().correct_since(evidence);
+    let evidence = maintenance::explain_states(&mut state.shown, evidence);
+    state.shown.display_time = evidence.at;
 
-    state.shown.track_largest_db(&view);
+    state.shown.track_largest_db(&evidence);
 
-    let diagnosis = diagnose_view(state, &view);
-    state.shown.ended_findings = diagnosis.just_ended(view.at);
+    let diagnosis = diagnose_view(state, &evidence);
+    state.shown.ended_findings = diagnosis.just_ended(evidence.at);
     let Diagnosis { verdict, reasons, findings, signals, .. } = diagnosis;
     state.shown.readings = signals;
-    state.shown.defragmentations = state.shown.history().defragmentations.list(&view);
-    state.shown.time_to_quota = diagnose::history::forecast::time_to_quota(&view, state.shown.history());
+    state.shown.defragmentations = state.shown.history().defragmentations.list(&evidence);
+    state.shown.time_to_quota = diagnose::history::forecast::time_to_quota(&evidence, state.shown.history());
     // The first view after a gap shows what has changed during the gap.
     let before = state.shown.before_gap.take().unwrap_or_else(|| Arc::clone(&state.shown.view));
-    state.shown.before_gap = view.is_gap().then(|| Arc::clone(&before));
-    let mut events = diff_views(&before, &view, (&state.shown.verdict, &verdict));
+    state.shown.before_gap = evidence.is_gap().then(|| Arc::clone(&before));
+    let mut events = diff_views(&before, &evidence, (&state.shown.verdict, &verdict));
     let has_reason = starts_with_reason(&events, &verdict);
     let mut ends = Vec::new();
     for (change, f) in state.shown.diagnoser.take_changes(&findings, needs_event) {
         match change {
             FindingChange::Over if f.life.stage == LifeStage::Ended => {
-                ends.push(finding_event(&view, &f.key, Severity::Note, sentence!("ended: {}", f.line())));
+                ends.push(finding_event(&evidence, &f.key, Severity::Note, sentence!("ended: {}", f.line())));
             }
             // Findings of the first view are not new.
             _ if before.member_count() == 0 => {}
@@ -82,27 +82,27 @@ pub(super) fn on_view(state: &mut State, mut view: Arc<ClusterEvidence>) {
                 events[0].member = f.key.member;
                 events[0].severity = events[0].severity.max(f.severity);
             }
-            FindingChange::Found => events.push(finding_event(&view, &f.key, f.severity, f.line())),
+            FindingChange::Found => events.push(finding_event(&evidence, &f.key, f.severity, f.line())),
             _ => {}
         }
     }
-    for event in maintenance::defragmentation_events(&state.shown, &view) {
+    for event in maintenance::defragmentation_events(&state.shown, &evidence) {
         add_event(state, event);
     }
     for mut event in ends.into_iter().chain(events) {
-        if maintenance::is_caused_by_operation(&state.shown, &view, &event) {
+        if maintenance::is_caused_by_operation(&state.shown, &evidence, &event) {
             event.severity = Severity::Note;
         }
         add_event(state, event);
     }
-    for id in view.members.iter().filter_map(|m| m.id) {
+    for id in evidence.members.iter().filter_map(|m| m.id) {
         if let Some(ping) = state.shown.history().ping(id) {
             let shown = state.shown.pings.entry(id).or_insert(ping);
             *shown = if has_moved(*shown, ping) { ping } else { *shown };
         }
     }
     let selected = state.members().selected().and_then(|m| Some((m.id?, m.label())));
-    state.shown.view = view;
+    state.shown.view = evidence;
     if let Some((id, name)) = selected {
         list::follow_member(state, id, &name);
     }
@@ -128,31 +128,34 @@ fn hung_mount_note(hung: &UntrustedText) -> Finding {
     Finding::new(RuleId::Settings, None, Severity::Note, hung.to_string(), next, meaning)
 }
 
-fn diagnose_view(state: &mut State, view: &ClusterEvidence) -> Diagnosis {
+fn diagnose_view(state: &mut State, evidence: &ClusterEvidence) -> Diagnosis {
     let snapshots = &state.shown.snapshots;
     // `diagnose` also looks in the directory of the last snapshot in the journal, which may have a newer one.
     let last_file = state.shown.operations.history.last_snapshot_file.as_deref();
     let is_complete = last_file.is_none_or(|file| file.parent() == Some(&state.session.snapshot_path));
-    let lost = view.lost_cluster().filter(|lost| is_complete && view.cluster_id.is_none_or(|id| id == *lost));
-    let good =
-        lost.and_then(|lost| newest_good_snapshot(snapshots.saved(), lost, view.alarming_change(), view.at));
-    let intact = if view.lost_cluster().is_none() { view.cluster_id } else { None };
+    let lost = evidence
+        .lost_cluster()
+        .filter(|lost| is_complete && evidence.cluster_id.is_none_or(|id| id == *lost));
+    let good = lost.and_then(|lost| {
+        newest_good_snapshot(snapshots.saved(), lost, evidence.alarming_change(), evidence.at)
+    });
+    let intact = if evidence.lost_cluster().is_none() { evidence.cluster_id } else { None };
     let demo = state.session.demo;
     let sources = Sources {
         // The guide of the demo asks for the snapshot last.
-        backup: if demo.is_some() { LatestSnapshot::Unknown } else { snapshots.backup(intact, view.at) },
+        backup: if demo.is_some() { LatestSnapshot::Unknown } else { snapshots.backup(intact, evidence.at) },
         compacts_first: demo.is_some_and(|guide| guide.asks_for_compaction()),
         backup_file: good.as_ref().map(|good| good.file.as_path()),
         backup_copies: good.as_ref().map_or(&[], |good| &good.copies),
-        backup_revision: view.cluster_id.and_then(|cluster| snapshots.verified_revision(cluster)),
+        backup_revision: evidence.cluster_id.and_then(|cluster| snapshots.verified_revision(cluster)),
         hashes: state.shown.hashes.as_ref(),
         key_sizes: state.shown.keys.sizes.as_deref(),
         writes: state.shown.keys.writes.as_deref(),
-        defragmented_by_us: maintenance::defragmented_member(&state.shown, view),
+        defragmented_by_us: maintenance::defragmented_member(&state.shown, evidence),
         is_lab: state.session.lab,
         ..Sources::default()
     };
-    let mut diagnosis = state.shown.diagnoser.follow(view, &sources);
+    let mut diagnosis = state.shown.diagnoser.follow(evidence, &sources);
     // No lesson is about this advice, and an incident has its own steps.
     if state.session.lab || state.shown.coach.is_some() || diagnosis.verdict.kind.is_incident() {
         diagnosis.findings.retain(|f| !f.can_wait);

@@ -73,17 +73,17 @@ impl Dashboard {
     }
 
     /// Polls this view every 5 s, with a write each time.
-    fn poll(&mut self, seconds: i64, view: &ClusterEvidence) {
+    fn poll(&mut self, seconds: i64, evidence: &ClusterEvidence) {
         for _ in 0..seconds / 5 {
             self.now = self.now.checked_add(SignedDuration::from_secs(5)).unwrap();
-            let mut view = with_time(view.clone(), self.now);
+            let mut evidence = with_time(evidence.clone(), self.now);
             let since_start = self.now.duration_since(test_time()).as_secs().unsigned_abs();
-            for m in view.members.iter_mut().filter(|m| m.state.is_responding()) {
+            for m in evidence.members.iter_mut().filter(|m| m.state.is_responding()) {
                 m.status_at = Some(self.now);
                 m.status.as_mut().unwrap().raft_index.0 += since_start;
             }
             self.send(Message::Tick(self.now));
-            self.record(RecordingEntry::View(Arc::new(view)));
+            self.record(RecordingEntry::View(Arc::new(evidence)));
         }
     }
 

@@ -115,7 +115,7 @@ fn draw_log(state: &State, canvas: &mut ThemedBuffer<'_>, mut area: Rect, operat
             area,
             &state.format_event_time(line.at),
             mark,
-            &state.shown.plain_text(&line.text),
+            line.text.clone().with_short_names(&state.shown.view),
         );
     }
 }

@@ -17,10 +17,10 @@ use crate::ops::journal::OperationOutcome;
 use crate::testing::{running_defrag, sample_log, test_time, with_host};
 
 /// The first member runs on this host, and one of its clients lists all pods in a loop.
-pub(super) fn add_load(view: &mut ClusterEvidence) {
-    *view = with_host(view.clone(), 0, |_| {});
-    let seconds = view.at.duration_since(test_time()).as_secs().unsigned_abs();
-    for (i, m) in view.members.iter_mut().enumerate() {
+pub(super) fn add_load(evidence: &mut ClusterEvidence) {
+    *evidence = with_host(evidence.clone(), 0, |_| {});
+    let seconds = evidence.at.duration_since(test_time()).as_secs().unsigned_abs();
+    for (i, m) in evidence.members.iter_mut().enumerate() {
         let metrics = m.metrics_mut();
         metrics.client_sent = Some(seconds * if i == 0 { 66 << 20 } else { 300 << 10 });
         metrics.client_received = Some(seconds * 50_000);
@@ -34,7 +34,7 @@ pub(super) fn add_load(view: &mut ClusterEvidence) {
             metrics.methods.push((GrpcMethod(name.into()), stats));
         }
     }
-    let m = &view.members[0];
+    let m = &evidence.members[0];
     let clients = [
         (ClientName::Address([10, 0, 4, 17].into()), 4, 66 << 20, 2 << 10),
         (ClientName::Process { name: "kube-apiserver".into(), pid: Some(812) }, 71, 310 << 10, 48 << 10),
@@ -49,8 +49,8 @@ pub(super) fn add_load(view: &mut ClusterEvidence) {
         total: Bytes(reads * seconds),
         unsent: Bytes(0),
     });
-    view.of_mut(0).clients = Some(Arc::new(Ok(loads.into())));
-    view.of_mut(0).log = Some(Arc::new(Ok(sample_log(view.at))));
+    evidence.of_mut(0).clients = Some(Arc::new(Ok(loads.into())));
+    evidence.of_mut(0).log = Some(Arc::new(Ok(sample_log(evidence.at))));
 }
 
 fn send_next_view(s: &mut State, change: impl FnOnce(&mut ClusterEvidence)) {

@@ -10,9 +10,9 @@ use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
 use crate::testing::{cluster_without_findings, listing, test_time, with_time};
 
-fn feed(s: &mut State, second: u64, view: ClusterEvidence) {
-    let view = with_time(view, test_time() + Duration::from_secs(second));
-    update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+fn feed(s: &mut State, second: u64, evidence: ClusterEvidence) {
+    let evidence = with_time(evidence, test_time() + Duration::from_secs(second));
+    update(s, Message::Recorded(RecordingEntry::View(Arc::new(evidence))));
 }
 
 fn selected(s: &State) -> String {

@@ -8,14 +8,14 @@ use crate::model::{ClusterId, MemberId};
 use crate::ops::journal::other_operation::LockStatus;
 use crate::testing::lock_of_alice;
 
-fn feed(s: &mut State, mut view: ClusterEvidence) {
-    view.at = s.shown.view.at + Duration::from_secs(1);
-    let now = view.at;
-    for m in view.members.iter_mut().filter(|m| m.state.is_responding()) {
+fn feed(s: &mut State, mut evidence: ClusterEvidence) {
+    evidence.at = s.shown.view.at + Duration::from_secs(1);
+    let now = evidence.at;
+    for m in evidence.members.iter_mut().filter(|m| m.state.is_responding()) {
         m.status_requested_at = Some(now);
         m.status_at = Some(now);
     }
-    update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+    update(s, Message::Recorded(RecordingEntry::View(Arc::new(evidence))));
 }
 
 fn with_hung(index: usize) -> ClusterEvidence {

@@ -31,15 +31,15 @@ fn bars(shown: &str) -> Vec<(usize, usize)> {
     rows.map(|line| (line.matches('▆').count(), line.matches('▂').count())).collect()
 }
 
-fn with_alarms(mut view: ClusterEvidence) -> ClusterEvidence {
-    let alarms = iproduct!(&view.members, [AlarmKind::NoSpace, AlarmKind::Corrupt]);
-    view.alarms = alarms.map(|(m, kind)| Alarm { member: m.id.unwrap(), kind }).collect();
-    view
+fn with_alarms(mut evidence: ClusterEvidence) -> ClusterEvidence {
+    let alarms = iproduct!(&evidence.members, [AlarmKind::NoSpace, AlarmKind::Corrupt]);
+    evidence.alarms = alarms.map(|(m, kind)| Alarm { member: m.id.unwrap(), kind }).collect();
+    evidence
 }
 
-fn with_last_hung(view: ClusterEvidence) -> ClusterEvidence {
-    let last = view.members.len() - 1;
-    with_state(view, last, MemberState::Hung, "accepts TCP, no response for 4 s")
+fn with_last_hung(evidence: ClusterEvidence) -> ClusterEvidence {
+    let last = evidence.members.len() - 1;
+    with_state(evidence, last, MemberState::Hung, "accepts TCP, no response for 4 s")
 }
 
 #[test]

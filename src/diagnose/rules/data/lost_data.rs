@@ -15,7 +15,7 @@ use crate::diagnose::repair::{
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, local_member};
 use crate::model::cluster::change::ClusterChange;
 use crate::model::host::local_etcd::LocalEtcd;
-use crate::model::host::repair::{CopyKind, PeerState, RepairEvidence};
+use crate::model::host::repair::{CopyKind, Peer, PeerState, RepairEvidence};
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::{printable, quoted_path};
 use crate::model::units::{age, time_between};
@@ -193,40 +193,40 @@ fn separate(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn peer_member(view: &ClusterEvidence, name: &UntrustedText) -> NamedMember {
+fn peer_member(evidence: &ClusterEvidence, name: &UntrustedText) -> NamedMember {
     let label = name.to_string();
-    NamedMember::with_label(view.members.iter().find(|m| m.label() == label), label)
+    NamedMember::with_label(evidence.members.iter().find(|m| m.label() == label), label)
 }
 
 /// The member list of a restored cluster does not have the old members, so only the old data of this host
 /// leads to them.
 fn old_cluster(
-    view: &ClusterEvidence,
-    evidence: &RepairEvidence,
+    evidence: &ClusterEvidence,
+    repair: &RepairEvidence,
     ours: &Sentence,
     found: &mut FindingCollector,
 ) {
-    let old = Sentence::from_names(old_members(evidence).into_iter().map(|peer| peer.label()));
-    let choice = choose_repair(evidence);
+    let old = Sentence::from_names(old_members(repair).into_iter().map(Peer::label));
+    let choice = choose_repair(repair);
     if let Repair::KeepOneCluster { others, revision } = &choice.repair {
         let revision = revision.map_or_else(|| "unknown".into(), format_revision);
-        let others = others.iter().map(|name| peer_member(view, name)).collect_vec();
+        let others = others.iter().map(|name| peer_member(evidence, name)).collect_vec();
         let line = sentence!(
             "two clusters accept writes: {}, and {} at revision {revision}",
             ours.clone(),
             Part::Members(others.into())
         );
         let common =
-            evidence.copies.iter().find(|copy| copy.kind == CopyKind::OldData && evidence.own.is_restored());
+            repair.copies.iter().find(|copy| copy.kind == CopyKind::OldData && repair.own.is_restored());
         let common = common.map(|copy| {
             format!("this host left the old cluster at revision {}", format_revision(copy.revision))
         });
-        found.add(Severity::Critical, None, line, advise(evidence, &choice)).extend_evidence(common);
-    } else if evidence.own.is_restored() && !old.is_empty() {
+        found.add(Severity::Critical, None, line, advise(repair, &choice)).extend_evidence(common);
+    } else if repair.own.is_restored() && !old.is_empty() {
         let peers = Part::Members(
-            old_members(evidence)
+            old_members(repair)
                 .iter()
-                .map(|peer| peer_member(view, peer.label()))
+                .map(|peer| peer_member(evidence, peer.label()))
                 .collect::<Vec<_>>()
                 .into(),
         );
@@ -238,9 +238,9 @@ fn old_cluster(
 
 /// Returns whether the member of this host has the id that its restore has given to the cluster.
 /// `None` if either is unknown.
-fn runs_with_restored_data(view: &ClusterEvidence) -> Option<bool> {
-    let etcd = view.local_etcd.as_deref()?;
-    let status = view.row_of(etcd).filter(|m| m.state.is_responding())?.status.as_ref()?;
+fn runs_with_restored_data(evidence: &ClusterEvidence) -> Option<bool> {
+    let etcd = evidence.local_etcd.as_deref()?;
+    let status = evidence.row_of(etcd).filter(|m| m.state.is_responding())?.status.as_ref()?;
     Some(status.cluster_id == etcd.restore.as_ref()?.cluster_id?)
 }
 
@@ -296,8 +296,8 @@ fn not_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn has_old_data(view: &ClusterEvidence, m: &MemberView) -> bool {
-    if is_left_behind(view) { m.state.is_responding() } else { waits_for_restore(view, m) }
+fn has_old_data(evidence: &ClusterEvidence, m: &MemberView) -> bool {
+    if is_left_behind(evidence) { m.state.is_responding() } else { waits_for_restore(evidence, m) }
 }
 
 /// `etcd` has been restored, and the member `m` must get the same snapshot.

@@ -122,7 +122,7 @@ fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
         ));
     }
     let undo = etcd.interrupted_restore.as_ref().and_then(|restore| restore.undo_command.as_ref());
-    if let Some(command) = undo.map(|command| Part::Command(command.to_string())) {
+    if let Some(command) = undo.cloned().map(Part::Command) {
         f.add_evidence(sentence!("to start the stopped control plane after the repair: {}", command));
     }
     f.extend_evidence(etcd.disk_free.map(|free| format!("free disk space: {free}")));
@@ -533,7 +533,7 @@ fn peer_certificate_problem(input: &Evidence<'_>, file: &CertificateFile) -> Opt
 
 /// Returns the words after the name of the member, and the next step, if the settings show why it is not
 /// healthy.
-fn describe_settings_cause(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
+fn describe_settings_cause(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
     let pending = &etcd.settings.pending;
     let listeners = etcd.settings.settings.urls("listen-client-urls");
     let serves_stored_url = etcd.client_url.as_ref().is_some_and(|url| is_served(url, &listeners));
@@ -544,8 +544,8 @@ fn describe_settings_cause(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<(
         if pending.iter().any(|name| name.ends_with("-dir")) {
             next = next.after("check that its new directory has the data that you want");
         }
-        let is_reached = view.row_of(etcd)?.state.is_responding();
+        let is_reached = evidence.row_of(etcd)?.state.is_responding();
         return (!is_reached).then(|| ("still runs with its former settings, at another URL".into(), next));
     }
-    identity::describe_new_address(view, etcd).or_else(|| tls::describe_peer_problem(view, etcd))
+    identity::describe_new_address(evidence, etcd).or_else(|| tls::describe_peer_problem(evidence, etcd))
 }

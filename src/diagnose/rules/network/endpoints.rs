@@ -138,8 +138,8 @@ fn withheld_password(view: &ClusterView, found: &mut FindingCollector) {
 }
 
 /// The rule `url_unusable` names the cause for these members.
-fn has_only_local_urls(view: &ClusterEvidence, m: &MemberView) -> bool {
-    let count = local_client_urls(view, m).len();
+fn has_only_local_urls(evidence: &ClusterEvidence, m: &MemberView) -> bool {
+    let count = local_client_urls(evidence, m).len();
     m.has_peers == Some(true) && count > 0 && count == m.client_urls.len()
 }
 

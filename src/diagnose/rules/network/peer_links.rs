@@ -26,10 +26,10 @@ pub struct LinkedMember<'a> {
 }
 
 impl<'a> LinkedMember<'a> {
-    pub fn find(view: &'a ClusterEvidence) -> Option<Self> {
-        let etcd = view.local_etcd.as_deref()?;
-        let row = view.row_of(etcd)?;
-        (!view.peer_links.is_empty()).then_some(Self { view, etcd, row })
+    pub fn find(evidence: &'a ClusterEvidence) -> Option<Self> {
+        let etcd = evidence.local_etcd.as_deref()?;
+        let row = evidence.row_of(etcd)?;
+        (!evidence.peer_links.is_empty()).then_some(Self { view: evidence, etcd, row })
     }
 
     /// Returns its rows if it waits, and no link works.

@@ -56,16 +56,16 @@ fn name((m, probe): &Probed<'_>) -> NamedMember {
 
 fn add<'f>(
     found: &'f mut FindingCollector,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     faulty: &[Probed<'_>],
     line: Sentence,
     next: NextStep,
 ) -> &'f mut Finding {
-    let waiting = cut_off(view, faulty);
+    let waiting = cut_off(evidence, faulty);
     let severity = if waiting.is_empty() { Severity::Warning } else { Severity::Critical };
     let f = found.add(severity, None, line, next);
     f.members = waiting.into_iter().chain(faulty.iter().map(|(m, _)| *m)).map(MemberKey::of).collect();
-    f.extend_evidence(probed(view).iter().map(|(_, probe)| {
+    f.extend_evidence(probed(evidence).iter().map(|(_, probe)| {
         let guess = if probe.is_guessed { " (guessed)" } else { "" };
         format!("peer URL {}{guess}: {}", probe.url, probe.state)
     }));
@@ -151,18 +151,18 @@ fn has_exited(etcd: &LocalEtcd) -> bool {
 }
 
 /// Another program or a proxy can accept connections at the client port too.
-fn is_known_to_run(view: &ClusterEvidence, (m, probe): &Probed<'_>) -> bool {
+fn is_known_to_run(evidence: &ClusterEvidence, (m, probe): &Probed<'_>) -> bool {
     m.state.is_responding()
         || m.has_peers == Some(true)
-        || probe.is_own && view.local_etcd.as_ref().is_some_and(|etcd| etcd.has_process)
+        || probe.is_own && evidence.local_etcd.as_ref().is_some_and(|etcd| etcd.has_process)
 }
 
-fn broken_links(view: &ClusterEvidence, found: &mut FindingCollector) {
+fn broken_links(evidence: &ClusterEvidence, found: &mut FindingCollector) {
     // A wrong certificate closes connections too.
-    if !with_wrong_certificate(view).is_empty() {
+    if !with_wrong_certificate(evidence).is_empty() {
         return;
     }
-    let Some(fault) = LinkedMember::find(view).and_then(|own| own.fault()) else { return };
+    let Some(fault) = LinkedMember::find(evidence).and_then(|own| own.fault()) else { return };
     // A member that has never joined has not served before either.
     let has_failed = fault.waiting.iter().any(|m| m.may_wait_for_peers());
     let severity = if has_failed { Severity::Critical } else { Severity::Warning };
@@ -171,7 +171,11 @@ fn broken_links(view: &ClusterEvidence, found: &mut FindingCollector) {
 }
 
 /// Returns the line and the next step for probes that have failed in the same way.
-fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_>]) -> (Sentence, NextStep) {
+fn describe_failure(
+    evidence: &ClusterEvidence,
+    state: PortState,
+    group: &[Probed<'_>],
+) -> (Sentence, NextStep) {
     let ports = group.iter().filter_map(|(_, probe)| probe.url.tcp_port()).unique().join(", ");
     let names =
         Part::Members(group.iter().map(name).sorted_by(|a, b| a.label().cmp(b.label())).collect_vec().into());
@@ -179,7 +183,7 @@ fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_
     let addresses = group.iter().map(|(_, probe)| probe.url.host_and_port()).sorted().dedup().join(", ");
     // If the client port answers at the same address, the address and its route are good.
     let is_host_reached = group.iter().all(|(_, probe)| probe.url.host() == probe.endpoint.host());
-    let installation = view.installation();
+    let installation = evidence.installation();
     let repair_name = "repair DNS or /etc/hosts on this host: etcd needs no restart";
     let check = match state {
         PortState::UnknownName => {
@@ -200,12 +204,13 @@ fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_
         PortState::Unreachable | PortState::Timeout | PortState::Open => NextStep::default(),
     };
     let mut open = check.after(open_port_advice(&ports));
-    let is_running = group.iter().all(|member| is_known_to_run(view, member));
+    let is_running = group.iter().all(|member| is_known_to_run(evidence, member));
     let seen = if is_running { "etcd runs on " } else { "the client port is open on " };
     if !is_running && state == PortState::Refused {
         open = open.after("check that etcd runs there, and that no other program has its ports");
     }
-    if probed(view).iter().any(|(_, probe)| probe.is_own) && group.iter().all(|(_, probe)| !probe.is_guessed)
+    if probed(evidence).iter().any(|(_, probe)| probe.is_own)
+        && group.iter().all(|(_, probe)| !probe.is_guessed)
     {
         let problem = format!(", but the peer port is closed to this host ({state}): {addresses}");
         (sentence!("{}{}{}", seen, names, problem), open)
@@ -219,33 +224,33 @@ fn describe_failure(view: &ClusterEvidence, state: PortState, group: &[Probed<'_
 type Probed<'a> = (&'a MemberView, &'a PeerProbe);
 
 /// Returns the probed members that still run. The member of this host is first.
-fn probed(view: &ClusterEvidence) -> Vec<Probed<'_>> {
-    let running = view.members.iter().filter(|m| m.may_wait_for_peers() || m.state.is_healthy());
-    running.filter_map(|m| with_probe(view, m)).sorted_by_key(|(_, probe)| !probe.is_own).collect()
+fn probed(evidence: &ClusterEvidence) -> Vec<Probed<'_>> {
+    let running = evidence.members.iter().filter(|m| m.may_wait_for_peers() || m.state.is_healthy());
+    running.filter_map(|m| with_probe(evidence, m)).sorted_by_key(|(_, probe)| !probe.is_own).collect()
 }
 
-fn with_probe<'a>(view: &'a ClusterEvidence, m: &'a MemberView) -> Option<Probed<'a>> {
-    view.peer_probes.iter().find(|p| m.endpoint.as_ref() == Some(&p.endpoint)).map(|probe| (m, probe))
+fn with_probe<'a>(evidence: &'a ClusterEvidence, m: &'a MemberView) -> Option<Probed<'a>> {
+    evidence.peer_probes.iter().find(|p| m.endpoint.as_ref() == Some(&p.endpoint)).map(|probe| (m, probe))
 }
 
 /// Returns the members that wait because of the `faulty` ones: these themselves, and all if the quorum needs
 /// them.
-fn cut_off<'a>(view: &'a ClusterEvidence, faulty: &[Probed<'_>]) -> Vec<&'a MemberView> {
+fn cut_off<'a>(evidence: &'a ClusterEvidence, faulty: &[Probed<'_>]) -> Vec<&'a MemberView> {
     let is_faulty = |m: &MemberView| faulty.iter().any(|(other, _)| std::ptr::eq(*other, m));
-    let running = probed(view).into_iter().map(|(m, _)| m).collect_vec();
+    let running = probed(evidence).into_iter().map(|(m, _)| m).collect_vec();
     let voters = running.iter().filter(|m| !m.learner);
-    let quorum = view.quorum().unwrap_or(view.members.len() / 2 + 1);
+    let quorum = evidence.quorum().unwrap_or(evidence.members.len() / 2 + 1);
     let breaks_quorum = voters.clone().count() >= quorum && voters.filter(|m| !is_faulty(m)).count() < quorum;
     running.iter().copied().filter(|m| m.may_wait_for_peers() && (breaks_quorum || is_faulty(m))).collect()
 }
 
-fn with_wrong_certificate(view: &ClusterEvidence) -> Vec<Probed<'_>> {
-    let mut members = probed(view);
+fn with_wrong_certificate(evidence: &ClusterEvidence) -> Vec<Probed<'_>> {
+    let mut members = probed(evidence);
     // If no certificate fits a guessed URL, the peers probably use other names than the clients.
     let is_guess_good = members.iter().any(|(_, probe)| probe.certificate == Some(CertificateState::Fits));
     members.retain(|(_, probe)| match probe.certificate {
         // A single member does not use its peer certificate.
-        _ if view.members.len() == 1 => false,
+        _ if evidence.members.len() == 1 => false,
         Some(CertificateState::LacksAddress) => !probe.is_guessed || is_guess_good,
         Some(CertificateState::Expired(_)) => true,
         Some(CertificateState::Fits) | None => false,
@@ -255,12 +260,12 @@ fn with_wrong_certificate(view: &ClusterEvidence) -> Vec<Probed<'_>> {
 
 /// Returns whether the probes show a certificate that keeps `m` from joining.
 /// They know more than the files and the log of one host.
-pub fn has_certificate_cause(view: &ClusterEvidence, m: &MemberView) -> bool {
-    cut_off(view, &with_wrong_certificate(view)).into_iter().any(|other| std::ptr::eq(other, m))
+pub fn has_certificate_cause(evidence: &ClusterEvidence, m: &MemberView) -> bool {
+    cut_off(evidence, &with_wrong_certificate(evidence)).into_iter().any(|other| std::ptr::eq(other, m))
 }
 
 /// Returns whether this host cannot resolve the name of a peer.
 /// etcd then also rejects a good certificate that has this name.
-pub fn has_unknown_name(view: &ClusterEvidence) -> bool {
-    probed(view).iter().any(|(_, probe)| !probe.is_own && probe.state == PortState::UnknownName)
+pub fn has_unknown_name(evidence: &ClusterEvidence) -> bool {
+    probed(evidence).iter().any(|(_, probe)| !probe.is_own && probe.state == PortState::UnknownName)
 }

@@ -113,26 +113,26 @@ pub fn advise_on_member(
 }
 
 /// Only the sender sees that its packets are lost.
-fn advise_on_links(view: &ClusterEvidence) -> NextStep {
+fn advise_on_links(evidence: &ClusterEvidence) -> NextStep {
     let check =
         NextStep::shell("check the link to this member", "etcdtop diagnose").on("the host of the leader");
-    match view.peer_links.iter().filter_map(|link| Some(link.traffic?.mtu)).max() {
+    match evidence.peer_links.iter().filter_map(|link| Some(link.traffic?.mtu)).max() {
         Some(mtu) => check.then(mtu_advice(mtu)),
         None => check,
     }
 }
 
 /// Returns whether the log has the last start, and etcd has not become ready since.
-fn is_still_joining(view: &ClusterEvidence, m: &MemberView) -> bool {
+fn is_still_joining(evidence: &ClusterEvidence, m: &MemberView) -> bool {
     // A member that has never joined has a second row, for its endpoint.
-    let etcd = view.local_etcd.as_deref().filter(|etcd| m.has_endpoint_of(etcd));
-    let Some(log) = view.log_of(m).or_else(|| etcd?.log.as_ref()) else { return false };
+    let etcd = evidence.local_etcd.as_deref().filter(|etcd| m.has_endpoint_of(etcd));
+    let Some(log) = evidence.log_of(m).or_else(|| etcd?.log.as_ref()) else { return false };
     log.times_of(LogEvent::Started).next_back() > log.times_of(LogEvent::Ready).next_back()
 }
 
 /// Returns whether neither the polls nor the survey have found a cluster that works.
-pub fn has_outage(view: &ClusterEvidence) -> bool {
-    view.outage().is_some() && !view.has_surveyed_quorum()
+pub fn has_outage(evidence: &ClusterEvidence) -> bool {
+    evidence.outage().is_some() && !evidence.has_surveyed_quorum()
 }
 
 pub fn is_closed_on_loopback(m: &MemberView) -> bool {
@@ -141,8 +141,8 @@ pub fn is_closed_on_loopback(m: &MemberView) -> bool {
         && m.endpoint.as_ref().is_some_and(Endpoint::is_loopback)
 }
 
-pub fn advise_on_loopback(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    view.cause_advice(m).then("if you use a tunnel, check it")
+pub fn advise_on_loopback(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    evidence.cause_advice(m).then("if you use a tunnel, check it")
 }
 
 /// etcd listens as soon as it starts. It responds after it has loaded its data and joined a quorum.
@@ -156,18 +156,18 @@ pub fn advise_on_waiting(view: &ClusterView) -> Sentence {
     sentence!("{}: after a start, etcd waits for a quorum", &first)
 }
 
-fn advise_on_refusal(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    let find_cause = view.cause_advice(m);
+fn advise_on_refusal(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    let find_cause = evidence.cause_advice(m);
     // A member without its data can start an empty cluster, and the leader can overwrite the only copy of a
     // write.
     let check_first = NextStep::shell("check the data", "etcdtop diagnose")
         .on("that host")
         .then("start etcd there if its data is good");
-    match (view.outage(), view.can_host_tell_more(m)) {
-        _ if !view.installation().row().can_inspect_host => find_cause,
+    match (evidence.outage(), evidence.can_host_tell_more(m)) {
+        _ if !evidence.installation().row().can_inspect_host => find_cause,
         (Some(_), false) => find_cause.only_if("if it exits").after("start etcd there if it has its data"),
         // `kubeadm reset` leaves the member in the list if it cannot reach the cluster.
-        (None, true) if m.listed && view.installation().by_owner(true, !m.learner) => {
+        (None, true) if m.listed && evidence.installation().by_owner(true, !m.learner) => {
             let remove = NextStep::shell(
                 "if the host was reset, see how to remove it",
                 "etcdtop member remove --help",
@@ -179,8 +179,8 @@ fn advise_on_refusal(view: &ClusterEvidence, m: &MemberView) -> NextStep {
     }
 }
 
-pub fn advise_on_restarts(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    view.cause_advice(m).only_if("because etcd exits")
+pub fn advise_on_restarts(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    evidence.cause_advice(m).only_if("because etcd exits")
 }
 
 fn critical(next: impl Into<NextStep>) -> (Severity, NextStep) {

@@ -51,7 +51,7 @@ impl<'a> FileShortage<'a> {
         self.hung.contains(&m)
     }
 
-    pub fn report(&self, view: &ClusterEvidence, found: &mut FindingCollector) {
+    pub fn report(&self, evidence: &ClusterEvidence, found: &mut FindingCollector) {
         let full = self.full.iter().map(|(m, _)| *m).collect_vec();
         let unmeasured = Sentence::from_members(self.hung.iter().copied().filter(|m| !full.contains(m)));
         let place = Part::members(full.iter().copied());
@@ -60,7 +60,7 @@ impl<'a> FileShortage<'a> {
             place.clone(),
             Part::members(self.hung.iter().copied())
         );
-        let limit = view.installation().row().file_limit;
+        let limit = evidence.installation().row().file_limit;
         let mut next = NextStep::shell("find the client with many connections, and stop it", "ss -tnp")
             .on(sentence!("the host of {}", full[0]))
             .then(format!("if it needs them all, raise {limit}"));
@@ -87,8 +87,8 @@ impl<'a> FileShortage<'a> {
 }
 
 /// A member at its limit answers no scrape, but its host still shows the numbers.
-fn file_use(view: &ClusterEvidence, m: &MemberView) -> Option<FileUse> {
-    if let Some(files) = view.known_host(m).and_then(|host| host.files) {
+fn file_use(evidence: &ClusterEvidence, m: &MemberView) -> Option<FileUse> {
+    if let Some(files) = evidence.known_host(m).and_then(|host| host.files) {
         return Some(files);
     }
     let metrics = m.metrics.as_ref().filter(|_| m.state.can_be_measured())?;

@@ -19,23 +19,23 @@ pub struct MissingVoters {
 }
 
 /// Returns `None` if enough voters run, or if the member needs another repair first.
-pub fn find(view: &ClusterEvidence) -> Option<MissingVoters> {
-    let evidence = repair_evidence(view)?;
-    if !matches!(evidence.own.data, OwnData::Good(_)) || evidence.has_lost_data() {
+pub fn find(evidence: &ClusterEvidence) -> Option<MissingVoters> {
+    let repair = repair_evidence(evidence)?;
+    if !matches!(repair.own.data, OwnData::Good(_)) || repair.has_lost_data() {
         return None;
     }
-    let voters = evidence.peers.iter().filter(|peer| peer.is_listed && !peer.record.is_learner);
+    let voters = repair.peers.iter().filter(|peer| peer.is_listed && !peer.record.is_learner);
     let missing = voters.filter(|peer| peer.running().is_none() || is_unstarted(peer)).collect_vec();
-    let choice = choose_repair(&evidence);
+    let choice = choose_repair(&repair);
     let (next, unstarted) = match choice.repair {
         Repair::StartOthers { .. } if missing.iter().any(|peer| peer.state == PeerState::Unreachable) => {
-            (advise(&evidence, &choice).after("check hosts, network and firewall"), None)
+            (advise(&repair, &choice).after("check hosts, network and firewall"), None)
         }
-        Repair::StartOthers { .. } => (advise(&evidence, &choice), None),
+        Repair::StartOthers { .. } => (advise(&repair, &choice), None),
         Repair::NewCluster(_) => {
             let new = missing.iter().filter(|peer| is_unstarted(peer)).collect_vec();
             let urls = new.iter().map(|peer| peer.label()).join(", ");
-            (advise_first_start(&evidence, new.first()?).into(), Some(urls))
+            (advise_first_start(&repair, new.first()?).into(), Some(urls))
         }
         _ => return None,
     };

@@ -146,19 +146,19 @@ fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
     name_stall(input, f);
 }
 
-fn advise_on_unreachable(view: &ClusterEvidence, failing: &[&MemberView]) -> NextStep {
+fn advise_on_unreachable(evidence: &ClusterEvidence, failing: &[&MemberView]) -> NextStep {
     use MemberState::{Failing, Hung, Refused, Restarting, Starting};
-    let Some(first) = failing.first() else { return view.installation().log_advice() };
-    let read_log = view.installation_of(first).log_advice();
+    let Some(first) = failing.first() else { return evidence.installation().log_advice() };
+    let read_log = evidence.installation_of(first).log_advice();
     if failing.iter().all(|m| m.is_in_pod()) {
         read_log
     } else if failing.iter().all(|m| m.state == Refused) {
         "nothing listens there: if etcd runs, correct --endpoints".into()
     } else if failing.iter().all(|m| m.state == Restarting) {
-        advise_on_restarts(view, first)
+        advise_on_restarts(evidence, first)
     } else if failing.iter().all(|m| matches!(m.state, Hung | Starting | Restarting)) {
         if failing.iter().any(|m| m.may_wait_for_peers()) {
-            return read_log.after(advise_on_waiting(view));
+            return read_log.after(advise_on_waiting(evidence));
         }
         read_log.after("check the disk: etcd runs and has stopped responding, as with a disk that hangs")
     } else if failing.iter().all(|m| matches!(m.state, Refused | Hung | Starting | Restarting)) {
@@ -166,8 +166,8 @@ fn advise_on_unreachable(view: &ClusterEvidence, failing: &[&MemberView]) -> Nex
     } else if failing.iter().all(|m| m.state == Failing) {
         "use the members' client URLs with --endpoints, usually port 2379".into()
     } else if failing.iter().all(|m| advice::is_closed_on_loopback(m)) {
-        advice::advise_on_loopback(view, first)
-    } else if view.members.len() == 1 && view.member_count() == 0 {
+        advice::advise_on_loopback(evidence, first)
+    } else if evidence.members.len() == 1 && evidence.member_count() == 0 {
         "check network, firewall and certificates, or use another endpoint".into()
     } else {
         "check network, firewall, certificates and endpoints from this host".into()
@@ -311,11 +311,10 @@ fn name_stall(input: &Evidence<'_>, finding: &mut Finding) {
     let mut running = members.filter(|m| matches!(m.state, MemberState::Hung | MemberState::NoLeader));
     let Some((m, stall)) = running.find_map(|m| Some((m, input.stall_of(m)?))) else { return };
     let peak = stall.describe_stall();
-    let line = match finding.key.rule {
-        RuleId::MemberNotServing => {
-            sentence!("{} {}: {peak}{}", m, m.state.predicate(1), leadership(input.view, m))
-        }
-        _ => sentence!("{}; {peak} on {}", finding.statement.clone(), m),
+    let line = if finding.is_outage() {
+        sentence!("{}; {peak} on {}", &finding.statement, m)
+    } else {
+        sentence!("{}: {peak}{}", m.describe_state(), leadership(input.view, m))
     };
     finding.evidence.retain(|line| *line != Sentence::from(HUNG_AFTER_START));
     finding.extend_evidence(m.detail.as_ref().map(ToString::to_string));
@@ -324,17 +323,17 @@ fn name_stall(input: &Evidence<'_>, finding: &mut Finding) {
     finding.cause = stall.signal.cause;
 }
 
-fn set_members(finding: &mut Finding, view: &ClusterEvidence, members: &[&MemberView]) {
+fn set_members(finding: &mut Finding, evidence: &ClusterEvidence, members: &[&MemberView]) {
     finding.members = members.iter().map(|m| MemberKey::of(m)).collect();
-    if members.iter().all(|m| m.may_wait_for_peers() && pod::find_cause(view, m).is_none()) {
+    if members.iter().all(|m| m.may_wait_for_peers() && pod::find_cause(evidence, m).is_none()) {
         finding.cause = Some(Cause::NoLeader);
     }
 }
 
 /// Returns the state of a member and its next step. A cause that its pod shows replaces the general words.
-fn describe_with_pod(view: &ClusterEvidence, m: &MemberView, general: NextStep) -> (Sentence, NextStep) {
+fn describe_with_pod(evidence: &ClusterEvidence, m: &MemberView, general: NextStep) -> (Sentence, NextStep) {
     let state = m.describe_state();
-    match (pod::find_cause(view, m), &m.detail) {
+    match (pod::find_cause(evidence, m), &m.detail) {
         (Some((cause, next)), _) => (state.with_detail(": ", cause), next),
         (None, Some(detail)) => (state.with_detail(": ", detail), general),
         (None, None) => (state, general),
@@ -357,29 +356,28 @@ fn term_as_leader(m: &MemberView) -> Option<Term> {
     m.status.as_ref().filter(|last| last.leader == Some(last.member_id)).map(|last| last.raft_term)
 }
 
-fn member_evidence(view: &ClusterEvidence, m: &MemberView) -> Vec<Sentence> {
-    let response = match m.status_age(view.at) {
+fn member_evidence(evidence: &ClusterEvidence, m: &MemberView) -> Vec<Sentence> {
+    let response = match m.status_age(evidence.at) {
         Some(time) => format!("last response {} ago", age(time)),
-        None if view.is_from_prometheus => "no successful scrape is known".to_owned(),
+        None if evidence.is_from_prometheus => "no successful scrape is known".to_owned(),
         None => "no response since the start of etcdtop".to_owned(),
     };
-    let mut evidence =
+    let mut lines =
         vec![m.endpoint.as_ref().map_or_else(|| response.clone(), |e| format!("{e}: {response}")).into()];
-    if let Some((quorum, leader)) = view.quorum().zip(view.leader)
-        && view.outage().is_none()
+    if let Some((quorum, leader)) = evidence.quorum().zip(evidence.leader)
+        && evidence.outage().is_none()
     {
-        let healthy = view.healthy_voter_count();
-        let voters = view.voter_count();
-        let leader = view.named(leader);
-        evidence
-            .push(sentence!("healthy voters: {healthy} of {voters}, needed: {quorum}, leader: {}", &leader));
+        let healthy = evidence.healthy_voter_count();
+        let voters = evidence.voter_count();
+        let leader = evidence.named(leader);
+        lines.push(sentence!("healthy voters: {healthy} of {voters}, needed: {quorum}, leader: {}", &leader));
     }
     // The poller notices the restart of a member that has responded before.
     if m.state == MemberState::Hung && m.status.is_none() {
-        evidence.push(HUNG_AFTER_START.into());
+        lines.push(HUNG_AFTER_START.into());
     }
-    evidence.extend(pod::evidence(view, m).into_iter().map(Sentence::from));
-    evidence
+    lines.extend(pod::evidence(evidence, m).into_iter().map(Sentence::from));
+    lines
 }
 
 fn unreachable_explains(cause: &Finding, effect: &Finding, _: &ClusterView) -> bool {

@@ -11,12 +11,12 @@ use crate::model::text::shell_quoted;
 use crate::model::{ClusterEvidence, MemberState, MemberView};
 
 /// Returns the cause and the next step, or `None` if the pod shows no cause.
-pub fn find_cause(view: &ClusterEvidence, m: &MemberView) -> Option<(String, NextStep)> {
-    let report = view.pod_report_of(m)?;
-    let installation = view.installation_of(m);
+pub fn find_cause(evidence: &ClusterEvidence, m: &MemberView) -> Option<(String, NextStep)> {
+    let report = evidence.pod_report_of(m)?;
+    let installation = evidence.installation_of(m);
     Some(match &report.state {
         PodState::Running => {
-            from_log(view, m, report, "cannot join", report.log.as_ref()?.join_error.as_ref()?)
+            from_log(evidence, m, report, "cannot join", report.log.as_ref()?.join_error.as_ref()?)
         }
         // The report is older than the last poll.
         _ if m.state.is_responding() => return None,
@@ -30,7 +30,7 @@ pub fn find_cause(view: &ClusterEvidence, m: &MemberView) -> Option<(String, Nex
                     ),
                     &[],
                 ),
-                None if installation.row().can_inspect_host => view.cause_advice(m),
+                None if installation.row().can_inspect_host => evidence.cause_advice(m),
                 None => installation
                     .steps(NextStep::shell("find out what has deleted it", "{kubectl} get events"), &[]),
             },
@@ -67,36 +67,36 @@ pub fn find_cause(view: &ClusterEvidence, m: &MemberView) -> Option<(String, Nex
                 ),
             )
         }
-        PodState::Exited | PodState::Restarted => exit_cause(view, m, report)?,
+        PodState::Exited | PodState::Restarted => exit_cause(evidence, m, report)?,
     })
 }
 
-fn exit_cause(view: &ClusterEvidence, m: &MemberView, report: &PodReport) -> Option<(String, NextStep)> {
+fn exit_cause(evidence: &ClusterEvidence, m: &MemberView, report: &PodReport) -> Option<(String, NextStep)> {
     let exit = report.last_exit.as_ref()?;
     if exit.reason.raw() == "OOMKilled" {
         return Some(("etcd was killed, because it has too little memory".into(), more_memory_advice()));
     }
     let log = report.log.as_ref();
     if let Some(error) = log.and_then(|log| log.exit_error.as_ref()) {
-        return Some(from_log(view, m, report, "does not start", error));
+        return Some(from_log(evidence, m, report, "does not start", error));
     }
     // The liveness probe ends a member that cannot join.
     if let Some(error) = log.and_then(|log| log.join_error.as_ref()) {
-        return Some(from_log(view, m, report, "cannot join", error));
+        return Some(from_log(evidence, m, report, "cannot join", error));
     }
-    let read = NextStep::shell("read its log", log_command(view, m, report)).about_log();
+    let read = NextStep::shell("read its log", log_command(evidence, m, report)).about_log();
     let next = if report.is_log_forbidden { read.after("ask for the right to get pods/log") } else { read };
     Some((format!("its container has exited with {exit}"), next))
 }
 
-fn log_command(view: &ClusterEvidence, m: &MemberView, report: &PodReport) -> String {
-    let logs = view.installation_of(m).fill("{kubectl} logs {pod}", &[]);
+fn log_command(evidence: &ClusterEvidence, m: &MemberView, report: &PodReport) -> String {
+    let logs = evidence.installation_of(m).fill("{kubectl} logs {pod}", &[]);
     let previous = if report.state == PodState::Restarted { " --previous" } else { "" };
     format!("{logs} -c {}{previous}", shell_quoted(&report.container))
 }
 
 fn from_log(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     m: &MemberView,
     report: &PodReport,
     state: &str,
@@ -105,33 +105,34 @@ fn from_log(
     let cause = error.known.map(|known| format!(": {}", known.row().text)).unwrap_or_default();
     let next = match error.known {
         // The files on the node show more than the log, and decide which repair loses nothing.
-        _ if view.can_host_tell_more(m) => {
-            view.installation().diagnose_advice(format!("the node {}", report.node))
+        _ if evidence.can_host_tell_more(m) => {
+            evidence.installation().diagnose_advice(format!("the node {}", report.node))
         }
-        Some(known) => advise(view, m, known),
-        None => {
-            NextStep::shell("etcdtop does not know this error: read its log", log_command(view, m, report))
-                .about_log()
-        }
+        Some(known) => advise(evidence, m, known),
+        None => NextStep::shell(
+            "etcdtop does not know this error: read its log",
+            log_command(evidence, m, report),
+        )
+        .about_log(),
     };
     (format!("etcd {state}{cause}. Its log says: {}", error.quote), next)
 }
 
-fn advise(view: &ClusterEvidence, m: &MemberView, known: Cause) -> NextStep {
-    let installation = view.installation_of(m);
+fn advise(evidence: &ClusterEvidence, m: &MemberView, known: Cause) -> NextStep {
+    let installation = evidence.installation_of(m);
     if let Some(advice) = known.advice(&installation) {
         advice
-    } else if !known.row().remedy.needs_new_data() || split::may_have_only_copy(view, m) {
+    } else if !known.row().remedy.needs_new_data() || split::may_have_only_copy(evidence, m) {
         "keep all volumes, and find out which members have your data".into()
-    } else if view.outage().is_some() {
+    } else if evidence.outage().is_some() {
         installation
             .new_cluster_step("if no majority can start", "the host with the newest data")
             .after("keep all volumes")
     } else if m.listed && m.state != MemberState::Unstarted {
-        advise_on_uncompared_member(view, m)
+        advise_on_uncompared_member(evidence, m)
     } else if let Some(manual) = installation.manual(Procedure::Replace) {
         NextStep::from("if you still need it, let it join again").then(manual)
-    } else if view.has_member_in(MemberState::Unstarted) {
+    } else if evidence.has_member_in(MemberState::Unstarted) {
         "follow the steps that etcdtop has printed when it added the member".into()
     } else {
         NextStep::new("if you still need it, add it again", Means::Offline("member add --help".into()))
@@ -139,15 +140,15 @@ fn advise(view: &ClusterEvidence, m: &MemberView, known: Cause) -> NextStep {
 }
 
 /// Returns the lines of evidence about the pod of a member.
-pub fn evidence(view: &ClusterEvidence, m: &MemberView) -> Vec<String> {
-    let Some(report) = view.pod_report_of(m) else { return Vec::new() };
+pub fn evidence(evidence: &ClusterEvidence, m: &MemberView) -> Vec<String> {
+    let Some(report) = evidence.pod_report_of(m) else { return Vec::new() };
     let mut lines = Vec::new();
     if !report.node.raw().is_empty() {
         lines.push(format!("node: {}, restarts: {}", report.node, report.restarts));
     }
     lines.extend(report.last_exit.iter().map(|exit| format!("last exit: {exit}")));
     lines.extend(report.events.iter().map(|event| format!("event: {event}")));
-    lines.extend(report.log.iter().map(|_| format!("log: {}", log_command(view, m, report))));
+    lines.extend(report.log.iter().map(|_| format!("log: {}", log_command(evidence, m, report))));
     lines.extend(report.log_failure.iter().map(|reason| format!("the log is not readable: {reason}")));
     lines
 }

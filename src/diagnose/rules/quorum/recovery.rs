@@ -84,15 +84,15 @@ fn describe_unstarted_voters(view: &ClusterView) -> Option<Sentence> {
 }
 
 /// Only the host of a member can compare the copies of the data. `recover quorum` does that too.
-fn advise_from_afar(view: &ClusterEvidence, has_wrong_url: bool) -> Option<NextStep> {
-    let (condition, place) = match view.outage()? {
+fn advise_from_afar(evidence: &ClusterEvidence, has_wrong_url: bool) -> Option<NextStep> {
+    let (condition, place) = match evidence.outage()? {
         _ if has_wrong_url => ("if the URL is wrong", "the host of a member that has data"),
-        _ if has_only_learners(view) => ("if the voters are lost", "the host of the learner"),
+        _ if has_only_learners(evidence) => ("if the voters are lost", "the host of the learner"),
         Outage::QuorumLost { responding: 1.., .. } => ("if the others are lost", "a host that is left"),
         _ => return None,
     };
-    let installation = view.installation();
-    match (installation.manual(Procedure::RecoverQuorum), view.describe_newest_member()) {
+    let installation = evidence.installation();
+    match (installation.manual(Procedure::RecoverQuorum), evidence.describe_newest_member()) {
         (Some(manual), Some(newest)) if !installation.row().can_inspect_host => {
             Some(NextStep::from(newest).then(format!("{condition}, make a new cluster")).then(manual))
         }

@@ -26,11 +26,13 @@ pub fn configured_members<'a>(input: &Evidence<'a>) -> Vec<ConfiguredMember<'a>>
     view.members.iter().filter_map(|row| with_settings(view, row)).collect()
 }
 
-fn with_settings<'a>(view: &'a ClusterEvidence, row: &'a MemberView) -> Option<ConfiguredMember<'a>> {
-    let etcd =
-        view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd).is_some_and(|own| std::ptr::eq(own, row)));
+fn with_settings<'a>(evidence: &'a ClusterEvidence, row: &'a MemberView) -> Option<ConfiguredMember<'a>> {
+    let etcd = evidence
+        .local_etcd
+        .as_deref()
+        .filter(|etcd| evidence.row_of(etcd).is_some_and(|own| std::ptr::eq(own, row)));
     let report = etcd.filter(|etcd| etcd.has_process || row.state.is_responding()).map(|etcd| &etcd.settings);
-    let of_process = view.known_host(row).and_then(|host| host.settings.as_deref());
+    let of_process = evidence.known_host(row).and_then(|host| host.settings.as_deref());
     let settings = of_process.or(report.map(|r| &r.settings))?;
     Some(ConfiguredMember { row, settings, report, is_from_process: of_process.is_some() })
 }

@@ -146,7 +146,7 @@ fn update_command(m: &MemberView, urls: &[Endpoint]) -> Means {
 }
 
 /// Returns the cause and the next step for a member that is not healthy because its host has another address.
-pub fn describe_new_address(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
+pub fn describe_new_address(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
     let lost = find_lost_listener(&etcd.settings.settings);
     if let Some(lost) = lost.filter(|lost| etcd.has_process && !lost.may_float) {
         return Some((
@@ -155,9 +155,9 @@ pub fn describe_new_address(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<
         ));
     }
     let old = etcd.old_peer_url.as_ref().filter(|url| etcd.has_left(url))?;
-    let next = match view.voters().find(|m| m.peer_urls.contains(old) && view.outage().is_none()) {
+    let next = match evidence.voters().find(|m| m.peer_urls.contains(old) && evidence.outage().is_none()) {
         Some(m) if etcd.installation.kind.layout().launcher.is_some() => {
-            return etcd.address_change(m).map(|(old, new)| describe_move(view, etcd, m, &old, &new));
+            return etcd.address_change(m).map(|(old, new)| describe_move(evidence, etcd, m, &old, &new));
         }
         Some(m) => NextStep::new(
             "put its present URL into the list",
@@ -197,7 +197,7 @@ fn address_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
 
 /// Returns the words after the name of the member, and the next step.
 fn describe_move(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     etcd: &LocalEtcd,
     m: &MemberView,
     old: &Endpoint,
@@ -211,6 +211,6 @@ fn describe_move(
         _ => format!("give the host {from} again"),
     };
     let back = format!("{back}, and restart {}", etcd.installation.row().name);
-    let next = advise_on_moved_member(view, m);
+    let next = advise_on_moved_member(evidence, m);
     (format!("is at {to} now, but the member list has {from}"), next.after(back))
 }

@@ -122,21 +122,21 @@ fn check_peer_url(input: &Evidence<'_>, m: &ConfiguredMember<'_>, found: &mut Fi
 
 /// Returns the client URLs of a member that lead each client to its own host, if the cluster has several
 /// hosts.
-pub fn local_client_urls(view: &ClusterEvidence, m: &MemberView) -> Vec<Endpoint> {
+pub fn local_client_urls(evidence: &ClusterEvidence, m: &MemberView) -> Vec<Endpoint> {
     let own = parse_urls(&m.client_urls).into_iter().filter(is_local).collect_vec();
     if own.is_empty() {
         return own;
     }
-    let hosts = view
+    let hosts = evidence
         .members
         .iter()
         .filter_map(|m| parse_urls(&m.peer_urls).into_iter().find(|url| !url.is_loopback()));
     // A distribution chooses the URLs. k0s uses loopback on purpose.
-    if view.installation().kind.is_managed() || hosts.map(|url| url.host().to_owned()).all_equal() {
+    if evidence.installation().kind.is_managed() || hosts.map(|url| url.host().to_owned()).all_equal() {
         return Vec::new();
     }
     // Containers of one host can advertise their published ports, which all differ.
-    let local = view
+    let local = evidence
         .members
         .iter()
         .filter_map(|m| parse_urls(&m.client_urls).into_iter().find(is_local))
@@ -151,13 +151,16 @@ fn is_local(url: &Endpoint) -> bool {
     url.is_loopback() || url.host().parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
-fn check_local_urls(view: &ClusterEvidence, found: &mut FindingCollector) {
-    let members =
-        view.members.iter().filter_map(|m| Some((m, local_client_urls(view, m).pop()?))).collect_vec();
+fn check_local_urls(evidence: &ClusterEvidence, found: &mut FindingCollector) {
+    let members = evidence
+        .members
+        .iter()
+        .filter_map(|m| Some((m, local_client_urls(evidence, m).pop()?)))
+        .collect_vec();
     if members.is_empty() {
         return;
     }
-    let place = Part::place(view, members.iter().map(|(m, _)| *m));
+    let place = Part::place(evidence, members.iter().map(|(m, _)| *m));
     let urls = members.iter().map(|(_, url)| url.to_string()).unique().join(", ");
     let next = NextStep::from("put only addresses of its host into --advertise-client-urls of each member")
         .then("check that --listen-client-urls covers them")

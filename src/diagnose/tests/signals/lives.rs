@@ -34,11 +34,11 @@ fn verdicts(all: &BTreeMap<u64, Diagnosis>) -> Vec<(u64, VerdictKind)> {
 }
 
 /// Commits of m2 take 1.2 s from 100 to 120 s, and 600 ms until 200 s.
-fn slow_commits(second: u64, view: &mut ClusterEvidence) {
+fn slow_commits(second: u64, evidence: &mut ClusterEvidence) {
     let mut all = always(ms(4), 1_000 + second - (second.clamp(100, 200) - 100));
     all.add(&always(ms(1_190), second.clamp(100, 120) - 100));
     all.add(&always(ms(590), second.clamp(120, 200) - 120));
-    m2(view).backend_commit = Some(all);
+    m2(evidence).backend_commit = Some(all);
 }
 
 #[test]

@@ -109,10 +109,10 @@ impl Workload {
         }
     }
 
-    fn add_host(&self, view: &mut ClusterEvidence) {
+    fn add_host(&self, evidence: &mut ClusterEvidence) {
         let level = self.level;
         let share = Some(float(level) / 40.0);
-        *view = with_host(view.clone(), 1, |host| {
+        *evidence = with_host(evidence.clone(), 1, |host| {
             if level > 1 {
                 host.state = ProcessState::Suspended;
             }
@@ -130,11 +130,11 @@ impl Workload {
                 Some(Arc::new(MemberSettings { values: values.into(), ..MemberSettings::default() }));
         });
         let mut lines = group(Cause::SlowDisk, &[0], 100 * level);
-        lines.periods[0].last_at = Some(view.at);
+        lines.periods[0].last_at = Some(evidence.at);
         let mut log = log(&[lines], &[]);
         log.report.events =
-            (1..level).map(|n| (view.at - ms(5_000 * (level - n)), LogEvent::Ready)).collect();
-        view.of_mut(1).log = Some(Arc::new(Ok(log)));
+            (1..level).map(|n| (evidence.at - ms(5_000 * (level - n)), LogEvent::Ready)).collect();
+        evidence.of_mut(1).log = Some(Arc::new(Ok(log)));
     }
 }
 

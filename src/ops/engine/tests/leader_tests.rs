@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn moves_leader(request: &PlanRequest, view: ClusterEvidence, faults: Vec<(u32, SimFault)>) -> bool {
-    let (end, log, _) = run_plan(request, view, faults);
+fn moves_leader(request: &PlanRequest, evidence: ClusterEvidence, faults: Vec<(u32, SimFault)>) -> bool {
+    let (end, log, _) = run_plan(request, evidence, faults);
     assert_eq!((end, log.violations), (OperationOutcome::Done, Vec::new()));
     log.journal.iter().any(|line| line.contains("MoveLeader"))
 }

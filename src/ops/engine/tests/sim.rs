@@ -421,20 +421,20 @@ pub(super) fn defragment_all(
 
 pub(super) fn run_plan(
     request: &PlanRequest,
-    view: ClusterEvidence,
+    evidence: ClusterEvidence,
     faults: Vec<(u32, SimFault)>,
 ) -> (OperationOutcome, SimLog, Vec<OperationEvent>) {
-    run_plan_with(&RunOptions::default(), None, request, view, faults)
+    run_plan_with(&RunOptions::default(), None, request, evidence, faults)
 }
 
 pub(super) fn run_plan_with(
     options: &RunOptions,
     all: Option<Duration>,
     request: &PlanRequest,
-    view: ClusterEvidence,
+    evidence: ClusterEvidence,
     faults: Vec<(u32, SimFault)>,
 ) -> (OperationOutcome, SimLog, Vec<OperationEvent>) {
-    try_run_plan(options, all, request, view, faults).unwrap()
+    try_run_plan(options, all, request, evidence, faults).unwrap()
 }
 
 /// Fails if there is no plan, or a check blocks it.
@@ -442,19 +442,19 @@ pub(super) fn try_run_plan(
     options: &RunOptions,
     all: Option<Duration>,
     request: &PlanRequest,
-    mut view: ClusterEvidence,
+    mut evidence: ClusterEvidence,
     faults: Vec<(u32, SimFault)>,
 ) -> Result<(OperationOutcome, SimLog, Vec<OperationEvent>), String> {
-    for m in &mut view.members {
+    for m in &mut evidence.members {
         m.metrics_mut().defragmentations = Some(0);
     }
     let mut input = PlanInput {
         last_snapshot: Some(test_time()),
         options: options.clone(),
-        ..PlanInput::new(&view, "prod", "k")
+        ..PlanInput::new(&evidence, "prod", "k")
     };
     // A member defragments 1 GiB a second.
-    for id in view.members.iter().filter_map(|m| m.id) {
+    for id in evidence.members.iter().filter_map(|m| m.id) {
         let last =
             Defragmentation::new(id, test_time() - Duration::from_secs(2), test_time(), StallSource::Journal);
         input.defragmentations.journal.push(Defragmentation { after: Some(Bytes(2 << 30)), ..last });
@@ -466,7 +466,7 @@ pub(super) fn try_run_plan(
         .filter(|s| matches!(s.action, StepAction::Defragment { .. }))
         .filter_map(|s| s.action.member())
         .collect();
-    let as_leader = request.leader_move() != Some(true) || view.voter_count() < 2;
+    let as_leader = request.leader_move() != Some(true) || evidence.voter_count() < 2;
     let name = plan.confirm_name.clone();
     let confirmed = confirm(plan, &AccessMode::ReadWrite, &name).map_err(|e| e.to_string())?;
     let log = Arc::new(Mutex::new(SimLog::default()));
@@ -474,7 +474,7 @@ pub(super) fn try_run_plan(
         faults.iter().find(|(_, m)| matches!(m, SimFault::JournalFull)).map(|(at, _)| *at as usize);
     let (stop_sender, stop) = watch::channel(None);
     let sim = SimCluster {
-        view,
+        view: evidence,
         faults: faults.into_iter().filter(|(_, m)| !matches!(m, SimFault::JournalFull)).collect(),
         status_latency: Duration::from_millis(60),
         metrics_latency: Duration::from_millis(60),

@@ -8,16 +8,16 @@ use crate::ops::plan::run_options::Permille;
 use crate::ops::table::KeepRevisions;
 use crate::testing::{healthy, replace_request};
 
-fn read_journal(view: &ClusterEvidence, lines: &[String]) -> OperationHistory {
+fn read_journal(evidence: &ClusterEvidence, lines: &[String]) -> OperationHistory {
     let directory = tempfile::tempdir().unwrap();
-    let cluster = view.cluster_id.unwrap();
+    let cluster = evidence.cluster_id.unwrap();
     fs::write(path_of(directory.path(), cluster), lines.join("\n")).unwrap();
     read(directory.path(), cluster)
 }
 
 /// A rolling defragmentation in another order than planned, whose process was killed in the second step.
-fn interrupted_journal(view: &ClusterEvidence) -> Vec<String> {
-    let [a, b, c] = [0, 1, 2].map(|i| view.members[i].id.unwrap());
+fn interrupted_journal(evidence: &ClusterEvidence) -> Vec<String> {
+    let [a, b, c] = [0, 1, 2].map(|i| evidence.members[i].id.unwrap());
     let step =
         |id| format!(r#"{{"title":"defragment {id}","action":{{"kind":"defragment","member":"{id}"}}}}"#);
     let event = |rest: String| format!(r#"{{"at":"2026-11-21T08:00:00Z","plan":"p1",{rest}}}"#);

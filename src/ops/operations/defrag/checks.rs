@@ -67,31 +67,31 @@ fn running_snapshot(view: &ClusterView, member: MemberId) -> Option<Sentence> {
 
 /// Returns why the disk does not allow this action.
 /// A member exits if the copy of its database leaves no space for its log.
-pub fn find_full_disk(action: &StepAction, view: &ClusterEvidence) -> Option<Sentence> {
-    let m = view.member(action.defragmented_member()?)?;
-    if view.known_host(m).is_some_and(|host| host.disk == Err(TIMED_OUT)) {
+pub fn find_full_disk(action: &StepAction, evidence: &ClusterEvidence) -> Option<Sentence> {
+    let m = evidence.member(action.defragmented_member()?)?;
+    if evidence.known_host(m).is_some_and(|host| host.disk == Err(TIMED_OUT)) {
         return Some(sentence!("the free disk space of {} is unknown: {TIMED_OUT}", m));
     }
-    Some(Refusal::new(view.disk_shortage(m)?, FREE_DISK_SPACE).line())
+    Some(Refusal::new(evidence.disk_shortage(m)?, FREE_DISK_SPACE).line())
 }
 
 /// Returns the problem and its next step, if the data in use alone is near the quota.
-pub fn find_full_quota(view: &ClusterEvidence, options: &DefragOptions) -> Option<Sentence> {
-    let sizes = view.responding().filter_map(|m| m.in_use().zip(m.quota().bytes().or(options.quota)));
+pub fn find_full_quota(evidence: &ClusterEvidence, options: &DefragOptions) -> Option<Sentence> {
+    let sizes = evidence.responding().filter_map(|m| m.in_use().zip(m.quota().bytes().or(options.quota)));
     let share = sizes.map(|(in_use, quota)| in_use.share_of(quota)).find(|s| *s > to_share(QUOTA_WARNING))?;
     // The size in use can be from before a compaction, because no client writes.
-    if view.has_no_space() {
+    if evidence.has_no_space() {
         return Some(sentence!(
             "NOSPACE is raised. Run: {}",
-            Part::Command(view.connection.etcdtop("recover nospace"))
+            Part::Command(evidence.connection.etcdtop("recover nospace"))
         ));
     }
-    let arguments = format!("defrag --compaction --keep {}", view.revisions_to_keep());
+    let arguments = format!("defrag --compaction --keep {}", evidence.revisions_to_keep());
     Some(sentence!(
         "{} of the quota is in use, and a defragmentation cannot free that. To remove old revisions, \
          run: {}. If that frees too little, delete keys or raise the quota",
         percent(share),
-        Part::Command(view.connection.etcdtop(&arguments))
+        Part::Command(evidence.connection.etcdtop(&arguments))
     ))
 }
 

@@ -64,14 +64,15 @@ pub fn should_move_first(forecast: StallForecast) -> bool {
 }
 
 /// Checks the conditions of a late move that the view shows.
-fn check_late_move(view: &ClusterEvidence, leader: MemberId) -> Result<(), LateMoveObstacle> {
-    let release = view.member(leader).and_then(release_of);
+fn check_late_move(evidence: &ClusterEvidence, leader: MemberId) -> Result<(), LateMoveObstacle> {
+    let release = evidence.member(leader).and_then(release_of);
     if release.is_none_or(|release| FORMER_LEADER_REVOKES_LEASES.affects(release)) {
         return Err(LateMoveObstacle::OldRelease);
     }
     // The stalled member may step down and then cast no vote, so the others must elect the leader alone.
-    let others = view.voters().filter(|m| m.id != Some(leader) && check_member(view, m) == Condition::Met);
-    if Some(others.count()) < view.quorum() {
+    let others =
+        evidence.voters().filter(|m| m.id != Some(leader) && check_member(evidence, m) == Condition::Met);
+    if Some(others.count()) < evidence.quorum() {
         return Err(LateMoveObstacle::TooFewVoters);
     }
     Ok(())
@@ -80,13 +81,13 @@ fn check_late_move(view: &ClusterEvidence, leader: MemberId) -> Result<(), LateM
 /// Returns the voter that a late move from `leader` goes to. It prefers members that are not `avoided`.
 pub fn choose_late_target(
     plan: &Plan,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     leader: MemberId,
     avoided: &[MemberId],
 ) -> Result<MemberId, LateMoveObstacle> {
-    check_late_move(view, leader)?;
-    let step = move_to_best_voter(view, leader, &plan.different_data, avoided)
-        .filter(|step| hazards::check_before(plan, &step.action, view) == Condition::Met);
+    check_late_move(evidence, leader)?;
+    let step = move_to_best_voter(evidence, leader, &plan.different_data, avoided)
+        .filter(|step| hazards::check_before(plan, &step.action, evidence) == Condition::Met);
     step.and_then(|step| step.action.member()).ok_or(LateMoveObstacle::TooFewVoters)
 }
 

@@ -86,14 +86,13 @@ impl<'a> PlanBuilder<'a> {
             self.compact_first(keep);
         }
         let targets = self.targets(options);
-        self.plan.title = match options.members[..] {
-            [id] => {
-                if let Some(m) = targets.first() {
-                    self.plan.confirm_name = member_confirmation_name(id, m);
-                }
-                sentence!("Defragmentation of {}", self.input.view.named(id))
+        self.plan.title = if let [id] = options.members[..] {
+            if let Some(m) = targets.first() {
+                self.plan.confirm_name = member_confirmation_name(id, m);
             }
-            _ => sentence!("Rolling defragmentation{}", self.of_cluster()),
+            sentence!("Defragmentation of {}", self.input.view.named(id))
+        } else {
+            sentence!("Rolling defragmentation{}", self.of_cluster())
         };
         self.defragment_steps(&targets);
         if options.disarm {
@@ -219,7 +218,7 @@ impl<'a> PlanBuilder<'a> {
         let (known, unknown): (Vec<_>, Vec<_>) = healthy.into_iter().partition(|m| lag(view, m).is_some());
         match known.iter().filter_map(|m| lag(view, m)).max() {
             _ if !unknown.is_empty() => {
-                self.warn(sentence!("the lag of {} is unknown", Part::members(unknown)))
+                self.warn(sentence!("the lag of {} is unknown", Part::members(unknown)));
             }
             None => self.warn("no voter is healthy, so the lag is unknown"),
             Some(lag) if lag <= MAX_LAG => self.pass(format!("lag {lag}")),
@@ -525,8 +524,8 @@ mod tests {
         }
     }
 
-    fn disk_check(view: &ClusterEvidence, request: &PlanRequest) -> Option<CheckResult> {
-        defrag_plan(view, request)
+    fn disk_check(evidence: &ClusterEvidence, request: &PlanRequest) -> Option<CheckResult> {
+        defrag_plan(evidence, request)
             .checks
             .iter()
             .find(|c| c.line.starts_with("the disk of m1"))

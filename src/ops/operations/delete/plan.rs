@@ -109,8 +109,8 @@ pub fn remaining(past: &PastOperation, request: DeleteRequest) -> Result<PlanReq
     Ok(PlanRequest::Delete(DeleteRequest { is_resumed: true, ..request }))
 }
 
-pub fn check_before(cluster: ClusterId, view: &ClusterEvidence) -> Condition {
-    all([has_leader(view, cluster), no_corrupt(view)])
+pub fn check_before(cluster: ClusterId, evidence: &ClusterEvidence) -> Condition {
+    all([has_leader(evidence, cluster), no_corrupt(evidence)])
 }
 
 /// No poll shows the outcome of a deletion, so the engine sends it again. Under CORRUPT it cannot do that.

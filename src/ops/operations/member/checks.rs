@@ -54,8 +54,8 @@ pub enum LearnerState {
 
 impl LearnerState {
     /// Judges health and lag. It does not check that `m` is a learner.
-    pub fn new(view: &ClusterEvidence, m: &MemberView) -> Self {
-        match (m.state, lag(view, m)) {
+    pub fn new(evidence: &ClusterEvidence, m: &MemberView) -> Self {
+        match (m.state, lag(evidence, m)) {
             (MemberState::Unstarted, _) => Self::NeverStarted,
             (state, _) if !state.is_healthy() => Self::Unhealthy(state),
             (_, Some(..=MAX_LAG)) => Self::Ready,
@@ -96,20 +96,20 @@ pub(in crate::ops) fn is_applied(change: &MemberChange, view: &ClusterView) -> b
 /// Returns whether at least `needed` voters other than `except` are healthy and have caught up.
 /// `risk` says why they are needed.
 fn has_voters(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     except: Option<MemberId>,
     needed: usize,
     risk: impl Into<Sentence>,
     next: impl Into<NextStep>,
 ) -> Condition {
-    let voters = view.voters().filter(|m| m.id != except).collect_vec();
+    let voters = evidence.voters().filter(|m| m.id != except).collect_vec();
     let (healthy, others): (Vec<_>, Vec<_>) =
-        voters.iter().map(|m| check_member(view, m)).partition(|c| *c == Met);
-    let late = voters.iter().filter(|m| m.state.is_healthy() && lag(view, m).is_none()).collect_vec();
+        voters.iter().map(|m| check_member(evidence, m)).partition(|c| *c == Met);
+    let late = voters.iter().filter(|m| m.state.is_healthy() && lag(evidence, m).is_none()).collect_vec();
     match others.first() {
         _ if healthy.len() >= needed => Met,
         // The voters that are down are not needed, so they are not the reason.
-        _ if healthy.len() + late.len() >= needed => all(late.iter().map(|m| check_member(view, m))),
+        _ if healthy.len() + late.len() >= needed => all(late.iter().map(|m| check_member(evidence, m))),
         Some(NotYet(cause)) => not_yet(sentence!("{}; {}", &cause.reason, risk), next),
         Some(Failed(cause)) => {
             failed(sentence!("{}; {}", &cause.reason, risk), cause.next.clone().then(next))
@@ -121,20 +121,23 @@ fn has_voters(
 /// Returns whether the change keeps a quorum of healthy voters.
 pub(in crate::ops) fn check_before(
     cluster: ClusterId,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     change: &MemberChange,
 ) -> Condition {
-    if let Some(outage @ Outage::QuorumLost { .. }) = view.outage() {
-        let recover = view
+    if let Some(outage @ Outage::QuorumLost { .. }) = evidence.outage() {
+        let recover = evidence
             .installation()
             .new_cluster_step("if they are gone for good", "the host of a member that is left");
-        let next = recover.after("start the others").with_flags(&view.connection);
+        let next = recover.after("start the others").with_flags(&evidence.connection);
         return not_yet(format!("no leader: {outage}"), next);
     }
-    if view.installation().row().hidden_members.is_some() && takes_no_vote(change, view) {
-        return all([has_leader(view, cluster), keeps_quorum(change, &with_hidden_members_healthy(view))]);
+    if evidence.installation().row().hidden_members.is_some() && takes_no_vote(change, evidence) {
+        return all([
+            has_leader(evidence, cluster),
+            keeps_quorum(change, &with_hidden_members_healthy(evidence)),
+        ]);
     }
-    all([has_leader(view, cluster), keeps_quorum(change, view)])
+    all([has_leader(evidence, cluster), keeps_quorum(change, evidence)])
 }
 
 /// Returns whether the step leaves the quorum as safe as it is, whatever the health of the other members.
@@ -146,64 +149,68 @@ fn takes_no_vote(change: &MemberChange, view: &ClusterView) -> bool {
 }
 
 /// With a hidden leader, no lag is known either.
-fn with_hidden_members_healthy(view: &ClusterEvidence) -> ClusterEvidence {
-    let mut view = view.clone();
-    for m in &mut view.members {
+fn with_hidden_members_healthy(evidence: &ClusterEvidence) -> ClusterEvidence {
+    let mut evidence = evidence.clone();
+    for m in &mut evidence.members {
         if m.is_hidden() {
             m.state = MemberState::Ok;
         }
         m.lag.get_or_insert(0);
     }
-    view
+    evidence
 }
 
 /// etcd's own checks are weaker, and `--strict-reconfig-check` can turn them off.
-fn keeps_quorum(change: &MemberChange, view: &ClusterEvidence) -> Condition {
-    if is_applied(change, view) {
+fn keeps_quorum(change: &MemberChange, evidence: &ClusterEvidence) -> Condition {
+    if is_applied(change, evidence) {
         return Met;
     }
-    let Some(quorum) = view.quorum() else { return not_yet("the member list is unknown", diagnose(view)) };
+    let Some(quorum) = evidence.quorum() else {
+        return not_yet("the member list is unknown", diagnose(evidence));
+    };
     let own = match change {
-        MemberChange::AddVoter { .. } if view.voter_count() == 1 => failed(
+        MemberChange::AddVoter { .. } if evidence.voter_count() == 1 => failed(
             "the quorum would be lost until the second voter runs",
             "add it as a learner, without --voter",
         ),
         // Two or more healthy voters are still a quorum with one more.
         MemberChange::AddLearner { peer_urls } | MemberChange::AddVoter { peer_urls } => {
-            can_add(view, peer_urls)
+            can_add(evidence, peer_urls)
         }
-        MemberChange::PromoteLearner { peer_urls } => check_learner(view, peer_urls),
-        MemberChange::UpdateMember { member, peer_urls } => can_update(view, *member, peer_urls, quorum),
-        MemberChange::RemoveMember { member } => listed(view, *member).map_or(Met, |m| can_remove(view, m)),
+        MemberChange::PromoteLearner { peer_urls } => check_learner(evidence, peer_urls),
+        MemberChange::UpdateMember { member, peer_urls } => can_update(evidence, *member, peer_urls, quorum),
+        MemberChange::RemoveMember { member } => {
+            listed(evidence, *member).map_or(Met, |m| can_remove(evidence, m))
+        }
     };
     let risk = "a change of members needs a healthy quorum";
-    all([has_voters(view, None, quorum, risk, "repair that member first"), own])
+    all([has_voters(evidence, None, quorum, risk, "repair that member first"), own])
 }
 
 /// Refuses a new member at the peer URL of `owner`.
 /// If that member is down, the user probably wants to give it new data.
-pub(super) fn url_is_taken(view: &ClusterEvidence, owner: &MemberView) -> Refusal {
+pub(super) fn url_is_taken(evidence: &ClusterEvidence, owner: &MemberView) -> Refusal {
     let next = match owner {
         _ if owner.state.is_healthy() => "choose another".into(),
         _ if owner.learner || !has_started(owner) => {
-            member_step(view, "start it, or first remove it", "remove", owner)
+            member_step(evidence, "start it, or first remove it", "remove", owner)
         }
-        _ => advise_on_empty_member(view, owner).with_flags(&view.connection),
+        _ => advise_on_empty_member(evidence, owner).with_flags(&evidence.connection),
     };
     Refusal::new(sentence!("{} has this peer URL", owner), next)
 }
 
 pub(in crate::ops) fn member_step(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     text: &str,
     verb: &str,
     m: &MemberView,
 ) -> NextStep {
-    command_step(view, text, &format!("member {verb} {}", m.argument()))
+    command_step(evidence, text, &format!("member {verb} {}", m.argument()))
 }
 
-fn remove_if_gone(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    member_step(view, "if it is gone for good, remove it", "remove", m)
+fn remove_if_gone(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    member_step(evidence, "if it is gone for good, remove it", "remove", m)
 }
 
 fn may_be_gone(m: &MemberView) -> bool {
@@ -213,48 +220,48 @@ fn may_be_gone(m: &MemberView) -> bool {
 
 /// Returns the step for the voter that [`has_voters`] names.
 /// A member that may still run is not offered for removal.
-fn advise_on_unhealthy_voter(view: &ClusterEvidence, except: Option<MemberId>) -> NextStep {
-    match view.voters().find(|m| m.id != except && check_member(view, m) != Met) {
-        Some(m) if may_be_gone(m) => remove_if_gone(view, m).after("repair it first"),
-        _ => command_step(view, "repair it first", "diagnose"),
+fn advise_on_unhealthy_voter(evidence: &ClusterEvidence, except: Option<MemberId>) -> NextStep {
+    match evidence.voters().find(|m| m.id != except && check_member(evidence, m) != Met) {
+        Some(m) if may_be_gone(m) => remove_if_gone(evidence, m).after("repair it first"),
+        _ => command_step(evidence, "repair it first", "diagnose"),
     }
 }
 
-fn can_add(view: &ClusterEvidence, peer_urls: &[String]) -> Condition {
-    if let Some(m) = member_at(view, peer_urls) {
-        return Failed(url_is_taken(view, m));
+fn can_add(evidence: &ClusterEvidence, peer_urls: &[String]) -> Condition {
+    if let Some(m) = member_at(evidence, peer_urls) {
+        return Failed(url_is_taken(evidence, m));
     }
     let is_remote = !peer_urls.iter().any(|url| is_loopback_url(&url.as_str().into()));
-    if is_remote && let Some(m) = view.voters().find(|m| m.peer_urls == [DEFAULT_PEER_URL.into()]) {
+    if is_remote && let Some(m) = evidence.voters().find(|m| m.peer_urls == [DEFAULT_PEER_URL.into()]) {
         let reason = sentence!("the new member cannot reach {} at {DEFAULT_PEER_URL}", m);
         let update = format!("member update {} --peer-urls=URL", m.argument());
-        return failed(reason, command_step(view, "first give it the address of its host", &update));
+        return failed(reason, command_step(evidence, "first give it the address of its host", &update));
     }
-    if let Some(m) = view.members.iter().find(|m| m.listed && m.learner) {
-        let by_user = if LearnerState::new(view, m) == LearnerState::Ready {
-            member_step(view, "first promote it", "promote", m)
+    if let Some(m) = evidence.members.iter().find(|m| m.listed && m.learner) {
+        let by_user = if LearnerState::new(evidence, m) == LearnerState::Ready {
+            member_step(evidence, "first promote it", "promote", m)
         } else {
             "promote it when it has caught up".into()
         };
-        let mut next = view.installation().by_owner(by_user, "wait until it is a voter".into());
+        let mut next = evidence.installation().by_owner(by_user, "wait until it is a voter".into());
         if may_be_gone(m) {
-            next = next.then(remove_if_gone(view, m));
+            next = next.then(remove_if_gone(evidence, m));
         }
         return failed(sentence!("{} is a learner", m), next);
     }
     // etcd before 3.5.30 and 3.6.11 refuses this too.
     // A replacement must know that before it removes a member.
-    let next = advise_on_unhealthy_voter(view, None);
-    has_voters(view, None, view.voter_count(), "it counts for the quorum", next)
+    let next = advise_on_unhealthy_voter(evidence, None);
+    has_voters(evidence, None, evidence.voter_count(), "it counts for the quorum", next)
 }
 
 /// etcd accepts a promotion from 90% of the leader's index on, also of a learner that is down.
 /// The learner counts for the quorum at once.
-fn check_learner(view: &ClusterEvidence, peer_urls: &[String]) -> Condition {
-    let Some(m) = member_at(view, peer_urls) else {
+fn check_learner(evidence: &ClusterEvidence, peer_urls: &[String]) -> Condition {
+    let Some(m) = member_at(evidence, peer_urls) else {
         return failed("the learner was removed", "add it again");
     };
-    match LearnerState::new(view, m) {
+    match LearnerState::new(evidence, m) {
         state if m.learner && state != LearnerState::Ready => {
             not_yet(sentence!("{}: {}", m, state.describe()), "start it, and wait until it has caught up")
         }
@@ -278,8 +285,8 @@ pub(in crate::ops) fn check_new_learner(input: &StepInput, peer_urls: &[String])
     check_learner(input, peer_urls)
 }
 
-fn can_update(view: &ClusterEvidence, id: MemberId, peer_urls: &[String], quorum: usize) -> Condition {
-    let Some(m) = listed(view, id) else { return Failed(removed(view, id)) };
+fn can_update(evidence: &ClusterEvidence, id: MemberId, peer_urls: &[String], quorum: usize) -> Condition {
+    let Some(m) = listed(evidence, id) else { return Failed(removed(evidence, id)) };
     if m.learner {
         return failed(
             sentence!(
@@ -289,19 +296,19 @@ fn can_update(view: &ClusterEvidence, id: MemberId, peer_urls: &[String], quorum
             "remove it, and add it with the new URL",
         );
     }
-    let mut owners = peer_urls.chunks(1).filter_map(|url| member_at(view, url));
+    let mut owners = peer_urls.chunks(1).filter_map(|url| member_at(evidence, url));
     if let Some(other) = owners.find(|other| other.id != m.id) {
         return failed(sentence!("{} has this peer URL", other), "choose another");
     }
-    if view.voter_count() == 1 {
+    if evidence.voter_count() == 1 {
         return Met;
     }
     let risk = sentence!("the quorum could be lost until {} listens at the new URL", m);
-    all([has_voters(view, m.id, quorum, risk, "repair that member first"), is_follower(view, m)])
+    all([has_voters(evidence, m.id, quorum, risk, "repair that member first"), is_follower(evidence, m)])
 }
 
-fn can_remove(view: &ClusterEvidence, m: &MemberView) -> Condition {
-    let others = view.voter_count().saturating_sub(1);
+fn can_remove(evidence: &ClusterEvidence, m: &MemberView) -> Condition {
+    let others = evidence.voter_count().saturating_sub(1);
     if m.learner {
         return Met;
     }
@@ -311,7 +318,10 @@ fn can_remove(view: &ClusterEvidence, m: &MemberView) -> Condition {
     // The quorum that commits the removal of a dead voter is a quorum afterwards too.
     let needed = if may_be_healthy_voter(m) { others } else { 0 };
     let risk = sentence!("without {} the quorum could be lost", m);
-    all([has_voters(view, m.id, needed, risk, advise_on_unhealthy_voter(view, m.id)), is_follower(view, m)])
+    all([
+        has_voters(evidence, m.id, needed, risk, advise_on_unhealthy_voter(evidence, m.id)),
+        is_follower(evidence, m),
+    ])
 }
 
 pub(in crate::ops) fn may_be_healthy_voter(m: &MemberView) -> bool {
@@ -327,15 +337,15 @@ fn is_follower(view: &ClusterView, m: &MemberView) -> Condition {
 
 pub(in crate::ops) fn check_after(
     cluster: ClusterId,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     change: &MemberChange,
 ) -> Condition {
     let own = match change {
-        _ if !is_applied(change, view) => {
-            not_yet("the member list does not show the change yet", diagnose(view))
+        _ if !is_applied(change, evidence) => {
+            not_yet("the member list does not show the change yet", diagnose(evidence))
         }
         MemberChange::PromoteLearner { peer_urls } => {
-            match member_at(view, peer_urls).map_or(Met, |m| check_member(view, m)) {
+            match member_at(evidence, peer_urls).map_or(Met, |m| check_member(evidence, m)) {
                 // A learner that has refused the password is not visible until the poller connects again.
                 Failed(reason) => NotYet(reason),
                 other => other,
@@ -343,7 +353,7 @@ pub(in crate::ops) fn check_after(
         }
         _ => Met,
     };
-    all([has_leader(view, cluster), own])
+    all([has_leader(evidence, cluster), own])
 }
 
 /// The poller requests the member list every 5 s.

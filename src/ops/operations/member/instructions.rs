@@ -14,22 +14,23 @@ pub(super) fn is_plain_name(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
-/// Says how to start the new member, which `view` already lists.
+/// Says how to start the new member, which `evidence` already lists.
 /// It is empty if it has started: it must keep its data then.
-pub(super) fn instructions(view: &ClusterEvidence, new: &NewMember) -> Vec<GuideLine> {
-    let Some(learner) = member_at(view, &new.peer_urls).filter(|m| !has_started(m)) else {
+pub(super) fn instructions(evidence: &ClusterEvidence, new: &NewMember) -> Vec<GuideLine> {
+    let Some(learner) = member_at(evidence, &new.peer_urls).filter(|m| !has_started(m)) else {
         return Vec::new();
     };
-    let mut installation = view.installation_of(learner);
-    let pod = view.connection.pods.as_ref().and_then(|pods| pods.endpoint_of(&new.name, &learner.peer_urls));
+    let mut installation = evidence.installation_of(learner);
+    let pod =
+        evidence.connection.pods.as_ref().and_then(|pods| pods.endpoint_of(&new.name, &learner.peer_urls));
     installation.pod = pod.map(|endpoint| endpoint.host().to_owned());
     let row = installation.row();
-    let name = view.named_as(&new.name);
+    let name = evidence.named_as(&new.name);
     if let Some(manual) = installation.manual(Procedure::Replace) {
         return vec![Text(sentence!("Start {} without data, as this page says: {}", name, manual.url))];
     }
     let mut entries = Vec::new();
-    for m in view.members.iter().filter(|m| m.listed) {
+    for m in evidence.members.iter().filter(|m| m.listed) {
         // etcd matches the other members by their URLs. Their names only have to differ.
         let name = match m.id {
             _ if m == learner => new.name.clone(),
@@ -45,7 +46,7 @@ pub(super) fn instructions(view: &ClusterEvidence, new: &NewMember) -> Vec<Guide
         ("initial-cluster-state", "existing".to_owned()),
     ]
     .map(|(flag, value)| (flag, shell_quoted(&value)));
-    let leader_status = view.leader.and_then(|id| view.member(id)?.status.as_ref());
+    let leader_status = evidence.leader.and_then(|id| evidence.member(id)?.status.as_ref());
     let version = leader_status.map_or_else(String::new, |s| format!(" {}", s.version));
     let mut lines = vec![Text(if row.can_inspect_host {
         sentence!("On the host of {}: stop etcd, move its data aside, start etcd{version} with:", &name)

@@ -140,8 +140,8 @@ impl PlanBuilder<'_> {
     }
 }
 
-fn find_member(view: &ClusterEvidence, id: MemberId) -> Result<&MemberView, PlanError> {
-    listed(view, id).ok_or_else(|| PlanError::from(removed(view, id)))
+fn find_member(evidence: &ClusterEvidence, id: MemberId) -> Result<&MemberView, PlanError> {
+    listed(evidence, id).ok_or_else(|| PlanError::from(removed(evidence, id)))
 }
 
 /// Returns `None` for a learner, and for a voter that is known to be down.

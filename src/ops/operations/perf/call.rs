@@ -37,10 +37,10 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Connects to a follower, if one is healthy.
 async fn connect(
     dialer: &Dialer,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     cluster: ClusterId,
 ) -> Result<Connection, EtcdError> {
-    let voter = voter_for_reads(view).and_then(|m| m.endpoint.as_ref().zip(m.id));
+    let voter = voter_for_reads(evidence).and_then(|m| m.endpoint.as_ref().zip(m.id));
     let (endpoint, member) = voter.ok_or(EtcdError::NoLeader)?;
     Box::pin(dialer.connect_to(endpoint, cluster, member)).await
 }
@@ -54,12 +54,12 @@ async fn count(connection: &Connection, prefix: &[u8]) -> Result<(u64, Revision)
 /// Finds out whether clients use the cluster.
 pub async fn observe(
     dialer: &Dialer,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     options: &PerfOptions,
 ) -> Result<ClusterUsage, PlanError> {
     options.check_prefix().map_err(PlanError::impossible)?;
     let observing = async {
-        let connection = connect(dialer, view, view.cluster_id.ok_or(EtcdError::NoLeader)?).await?;
+        let connection = connect(dialer, evidence, evidence.cluster_id.ok_or(EtcdError::NoLeader)?).await?;
         let (_, before) = count(&connection, &options.prefix.key).await?;
         sleep(OBSERVATION_TIME).await;
         let (prefix_keys, after) = count(&connection, &options.prefix.key).await?;

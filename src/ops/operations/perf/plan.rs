@@ -97,29 +97,29 @@ pub fn is_superseded(past: &PastOperation, later: &[PastOperation]) -> bool {
 /// The rest of the quota is for other clients, and for the removal of the test keys.
 pub(super) const MAX_PERF_QUOTA_SHARE: f64 = 0.8;
 
-pub fn check_before(cluster: ClusterId, view: &ClusterEvidence, options: &PerfOptions) -> Condition {
+pub fn check_before(cluster: ClusterId, evidence: &ClusterEvidence, options: &PerfOptions) -> Condition {
     all([
-        can_keep_writing(view, cluster),
-        is_steady(view),
-        can_grow(view, options.max_growth()),
-        has_disk_space(view, options),
+        can_keep_writing(evidence, cluster),
+        is_steady(evidence),
+        can_grow(evidence, options.max_growth()),
+        has_disk_space(evidence, options),
     ])
 }
 
 /// Returns whether a performance check may continue. A lag is normal under its load.
-pub(super) fn can_keep_writing(view: &ClusterEvidence, cluster: ClusterId) -> Condition {
+pub(super) fn can_keep_writing(evidence: &ClusterEvidence, cluster: ClusterId) -> Condition {
     let no_alarm =
-        view.alarms.first().map_or(Met, |a| failed(format!("{} is raised", a.kind), diagnose(view)));
-    let voters = all(view.voters().map(|m| is_healthy(view, m)));
-    all([no_alarm, voters, has_leader(view, cluster), can_grow(view, Bytes(0))])
+        evidence.alarms.first().map_or(Met, |a| failed(format!("{} is raised", a.kind), diagnose(evidence)));
+    let voters = all(evidence.voters().map(|m| is_healthy(evidence, m)));
+    all([no_alarm, voters, has_leader(evidence, cluster), can_grow(evidence, Bytes(0))])
 }
 
 /// Each write is in the WAL too, which needs less than the db.
 /// etcd exits if it cannot allocate the next segment.
-fn has_disk_space(view: &ClusterEvidence, options: &PerfOptions) -> Condition {
+fn has_disk_space(evidence: &ClusterEvidence, options: &PerfOptions) -> Condition {
     let growth = options.max_growth().0;
-    all(view.members.iter().filter_map(|m| {
-        let disk = view.data_disk(m)?;
+    all(evidence.members.iter().filter_map(|m| {
+        let disk = evidence.data_disk(m)?;
         let for_wal = growth / 2 + WAL_SEGMENT.0;
         let disks = match disk.wal_free {
             Some(wal_free) => vec![("disk", disk.free, growth), ("WAL disk", wal_free, for_wal)],
@@ -182,8 +182,8 @@ mod tests {
         }
     }
 
-    fn worst(view: &ClusterEvidence, usage: ClusterUsage) -> CheckResult {
-        defrag_plan(view, &request(usage)).checks.iter().map(|c| c.result).max().unwrap()
+    fn worst(evidence: &ClusterEvidence, usage: ClusterUsage) -> CheckResult {
+        defrag_plan(evidence, &request(usage)).checks.iter().map(|c| c.result).max().unwrap()
     }
 
     #[test]

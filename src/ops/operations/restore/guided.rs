@@ -40,16 +40,20 @@ pub struct GuidedRecovery {
 }
 
 impl GuidedRecovery {
-    /// Reads the whole snapshot. `view` has no members if the cluster cannot be asked.
-    pub fn new(mut request: GuidedRequest, view: &ClusterEvidence) -> Self {
-        request.installation = Installation { kind: request.installation.kind, ..view.installation() };
-        let members = view.members.iter().filter_map(MemberView::record).collect();
-        let mut recovery =
-            Self { checks: RestoreChecks::default(), expected: ExpectedCluster::new(view), request, members };
-        let urls = view.members.iter().flat_map(|m| &m.peer_urls).cloned().collect_vec();
+    /// Reads the whole snapshot. `evidence` has no members if the cluster cannot be asked.
+    pub fn new(mut request: GuidedRequest, evidence: &ClusterEvidence) -> Self {
+        request.installation = Installation { kind: request.installation.kind, ..evidence.installation() };
+        let members = evidence.members.iter().filter_map(MemberView::record).collect();
+        let mut recovery = Self {
+            checks: RestoreChecks::default(),
+            expected: ExpectedCluster::new(evidence),
+            request,
+            members,
+        };
+        let urls = evidence.members.iter().flat_map(|m| &m.peer_urls).cloned().collect_vec();
         recovery.check_backup(&recovery.request.file.clone(), &urls);
-        recovery.check_members(view);
-        if view.healthy_voter_count() > 0 {
+        recovery.check_members(evidence);
+        if evidence.healthy_voter_count() > 0 {
             recovery.checks.warn("the cluster works: save a snapshot of it first");
         }
         recovery

@@ -169,17 +169,17 @@ fn record_prefixes(view: &ClusterView) -> Vec<String> {
 
 /// Returns the context that selects the cluster, or else its short name.
 /// Endpoints on the command line win over a context.
-pub fn name_in_metadata(view: &ClusterEvidence) -> String {
-    let flags = &view.connection.etcdtop;
+pub fn name_in_metadata(evidence: &ClusterEvidence) -> String {
+    let flags = &evidence.connection.etcdtop;
     match flags.iter().find(|flag| flag.name == "context") {
         Some(context) if flags.iter().all(|flag| flag.name != "endpoints") => context.value.clone(),
-        _ => view.cluster_id.map(ClusterId::short_name).unwrap_or_default(),
+        _ => evidence.cluster_id.map(ClusterId::short_name).unwrap_or_default(),
     }
 }
 
-fn mark_others(saved: &mut [SavedSnapshot], view: &ClusterEvidence, record: Option<&KeyRecord>) {
-    if let Some(cluster) = view.cluster_id {
-        mark_other_clusters(saved, cluster, &name_in_metadata(view), record);
+fn mark_others(saved: &mut [SavedSnapshot], evidence: &ClusterEvidence, record: Option<&KeyRecord>) {
+    if let Some(cluster) = evidence.cluster_id {
+        mark_other_clusters(saved, cluster, &name_in_metadata(evidence), record);
     }
 }
 

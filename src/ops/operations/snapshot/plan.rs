@@ -176,11 +176,11 @@ pub fn remaining(past: &PastOperation, request: PlanRequest) -> Result<PlanReque
 }
 
 /// A snapshot needs neither a leader nor a quorum, and it is needed most without them.
-pub fn check_before(view: &ClusterEvidence, member: MemberId) -> Condition {
-    match view.member(member) {
+pub fn check_before(evidence: &ClusterEvidence, member: MemberId) -> Condition {
+    match evidence.member(member) {
         Some(m) if m.state.is_responding() => Met,
-        Some(m) => not_yet(m.describe_state(), wait_or_diagnose(view)),
-        None => Failed(removed(view, member)),
+        Some(m) => not_yet(m.describe_state(), wait_or_diagnose(evidence)),
+        None => Failed(removed(evidence, member)),
     }
 }
 
@@ -193,9 +193,9 @@ mod tests {
     use crate::testing::healthy;
 
     /// Returns the member that the plan saves a snapshot of, and whether it warns of its data.
-    fn source(view: &ClusterEvidence, different_data: &[MemberId]) -> (MemberId, bool) {
+    fn source(evidence: &ClusterEvidence, different_data: &[MemberId]) -> (MemberId, bool) {
         let input =
-            PlanInput { different_data: different_data.to_vec(), ..PlanInput::new(view, "prod", "k") };
+            PlanInput { different_data: different_data.to_vec(), ..PlanInput::new(evidence, "prod", "k") };
         let request = PlanRequest::Snapshot {
             member: None,
             directory: "/x".into(),

@@ -23,13 +23,13 @@ fn cluster(column: Column) -> ClusterEvidence {
     view
 }
 
-fn id(view: &ClusterEvidence, index: usize) -> MemberId {
-    view.members[index].id.unwrap()
+fn id(evidence: &ClusterEvidence, index: usize) -> MemberId {
+    evidence.members[index].id.unwrap()
 }
 
 /// Returns a request whose plan has only steps of this column, and the index of their own member.
-fn request(column: Column, view: &ClusterEvidence) -> (PlanRequest, Option<usize>) {
-    let (member, peer_urls) = (id(view, 1), vec!["https://new:2380".to_owned()]);
+fn request(column: Column, evidence: &ClusterEvidence) -> (PlanRequest, Option<usize>) {
+    let (member, peer_urls) = (id(evidence, 1), vec!["https://new:2380".to_owned()]);
     let request = match column {
         Column::Compact => return (PlanRequest::Compact(KeepRevisions::Last(10)), None),
         Column::Defrag => {
@@ -54,7 +54,7 @@ fn request(column: Column, view: &ClusterEvidence) -> (PlanRequest, Option<usize
             return (PlanRequest::Member(MemberRequest::Add { new, stays_learner: true }), Some(0));
         }
         Column::Promote => {
-            return (PlanRequest::Member(MemberRequest::Promote { member: id(view, 5) }), Some(5));
+            return (PlanRequest::Member(MemberRequest::Promote { member: id(evidence, 5) }), Some(5));
         }
         Column::Update => PlanRequest::Member(MemberRequest::Update { member, peer_urls }),
         Column::Remove => PlanRequest::Member(MemberRequest::Remove { member, name: "m2".into() }),
@@ -75,34 +75,34 @@ fn request(column: Column, view: &ClusterEvidence) -> (PlanRequest, Option<usize
 }
 
 /// Gives a member the fault. Returns a part of the text for this hazard.
-fn cause(hazard: Hazard, view: &mut ClusterEvidence, index: usize) -> &'static str {
-    let member = id(view, index);
-    let seconds = view.at.duration_since(crate::testing::test_time()).as_secs().unsigned_abs();
+fn cause(hazard: Hazard, evidence: &mut ClusterEvidence, index: usize) -> &'static str {
+    let member = id(evidence, index);
+    let seconds = evidence.at.duration_since(crate::testing::test_time()).as_secs().unsigned_abs();
     match hazard {
         Hazard::DifferentData => {
-            view.conflicts.push(Conflict::RevisionsDiffer { member: Some(member) });
+            evidence.conflicts.push(Conflict::RevisionsDiffer { member: Some(member) });
             "has different data than"
         }
         Hazard::UnknownDifference => {
-            view.conflicts.push(Conflict::RevisionsDiffer { member: None });
+            evidence.conflicts.push(Conflict::RevisionsDiffer { member: None });
             "revisions"
         }
         Hazard::Corrupt => {
-            view.alarms.push(Alarm { member: Alarm::WHOLE_CLUSTER, kind: AlarmKind::Corrupt });
+            evidence.alarms.push(Alarm { member: Alarm::WHOLE_CLUSTER, kind: AlarmKind::Corrupt });
             "CORRUPT raised"
         }
         Hazard::NoSpace => {
-            view.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
+            evidence.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
             "NOSPACE is raised"
         }
         Hazard::LostData => {
             let record = |revision| ClusterRecord {
-                at: view.at,
-                cluster_id: view.cluster_id.unwrap(),
+                at: evidence.at,
+                cluster_id: evidence.cluster_id.unwrap(),
                 members: Vec::new(),
                 revision,
             };
-            view.change = Some(Arc::new(ClusterChange {
+            evidence.change = Some(Arc::new(ClusterChange {
                 before: record(Revision(9)),
                 after: record(Revision(1)),
                 is_alarm: true,
@@ -111,13 +111,13 @@ fn cause(hazard: Hazard, view: &mut ClusterEvidence, index: usize) -> &'static s
         }
         Hazard::ClosedPeerUrl => "does not listen",
         Hazard::Split => {
-            view.members[index].separate =
+            evidence.members[index].separate =
                 Some(SeparateCluster { is_emptied: true, ..SeparateCluster::default() });
             "its clients use other data"
         }
         Hazard::UnsafeSetting => {
-            let MemberView { name, peer_urls, .. } = view.members[index].clone();
-            view.local_etcd = Some(Arc::new(LocalEtcd {
+            let MemberView { name, peer_urls, .. } = evidence.members[index].clone();
+            evidence.local_etcd = Some(Arc::new(LocalEtcd {
                 name,
                 peer_urls,
                 has_force_new_cluster: true,
@@ -126,20 +126,20 @@ fn cause(hazard: Hazard, view: &mut ClusterEvidence, index: usize) -> &'static s
             "force-new-cluster"
         }
         Hazard::PeerCut => {
-            view.members[index].metrics_mut().send_failures = vec![(id(view, 4), seconds)];
+            evidence.members[index].metrics_mut().send_failures = vec![(id(evidence, 4), seconds)];
             "messages to or from"
         }
         Hazard::Certificate => {
-            view.members[index].handshake_error = Some("expired".into());
+            evidence.members[index].handshake_error = Some("expired".into());
             "fail: expired"
         }
         Hazard::FullDisk => {
-            *view = with_host(view.clone(), index, free_disk(18));
+            *evidence = with_host(evidence.clone(), index, free_disk(18));
             "and a defragmentation needs"
         }
         Hazard::SlowDisk => {
             let buckets = vec![(0.256, 0), (0.512, seconds), (f64::INFINITY, seconds)];
-            view.members[index].metrics_mut().wal_fsync = Some(Histogram { buckets });
+            evidence.members[index].metrics_mut().wal_fsync = Some(Histogram { buckets });
             "fsync takes"
         }
     }
@@ -209,8 +209,8 @@ fn worst_check(plan: &Plan, text: &str) -> Option<CheckResult> {
     plan.checks.iter().filter(|check| check.line.contains(text)).map(|check| check.result).max()
 }
 
-fn plan_for(request: &PlanRequest, view: &ClusterEvidence) -> Plan {
-    plan(request, &PlanInput::new(view, "prod", "k")).unwrap()
+fn plan_for(request: &PlanRequest, evidence: &ClusterEvidence) -> Plan {
+    plan(request, &PlanInput::new(evidence, "prod", "k")).unwrap()
 }
 
 #[test]

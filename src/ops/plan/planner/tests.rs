@@ -11,8 +11,8 @@ use crate::ops::operations::member::{MemberRequest, NewMember};
 use crate::ops::plan::{CheckResult, Plan, PlanRequest};
 use crate::testing::{cluster_without_findings, replace_request, with_state};
 
-fn requests(view: &ClusterEvidence) -> Vec<PlanRequest> {
-    let member = view.members[2].id.unwrap();
+fn requests(evidence: &ClusterEvidence) -> Vec<PlanRequest> {
+    let member = evidence.members[2].id.unwrap();
     let new = NewMember { name: "m4".into(), peer_urls: vec!["https://10.0.0.4:2380".into()] };
     let changes = [
         MemberRequest::Add { new: new.clone(), stays_learner: false },
@@ -22,7 +22,7 @@ fn requests(view: &ClusterEvidence) -> Vec<PlanRequest> {
         MemberRequest::Update { member, peer_urls: new.peer_urls },
         MemberRequest::Remove { member, name: "m3".into() },
     ];
-    changes.map(PlanRequest::Member).into_iter().chain([replace_request(&view.members[2])]).collect()
+    changes.map(PlanRequest::Member).into_iter().chain([replace_request(&evidence.members[2])]).collect()
 }
 
 #[test]
@@ -63,8 +63,8 @@ fn each_plan_has_the_words_of_its_kind() {
     assert_fit(texts);
 }
 
-fn plan_for(view: &ClusterEvidence, request: &PlanRequest) -> Plan {
-    super::plan(request, &super::PlanInput::new(view, "prod", "key")).unwrap()
+fn plan_for(evidence: &ClusterEvidence, request: &PlanRequest) -> Plan {
+    super::plan(request, &super::PlanInput::new(evidence, "prod", "key")).unwrap()
 }
 
 #[test]

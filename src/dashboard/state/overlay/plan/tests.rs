@@ -16,8 +16,8 @@ use crate::testing::{free_disk, healthy, with_host, with_state};
 const GIB: u64 = 1 << 30;
 
 /// A cluster `prod` without a snapshot. Its snapshot directory has this many free bytes.
-fn prod(view: ClusterEvidence, free: u64) -> State {
-    let mut s = state_with(view);
+fn prod(evidence: ClusterEvidence, free: u64) -> State {
+    let mut s = state_with(evidence);
     s.session.name = "prod".into();
     s.shown.snapshots.free_space = Some(Ok(DirectorySpace { free: Bytes(free), can_be_filled: false }));
     s

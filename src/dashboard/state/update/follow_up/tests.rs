@@ -16,9 +16,9 @@ use crate::ops::plan::PlanRequest;
 use crate::recording::RecordingEntry;
 use crate::testing::{defrag_plan, healthy, with_state};
 
-fn poll(s: &mut State, seconds: u64, mut view: ClusterEvidence) {
-    view.at = view.at.checked_add(Duration::from_secs(seconds)).unwrap();
-    update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+fn poll(s: &mut State, seconds: u64, mut evidence: ClusterEvidence) {
+    evidence.at = evidence.at.checked_add(Duration::from_secs(seconds)).unwrap();
+    update(s, Message::Recorded(RecordingEntry::View(Arc::new(evidence))));
 }
 
 fn end(s: &mut State) -> Vec<Effect> {

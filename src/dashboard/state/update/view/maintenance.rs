@@ -31,30 +31,34 @@ struct Maintenance {
     loads_all_members: bool,
 }
 
-/// Records the time of an operation in the history, and returns `view` with the states that it explains.
-pub(super) fn explain_states(shown: &mut Observation, view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-    mark_planned(shown, view.at);
-    let mut view = with_own_defragmentation(shown, view);
-    let Some(maintenance) = other_operation(shown, &view).or_else(|| own_operation(shown, view.at)) else {
-        return view;
+/// Records the time of an operation in the history, and returns `evidence` with the states that it explains.
+pub(super) fn explain_states(
+    shown: &mut Observation,
+    evidence: Arc<ClusterEvidence>,
+) -> Arc<ClusterEvidence> {
+    mark_planned(shown, evidence.at);
+    let mut evidence = with_own_defragmentation(shown, evidence);
+    let Some(maintenance) = other_operation(shown, &evidence).or_else(|| own_operation(shown, evidence.at))
+    else {
+        return evidence;
     };
     shown.diagnoser.history.add_maintenance(maintenance.since, maintenance.until);
     // If a member has no leader, the others have failed and are not only busy.
-    let has_outage = view.members.iter().any(|m| m.state == MemberState::NoLeader);
-    let now = view.at;
-    if !has_outage && view.members.iter().any(|m| is_busy(m, &maintenance, now)) {
-        let view = &mut Arc::make_mut(&mut view).view;
-        view.leader = view.leader.or(shown.view.leader);
-        view.term = view.term.or(shown.view.term);
-        for m in view.members.iter_mut().filter(|m| is_busy(m, &maintenance, now)) {
+    let has_outage = evidence.members.iter().any(|m| m.state == MemberState::NoLeader);
+    let now = evidence.at;
+    if !has_outage && evidence.members.iter().any(|m| is_busy(m, &maintenance, now)) {
+        let evidence = &mut Arc::make_mut(&mut evidence).view;
+        evidence.leader = evidence.leader.or(shown.view.leader);
+        evidence.term = evidence.term.or(shown.view.term);
+        for m in evidence.members.iter_mut().filter(|m| is_busy(m, &maintenance, now)) {
             m.state = MemberState::Slow;
             m.detail = Some("the operation keeps it busy".into());
             if m.role == Role::Unknown {
-                m.role = if m.id == view.leader { Role::Leader } else { Role::Follower };
+                m.role = if m.id == evidence.leader { Role::Leader } else { Role::Follower };
             }
         }
     }
-    view
+    evidence
 }
 
 /// Tells the history which defragmentations are steps of etcdtop, in this process or another.
@@ -129,14 +133,14 @@ fn is_busy(m: &MemberView, maintenance: &Maintenance, now: Timestamp) -> bool {
 }
 
 /// A member that etcdtop defragments does not respond, and is neither hung nor slow.
-fn with_own_defragmentation(shown: &Observation, mut view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+fn with_own_defragmentation(shown: &Observation, mut evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
     let Some((_, step, since)) = shown.operations.running().and_then(Operation::current) else {
-        return view;
+        return evidence;
     };
-    let StepAction::Defragment { member } = step.action else { return view };
-    if let Some(i) = view.members.iter().position(|m| m.id == Some(member) && is_hung_or_slow(m)) {
-        let has_leader = view.leader.is_some();
-        let m = &mut Arc::make_mut(&mut view).members[i];
+    let StepAction::Defragment { member } = step.action else { return evidence };
+    if let Some(i) = evidence.members.iter().position(|m| m.id == Some(member) && is_hung_or_slow(m)) {
+        let has_leader = evidence.leader.is_some();
+        let m = &mut Arc::make_mut(&mut evidence).members[i];
         m.state = MemberState::Defragmenting;
         m.since = since;
         if m.role == Role::Unknown && has_leader {
@@ -144,7 +148,7 @@ fn with_own_defragmentation(shown: &Observation, mut view: Arc<ClusterEvidence>)
         }
         m.detail = Some("being defragmented; responds again when that ends".into());
     }
-    view
+    evidence
 }
 
 const fn is_hung_or_slow(m: &MemberView) -> bool {

@@ -53,8 +53,8 @@ const SCREENS: [(&str, &[usize]); 21] = [
     ("6 R", &[]),
 ];
 
-fn with_findings(view: &ClusterEvidence, count: usize, severity: Severity) -> State {
-    let mut s = state(&[view.clone(), view.clone()]);
+fn with_findings(evidence: &ClusterEvidence, count: usize, severity: Severity) -> State {
+    let mut s = state(&[evidence.clone(), evidence.clone()]);
     for number in 0..count {
         let place = Part::place(&s.shown.view, &s.shown.view.members[..=number % 3]);
         let line = Sentence::from(format!("problem {number:02} lasts")).with(place);

@@ -47,8 +47,8 @@ fn view_at(second: u64, states: [MemberState; 3]) -> ClusterEvidence {
     with_time(view, at(second))
 }
 
-fn verdict_after(s: &mut State, view: ClusterEvidence) -> VerdictKind {
-    update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+fn verdict_after(s: &mut State, evidence: ClusterEvidence) -> VerdictKind {
+    update(s, Message::Recorded(RecordingEntry::View(Arc::new(evidence))));
     s.shown.verdict.kind
 }
 
