@@ -10,6 +10,7 @@ pub mod hashes;
 mod logs;
 mod names;
 mod repair;
+mod sentences;
 pub mod upgrade;
 pub mod verdict;
 
@@ -403,12 +404,6 @@ impl ClusterView {
     /// Returns the members that raised the alarm. etcd keeps alarms of removed members, which are left out.
     pub(crate) fn alarm_raisers(&self, kind: AlarmKind) -> impl Iterator<Item = &MemberView> {
         self.alarm_member_ids(kind).filter_map(|id| self.member(id)).filter(|m| m.listed)
-    }
-
-    /// Returns the names of the members that raised the alarm. It is empty without the alarm.
-    pub(crate) fn alarm_members(&self, kind: AlarmKind) -> Sentence {
-        let members = self.alarm_member_ids(kind).map(|id| self.named(id));
-        Sentence::join(members.sorted_by(|a, b| a.label().cmp(b.label())), ", ")
     }
 
     /// Returns unhealthy members, grouped by state, because members in the same state often have the same

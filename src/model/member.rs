@@ -19,7 +19,6 @@ use super::metrics::MetricsSample;
 use super::status::{AlarmKind, MemberStatus};
 use super::text::{UntrustedText, shell_quoted};
 use super::units::time_between;
-use crate::model::{Sentence, sentence};
 
 /// Part that a member has in Raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, IntoStaticStr)]
@@ -459,11 +458,6 @@ impl MemberView {
     /// Returns whether etcdtop reaches it through kubectl.
     pub(crate) fn is_in_pod(&self) -> bool {
         self.endpoint.as_ref().is_some_and(Endpoint::is_pod)
-    }
-
-    /// Returns its name and state as a clause, such as `m2 is hung`.
-    pub(crate) fn describe_state(&self) -> Sentence {
-        sentence!("{} {}", self, self.state.predicate(1))
     }
 
     /// Returns whether it may be healthy although it does not respond here: it was not polled yet, or this

@@ -9,7 +9,7 @@ use unicode_width::UnicodeWidthStr;
 
 use super::named_member::{MemberGroup, NamedMember};
 use super::printable;
-use crate::model::{ClusterView, MemberView, UntrustedText};
+use crate::model::UntrustedText;
 
 /// Builds a [`Sentence`] as `format!` builds a string: `sentence!("{} has {free} free", m)`.
 ///
@@ -51,15 +51,6 @@ pub enum Part {
 impl Part {
     /// The place of a value that [`Sentence::with_value`] sets later.
     pub const VALUE: Self = Self::Value(String::new());
-
-    /// Names each member.
-    pub fn members<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> Self {
-        Self::Members(members.into_iter().map(NamedMember::of).collect_vec().into())
-    }
-
-    pub fn place<'a>(view: &ClusterView, members: impl IntoIterator<Item = &'a MemberView>) -> Self {
-        Self::Place(MemberGroup::new(view, members.into_iter().map(NamedMember::of)))
-    }
 
     fn named_members(&self) -> &[NamedMember] {
         match self {
@@ -161,11 +152,6 @@ impl Sentence {
         items.fold(Self::default(), Self::with::<Self>)
     }
 
-    /// Returns [`Part::members`] as a sentence. It is empty without members.
-    pub fn from_members<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> Self {
-        Part::members(members).into()
-    }
-
     /// Like [`Self::from_members`], for members that have no row, such as those in the files of etcd.
     pub fn from_names<'a>(names: impl IntoIterator<Item = &'a UntrustedText>) -> Self {
         Part::Members(names.into_iter().map(NamedMember::from_name).collect_vec().into()).into()
@@ -225,6 +211,10 @@ impl Sentence {
         self.parts.iter().flat_map(Part::named_members).unique_by(|&m| &m.key)
     }
 
+    pub(in crate::model) fn members_mut(&mut self) -> impl Iterator<Item = &mut NamedMember> {
+        self.parts.iter_mut().flat_map(Part::named_members_mut)
+    }
+
     /// Returns the members of [`Part::Place`] or [`Part::Affected`].
     pub fn place(&self) -> Option<&MemberGroup> {
         self.parts.iter().find_map(Part::as_place)
@@ -270,19 +260,6 @@ impl Sentence {
     pub(crate) fn with_value(self, value: &str) -> Self {
         self.map_parts(|part| if part == Part::VALUE { Part::Value(value.into()) } else { part })
     }
-
-    /// Gives the members the short names of `view`, for a sentence from a file or from another process.
-    #[must_use]
-    pub(crate) fn with_short_names(mut self, view: &ClusterView) -> Self {
-        for member in self.parts.iter_mut().flat_map(Part::named_members_mut) {
-            if let Some(m) = member.key.find(view).filter(|m| m.full_label() == member.name) {
-                member.short_name.clone_from(&m.short_name);
-            } else if member.short_name.is_none() {
-                member.short_name = view.named_as(&member.name).short_name;
-            }
-        }
-        self
-    }
 }
 
 impl fmt::Display for Sentence {
@@ -323,12 +300,6 @@ impl From<UntrustedText> for Sentence {
 impl From<NamedMember> for Sentence {
     fn from(member: NamedMember) -> Self {
         Part::Member(member).into()
-    }
-}
-
-impl From<&MemberView> for Sentence {
-    fn from(m: &MemberView) -> Self {
-        NamedMember::of(m).into()
     }
 }
 

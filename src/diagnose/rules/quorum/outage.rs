@@ -316,7 +316,8 @@ fn name_stall(input: &Evidence<'_>, finding: &mut Finding) {
     } else {
         sentence!("{}: {peak}{}", m.describe_state(), leadership(input.view, m))
     };
-    finding.evidence.retain(|line| *line != Sentence::from(HUNG_AFTER_START));
+    let doubt = Sentence::from(HUNG_AFTER_START);
+    finding.evidence.retain(|line| *line != doubt);
     finding.extend_evidence(m.detail.as_ref().map(ToString::to_string));
     finding.statement = line;
     finding.next = stall.next_step(input.view);
