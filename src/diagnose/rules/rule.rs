@@ -68,7 +68,7 @@ pub struct Rule {
     /// Whether a finding says only that something fails or is slow, and not why.
     pub(crate) is_symptom: fn(&Finding, &Evidence<'_>) -> bool,
     /// Whether its steps restart a member, and must wait for the repair of the given voters.
-    /// It is false if the finding may be the reason why they have failed.
+    /// Returns false if the finding may have caused their failure.
     pub(crate) has_restart_that_can_wait: fn(&Finding, &[&MemberView]) -> bool,
 
     /// Whether a worse problem or planned work keeps the rule from finding a problem again.

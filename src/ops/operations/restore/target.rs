@@ -320,7 +320,7 @@ impl MemberRestore {
     }
 
     /// The arguments of etcdtop name all members, so that the other host needs no metadata file.
-    /// They have no `--etcdutl`: on the other host, that path could belong to any user.
+    /// `--etcdutl` is left out: on the other host, any user could own that path.
     pub(super) fn arguments_for(&self, member: &str) -> String {
         self.arguments(member, &format!("--restore-id={}", self.id), &self.members)
     }
