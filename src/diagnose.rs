@@ -24,6 +24,7 @@ pub use evidence::{LatestSnapshot, MAX_SNAPSHOT_AGE, Sources, kept_revisions};
 pub use evidence::{NotRead, describe_unread_clients, list_not_read};
 pub use finding::life::{Episode, Life, LifeStage};
 pub use finding::measurement::{Direction, Measurement, Unit};
+pub(crate) use finding::worst_problem_of;
 pub use finding::{Finding, FindingKey, Layer, MemberKey, Onset, Pane, RuleId, SizeThreshold};
 pub use finding::{FindingKind, Hazard, OutageRole};
 pub use recent::{RecentEvent, list_recent_events};

@@ -7,7 +7,7 @@ use itertools::Itertools;
 use jiff::{SignedDuration, Timestamp};
 
 use super::evidence::{Evidence, Sources};
-use super::finding::{Finding, FindingKey};
+use super::finding::{Finding, FindingKey, worst_problem_of};
 use super::history::ClusterHistory;
 use super::incident::{combine, fold_ended_outages, merge};
 use super::readings::{Reading, ReadingCache, read_signals};
@@ -91,6 +91,7 @@ impl Diagnoser {
         let mut found = run_rules(&input);
         self.tracker.delay(&mut found, &input);
         let findings = track(&mut self.tracker, found, &input);
+        self.history.add_problems(evidence, |m| Some(worst_problem_of(&findings, m)?.severity));
         let (verdict, reasons) = verdict(evidence, &findings);
         Diagnosis { verdict, reasons, findings, ended: merge(evidence, self.tracker.ended()), signals }
     }

@@ -5,6 +5,8 @@ mod kind;
 pub mod life;
 pub mod measurement;
 
+use std::cmp::Reverse;
+
 use itertools::Itertools;
 use jiff::Timestamp;
 
@@ -412,4 +414,13 @@ impl Finding {
         self.key.subject = Some(subject.into());
         self
     }
+}
+
+/// Returns the worst finding above a note that goes on, is about a member, and names it.
+pub(crate) fn worst_problem_of<'a>(findings: &'a [Finding], m: &MemberView) -> Option<&'a Finding> {
+    let key = MemberKey::of(m);
+    let current =
+        findings.iter().filter(|f| matches!(f.life.stage, LifeStage::Lasting | LifeStage::Recurring));
+    let own = current.filter(|f| f.is_problem() && f.statement.members().any(|named| named.key == key));
+    own.filter(|f| f.members.is_empty() || f.members.contains(&key)).min_by_key(|f| Reverse(f.severity))
 }

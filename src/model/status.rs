@@ -16,13 +16,19 @@ pub struct Alarm {
 /// Type of an alarm, displayed as etcd writes it: `NOSPACE`, `CORRUPT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
-#[derive(strum::Display, strum::EnumString)]
+#[derive(strum::Display, strum::EnumString, strum::IntoStaticStr)]
 #[strum(serialize_all = "UPPERCASE")]
 pub enum AlarmKind {
     /// The db is larger than its quota. Puts fail, other calls work.
     NoSpace,
     /// The data of the members differs. Writes fail.
     Corrupt,
+}
+
+impl AlarmKind {
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
 }
 
 impl Alarm {

@@ -201,6 +201,10 @@ const CHART_SPANS: [Duration; 7] = [
     PAST_SPAN,
 ];
 
+/// The axis grows in these steps, in seconds. So the history always fills three quarters of it.
+const GROWING_SPANS: [u64; 12] = [60, 80, 100, 120, 150, 180, 240, 300, 360, 480, 600, 720];
+const SHORTEST_SPAN: Duration = Duration::from_secs(30);
+
 /// Everything that a frame is drawn from.
 #[derive(Clone, Debug)]
 pub struct State {
@@ -381,20 +385,28 @@ impl State {
     /// Until the user zooms, the time axis grows with the history up to 15 minutes. On the Internals screen
     /// it grows further, because sizes change slowly.
     pub(crate) fn chart_span(&self) -> Duration {
-        let since = self.charts.evidence.as_ref().and_then(|shown| shown.since);
-        let least = since.map(|since| self.span_since(since)).unwrap_or_default();
-        self.charts.zoom.unwrap_or_else(|| self.growing_span().max(least))
+        self.charts.zoom.unwrap_or_else(|| self.growing_span())
     }
 
-    /// Returns the shortest span of a time axis that shows `start`, and some time before it.
-    /// A short operation needs half a minute.
-    pub(crate) fn span_since(&self, start: Timestamp) -> Duration {
-        let wanted = self.shown.time_since(start).saturating_add(Duration::from_secs(10));
-        let mut spans = [Duration::from_secs(30)].into_iter().chain(CHART_SPANS);
-        spans.find(|span| wanted <= *span).unwrap_or(PAST_SPAN)
+    /// Like [`Self::chart_span`], but the axis starts shortly before `start`, so that a stall of seconds is visible.
+    pub(crate) fn span_for_operation(&self, start: Timestamp) -> Duration {
+        let time = self.time_with_lead(start);
+        let span = if time <= SHORTEST_SPAN { SHORTEST_SPAN } else { self.span_for(time) };
+        self.charts.zoom.unwrap_or(span)
     }
 
-    pub(super) fn growing_span(&self) -> Duration {
+    fn time_with_lead(&self, start: Timestamp) -> Duration {
+        self.shown.time_since(start).saturating_add(Duration::from_secs(10))
+    }
+
+    /// Returns the shortest span that shows this much time.
+    fn span_for(&self, time: Duration) -> Duration {
+        let spans = self.chart_spans();
+        let growing = GROWING_SPANS.map(Duration::from_secs).into_iter();
+        growing.chain(spans.iter().copied()).find(|span| time <= *span).unwrap_or(spans[spans.len() - 1])
+    }
+
+    fn growing_span(&self) -> Duration {
         // While the user looks back, the axis still ends now.
         let observation = match &self.mode {
             DashboardMode::LookingBack { newest, .. } => newest.as_ref(),
@@ -402,11 +414,19 @@ impl State {
         };
         let known = observation.history().chart_span();
         let wanted = if self.screen == Screen::Internals { known } else { known.min(FINE_SPAN) };
-        let spans = self.chart_spans();
-        spans.iter().find(|span| wanted <= **span).copied().unwrap_or(spans[spans.len() - 1])
+        let since = self.charts.evidence.as_ref().and_then(|shown| shown.since);
+        self.span_for(since.map_or(wanted, |since| self.time_with_lead(since).max(wanted)))
     }
 
-    pub(super) fn chart_spans(&self) -> &'static [Duration] {
+    /// Selects the next longer span. After a full round, the axis grows again.
+    pub(super) fn zoom(&mut self) {
+        let spans = self.chart_spans();
+        let position = |span| spans.iter().position(|other| span <= *other).unwrap_or(0);
+        let next = (position(self.chart_span()) + 1) % spans.len();
+        self.charts.zoom = (next != position(self.growing_span())).then_some(spans[next]);
+    }
+
+    fn chart_spans(&self) -> &'static [Duration] {
         if self.newest().history().past.is_some() {
             &CHART_SPANS
         } else {

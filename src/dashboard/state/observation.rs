@@ -50,6 +50,8 @@ pub struct Observation {
     pub time_to_quota: Option<Duration>,
     /// The largest db size of this cluster since etcdtop was started. The scale of the bars depends on it.
     pub largest_db: Bytes,
+    /// Each member keeps its number, which selects its colour. A new member gets the lowest free one.
+    pub member_numbers: BTreeMap<MemberId, usize>,
     pub hashes: Option<HashCheck>,
     pub timeline: VecDeque<Event>,
     /// Number of events at the start of the timeline that come from Prometheus.
@@ -92,6 +94,7 @@ impl Observation {
             defragmentations: Vec::new(),
             time_to_quota: None,
             largest_db: Bytes(0),
+            member_numbers: BTreeMap::new(),
             hashes: None,
             timeline: VecDeque::new(),
             past_event_count: 0,
@@ -127,6 +130,17 @@ impl Observation {
         let earlier = (!is_other_cluster).then_some(self.largest_db);
         self.largest_db =
             view.members.iter().filter_map(MemberView::db_size).chain(earlier).max().unwrap_or_default();
+    }
+
+    /// Updates [`Self::member_numbers`] with a view that is not shown yet.
+    pub(super) fn number_members(&mut self, view: &ClusterView) {
+        let numbers = &mut self.member_numbers;
+        numbers.retain(|id, _| view.member_count() == 0 || view.member(*id).is_some());
+        for id in view.members.iter().filter_map(|m| m.id) {
+            let free =
+                (0..numbers.len()).find(|n| !numbers.values().any(|used| used == n)).unwrap_or(numbers.len());
+            numbers.entry(id).or_insert(free);
+        }
     }
 
     /// Adds an event of etcdtop itself to the timeline.

@@ -1,71 +1,59 @@
-//! The footer: important keys, a message, or the filter.
+//! The footer: the screens, and important keys, a message or the filter.
 
 use itertools::Itertools;
-use ratatui::layout::Rect;
+use ratatui::layout::Constraint::Length;
+use ratatui::layout::{Layout, Rect};
+use ratatui::widgets::Tabs;
 
-use super::canvas::{ThemedBuffer, columns_of, row, width, wrap_to};
-use super::panes::{operation, worst_finding};
+use super::panes::operation::summary::stop_point;
+use super::panes::worst_finding;
 use super::screens;
+use super::style::{BADGE, BOLD, KEY, WARNING};
+use super::surface::Surface;
+use super::text::keys::{hint, key};
+use super::text::lines::{StyledLine, bold, fit, muted, spans, styled, width, wrap_to};
+use super::text::names::{name, render_stored};
 use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::keymap::{ACTIONS, Action, Group, action};
 use crate::dashboard::state::panes::fleet::FleetAccess;
 use crate::dashboard::state::screen::{SCREENS, Screen};
 use crate::dashboard::state::{ActionId, DashboardMode, State, action_of};
 use crate::model::cluster::verdict::assess_cluster;
-use crate::model::{MemberState, MemberView, VerdictKind};
+use crate::model::{MemberState, VerdictKind};
 
-pub const HEIGHT: u16 = 2;
 /// The count includes the key for help. More keys would hide the important ones.
 const MAX_KEYS: usize = 8;
 /// Number of keys of a screen that fit into 80 columns beside the next step of a finding.
 const MAIN_KEYS: usize = 4;
 
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let line = row(area, 1);
-    let theme = canvas.theme;
-    let toast = state.toasts.current.as_ref();
-    let toast = toast.map(|t| (&t.text, if t.is_error { theme.warning } else { theme.accent }));
-    let has_filter = state.lists.is_editing || !state.filter().is_empty();
-    // A long message covers the tabs, so that it is not cut.
-    if let Some((text, style)) = toast.filter(|(text, _)| !has_filter && width(text) >= area.width) {
-        canvas.lines(area, 1, &wrap_to(text, area.width - 1, HEIGHT.into()), style);
-        return;
-    }
-    tabs(state, canvas, row(area, 0));
-    if has_filter {
-        let x = filter(state, canvas, line);
-        if let Some((text, style)) = toast {
-            canvas.text(line, x + 3, text, style);
+pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
+    let area = Rect { x: area.x + 1, width: area.width - 1, ..area };
+    let [top, bottom] = area.layout(&Layout::vertical([Length(1); 2]));
+    let toast =
+        state.toasts.current.as_ref().map(|t| styled(&t.text, if t.is_error { WARNING } else { BOLD }));
+    match toast {
+        _ if state.lists.is_editing || !state.filter().is_empty() => {
+            surface.line(bottom, filter_line(state, toast, area.width));
         }
-    } else if let Some((text, style)) = toast {
-        canvas.text(line, 1, text, style);
-    } else {
-        keys(state, canvas, line);
+        // A long message covers the tabs, so that it is not cut.
+        Some(text) if width(&text) > area.width => return surface.lines(area, wrap_to(text, area.width, 2)),
+        Some(text) => surface.line(bottom, text),
+        None => draw_keys(state, bottom, surface),
     }
+    draw_tabs(state, top, surface);
 }
 
-/// Returns the column after the filter. A message gets at least half of the row.
-fn filter(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) -> u16 {
-    let has_message = state.toasts.current.is_some();
-    let theme = canvas.theme;
-    let filter = state.filter();
-    let shown = canvas.glyphs.fit(filter, if has_message { line.width / 2 } else { line.width });
-    let mut x = canvas.spans(line, 1, &[("/", theme.key), (&shown, theme.strong)]);
-    if state.lists.is_editing {
-        x = canvas.text(line, x, " ", theme.selected.patch(theme.badge));
-    }
-    if has_message {
-        return x;
-    }
+/// A message gets at least half of the row.
+fn filter_line(state: &State, toast: Option<StyledLine>, columns: u16) -> StyledLine {
+    let text = fit(state.filter(), if toast.is_some() { columns / 2 } else { columns });
     let list = state.list(state.screen.list());
-    let matching = list.rows.len();
-    let all = list.total;
     let keys = if state.lists.is_editing {
         "!text hides rows   enter keep   esc clear".into()
     } else {
         format!("{} clear", state.keymap.first(ActionId::Back))
     };
-    canvas.text(line, x, &format!("   {matching} of {all} rows   {keys}"), theme.muted)
+    let end = toast.unwrap_or_else(|| muted(format!("{} of {} rows   {keys}", list.rows.len(), list.total)));
+    spans![key("/"), bold(text), state.lists.is_editing.then(|| styled(" ", BADGE)), "   ", end]
 }
 
 /// Returns the keys that help now, the most important first: stop the operation, the next step of the worst
@@ -90,9 +78,7 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
     let of_screen = of_screen.filter_map(|id| action(*id)).filter(|action| can_help(state, action));
     let all = [ActionId::Help, ActionId::Stop].into_iter().filter_map(action);
     // The Overview shows a part of the log.
-    let has_steps = state.screen == Screen::Overview
-        && state.shown.operations.running().is_some()
-        && operation::fills_overview(state);
+    let has_steps = state.screen == Screen::Overview && state.shown.operations.running().is_some();
     let of_operation = if has_steps { action(ActionId::Show(Screen::Log)) } else { None };
     let all = all.chain(of_operation).chain(of_finding).chain(of_lab).chain(of_replay).chain(of_screen);
     let possible = all.filter(|a| a.id != ActionId::Show(state.screen) && a.disabled_reason(state).is_none());
@@ -134,105 +120,81 @@ fn can_help(state: &State, action: &Action) -> bool {
 /// Every screen offers these actions after its own.
 const COMMON_KEYS: &[ActionId] = &[ActionId::Explain, ActionId::Back10s, ActionId::Palette, ActionId::Filter];
 
-fn keys(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) {
-    let theme = canvas.theme;
-    // The quit key is always visible.
-    let quit = state.keymap.keys(ActionId::Quit).first().map(ToString::to_string).unwrap_or_default();
-    let end = line.width.saturating_sub(width(&quit) + 6);
-    canvas.spans(line, end, &[(&quit, theme.key), (" quit", theme.muted)]);
-    canvas.add_click_target(columns_of(line, end, line.width - end), ClickTarget::Action(ActionId::Quit));
-    let mut x = 1;
-    for label in labels(state, end) {
-        if x + label.width() > end {
-            break;
+/// Returns `None` for an action without a key or without a text for the footer.
+fn label(state: &State, action: &Action) -> Option<StyledLine> {
+    let word = match (action.id, &state.mode, state.shown.operations.running()) {
+        (ActionId::PlayPause, mode, _) if mode.can_return_to_live() => "back to now".into(),
+        (ActionId::PlayPause, DashboardMode::Replay(replay), _) if replay.player.playing => "pause".into(),
+        (ActionId::Stop, _, Some(running)) => {
+            spans![action.footer?, " ", render_stored(state, stop_point(running))]
         }
-        let KeyLabel { id, key, word } = label;
-        let after = canvas.spans(line, x, &[(&key, theme.key), (" ", theme.muted), (&word, theme.muted)]);
-        canvas.add_click_target(columns_of(line, x, after - x), ClickTarget::Action(id));
-        x = after + 2;
-    }
+        (ActionId::Switch, ..) => if state.screen == Screen::Log { "level" } else { "period" }.into(),
+        _ => action.footer?.into(),
+    };
+    Some(hint(state.keymap.keys(action.id).first()?.to_string(), word))
 }
 
-struct KeyLabel {
-    id: ActionId,
-    key: String,
-    word: String,
-}
-
-impl KeyLabel {
-    /// Returns `None` for an action without a key or without a text for the footer.
-    fn new(state: &State, action: &Action) -> Option<Self> {
-        let word = match (action.id, state.shown.operations.running()) {
-            (ActionId::PlayPause, _) => match &state.mode {
-                DashboardMode::Paused { .. } | DashboardMode::LookingBack { .. } => "back to now".to_owned(),
-                DashboardMode::Replay(replay) if replay.player.playing => "pause".to_owned(),
-                _ => action.footer?.to_owned(),
-            },
-            (ActionId::Stop, Some(running)) => {
-                format!("{} {}", action.footer?, operation::stop_point(running))
-            }
-            (ActionId::Switch, _) => if state.screen == Screen::Log { "level" } else { "period" }.to_owned(),
-            _ => action.footer?.to_owned(),
-        };
-        Some(Self { id: action.id, key: state.keymap.keys(action.id).first()?.to_string(), word })
-    }
-
-    /// The width includes the gap to the next key.
-    fn width(&self) -> u16 {
-        width(&self.key) + width(&self.word) + 3
-    }
-}
-
-fn labels(state: &State, columns: u16) -> Vec<KeyLabel> {
+fn draw_keys(state: &State, line: Rect, surface: &mut Surface) {
+    // The quit key is always visible.
+    let quit = hint(state.keymap.first(ActionId::Quit), "quit ");
+    let end = draw_right(line, surface, quit, ActionId::Quit);
     let actions = helpful_actions(state).into_iter();
-    let mut labels: Vec<_> = actions.filter_map(|a| KeyLabel::new(state, a)).take(MAX_KEYS).collect();
+    let mut labels = actions.filter_map(|a| Some((a.id, label(state, a)?))).take(MAX_KEYS).collect_vec();
     // The name of the selected member must not push out the keys for the daily work.
     let daily = [ActionId::Defragment, ActionId::RollingDefrag, ActionId::Snapshot, ActionId::Explain];
-    let kept = labels.iter().rev().skip_while(|label| !daily.contains(&label.id));
-    let room = columns.saturating_sub(1 + kept.map(KeyLabel::width).sum::<u16>());
-    if let Some(name) = state.members().selected().map(MemberView::label).filter(|name| width(name) < room)
-        && let Some(label) = labels.iter_mut().find(|label| label.id == ActionId::Defragment)
+    let kept = labels.iter().rev().skip_while(|(id, _)| !daily.contains(id));
+    let room = (end - line.x).saturating_sub(kept.map(|(_, label)| width(label) + 2).sum());
+    if let Some(name) =
+        state.members().selected().map(|m| name(state, m, u16::MAX)).filter(|name| width(name) < room)
+        && let Some((_, label)) = labels.iter_mut().find(|(id, _)| *id == ActionId::Defragment)
     {
-        label.word += &format!(" {name}");
+        *label = spans![label.clone(), " ", name];
     }
-    labels
+    let mut x = line.x;
+    for (id, label) in labels {
+        let area = Rect { x, width: width(&label), ..line };
+        x = area.right().saturating_add(2);
+        if x > end {
+            break;
+        }
+        surface.line(area, label);
+        surface.add_target(area, ClickTarget::Action(id));
+    }
 }
 
-fn tab_title(state: &State, screen: Screen, name: &str) -> String {
-    let key = state.keymap.keys(ActionId::Show(screen)).first().map(ToString::to_string);
-    format!(" {} {name}", key.unwrap_or_default())
+/// Draws a key at the right end of a line. Returns its first column.
+fn draw_right(line: Rect, surface: &mut Surface, label: StyledLine, id: ActionId) -> u16 {
+    let columns = width(&label).min(line.width);
+    let area = Rect { x: line.right() - columns, width: columns, ..line };
+    surface.line(area, label);
+    surface.add_target(area, ClickTarget::Action(id));
+    area.x
 }
 
-fn tabs_width(titles: &[String], gap: u16) -> u16 {
-    titles.iter().map(|title| width(title) + gap).sum::<u16>() + 1
-}
-
-/// Draws the screens with their keys.
-fn tabs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let theme = canvas.theme;
-    canvas.shade(area, theme.band);
+fn draw_tabs(state: &State, line: Rect, surface: &mut Surface) {
     let ids = if state.mode.is_single_cluster() { SCREENS } else { &[Screen::Fleet] };
-    let titles: Vec<_> = ids.iter().map(|&id| tab_title(state, id, screens::info(id).title)).collect();
-    // The titles have spaces between them only if those fit.
-    let gap = if tabs_width(&titles, 1) <= area.width { " " } else { "" };
-    let mut x = u16::from(tabs_width(&titles, 0) <= area.width);
+    let titles =
+        ids.iter().map(|id| spans![state.keymap.first(ActionId::Show(*id)), " ", screens::info(*id).title]);
+    let titles = titles.collect_vec();
+    let gap = if titles.iter().map(|title| width(title) + 2).sum::<u16>() <= line.width { 2 } else { 1 };
+    let mut x = line.x;
     for (id, title) in ids.iter().zip(&titles) {
-        let style = if *id == state.screen { theme.badge } else { theme.muted };
-        canvas.add_click_target(columns_of(area, x, width(title)), ClickTarget::Action(ActionId::Show(*id)));
-        x = canvas.text(area, x, &format!("{title}{gap}"), style);
+        surface.add_target(Rect { x, width: width(title), ..line }, ClickTarget::Action(ActionId::Show(*id)));
+        x += width(title) + gap;
     }
-    let inside = state.screen == Screen::Snapshots && state.opened_snapshot.is_some();
-    let to = match state.screen {
-        Screen::Overview if state.session.fleet_access == FleetAccess::OpenedFromFleet => "fleet",
+    let tabs = Tabs::new(titles).select(ids.iter().position(|id| *id == state.screen));
+    surface
+        .render(tabs.padding("", "").divider(" ".repeat(gap.into())).highlight_style(BADGE.patch(KEY)), line);
+    let target = match state.screen {
+        Screen::Overview if state.session.fleet_access == FleetAccess::OpenedFromFleet => "fleet ",
         Screen::Overview | Screen::Fleet => return,
-        Screen::Keys if !state.keys.opened.is_empty() => "up",
-        _ if state.details.is_some() => "back",
-        _ if inside => "list",
-        _ => "overview",
+        Screen::Keys if !state.keys.opened.is_empty() => "up ",
+        _ if state.details.is_some() => "back ",
+        Screen::Snapshots if state.opened_snapshot.is_some() => "list ",
+        _ => "overview ",
     };
-    let back = format!(" {} {to} ", state.keymap.first(ActionId::Back));
-    if x + width(&back) + 2 < area.width {
-        let x = canvas.right(Rect { width: area.width - 1, ..area }, &back, theme.muted);
-        canvas.add_click_target(columns_of(area, x, width(&back)), ClickTarget::Action(ActionId::Back));
+    let back = hint(state.keymap.first(ActionId::Back), target);
+    if x + width(&back) <= line.right() {
+        draw_right(line, surface, back, ActionId::Back);
     }
 }

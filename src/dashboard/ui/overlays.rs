@@ -13,20 +13,20 @@ mod window;
 
 use ratatui::layout::Rect;
 
-use super::canvas::ThemedBuffer;
+use super::surface::Surface;
 use crate::dashboard::state::State;
 use crate::dashboard::state::overlay::Overlay;
 
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, overlay: &Overlay) {
+pub fn draw(state: &State, area: Rect, surface: &mut Surface, overlay: &Overlay) {
     match overlay {
-        Overlay::Help { scroll } => help::draw(state, canvas, area, *scroll),
-        Overlay::Palette { input, chosen } => palette::draw(state, canvas, area, input, *chosen),
-        Overlay::Plan(dialog) => plan::draw(state, canvas, area, dialog),
-        Overlay::Prune(prune) => prune::draw(state, canvas, area, prune),
-        Overlay::ConfirmQuit => quit::draw(state, canvas, area),
-        Overlay::MemberMenu(menu) => member_menu::draw(state, canvas, area, menu),
-        Overlay::LabMenu(menu) => coach::draw_menu(canvas, area, menu),
-        Overlay::Coach { scroll } => coach::draw(state, canvas, area, *scroll),
-        Overlay::Explain { scroll, under } => explain::draw(state, canvas, area, *scroll, under.as_deref()),
+        Overlay::Help { scroll } => help::draw(state, area, surface, *scroll),
+        Overlay::Palette { input, chosen } => palette::draw(state, area, surface, input, *chosen),
+        Overlay::Plan(dialog) => plan::draw(state, area, surface, dialog),
+        Overlay::Prune(prune) => prune::draw(state, area, surface, prune),
+        Overlay::ConfirmQuit => quit::draw(state, area, surface),
+        Overlay::MemberMenu(menu) => member_menu::draw(state, area, surface, menu),
+        Overlay::LabMenu(menu) => coach::draw_menu(area, surface, menu),
+        Overlay::Coach { scroll } => coach::draw(state, area, surface, *scroll),
+        Overlay::Explain { scroll, under } => explain::draw(state, area, surface, *scroll, under.as_deref()),
     }
 }

@@ -1,7 +1,8 @@
-//! The parts of screens that show one subject each. They consist of widgets and charts.
+//! The parts of screens that show one subject each.
 
-pub(crate) mod alarms;
+pub(crate) mod charts;
 pub(crate) mod coach;
+pub(crate) mod consensus;
 pub(crate) mod demo;
 pub(crate) mod findings;
 pub(crate) mod header;
@@ -9,6 +10,6 @@ pub(crate) mod members;
 pub(crate) mod operation;
 pub(crate) mod recovery_plan;
 pub(crate) mod replay;
-pub(crate) mod sizes;
-pub(crate) mod top_lists;
+pub(crate) mod signal_columns;
+pub(crate) mod storage;
 pub(crate) mod worst_finding;

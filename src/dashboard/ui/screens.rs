@@ -12,14 +12,13 @@ mod snapshots;
 
 use ratatui::layout::Rect;
 
-use super::canvas::ThemedBuffer;
-use super::widgets::table::nothing_shown;
+use super::surface::Surface;
 use crate::dashboard::state::{ActionId, Screen, State};
 use crate::glossary::Topic;
 
 pub struct ScreenInfo {
     pub title: &'static str,
-    draw: fn(&State, &mut ThemedBuffer<'_>, Rect),
+    draw: fn(&State, Rect, &mut Surface),
     /// `e` explains the values of this topic.
     pub topic: Topic,
     /// The footer offers these actions, the most useful first.
@@ -53,11 +52,6 @@ screens! {
     Internals: internals, Internals, [Compact, RollingDefrag, NextMember];
 }
 
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let needs_member = matches!(state.screen, Screen::Members | Screen::Internals);
-    if needs_member && state.members().rows.is_empty() {
-        canvas.text(area, 1, nothing_shown(state, "no member yet"), canvas.theme.muted);
-    } else {
-        (info(state.screen).draw)(state, canvas, area);
-    }
+pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
+    (info(state.screen).draw)(state, area, surface);
 }

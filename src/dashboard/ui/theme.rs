@@ -1,308 +1,151 @@
-//! Colours and glyphs by meaning.
-//! Each colour comes with a word or a glyph, so that colour is never the only sign.
+//! Adapts a finished frame to the theme and to the terminal: its colours, and its symbols.
 
-mod palette;
-
-use ratatui::buffer::Cell;
+use ratatui::buffer::{Buffer, Cell};
+use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
-use ratatui::symbols::border;
 
-use self::palette::ThemeColors;
-use crate::dashboard::state::dashboard_state::{ColorDepth, DisplayStyle, SymbolSet};
-use crate::model::{MemberState, Severity, VerdictKind};
+use super::style::{CRITICAL, FRAME, MEMBERS, MUTED, NEUTRAL, OK, SELECTED, WARNING};
+use crate::config::ThemeName;
+use crate::dashboard::state::dashboard_state::{Background, ColorDepth, DisplayStyle, SymbolSet};
 
-#[derive(Debug)]
-pub struct Theme {
-    pub text: Style,
-    /// Labels, old values, and keys that do nothing now are muted.
-    pub muted: Style,
-    pub strong: Style,
-    pub ok: Style,
-    pub warning: Style,
-    pub critical: Style,
-    /// Keys, the leader, and data in use have this style.
-    pub accent: Style,
-    pub key: Style,
-    pub reclaimable: Style,
-    pub band: Style,
-    pub selected: Style,
-    /// A badge is a text on a coloured background, such as the active screen or `LAB`.
-    pub badge: Style,
-    is_mono: bool,
-    /// `None` with fewer than 256 colours: such a theme has no backgrounds.
-    colors: Option<&'static ThemeColors>,
-}
-
-impl Theme {
-    pub fn new(style: DisplayStyle) -> Self {
-        match ThemeColors::of(style.theme, style.background) {
-            Some(colors) if style.colors != ColorDepth::Mono => Self::with_colors(colors, style.colors),
-            _ => Self::mono(),
-        }
-    }
-
-    /// With 16 colours no background is readable in every terminal, so headings are underlined and the
-    /// selected row is reversed.
-    fn with_colors(colors: &'static ThemeColors, depth: ColorDepth) -> Self {
-        let plain = Style::new();
-        let has_256 = depth == ColorDepth::Ansi256;
-        let indexes = if has_256 { colors.of_256.map(Some) } else { colors.of_16 };
-        let [muted, ok, warning, critical, accent, reclaimable] =
-            indexes.map(|index| index.map_or(plain, |n| plain.fg(Color::Indexed(n))));
-        let [band, selected] = if has_256 {
-            colors.tints.map(|n| plain.bg(Color::Indexed(n)))
-        } else {
-            [Modifier::UNDERLINED, Modifier::REVERSED].map(|m| plain.add_modifier(m))
-        };
-        Self {
-            text: plain,
-            muted,
-            strong: plain.bold(),
-            ok,
-            warning: if warning == plain { plain.bold() } else { warning },
-            critical: critical.bold(),
-            accent,
-            key: accent.bold(),
-            reclaimable,
-            band,
-            selected,
-            badge: accent.add_modifier(Modifier::REVERSED | Modifier::BOLD),
-            is_mono: false,
-            colors: has_256.then_some(colors),
-        }
-    }
-
-    fn mono() -> Self {
-        let plain = Style::new();
-        let [bold, reversed, underlined] =
-            [Modifier::BOLD, Modifier::REVERSED, Modifier::UNDERLINED].map(|m| plain.add_modifier(m));
-        Self {
-            text: plain,
-            muted: plain,
-            strong: bold,
-            ok: plain,
-            warning: bold,
-            critical: reversed,
-            accent: bold,
-            key: bold,
-            reclaimable: plain,
-            band: underlined,
-            selected: reversed,
-            badge: reversed,
-            is_mono: true,
-            colors: None,
-        }
-    }
-
-    /// Gives a drawn cell with a background of the theme a text colour that suits it.
-    /// The terminal's own one may not.
-    pub fn complete_colors(&self, cell: &mut Cell) {
-        let Some(colors) = self.colors else { return };
-        if cell.modifier.contains(Modifier::REVERSED) && cell.fg != Color::Reset {
-            cell.bg = Color::Indexed(colors.badge_text);
-        } else if cell.bg != Color::Reset {
-            let role = colors.of_256.iter().position(|n| Color::Indexed(*n) == cell.fg);
-            cell.fg = Color::Indexed(role.map_or(colors.text, |role| colors.on_tint[role]));
-        }
-    }
-
-    pub const fn state(&self, state: MemberState) -> Style {
-        match StateClass::of(state) {
-            StateClass::Ok => self.ok,
-            StateClass::Unknown => self.muted,
-            StateClass::Warning => self.warning,
-            StateClass::Critical => self.critical,
-        }
-    }
-
-    pub const fn severity(&self, severity: Severity) -> Style {
-        match severity {
-            Severity::Note => self.accent,
-            Severity::Warning => self.warning,
-            Severity::Critical => self.critical,
-        }
-    }
-
-    /// Returns the colour of a db that is nearly full.
-    pub const fn quota_share(&self, share: f64) -> Option<Style> {
-        if share > 0.95 {
-            Some(self.critical)
-        } else if share > 0.80 {
-            Some(self.warning)
-        } else {
-            None
-        }
-    }
-
-    pub const fn verdict(&self, kind: VerdictKind) -> Style {
-        match kind {
-            VerdictKind::Healthy => self.ok,
-            VerdictKind::Warning | VerdictKind::Degraded => self.warning,
-            VerdictKind::Connecting => self.accent,
-            _ => self.critical,
-        }
-    }
-
-    /// Returns the style of the verdict: dark text on its colour, or light text in the light theme.
-    pub fn verdict_badge(&self, kind: VerdictKind) -> Style {
-        let style = self.verdict(kind);
-        if self.is_mono { style } else { style.add_modifier(Modifier::REVERSED | Modifier::BOLD) }
-    }
-}
-
-/// The states of a member that share a colour and a glyph.
-enum StateClass {
-    Ok,
-    Unknown,
-    Warning,
-    Critical,
-}
-
-impl StateClass {
-    const fn of(state: MemberState) -> Self {
-        match state {
-            MemberState::Ok => Self::Ok,
-            MemberState::Connecting | MemberState::OutOfReach => Self::Unknown,
-            MemberState::Slow
-            | MemberState::Starting
-            | MemberState::Unstarted
-            | MemberState::Removed
-            | MemberState::Defragmenting => Self::Warning,
-            _ => Self::Critical,
-        }
-    }
-}
-
-const ASCII_BORDER: border::Set<'static> = border::Set {
-    top_left: "+",
-    top_right: "+",
-    bottom_left: "+",
-    bottom_right: "+",
-    vertical_left: "|",
-    vertical_right: "|",
-    horizontal_top: "-",
-    horizontal_bottom: "-",
+const ROLES: [Style; 11] = {
+    let [a, b, c, d, e] = MEMBERS;
+    [FRAME, MUTED, NEUTRAL, OK, WARNING, CRITICAL, a, b, c, d, e]
 };
 
-/// Each glyph has an ASCII form.
-#[derive(Debug)]
-pub struct Glyphs {
-    pub cursor: &'static str,
-    pub leader: &'static str,
-    pub ok: &'static str,
-    pub warning: &'static str,
-    pub critical: &'static str,
-    pub waiting: &'static str,
-    pub done: &'static str,
-    pub note: &'static str,
-    /// Marks a value. The dot of a note is easy to miss beside a number.
-    pub unusual: &'static str,
-    pub rule: &'static str,
-    pub arrow: &'static str,
-    pub ellipsis: &'static str,
-    pub dash: &'static str,
-    pub block: &'static str,
-    /// The parts of a bar are lower than a cell, so that the bars of two rows do not merge.
-    pub in_use: &'static str,
-    pub reclaimable: &'static str,
-    /// The part of a bar that an operation has reclaimed.
-    pub reclaimed: &'static str,
-    pub free: &'static str,
-    /// Fill of the quota gauge, which also leaves a gap to the next row.
-    pub gauge: &'static str,
-    /// Marks around a value that left and right change.
-    pub choice: [&'static str; 2],
-    /// The names of the keys up and down, and of the keys left and right.
-    pub arrow_keys: [&'static str; 2],
-    /// Fill for the revisions that can still be read.
-    pub history: &'static str,
-    pub points_up: &'static str,
-    pub sorted: &'static str,
-    pub shades: [&'static str; 3],
-    /// Each level is an eighth of a cell. ASCII has three levels.
-    pub levels: &'static [&'static str],
-    pub dot: &'static str,
-    /// Fill for the time in which a member did not respond.
-    pub no_response: char,
-    pub border: border::Set<'static>,
-    pub side: &'static str,
-    /// Marks for a member over time: leader, healthy, and with a problem.
-    pub phases: [char; 3],
-    /// Whether the terminal's font has braille patterns.
-    pub has_braille: bool,
-    pub playing: &'static str,
-    pub paused: &'static str,
+/// Indexes of xterm's 256 colours. The first 16 are the terminal's own.
+struct Palette {
+    /// One for each of [`ROLES`]. A role with [`NONE`] gets an attribute instead.
+    roles: [u8; 11],
+    /// The background of the selected row, and its plain text.
+    selected: Option<[u8; 2]>,
+    badge_text: u8,
 }
 
-impl Glyphs {
-    pub fn new(symbols: SymbolSet) -> Self {
-        let ascii = symbols == SymbolSet::Ascii;
-        let pick = |unicode, simple| if ascii { simple } else { unicode };
-        Self {
-            cursor: pick("▸", ">"),
-            leader: pick("★", "*"),
-            ok: pick("●", "+"),
-            warning: pick("▲", "!"),
-            critical: pick("✖", "x"),
-            waiting: pick("○", "."),
-            done: pick("✓", "v"),
-            note: pick("·", "i"),
-            unusual: pick("•", "i"),
-            rule: pick("─", "-"),
-            arrow: pick("→", "->"),
-            ellipsis: pick("…", "~"),
-            dash: pick("–", "-"),
-            block: pick("█", "#"),
-            in_use: pick("▆", "#"),
-            reclaimable: pick("▂", "_"),
-            reclaimed: if symbols == SymbolSet::Unicode { "╌" } else { "-" },
-            free: pick("·", "."),
-            gauge: pick("▇", "#"),
-            choice: [pick("‹", "<"), pick("›", ">")],
-            arrow_keys: [pick("↑↓", "up/down"), pick("←→", "left/right")],
-            history: pick("━", "="),
-            points_up: pick("▲", "^"),
-            sorted: pick("▼", "v"),
-            shades: [pick("░", ":"), pick("▒", "-"), pick("▓", "=")],
-            levels: if ascii {
-                &[" ", "_", "_", "-", "-", "=", "=", "#", "#"]
-            } else {
-                &[" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"]
-            },
-            dot: pick("·", "|"),
-            no_response: if ascii { '%' } else { '▓' },
-            border: if ascii { ASCII_BORDER } else { border::ROUNDED },
-            side: pick("│", "|"),
-            phases: if ascii { ['=', '-', 'X'] } else { ['━', '─', '█'] },
-            has_braille: symbols == SymbolSet::Unicode,
-            playing: pick("▶", ">"),
-            paused: pick("‖", "="),
+const NONE: u8 = 0;
+const BLACK: u8 = 16;
+const WHITE: u8 = 231;
+
+const MONO: Palette = Palette { roles: [NONE; 11], selected: None, badge_text: NONE };
+/// The user's own theme makes these readable on its background.
+const ANY_16: Palette = Palette { roles: [NONE, NONE, NONE, 2, 3, 1, 12, 13, 6, 4, 5], ..MONO };
+const DARK_16: Palette = Palette { roles: [NONE, NONE, NONE, 10, 11, 9, 12, 13, 14, 6, 5], ..MONO };
+const LIGHT_16: Palette = Palette { roles: [NONE, NONE, NONE, 2, NONE, 1, 4, 5, 6, 12, 13], ..MONO };
+
+const DARK: Palette = Palette {
+    roles: [241, 248, 250, 114, 221, 210, 75, 177, 80, 147, 159],
+    selected: Some([236, 254]),
+    badge_text: BLACK,
+};
+const LIGHT: Palette = Palette {
+    roles: [248, 240, 241, 22, 94, 124, 26, 127, 23, 55, 24],
+    selected: Some([254, BLACK]),
+    badge_text: WHITE,
+};
+
+/// These are near the palette of Okabe and Ito, which suits all common kinds of colour blindness.
+const COLORBLIND_DARK: Palette =
+    Palette { roles: [241, 248, 250, 42, 227, 208, 75, 182, 159, 147, 44], ..DARK };
+const COLORBLIND_LIGHT: Palette =
+    Palette { roles: [248, 240, 241, 23, 94, 124, 26, 90, 24, 55, 18], ..LIGHT };
+/// No colour has a contrast above 4.6 on both black and white.
+const COLORBLIND_ANY: Palette =
+    Palette { roles: [243, 243, 243, 29, 130, 161, 27, 133, 31, 62, 129], selected: None, badge_text: WHITE };
+
+impl Palette {
+    fn of(style: DisplayStyle) -> &'static Self {
+        let background = match style.theme {
+            ThemeName::Dark => Background::Dark,
+            ThemeName::Light => Background::Light,
+            _ => style.background,
+        };
+        match (style.colors, style.theme, background) {
+            (ColorDepth::Mono, ..) | (_, ThemeName::Mono, _) => &MONO,
+            (ColorDepth::Ansi16, _, Background::Dark) => &DARK_16,
+            (ColorDepth::Ansi16, _, Background::Light) => &LIGHT_16,
+            (ColorDepth::Ansi256, ThemeName::Colorblind, Background::Dark) => &COLORBLIND_DARK,
+            (ColorDepth::Ansi256, ThemeName::Colorblind, Background::Light) => &COLORBLIND_LIGHT,
+            (ColorDepth::Ansi256, ThemeName::Colorblind, Background::Unknown) => &COLORBLIND_ANY,
+            (_, _, Background::Dark) => &DARK,
+            (_, _, Background::Light) => &LIGHT,
+            (_, _, Background::Unknown) => &ANY_16,
         }
     }
 
-    pub const fn state(&self, state: MemberState) -> &'static str {
-        match StateClass::of(state) {
-            StateClass::Ok => self.ok,
-            StateClass::Unknown => self.waiting,
-            StateClass::Warning => self.warning,
-            StateClass::Critical => self.critical,
+    fn paint(&self, cell: &mut Cell) {
+        let is_selected = Some(std::mem::take(&mut cell.bg)) == SELECTED.bg;
+        if let Some(role) = ROLES.iter().position(|role| role.fg == Some(cell.fg)) {
+            cell.fg = color(self.roles[role]);
+            cell.modifier |= match ROLES[role] {
+                _ if cell.fg != Color::Reset => Modifier::empty(),
+                FRAME | MUTED => Modifier::DIM,
+                WARNING => Modifier::BOLD,
+                // Only text is bold. A reversed block would be invisible.
+                CRITICAL if cell.modifier.contains(Modifier::BOLD) => Modifier::REVERSED,
+                _ => Modifier::empty(),
+            };
+        }
+        match self.selected {
+            _ if cell.modifier.contains(Modifier::REVERSED) && cell.fg != Color::Reset => {
+                cell.bg = color(self.badge_text);
+            }
+            _ if !is_selected => {}
+            Some([background, text]) => {
+                cell.bg = color(background);
+                // The terminal's own text colour may not suit our background.
+                if cell.fg == Color::Reset {
+                    cell.fg = color(text);
+                }
+            }
+            None => cell.modifier |= Modifier::BOLD,
         }
     }
+}
 
-    pub const fn severity(&self, severity: Severity) -> &'static str {
-        match severity {
-            Severity::Note => self.note,
-            Severity::Warning => self.warning,
-            Severity::Critical => self.critical,
-        }
-    }
+const fn color(index: u8) -> Color {
+    if index == NONE { Color::Reset } else { Color::Indexed(index) }
+}
 
-    pub const fn verdict(&self, kind: VerdictKind) -> &'static str {
-        match kind {
-            VerdictKind::Healthy => self.ok,
-            VerdictKind::Warning | VerdictKind::Degraded => self.warning,
-            VerdictKind::Connecting => self.waiting,
-            _ => self.critical,
+/// Each group of symbols with its ASCII form.
+const ASCII: [(&str, char); 17] = [
+    ("─–╌▒", '-'),
+    ("│", '|'),
+    ("╭╮╰╯┌┐└┘├┤┬┴┼●", '+'),
+    ("▸▶→›", '>'),
+    ("←‹", '<'),
+    ("↑", '^'),
+    ("↓▼✓", 'v'),
+    ("★•", '*'),
+    ("▲", '!'),
+    ("✖▇", 'x'),
+    ("○·┈", '.'),
+    ("…╍", '~'),
+    ("█▆■┃", '#'),
+    ("▂", '_'),
+    ("━‖", '='),
+    ("▓", '%'),
+    ("░", ':'),
+];
+
+/// Returns whether the members can be told apart in a chart.
+pub fn can_tell_lines_apart(style: DisplayStyle) -> bool {
+    Palette::of(style).roles != MONO.roles && style.symbols != SymbolSet::Ascii
+}
+
+pub fn apply(style: DisplayStyle, area: Rect, buffer: &mut Buffer) {
+    let palette = Palette::of(style);
+    for position in area.positions() {
+        let cell = &mut buffer[position];
+        palette.paint(cell);
+        let is_missing = match style.symbols {
+            SymbolSet::Unicode => false,
+            // The font of the Linux console has no dashed lines.
+            SymbolSet::NoBraille => ["╌", "╍", "┈", "┃"].contains(&cell.symbol()),
+            SymbolSet::Ascii => !cell.symbol().is_ascii(),
+        };
+        if is_missing && let Some((_, simple)) = ASCII.iter().find(|(group, _)| group.contains(cell.symbol()))
+        {
+            cell.set_char(*simple);
         }
     }
 }

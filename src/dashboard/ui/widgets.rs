@@ -1,9 +1,7 @@
-//! Tables, bars, fields and labels, for any screen.
+//! Parts for any screen: the grid of panes, tables, bars and charts.
 
 pub(crate) mod bar;
-pub(crate) mod fields;
-pub(crate) mod labels;
-pub(crate) mod rate;
-pub(crate) mod signal_grid;
-pub(crate) mod space;
+pub(crate) mod chart;
+pub(crate) mod grid;
 pub(crate) mod table;
+pub(crate) mod time_axis;

@@ -17,7 +17,9 @@ use crate::diagnose::signals::{Subject, float, names};
 use crate::model::metrics::linear_fit::LinearFit;
 use crate::model::metrics::{MAX_SCRAPE_AGE, NOW, RECENT};
 use crate::model::units::{shift_time, time_between};
-use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, Revision, Term};
+use crate::model::{
+    Bytes, ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, Revision, Severity, Term,
+};
 
 /// The main charts have a value at least every five seconds for this long.
 pub const FINE_SPAN: Duration = Duration::from_secs(15 * 60);
@@ -41,6 +43,8 @@ pub struct SizeSample {
 pub struct ClusterHistory {
     store: SignalStore,
     phases: PhaseHistory,
+    /// The severity of each member's worst finding.
+    problems: PhaseHistory,
     maintenance: MaintenancePeriods,
     pub(crate) defragmentations: DefragmentationHistory,
     started_at: Option<Timestamp>,
@@ -76,6 +80,18 @@ impl ClusterHistory {
         self.store.members.retain(|id, _| *id == WHOLE_CLUSTER || evidence.member(*id).is_some());
     }
 
+    /// Adds the severity of each member's worst finding in the newest view.
+    pub(crate) fn add_problems(
+        &mut self,
+        view: &ClusterView,
+        worst: impl Fn(&MemberView) -> Option<Severity>,
+    ) {
+        let phase = |severity| {
+            if severity == Severity::Critical { MemberPhase::Critical } else { MemberPhase::Warning }
+        };
+        self.problems.push(view, |m| worst(m).map(phase));
+    }
+
     fn add_states(&mut self, view: &ClusterView) {
         let unhealthy = view.members.iter().filter(|m| m.state.has_problem() && !m.state.is_healthy());
         let mut troubled = unhealthy.filter_map(|m| m.id).collect_vec();
@@ -94,7 +110,7 @@ impl ClusterHistory {
         // After the clock was set back, changes in the future do not count.
         self.leader_changes.retain(|(at, _)| *at <= view.at && time_between(*at, view.at) <= RECENT);
         self.recovered_at.retain(|_, at| *at <= view.at && time_between(*at, view.at) <= RECENT);
-        self.phases.push(view);
+        self.phases.push(view, MemberPhase::from_member);
         for m in &view.members {
             let is_unknown = matches!(m.state, MemberState::Connecting | MemberState::OutOfReach);
             if !m.state.is_responding() && !is_unknown {
@@ -118,6 +134,7 @@ impl ClusterHistory {
         }
         self.store.set_clock(by, latest);
         self.phases.set_clock(by);
+        self.problems.set_clock(by);
         self.maintenance.set_clock(by);
         self.defragmentations.set_clock(by);
     }
@@ -130,6 +147,7 @@ impl ClusterHistory {
         before.store.clock_set = None;
         before.store.forget_from(at);
         before.phases.forget_from(at);
+        before.problems.forget_from(at);
         before.maintenance.forget_from(at);
         before.defragmentations.forget_from(at);
         before.leader_changes.retain(|(t, _)| *t < at);
@@ -197,6 +215,7 @@ impl ClusterHistory {
         let has_stall = stalls.any(|known| known.started_at() < to && from < known.to);
         past.and_then(|(past, latest)| past.phases.worst(id, from, to.min(latest)))
             .max(self.phases.worst(id, from, to))
+            .max(self.problems.worst(id, from, to))
             .max(has_stall.then_some(MemberPhase::Defragmenting))
     }
 

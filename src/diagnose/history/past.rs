@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::phases::PhaseHistory;
+use super::phases::{MemberPhase, PhaseHistory};
 use super::store::{Detail, SignalStore};
 use crate::model::{ClusterEvidence, ClusterView, MemberId};
 
@@ -30,7 +30,7 @@ pub struct PastHistory {
 impl PastHistory {
     /// Adds the next view. Its samples are valid for `max_age`.
     pub(crate) fn push(&mut self, evidence: &ClusterEvidence, max_age: Duration) {
-        self.phases.record(evidence);
+        self.phases.record(evidence, MemberPhase::from_member);
         if evidence.is_gap() {
             self.gap_start.get_or_insert(evidence.at);
             self.store.interrupt();
@@ -48,7 +48,7 @@ impl PastHistory {
 
     /// Nothing is known after this time.
     pub(crate) fn finish(&mut self, at: Timestamp) {
-        self.phases.record(&ClusterView::empty(at));
+        self.phases.record(&ClusterView::empty(at), |_| None);
         self.end_gap(at);
         self.max_ages.push((at, Duration::ZERO));
     }

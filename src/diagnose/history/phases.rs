@@ -16,13 +16,16 @@ pub const COARSE_SPAN: Duration = Duration::from_secs(24 * 3_600);
 pub enum MemberPhase {
     Healthy,
     Leader,
+    /// It is healthy, and has a finding of this severity.
+    Warning,
+    Critical,
     Defragmenting,
     Problem,
 }
 
 impl MemberPhase {
     /// Returns `None` until the member has responded or failed.
-    fn from_member(m: &MemberView) -> Option<Self> {
+    pub(super) fn from_member(m: &MemberView) -> Option<Self> {
         match m.state {
             MemberState::Connecting | MemberState::OutOfReach | MemberState::Unstarted => None,
             state if !state.is_healthy() && state != MemberState::Defragmenting => Some(Self::Problem),
@@ -38,8 +41,8 @@ pub struct PhaseHistory(BTreeMap<MemberId, VecDeque<(Timestamp, Option<MemberPha
 
 impl PhaseHistory {
     /// Adds a view, and forgets removed members and changes that are older than a day.
-    pub(crate) fn push(&mut self, view: &ClusterView) {
-        self.record(view);
+    pub(crate) fn push(&mut self, view: &ClusterView, phase_of: impl Fn(&MemberView) -> Option<MemberPhase>) {
+        self.record(view, phase_of);
         self.0.retain(|id, _| view.member(*id).is_some());
         for changes in self.0.values_mut() {
             // The last change before the span says what the member was at its start.
@@ -50,12 +53,16 @@ impl PhaseHistory {
     }
 
     /// Adds a view, and forgets nothing.
-    pub(crate) fn record(&mut self, view: &ClusterView) {
+    pub(crate) fn record(
+        &mut self,
+        view: &ClusterView,
+        phase_of: impl Fn(&MemberView) -> Option<MemberPhase>,
+    ) {
         for id in view.members.iter().filter_map(|m| m.id) {
             self.0.entry(id).or_default();
         }
         for (id, changes) in &mut self.0 {
-            let now = view.member(*id).and_then(MemberPhase::from_member);
+            let now = view.member(*id).and_then(&phase_of);
             // The clock was set back, so the existing changes lie in the future.
             if changes.back().is_some_and(|(at, _)| *at > view.at) {
                 changes.clear();
@@ -100,7 +107,7 @@ mod tests {
         let mut phases = PhaseHistory::default();
         let hung = with_state(healthy(3), 1, MemberState::Hung, "accepts TCP");
         for (second, view) in [(0, healthy(3)), (10, hung), (20, healthy(3)), (21, healthy(3))] {
-            phases.push(&with_time(view, at(second)));
+            phases.push(&with_time(view, at(second)), MemberPhase::from_member);
         }
         let m2 = healthy(3).members[1].id.unwrap();
         for (from, to, phase) in [
@@ -115,7 +122,7 @@ mod tests {
         let m1 = healthy(3).members[0].id.unwrap();
         assert_eq!(phases.worst(m1, at(0), at(1)), Some(MemberPhase::Leader));
         // A removed member is forgotten.
-        phases.push(&with_time(healthy(1), at(30)));
+        phases.push(&with_time(healthy(1), at(30)), MemberPhase::from_member);
         assert_eq!(phases.worst(m2, at(0), at(40)), None);
     }
 }

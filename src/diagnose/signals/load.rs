@@ -62,7 +62,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         ..ROW
     },
     Signal {
-        name: "client_reads",
+        name: names::CLIENT_READS,
         layer: Layer::Load,
         unit: Unit::BytesPerSecond,
         source: "etcd_network_client_grpc_sent_bytes_total",

@@ -2,10 +2,12 @@
 
 pub const CALL_ERRORS: &str = "call_errors";
 pub const CALLS: &str = "calls";
+pub const CLIENT_READS: &str = "client_reads";
 pub const CLIENT_WRITES: &str = "client_writes";
 pub const COMMIT: &str = "commit";
 pub const COMPACT_REVISION: &str = "compact_revision";
 pub const COMPACTIONS: &str = "compactions";
+pub const CPU: &str = "cpu";
 pub const DB_SIZE: &str = "db_size";
 pub const DEFRAGMENTATIONS: &str = "defragmentations";
 pub const DEFRAGMENTING: &str = "defragmenting";

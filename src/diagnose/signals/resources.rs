@@ -253,7 +253,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         ..ROW
     },
     Signal {
-        name: "cpu",
+        name: names::CPU,
         layer: Layer::Cpu,
         unit: Unit::Cores,
         source: "process_cpu_seconds_total",

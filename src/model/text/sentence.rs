@@ -84,6 +84,16 @@ impl Part {
         }
     }
 
+    /// Returns the members of a part that has several, and the words before them.
+    pub(crate) const fn as_group(&self) -> Option<(&'static str, &MemberGroup)> {
+        match self {
+            Self::Members(group) => Some(("", group)),
+            Self::Place(group) => Some((" on ", group)),
+            Self::Affected(group) => Some(("; this affects ", group)),
+            _ => None,
+        }
+    }
+
     const fn as_place(&self) -> Option<&MemberGroup> {
         if let Self::Place(group) | Self::Affected(group) = self { Some(group) } else { None }
     }
@@ -99,10 +109,10 @@ impl fmt::Display for Part {
             | Self::Detail(text) => f.write_str(text),
             Self::Flag(name) => write!(f, "--{name}"),
             Self::Member(member) => member.fmt(f),
-            Self::Members(group) => group.fmt(f),
             Self::Cluster(name) => write!(f, " of {name}"),
-            Self::Place(group) => write!(f, " on {group}"),
-            Self::Affected(group) => write!(f, "; this affects {group}"),
+            Self::Members(_) | Self::Place(_) | Self::Affected(_) => {
+                self.as_group().map_or(Ok(()), |(words, group)| write!(f, "{words}{group}"))
+            }
         }
     }
 }
@@ -194,16 +204,17 @@ impl Sentence {
         clauses.into_iter().reduce(|all, next| all.with_detail("; ", next)).unwrap_or_default()
     }
 
-    /// Returns the text with as many details as fit into `columns`. The headline alone can be wider.
-    pub fn shorten(&self, columns: usize) -> String {
+    /// Returns the sentence with as many details as fit into `columns`. The headline alone can be wider.
+    #[must_use]
+    pub fn shorten(&self, columns: usize) -> Self {
         let ends = self.parts.iter().positions(|part| matches!(part, Part::Detail(_)));
-        let mut text = self.to_string();
+        let mut short = self.clone();
         for end in ends.rev() {
-            if text.width() > columns {
-                text = self.parts[..end].iter().join("");
+            if short.to_string().width() > columns {
+                short.parts.truncate(end);
             }
         }
-        text
+        short
     }
 
     /// Returns each member once, in the order of the sentence.
@@ -398,7 +409,7 @@ mod tests {
     fn narrow_place_loses_whole_details_from_the_end() {
         let line = sentence!("a: b").with_detail("; ", "c").with_detail(", ", "d");
         assert_eq!(
-            [10, 9, 6, 1].map(|columns| line.shorten(columns)),
+            [10, 9, 6, 1].map(|columns| line.shorten(columns).to_string()),
             ["a: b; c, d", "a: b; c", "a: b", "a: b"]
         );
     }

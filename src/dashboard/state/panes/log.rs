@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use crate::dashboard::state::observation::Observation;
 use crate::model::cluster::event::EventKind;
 use crate::model::log::entry::{EntryLevel, LogEntry};
-use crate::model::{ClusterEvidence, Severity, sentence};
+use crate::model::{ClusterEvidence, Sentence, Severity, sentence};
 use crate::ops::journal::OperationOutcome;
 use crate::ops::plan::PlanId;
 
@@ -37,7 +37,7 @@ pub struct LogRow {
     /// A member, or `etcdtop`.
     pub source: String,
     pub severity: Severity,
-    pub text: String,
+    pub text: Sentence,
     pub subject: LogSubject,
 }
 
@@ -61,7 +61,7 @@ impl LogTable {
         self.rows.sort_by_key(|row| row.at);
     }
 
-    fn add_own(&mut self, at: Timestamp, severity: Severity, text: String, subject: LogSubject) {
+    fn add_own(&mut self, at: Timestamp, severity: Severity, text: Sentence, subject: LogSubject) {
         self.rows.push(LogRow { at, source: "etcdtop".into(), severity, text, subject });
     }
 
@@ -73,7 +73,8 @@ impl LogTable {
                 let is_good = past.end == Some(OperationOutcome::Done) || operations.is_running(past);
                 let severity = if is_good { Severity::Note } else { Severity::Warning };
                 let outcome = operations.describe_outcome(past);
-                let text = shown.plain_text(sentence!("{}, by {}: {}", &past.title, &past.by, outcome));
+                let text =
+                    sentence!("{}, by {}: {}", &past.title, &past.by, outcome).with_short_names(&shown.view);
                 let at = past.at.unwrap_or_default();
                 self.add_own(at, severity, text, LogSubject::Operation(past.plan.clone()));
             }
@@ -85,7 +86,7 @@ impl LogTable {
                 self.add_own(
                     line.at,
                     severity,
-                    shown.plain_text(&line.text),
+                    line.text.clone().with_short_names(&shown.view),
                     LogSubject::Step(own.plan.id.clone()),
                 );
             }
@@ -97,7 +98,7 @@ impl LogTable {
                 }
                 _ => LogSubject::Event(recorded_at),
             };
-            self.add_own(event.at, event.severity, event.line.to_string(), subject);
+            self.add_own(event.at, event.severity, event.line.clone(), subject);
         }
     }
 
@@ -111,7 +112,7 @@ impl LogTable {
                     EntryLevel::Warning => Severity::Warning,
                     EntryLevel::Fatal => Severity::Critical,
                 };
-                let text = entry.describe(evidence);
+                let text = entry.describe(evidence).into();
                 let subject = LogSubject::Line(Arc::clone(entry));
                 self.rows.push(LogRow { at: entry.listed_at, source: m.label(), severity, text, subject });
             }

@@ -321,7 +321,7 @@ impl ListRow for LogRow {
                 RowKey::LogLine(self.source.clone(), entry.first_at, entry.pattern_hash)
             }
             LogSubject::Operation(plan) => RowKey::Operation(plan.clone()),
-            LogSubject::Event(_) | LogSubject::Step(_) => RowKey::Event(self.at, self.text.clone()),
+            LogSubject::Event(_) | LogSubject::Step(_) => RowKey::Event(self.at, self.text.to_string()),
         })
     }
 

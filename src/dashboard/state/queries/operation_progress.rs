@@ -234,6 +234,13 @@ impl OperationProgress {
         (1..).zip(self.defragmentations()).find(|(_, step)| step.action.member() == member)
     }
 
+    /// Returns from when to when a member did not respond because of its defragmentation.
+    pub fn stall_of(&self, member: MemberId) -> Option<[Timestamp; 2]> {
+        let (_, step) = self.defragmentation_of(Some(member))?;
+        let (from, to) = step.span.filter(|_| step.state != StepState::Pending)?;
+        Some([from, to].map(|time| add(self.started_at, time)))
+    }
+
     pub fn defragmentations(&self) -> impl Iterator<Item = &StepProgress> {
         self.steps.iter().filter(|s| s.action.defragmented_member().is_some())
     }

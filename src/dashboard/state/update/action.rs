@@ -53,11 +53,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
         }
         ActionId::Sort => list::sort_by_next_column(state),
         ActionId::Switch => navigation::switch(state),
-        ActionId::Zoom => {
-            // After a full round, the axis grows again.
-            let next = next_field(state.chart_spans(), state.chart_span(), 1);
-            state.charts.zoom = (next != state.growing_span()).then_some(next);
-        }
+        ActionId::Zoom => state.zoom(),
         ActionId::Palette => state.overlay = Some(Overlay::Palette { input: Input::default(), chosen: 0 }),
         ActionId::Help => state.overlay = Some(Overlay::Help { scroll: 0 }),
         ActionId::Explain => navigation::explain(state),

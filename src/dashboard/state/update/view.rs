@@ -57,6 +57,7 @@ pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
     state.shown.display_time = evidence.at;
 
     state.shown.track_largest_db(&evidence);
+    state.shown.number_members(&evidence);
 
     let diagnosis = diagnose_view(state, &evidence);
     state.shown.ended_findings = diagnosis.just_ended(evidence.at);

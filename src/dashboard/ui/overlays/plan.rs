@@ -2,30 +2,34 @@
 
 use std::ops::Range;
 
-use itertools::{Itertools, izip};
+use itertools::Itertools;
 use ratatui::layout::Rect;
-use ratatui::style::Style;
 
 use super::plan_details::wrap_step;
-use super::window::{Row, field_mark, input_line, key_row, name_prompt};
+use super::window::{dialog_columns, draw_dialog, field_mark, name_prompt};
 use crate::dashboard::state::overlay::plan::{PlanDialog, PlanField};
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, row, to_u16, width, wrap};
 use crate::dashboard::ui::panes::recovery_plan;
-use crate::dashboard::ui::widgets::bar;
-use crate::dashboard::ui::widgets::fields::wrap_all;
-use crate::dashboard::ui::widgets::labels::{MAX_NAME_WIDTH, count, fit_name};
+use crate::dashboard::ui::style::{KEY, LEADER, Mark, PLAIN, WARNING};
+use crate::dashboard::ui::surface::Surface;
+use crate::dashboard::ui::text::keys::{hints, input_line};
+use crate::dashboard::ui::text::lines::{
+    StyledLine, align, fit_middle, hang, marked, muted, pad, spans, styled, width, wrap,
+};
+use crate::dashboard::ui::text::names::{MAX_NAME_WIDTH, member_style, name, render};
+use crate::dashboard::ui::text::values::{count, value};
+use crate::dashboard::ui::widgets::bar::two_part_bar;
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::printable;
-use crate::model::units::{age, thousands, time_between};
-use crate::model::{Bytes, NamedMember, Role, Sentence};
+use crate::model::units::{age, quantity, thousands, time_between};
+use crate::model::{Bytes, Role, Sentence, sentence};
 use crate::ops::dispatch::dialog_title;
 use crate::ops::operations::defrag::leader::should_move_first;
-use crate::ops::plan::{CheckResult, Plan, PlanRequest, Step, StepAction, VerifyLevel};
+use crate::ops::plan::{CheckResult, Plan, PlanRequest, StepAction, VerifyLevel};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::Scope;
 
-const WIDTH: u16 = 78;
+const LABEL_WIDTH: u16 = 11;
 
 // The parts of the dialog, from the top.
 const EFFECT: usize = 0;
@@ -37,29 +41,27 @@ const KEYS: usize = 5;
 
 /// Draws the dialog as high as its contents.
 /// On a small terminal empty rows give way first, then the details of warnings, then steps, and then checks.
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, body: Rect, dialog: &PlanDialog) {
-    let columns = WIDTH.min(body.width).saturating_sub(4);
-    let effect = effect(state, dialog).into_iter().flat_map(|text| wrap_all(&text, columns));
-    let mut parts: [Vec<Row>; 6] = Default::default();
-    parts[EFFECT] = effect.map(|line| vec![(line, canvas.theme.text)]).collect();
-    parts[OPTIONS] = option_rows(dialog, canvas, columns);
-    if dialog.needs_name() {
-        parts[NAME] = vec![name_prompt(canvas, &dialog.confirmation, dialog.focus == PlanField::Name)];
-    }
-    parts[KEYS] = vec![key_row(canvas.theme, &keys(dialog, canvas))];
+pub fn draw(state: &State, body: Rect, surface: &mut Surface, dialog: &PlanDialog) {
+    let columns = dialog_columns(body);
+    let mut parts: [Vec<StyledLine>; 6] = Default::default();
+    parts[EFFECT] =
+        effect(state, dialog).iter().flat_map(|text| wrap(render(state, text), columns)).collect();
+    parts[OPTIONS] = option_rows(state, dialog, columns);
+    parts[NAME].extend(
+        dialog.needs_name().then(|| name_prompt(&dialog.confirmation, dialog.focus == PlanField::Name)),
+    );
+    parts[KEYS] = vec![keys(dialog)];
     let mut next_steps = Vec::new();
     // An empty field is no mistake of the user, so the plan appears when the form is filled in.
     if dialog.empty_field().is_none() {
-        parts[STEPS] = step_rows(dialog, canvas, columns);
-        (parts[CHECKS], next_steps) = check_rows(state, dialog, canvas, columns);
-        let (warnings, room) = (warnings(dialog), columns.saturating_sub(2));
-        let height =
-            needed_rows(&parts) + warnings.iter().flat_map(|text| wrap_all(&text.to_string(), room)).count();
-        for text in warnings {
-            let text =
-                if height > body.bottom().into() { text.shorten(room.into()) } else { text.to_string() };
-            parts[CHECKS].extend(marked_rows(canvas.glyphs.warning, &text, canvas.theme.warning, room));
-        }
+        parts[STEPS] = step_rows(state, dialog, columns);
+        (parts[CHECKS], next_steps) = check_rows(state, dialog, columns);
+        let rows = |max_columns| {
+            let texts = warnings(dialog).into_iter().map(|text| render(state, &text.shorten(max_columns)));
+            texts.flat_map(|text| marked_rows(Mark::Warning, text, columns)).collect_vec()
+        };
+        let is_short = needed_rows(&parts) + rows(usize::MAX).len() > body.bottom().into();
+        parts[CHECKS].extend(rows(if is_short { columns.saturating_sub(2).into() } else { usize::MAX }));
     }
 
     // A high dialog leaves only the verdict above it, and the row for messages below it.
@@ -79,8 +81,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, body: Rect, dialog: &P
                 kept = step.start;
             }
             let hidden = parts[part].drain(kept..).count();
-            parts[part]
-                .push(vec![(format!("  {}: f1 shows all", count(hidden, "more row")), canvas.theme.warning)]);
+            parts[part].push(styled(format!("  {}: f1 shows all", count(hidden, "more row")), WARNING));
         }
     }
     let mut gaps = usize::from(area.height).saturating_sub(needed_rows(&parts));
@@ -88,23 +89,20 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, body: Rect, dialog: &P
     for part in parts.into_iter().filter(|part| !part.is_empty()) {
         if !rows.is_empty() && gaps > 0 {
             gaps -= 1;
-            rows.push(Row::new());
+            rows.push("".into());
         }
         rows.extend(part);
     }
-    let inner = canvas.popup(area, WIDTH, to_u16(rows.len() + 2), &dialog_title(&dialog.plan));
-    for (y, texts) in (0..inner.height).zip(&rows) {
-        canvas.styled(row(inner, y), 0, texts);
-    }
+    draw_dialog(area, surface, dialog_title(&dialog.plan), rows);
 }
 
 /// Returns the rows of the parts and of the frame.
-fn needed_rows(parts: &[Vec<Row>]) -> usize {
+fn needed_rows(parts: &[Vec<StyledLine>]) -> usize {
     parts.iter().map(Vec::len).sum::<usize>() + 2
 }
 
 /// Describes the effect in a few sentences. The details have all consequences.
-fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
+fn effect(state: &State, dialog: &PlanDialog) -> Vec<Sentence> {
     let plan = &dialog.plan;
     let view = &dialog.evidence.view;
     let (resumes, consequences) = plan.consequences.split_at(usize::from(plan.continues.is_some()));
@@ -115,18 +113,16 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
     let defragmented = plan.steps.iter().filter(|s| s.action.defragmented_member().is_some()).collect_vec();
     let stall = match defragmented[..] {
         [only] => {
-            format!(
-                "{} stops responding for a time",
-                only.defragmented_name().map_or("The member", NamedMember::label)
-            )
+            let name = only.defragmented_name().map_or("The member".into(), Sentence::from);
+            sentence!("{} stops responding for a time", name)
         }
-        _ => "Members stop responding, one at a time".to_owned(),
+        _ => "Members stop responding, one at a time".into(),
     };
     // Without a row for each member, the sentence has the longest time.
     let longest = defragmented.iter().filter_map(|step| step.forecast).max_by_key(|stall| stall.longest());
     let waits = match longest {
-        Some(forecast) if !has_member_rows(plan) => format!("{stall} ({forecast})."),
-        _ => format!("{stall}."),
+        Some(forecast) if !has_member_rows(plan) => sentence!("{} ({forecast}).", stall),
+        _ => sentence!("{}.", stall),
     };
     let sentences = match (&plan.request, compaction) {
         _ if plan.steps.is_empty() && dialog.empty_field().is_none() => Vec::new(),
@@ -134,19 +130,19 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
             let removed = revision.0.abs_diff(view.compact_revision.map_or(1, |r| r.0.max(1)));
             let defragment = state.keymap.first(ActionId::RollingDefrag);
             vec![
-                format!(
+                sentence!(
                     "Removes {} for good. Every key keeps its newest value.",
-                    crate::model::units::quantity(removed, "old revision")
+                    quantity(removed, "old revision")
                 ),
-                format!("Watchers older than revision {} are cancelled.", format_revision(revision)),
-                format!("The files shrink only after a defragmentation ({defragment})."),
+                sentence!("Watchers older than revision {} are cancelled.", format_revision(revision)),
+                sentence!("The files shrink only after a defragmentation ({defragment})."),
             ]
         }
         (PlanRequest::Defragment(_), None) if !defragmented.is_empty() => {
             let reclaimed = defragmented.iter().filter_map(|s| Some(s.before?.saturating_sub(s.after?).0));
             match reclaimed.fold(0, u64::saturating_add) {
-                0 => vec![format!("Reclaims nothing. {waits}")],
-                size => vec![format!("Reclaims about {}. {waits}", Bytes(size))],
+                0 => vec![sentence!("Reclaims nothing. {}", waits)],
+                size => vec![sentence!("Reclaims about {}. {}", Bytes(size).to_string(), waits)],
             }
         }
         (PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. }, Some(_)) => {
@@ -154,42 +150,32 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
         }
         (PlanRequest::RecoverNoSpace { .. }, None) => vec![waits],
         (PlanRequest::Snapshot { .. }, _) => vec!["Changes nothing in the cluster.".into()],
-        _ => vec![consequences.iter().take(2).join(" ")],
+        _ => vec![Sentence::join(consequences.iter().take(2), " ")],
     };
-    resumes.iter().map(ToString::to_string).chain(sentences).collect()
+    resumes.iter().cloned().chain(sentences).collect()
 }
 
 /// Returns the rows of the checks that pass or block, and the range of each text or command of a next step.
-fn check_rows(
-    state: &State,
-    dialog: &PlanDialog,
-    canvas: &ThemedBuffer<'_>,
-    columns: u16,
-) -> (Vec<Row>, Vec<Range<usize>>) {
-    let plan = &dialog.plan;
-    let theme = canvas.theme;
-    let glyphs = canvas.glyphs;
-    let room = columns.saturating_sub(2);
+fn check_rows(state: &State, dialog: &PlanDialog, columns: u16) -> (Vec<StyledLine>, Vec<Range<usize>>) {
+    let checks = &dialog.plan.checks;
     let mut rows = Vec::new();
     let mut next_steps = Vec::new();
-    let passed = plan.checks.iter().filter(|c| c.result == CheckResult::Pass).count();
+    let passed = checks.iter().filter(|c| c.result == CheckResult::Pass).count();
     if dialog.can_start() && passed > 0 {
         let since = time_between(dialog.evidence.view.at, state.shown.data_time);
-        let when = if since.as_secs() < 60 { String::new() } else { format!(" {} ago", age(since)) };
-        rows.extend(marked_rows(
-            glyphs.done,
-            &format!("{} passed{when}", count(passed, "check")),
-            theme.ok,
-            room,
-        ));
+        let when = (since.as_secs() >= 60).then(|| format!(" {} ago", age(since)));
+        rows.push(marked(Mark::Done, spans![count(passed, "check"), " passed", when]));
     }
-    for check in plan.checks.iter().filter(|c| c.result == CheckResult::Block) {
+    for check in checks.iter().filter(|c| c.result == CheckResult::Block) {
         let refusal = check.message();
-        let first = format!("blocked: {}", refusal.first_line());
-        rows.extend(marked_rows(glyphs.critical, &first, theme.critical, room));
+        rows.extend(marked_rows(
+            Mark::Critical,
+            render(state, &sentence!("blocked: {}", refusal.first_line())),
+            columns,
+        ));
         for step in refusal.step_rows() {
             let start = rows.len();
-            rows.extend(wrap_step(&step, theme, columns).into_iter().map(|row| vec![row]));
+            rows.extend(wrap_step(&step, columns));
             next_steps.push(start..rows.len());
         }
     }
@@ -205,14 +191,12 @@ fn warnings(dialog: &PlanDialog) -> Vec<&Sentence> {
     reason.into_iter().chain(warnings).collect()
 }
 
-fn marked_rows(mark: &str, text: &str, style: Style, columns: u16) -> Vec<Row> {
-    let marks = std::iter::once(mark).chain(std::iter::repeat(" "));
-    marks.zip(wrap_all(text, columns)).map(|(mark, line)| vec![(format!("{mark} {line}"), style)]).collect()
+fn marked_rows(mark: Mark, text: StyledLine, columns: u16) -> Vec<StyledLine> {
+    hang(marked(mark, ""), styled(text, mark.style()), columns)
 }
 
 /// Returns the keys that do something now.
-fn keys(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>) -> Vec<(&'static str, &'static str)> {
-    let [up_down, left_right] = canvas.glyphs.arrow_keys;
+fn keys(dialog: &PlanDialog) -> StyledLine {
     let verb = match dialog.request {
         _ if dialog.empty_field().is_some() => Some("next field"),
         _ if !dialog.can_start() => None,
@@ -224,64 +208,47 @@ fn keys(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>) -> Vec<(&'static str, &'
         _ => Some("start"),
     };
     let change = match dialog.focus {
-        PlanField::Keep | PlanField::Source | PlanField::Verify | PlanField::MoveLeader => Some(left_right),
+        PlanField::Keep | PlanField::Source | PlanField::Verify | PlanField::MoveLeader => Some("←→"),
         PlanField::SnapshotFirst => Some("space"),
         _ => None,
     };
     let keys = [
         verb.map(|verb| ("enter", verb)),
-        (dialog.fields().len() > 1).then_some((up_down, "options")),
+        (dialog.fields().len() > 1).then_some(("↑↓", "options")),
         change.map(|key| (key, "change")),
         Some(("f1", "details")),
         Some(("esc", "cancel")),
     ];
-    keys.into_iter().flatten().collect()
+    hints(keys.into_iter().flatten())
 }
-
-/// The longest bar of a member.
-const BAR_WIDTH: u16 = 18;
-const MIN_BAR_WIDTH: u16 = 6;
-const ROLE_WIDTH: u16 = 10;
-/// The number of a step, and the gaps between the columns.
-const FIXED_WIDTH: u16 = 11;
 
 /// The steps of a plan. Similar ones share a row, and a step that an option already shows has none.
 /// Skipped steps come last.
-fn step_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> Vec<Row> {
+fn step_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine> {
     let plan = &dialog.plan;
-    let theme = canvas.theme;
     let mut rows = match plan.request {
-        _ if has_member_rows(plan) => member_rows(dialog, canvas, columns),
+        _ if has_member_rows(plan) => member_rows(state, dialog, columns),
         PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. } => {
-            table(canvas, &recovery_plan::steps(&dialog.evidence.view, plan), columns)
+            align(recovery_plan::steps(&dialog.evidence.view, plan))
         }
         // The sentence about the effect already describes the steps.
         PlanRequest::Compact(_) | PlanRequest::Snapshot { .. } | PlanRequest::Delete(_) => Vec::new(),
         _ => {
-            let steps = (1..)
-                .zip(&plan.steps)
-                .map(|(i, s)| (format!("{i}  {}", s.title), s.note.clone().unwrap_or_default()));
-            table(canvas, &steps.collect_vec(), columns)
+            let notes = plan.steps.iter().map(|step| muted(step.note.as_ref())).collect_vec();
+            let room = columns.saturating_sub(notes.iter().map(width).max().unwrap_or(0) + 5);
+            let steps = (1..).zip(&plan.steps).zip(notes);
+            align(steps.map(|((number, step), note)| {
+                [muted(format!("{number}")), fit_middle(render(state, &step.title), room), note]
+            }))
         }
     };
-    let word = if plan.steps.is_empty() { "nothing to do" } else { "skipped" };
-    let skipped =
-        plan.skipped.iter().flat_map(|text| wrap(&format!("{word}: {text}"), columns.saturating_sub(2)));
-    let style = if plan.steps.is_empty() { theme.text } else { theme.muted };
-    rows.extend(skipped.map(|line| vec![(format!("  {line}"), style)]));
-    rows
-}
-
-/// Returns a row for each title and its note. A long title gives way.
-fn table(canvas: &ThemedBuffer<'_>, steps: &[(String, String)], columns: u16) -> Vec<Row> {
-    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let notes = steps.iter().map(|(_, note)| width(note)).max().unwrap_or(0);
-    let titles =
-        steps.iter().map(|(title, _)| width(title)).max().unwrap_or(0).min(columns.saturating_sub(notes + 4));
-    let mut rows = Vec::new();
-    for (title, note) in steps {
-        let title = glyphs.pad(&glyphs.fit_middle(title, titles), titles);
-        rows.push(vec![(format!("  {title}  "), theme.text), (note.clone(), theme.muted)]);
+    for text in &plan.skipped {
+        let line = if plan.steps.is_empty() {
+            spans![format!("nothing to do: {text}")]
+        } else {
+            muted(format!("skipped: {text}"))
+        };
+        rows.extend(wrap(line, columns));
     }
     rows
 }
@@ -291,139 +258,97 @@ fn has_member_rows(plan: &Plan) -> bool {
         && plan.steps.iter().all(|s| s.action.is_rolling() || s.action.kind() == StepKind::Snapshot)
 }
 
-/// Returns a row for each member: its number, name, db size before and after, and stall.
-/// Its role and a bar are added if they fit. Otherwise the leader has a mark.
-fn member_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> Vec<Row> {
-    let theme = canvas.theme;
-    let glyphs = canvas.glyphs;
+/// Returns a row for each member: its number, name, db size before and after, and stall. A bar gets the rest.
+fn member_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine> {
     let view = &dialog.evidence.view;
-    let steps = &dialog.plan.steps;
     let members =
-        steps.iter().filter_map(|s| Some((view.member(s.action.defragmented_member()?)?, s))).collect_vec();
-    let names = members.iter().map(|(m, _)| width(&m.label())).max().unwrap_or(0).min(MAX_NAME_WIDTH);
-    let largest = members.iter().filter_map(|(_, step)| step.before).max().unwrap_or_default();
-    let texts = members.iter().map(|(_, step)| step_texts(step, glyphs.dash)).collect_vec();
-    let widths = [0, 1, 2].map(|i| texts.iter().map(|texts| width(&texts[i])).max().unwrap_or(0));
-    let room = columns.saturating_sub(FIXED_WIDTH + width(glyphs.arrow) + names + widths.iter().sum::<u16>());
-    let length = room.saturating_sub(ROLE_WIDTH + 2).min(BAR_WIDTH);
-    let mut rows = Vec::new();
-    for (number, (m, step), [before, after, stall]) in izip!(1.., members, texts) {
-        let role = match m.role {
-            role if room >= ROLE_WIDTH => format!("  {:<8}  ", role.label().unwrap_or_default()),
-            Role::Leader => format!(" {} ", glyphs.leader),
-            _ => "   ".into(),
-        };
-        let indent = " ".repeat((widths[0] - width(&before)).into());
-        let mut row = vec![
-            (format!("  {number}  "), theme.muted),
-            (glyphs.pad(&fit_name(&view.members, &m.label(), names, glyphs), names), theme.strong),
-            (
-                format!("{role}{indent}{before} {} {}  ", glyphs.arrow, glyphs.pad(&after, widths[1])),
-                theme.text,
-            ),
-        ];
-        if length >= MIN_BAR_WIDTH {
-            let kept = bar::cells(step.after.or(step.before).unwrap_or_default().share_of(largest), length);
-            let allocated = bar::cells(step.before.unwrap_or_default().share_of(largest), length);
-            row.extend(bar::segments(theme, glyphs, [kept, allocated, length]));
-            row.push(("  ".into(), theme.text));
-        }
-        row.push((stall, theme.text));
-        rows.push(row);
-    }
-    rows
+        dialog.plan.steps.iter().filter_map(|s| Some((view.member(s.action.defragmented_member()?)?, s)));
+    let largest = members.clone().filter_map(|(_, step)| step.before).max().unwrap_or_default();
+    let rows = |bar_width| {
+        align((1..).zip(members.clone()).map(|(number, (m, step))| {
+            let role = match m.role {
+                Role::Leader => format!(" {LEADER}"),
+                Role::Learner => " learner".into(),
+                _ => String::new(),
+            };
+            let shares = [step.after.or(step.before), step.before]
+                .map(|size| size.unwrap_or_default().share_of(largest));
+            [
+                muted(format!("{number}")),
+                spans![name(state, m, MAX_NAME_WIDTH), role],
+                spans![format!("{:>8}", value(step.before).to_string()), " → ", value(step.after)],
+                two_part_bar(shares, bar_width, member_style(state, m.id)),
+                spans![step.forecast.map(|forecast| forecast.to_string())],
+            ]
+        }))
+    };
+    let free = columns.saturating_sub(rows(0).iter().map(width).max().unwrap_or(0) + 2);
+    rows(if free < 6 { 0 } else { free.min(18) })
 }
-
-/// Returns the db size before and after a step, and its stall.
-fn step_texts(step: &Step, unknown: &str) -> [String; 3] {
-    let [before, after] =
-        [step.before, step.after].map(|size| size.map_or(unknown.into(), |size| size.to_string()));
-    [before, after, step.forecast.map(|forecast| forecast.to_string()).unwrap_or_default()]
-}
-
-const LABEL_WIDTH: u16 = 11;
 
 /// The options and text fields of a plan, a row each: label, value, and a hint.
-fn option_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> Vec<Row> {
+fn option_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine> {
     let mut rows = Vec::new();
     if let PlanRequest::Snapshot { directory, .. } = &dialog.request {
-        let space = dialog.evidence.snapshot_space.as_ref().and_then(|space| space.as_ref().ok());
-        let place =
-            space.map_or_else(|| "on this host".into(), |space| format!("on this host, {} free", space.free));
-        let room = columns.saturating_sub(LABEL_WIDTH + 2);
-        let mut lines = wrap_all(&printable(&directory.join("").to_string_lossy()), room);
-        if lines.last().is_some_and(|last| width(last) + 3 + width(&place) > room) {
-            lines.push(String::new());
-        }
-        for (label, line) in std::iter::once("To").chain(std::iter::repeat("")).zip(&lines) {
-            let gap = if line.is_empty() || lines.last() != Some(line) { "" } else { "   " };
-            let indent = ("  ".to_owned(), canvas.theme.key);
-            rows.push(vec![indent, label_text(canvas, label), (format!("{line}{gap}"), canvas.theme.text)]);
-        }
-        if let Some(last) = rows.last_mut() {
-            last.push((place, canvas.theme.muted));
-        }
+        let free = dialog
+            .evidence
+            .snapshot_space
+            .iter()
+            .flatten()
+            .next()
+            .map(|space| format!(", {} free", space.free));
+        let text = spans![
+            &*printable(&directory.join("").to_string_lossy()),
+            muted(spans!["   on this host", free])
+        ];
+        rows = hang(pad("  To", LABEL_WIDTH + 2), text, columns);
     }
-    rows.extend(dialog.fields().into_iter().filter_map(|field| option_row(dialog, canvas, field)));
+    rows.extend(dialog.fields().into_iter().filter_map(|field| option_row(state, dialog, field)));
     rows
 }
 
-fn label_text(canvas: &ThemedBuffer<'_>, label: &str) -> StyledText {
-    (canvas.glyphs.pad(label, LABEL_WIDTH), canvas.theme.text)
-}
-
-fn option_row(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, field: PlanField) -> Option<Row> {
-    let theme = canvas.theme;
+fn option_row(state: &State, dialog: &PlanDialog, field: PlanField) -> Option<StyledLine> {
     let is_selected = dialog.focus == field;
-    let style = if is_selected { theme.key } else { theme.text };
-    let [left, right] = canvas.glyphs.choice;
+    let style = if is_selected { KEY } else { PLAIN };
     let choice =
-        |value: &str, hint: String| vec![(format!("{left} {value} {right}  "), style), (hint, theme.muted)];
-    let (label, value): (_, Row) = match (field, &dialog.request) {
-        (PlanField::NewName, _) => ("New name", text_field(canvas, dialog, field, "its --name")?),
-        (PlanField::PeerUrls, _) => {
-            ("Peer URL", text_field(canvas, dialog, field, "such as https://10.0.0.4:2380")?)
-        }
-        (PlanField::Keep, _) => ("Keep", choice(&thousands(dialog.keep()?), "newest revisions".into())),
+        |value: StyledLine, hint: &str| spans![styled(spans!["‹ ", value, " ›  "], style), muted(hint)];
+    // An input line shows its example while it is empty.
+    let text_field = |example: &str| {
+        let input = dialog.texts.get(&field)?;
+        let gap = if is_selected { " " } else { "  " };
+        Some(spans![
+            input_line(input, is_selected),
+            input.value().is_empty().then(|| muted(spans![gap, example]))
+        ])
+    };
+    let (label, value) = match (field, &dialog.request) {
+        (PlanField::NewName, _) => ("New name", text_field("its --name")?),
+        (PlanField::PeerUrls, _) => ("Peer URL", text_field("such as https://10.0.0.4:2380")?),
+        (PlanField::Keep, _) => ("Keep", choice(thousands(dialog.keep()?).into(), "newest revisions")),
         (PlanField::Source, _) => {
             let m = dialog.source()?;
             let size = m.db_size().map_or_else(String::new, |size| format!(", {size}"));
-            let hint = format!("{}{size}", m.role.label().unwrap_or(m.state.label()));
-            ("From", choice(&fit_name(&dialog.evidence.view.members, &m.label(), 32, canvas.glyphs), hint))
+            (
+                "From",
+                choice(name(state, m, 32), &format!("{}{size}", m.role.label().unwrap_or(m.state.label()))),
+            )
         }
         (PlanField::Verify, PlanRequest::Snapshot { verify: VerifyLevel::Full, .. }) => {
-            ("Verify", choice("every byte", String::new()))
+            ("Verify", choice("every byte".into(), ""))
         }
-        (PlanField::Verify, _) => ("Verify", choice("fast", "the checksum, and a few pages".into())),
+        (PlanField::Verify, _) => ("Verify", choice("fast".into(), "the checksum, and a few pages")),
         (PlanField::MoveLeader, request) => match request.leader_move() {
-            None => ("Leader", choice("auto", leader_hint(dialog).into())),
-            Some(true) => ("Leader", choice("move", "a few writes can fail".into())),
-            Some(false) => ("Leader", choice("stay", "short leases can expire".into())),
+            None => ("Leader", choice("auto".into(), leader_hint(dialog))),
+            Some(true) => ("Leader", choice("move".into(), "a few writes can fail")),
+            Some(false) => ("Leader", choice("stay".into(), "short leases can expire")),
         },
         (PlanField::SnapshotFirst, _) => {
             let switch = format!("[{}] save one first   ", if dialog.has_snapshot { 'x' } else { ' ' });
-            ("Snapshot", vec![(switch, style), (snapshot_hint(dialog), theme.muted)])
+            ("Snapshot", spans![styled(switch, style), muted(snapshot_hint(dialog))])
         }
         (PlanField::Name, _) => return None,
     };
-    Some([field_mark(canvas, is_selected), label_text(canvas, label)].into_iter().chain(value).collect())
-}
-
-/// Returns an input line, which shows `example` while it is empty.
-fn text_field(
-    canvas: &ThemedBuffer<'_>,
-    dialog: &PlanDialog,
-    field: PlanField,
-    example: &str,
-) -> Option<Row> {
-    let input = dialog.texts.get(&field)?;
-    let is_selected = dialog.focus == field;
-    let mut row = input_line(canvas, input, is_selected);
-    if input.value().is_empty() {
-        let gap = if is_selected { " " } else { "  " };
-        row.push((format!("{gap}{example}"), canvas.theme.muted));
-    }
-    Some(row)
+    Some(spans![field_mark(is_selected), pad(label, LABEL_WIDTH), value])
 }
 
 fn leader_hint(dialog: &PlanDialog) -> &'static str {

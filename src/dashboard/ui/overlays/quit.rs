@@ -2,26 +2,26 @@
 
 use ratatui::layout::Rect;
 
-use super::window::draw_keys;
+use super::window::draw_dialog;
 use crate::dashboard::state::State;
-use crate::dashboard::ui::canvas::{ThemedBuffer, row};
+use crate::dashboard::ui::surface::Surface;
+use crate::dashboard::ui::text::keys::hint;
+use crate::dashboard::ui::text::lines::{bold, spans};
+use crate::dashboard::ui::text::names::render;
 
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let theme = canvas.theme;
+pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let Some(operation) = &state.shown.operations.operation else { return };
-    let stop = format!("stop it {}, then quit", operation.safe_point());
-    let (title, keys) = match &operation.end {
-        None => {
-            let wait = "wait until it has finished, then quit";
-            ("Quit while an operation is running?", vec![("x", stop.as_str()), ("w", wait)])
-        }
+    let end = operation.end.as_ref().map(|(end, _)| format!(": {end}"));
+    let mut lines = vec![bold(spans![render(state, &operation.plan.title), end]), "".into()];
+    let title = if operation.is_running() {
+        lines.push(hint("x", format!("stop it {}, then quit", operation.safe_point())));
+        lines.push(hint("w", "wait until it has finished, then quit"));
+        "Quit while an operation is running?"
+    } else {
         // The operation ended while the user read the question. The keys keep their meaning.
-        Some(_) => ("The operation has finished", vec![("x, w", "quit")]),
+        lines.push(hint("x, w", "quit"));
+        "The operation has finished"
     };
-    let inner = canvas.popup(area, 78, 8, title);
-    let end = operation.end.as_ref().map_or_else(String::new, |(end, _)| format!(": {end}"));
-    canvas.text(inner, 0, &format!("{}{end}", operation.plan.title), theme.strong);
-    for (y, key) in (2..).zip(keys.iter().chain([&("any other key:", "stay")])) {
-        draw_keys(canvas, row(inner, y), &[*key]);
-    }
+    lines.push(hint("any other key:", "stay"));
+    draw_dialog(area, surface, title, lines);
 }

@@ -1,91 +1,85 @@
-//! What all windows share: text that scrolls, input lines, and the row of keys.
+//! What all windows share: text that scrolls, menus, and the row for the name that confirms.
 
 use ratatui::layout::Rect;
-use ratatui::style::Style;
-use tui_input::Input;
+use ratatui::widgets::{HighlightSpacing, List, ListState, StatefulWidget};
 
+use crate::dashboard::state::State;
 use crate::dashboard::state::overlay::confirmation::Confirmation;
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, to_u16, width, wrap};
-use crate::dashboard::ui::theme::Theme;
+use crate::dashboard::ui::style::{CURSOR, SELECTED};
+use crate::dashboard::ui::surface::Surface;
+use crate::dashboard::ui::text::keys::{hint, input_line, key, scroll_hint};
+use crate::dashboard::ui::text::lines::{IntoLine, StyledLine, fit, join, spans, to_u16};
 
-pub fn text_columns(area: Rect) -> u16 {
-    area.width.saturating_sub(2).min(100).saturating_sub(4)
+const DIALOG_WIDTH: u16 = 78;
+
+/// Returns the width of the text in a dialog.
+pub fn dialog_columns(area: Rect) -> u16 {
+    area.width.min(DIALOG_WIDTH).saturating_sub(4)
 }
 
-pub fn indented(lines: &mut Vec<StyledText>, text: &str, columns: u16, style: Style) {
-    lines.extend(wrap(text, columns.saturating_sub(2)).into_iter().map(|l| (format!("  {l}"), style)));
+/// Returns the width of the text in a window that scrolls.
+pub fn page_columns(area: Rect) -> u16 {
+    area.width.min(102).saturating_sub(6)
 }
 
-/// Joins parts with headings, with an empty line between them. A part without lines has no heading.
-pub fn sections<const N: usize>(parts: [(&str, Vec<StyledText>); N], theme: &Theme) -> Vec<StyledText> {
-    let mut all = Vec::new();
-    for (heading, lines) in parts.into_iter().filter(|(_, lines)| !lines.is_empty()) {
-        if !all.is_empty() {
-            all.push((String::new(), theme.text));
-        }
-        all.push((heading.to_owned(), theme.accent));
-        all.extend(lines);
-    }
-    all
-}
-
-/// Returns the inside of the window.
-pub fn draw_lines(
-    canvas: &mut ThemedBuffer<'_>,
-    area: Rect,
-    title: &str,
-    lines: &[StyledText],
-    scroll: u16,
-) -> Rect {
-    let inner = canvas.popup(area, text_columns(area) + 4, to_u16(lines.len() + 2), title);
-    let first = canvas.scroll(scroll, lines.len(), inner.height);
-    canvas.styled_lines(inner, 0, &lines[first..]);
-    if !inner.is_empty() && lines.len() - first > usize::from(inner.height) {
-        let border = Rect { y: inner.bottom(), height: 1, ..inner };
-        canvas.text(border, 0, " more below ", canvas.theme.key);
-    }
+/// Draws a window as high as its lines. Returns the area for text.
+pub fn draw_dialog(area: Rect, surface: &mut Surface, title: impl IntoLine, lines: Vec<StyledLine>) -> Rect {
+    let inner = surface.window(area, [DIALOG_WIDTH, to_u16(lines.len())], title, "".into());
+    surface.lines(inner, lines);
     inner
 }
 
-pub type Row = Vec<StyledText>;
+/// Returns the keys of a window that scrolls, with one more.
+pub fn page_keys(state: &State, other: Option<StyledLine>) -> StyledLine {
+    join([Some(scroll_hint(state, "scroll")), other, Some(hint("esc", "close"))], "  ")
+}
 
-/// Returns an input line. Only the selected one has a cursor.
-pub fn input_line(canvas: &ThemedBuffer<'_>, input: &Input, is_selected: bool) -> Row {
-    let theme = canvas.theme;
-    if is_selected {
-        canvas.input_texts(input, theme.key).into()
-    } else {
-        vec![(input.value().to_owned(), theme.text)]
+pub fn draw_page(
+    state: &State,
+    area: Rect,
+    surface: &mut Surface,
+    title: impl IntoLine,
+    lines: Vec<StyledLine>,
+    scroll: u16,
+) {
+    let inner =
+        surface.window(area, [page_columns(area) + 4, to_u16(lines.len())], title, page_keys(state, None));
+    surface.page(inner, lines, scroll);
+}
+
+/// A dialog with a list between some lines. The list scrolls if the dialog is too high.
+pub struct Menu {
+    pub above: Vec<StyledLine>,
+    pub entries: Vec<StyledLine>,
+    pub chosen: usize,
+    pub below: Vec<StyledLine>,
+}
+
+impl Menu {
+    pub fn draw(self, area: Rect, surface: &mut Surface, title: impl IntoLine, max_rows: u16) {
+        let (first, count) = (to_u16(self.above.len()), self.entries.len());
+        let free = area.height.saturating_sub(2 + first + to_u16(self.below.len())).max(1);
+        let rows = to_u16(count).min(max_rows).min(free);
+        let lines = [self.above, vec!["".into(); rows.into()], self.below].concat();
+        let inner = draw_dialog(area, surface, title, lines);
+        let area = Rect { y: inner.y + first, height: rows, ..inner }.intersection(inner);
+        let list = List::new(self.entries.into_iter().map(|line| fit(line, area.width)))
+            .highlight_symbol(key(CURSOR))
+            .highlight_spacing(HighlightSpacing::Always)
+            .highlight_style(SELECTED);
+        let mut position = ListState::default().with_selected(Some(self.chosen));
+        list.render(Rect { x: area.x - 1, width: area.width + 2, ..area }, surface.buffer, &mut position);
+        surface.scroll_bar(area, position.offset(), count);
     }
 }
 
-pub fn field_mark(canvas: &ThemedBuffer<'_>, is_selected: bool) -> StyledText {
-    (format!("{} ", if is_selected { canvas.glyphs.cursor } else { " " }), canvas.theme.key)
+pub fn field_mark(is_selected: bool) -> StyledLine {
+    spans![key(if is_selected { CURSOR } else { " " }), " "]
 }
 
-pub fn name_prompt(canvas: &ThemedBuffer<'_>, confirmation: &Confirmation, is_selected: bool) -> Row {
-    let theme = canvas.theme;
-    let name = confirmation.name.clone();
+pub fn name_prompt(confirmation: &Confirmation, is_selected: bool) -> StyledLine {
+    let name = key(&confirmation.name);
     // The row has space for the longest name twice, but not for all words.
-    let end = if width(&name) <= 24 { " and press enter: " } else { ": " };
-    let mut row = vec![
-        field_mark(canvas, is_selected),
-        ("Type ".into(), theme.text),
-        (name, theme.key),
-        (end.into(), theme.text),
-    ];
-    row.extend(input_line(canvas, &confirmation.typed, is_selected));
-    row
-}
-
-pub fn key_row(theme: &Theme, keys: &[(&str, &str)]) -> Row {
-    let texts = keys
-        .iter()
-        .flat_map(|(key, word)| [((*key).to_owned(), theme.key), (format!(" {word}   "), theme.muted)]);
-    texts.collect()
-}
-
-/// Draws the keys of a window with what they do.
-pub fn draw_keys(canvas: &mut ThemedBuffer<'_>, line: Rect, keys: &[(&str, &str)]) {
-    canvas.styled(line, 0, &key_row(canvas.theme, keys));
+    let end = if name.width() <= 24 { " and press enter: " } else { ": " };
+    spans![field_mark(is_selected), "Type ", name, end, input_line(&confirmation.typed, is_selected)]
 }

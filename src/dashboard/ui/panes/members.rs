@@ -1,194 +1,177 @@
-//! The table of members, with as many columns as fit.
+//! The table of members, and its columns for other tables.
 
 use std::time::Duration;
 
-use ratatui::layout::Rect;
+use itertools::Itertools;
+use ratatui::text::Span;
 
 use crate::dashboard::state::State;
 use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, to_u16, width};
-use crate::dashboard::ui::charts::latency_chart::LatencyKind;
-use crate::dashboard::ui::widgets::labels;
-use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
+use crate::dashboard::ui::style::{BADGE, LEADER, Mark, OK, PLAIN, SELECTED, UNKNOWN};
+use crate::dashboard::ui::text::lines::{StyledLine, bold, marked, muted, spans, styled};
+use crate::dashboard::ui::text::names::{is_defragmenting, member_style, name, names_width, shown_state};
+use crate::dashboard::ui::text::values::{member_value, value, warn_if};
+use crate::dashboard::ui::widgets::grid::MEDIUM;
+use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::dashboard::ui::widgets::time_axis::{TimeAxis, span_title};
+use crate::diagnose::history::phases::MemberPhase;
 use crate::diagnose::readings::Aggregate;
+use crate::diagnose::signals::names;
 use crate::model::keys::revisions::format_revision;
-use crate::model::member::HUNG_AFTER;
+use crate::model::member::{HUNG_AFTER, MAX_LAG};
 use crate::model::units::{age, latency, thousands, time_between};
 use crate::model::{MemberState, MemberStatus, MemberView, Role};
-use crate::ops::plan::conditions::MAX_LAG;
 
-pub type MemberRow<'a> = TableRow<'a, MemberView>;
+pub type MemberColumn<'a> = Column<'a, MemberView>;
 
-pub const NAME: Column<MemberView> =
-    sortable(SortColumn::Name, Column::fitted("MEMBER", name_width, 0, name));
+/// The usual states fit into this width, so they move no other column.
+const STATE_WIDTH: usize = 15;
 
-pub const STATE: Column<MemberView> = sortable(
-    SortColumn::State,
-    Column::fitted("STATE", state_width, 0, |r| {
-        if is_defragmenting(r.state, r.row) {
-            return (format!("{} {}", r.glyphs.cursor, MemberState::Defragmenting.label()), r.theme.badge);
-        }
-        let state = r.row.state;
-        let label = r.state.shown.state_label(r.row);
-        let time = problem_time(r.state, r.row).map_or_else(String::new, |time| format!(" {time}"));
-        (format!("{} {label}{time}", r.glyphs.state(state)), r.theme.state(state))
-    }),
-);
-pub const RAFT_INDEX: Column<MemberView> =
-    Column::fitted("RAFT INDEX", index_width, 2, |r: &MemberRow<'_>| {
-        r.value(r.status().and_then(MemberStatus::known_index).map(|index| thousands(index.0)))
-    })
-    .align_right();
-pub const LAG: Column<MemberView> =
-    sortable(SortColumn::Lag, Column::fitted("LAG", lag_width, 3, lag).align_right());
-
-const COLUMNS: &[Column<MemberView>] = &[
-    NAME,
-    Column::fitted("ROLE", role_width, 1, role),
-    STATE,
-    sortable(
-        SortColumn::Ping,
-        Column::right("PING", 7, 4, |r| {
-            r.value_or_warning(r.state.shown.ping(r.row).map(latency), r.row.state == MemberState::Slow)
-        }),
-    ),
-    RAFT_INDEX,
-    LAG,
-    sortable(SortColumn::Fsync, Column::right("FSYNC", 7, 5, |r| r.latency(LatencyKind::Fsync))),
-    Column::right("COMMIT", 7, 8, |r| r.latency(LatencyKind::Commit)),
-    Column::right("RTT", 7, 9, |r| r.latency(LatencyKind::RoundTrip)),
-    Column::left("ETCD", 7, 6, |r| r.value(r.status().map(|s| &s.version))),
-    Column::fitted("ENDPOINT", endpoint_width, 10, |r| (r.value(r.row.endpoint.as_ref()).0, r.theme.muted)),
-    Column::left("ID", 16, 11, |r| (r.value(r.row.id).0, r.theme.muted)),
-    Column::right("REVISION", 14, 12, |r| {
-        r.value(r.status().and_then(MemberStatus::known_revision).map(format_revision))
-    }),
-];
-
-/// Returns the heading and a row for each member.
-pub fn preferred_height(state: &State) -> u16 {
-    to_u16(1 + state.members().rows.len().max(1))
+pub fn table<'a>(
+    state: &'a State,
+    title: StyledLine,
+    columns: Vec<MemberColumn<'a>>,
+) -> TablePane<'a, MemberView> {
+    let mut table = TablePane::from_list(title, columns, state.members());
+    table.if_empty = "no endpoint yet".into();
+    table.is_old = |state, m| !m.state.is_responding() && !is_defragmenting(state, m);
+    table
 }
 
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    draw_columns(state, canvas, area, COLUMNS);
-}
-
-pub fn draw_columns(
-    state: &State,
-    canvas: &mut ThemedBuffer<'_>,
-    area: Rect,
-    columns: &[Column<MemberView>],
-) {
-    let table = Table::from_list(columns, state.members(), "no endpoint yet");
-    Table {
-        is_old: |state, m: &MemberView| !m.state.is_responding() && !is_defragmenting(state, m),
-        ..table
+/// Returns the columns of the Members pane.
+pub fn columns(state: &State, width: u16) -> Vec<MemberColumn<'_>> {
+    let signal = |title: &str, rank, signal: &'static str| {
+        Column::right(format!("{title:>7}  "), rank, move |m| {
+            member_value(&state.shown.readings, m, signal, Aggregate::Now)
+        })
+    };
+    let ping =
+        |m: &MemberView| warn_if(m.state == MemberState::Slow, value(state.shown.ping(m).map(latency)));
+    let revision =
+        |m: &MemberView| value(m.status.as_ref().and_then(MemberStatus::known_revision).map(format_revision));
+    let mut columns = vec![
+        if width < MEDIUM { name_with_role(state) } else { name_column(state, "NAME") },
+        Column::left("  ROLE", 1, role),
+        state_column(state, STATE_WIDTH),
+        index_column(),
+        lag_column(2),
+        signal("FSYNC", 2, names::FSYNC).sort_by(SortColumn::Fsync),
+        signal("COMMIT", 4, names::COMMIT),
+        signal("PEER RTT", 5, names::ROUND_TRIP),
+        Column::right("   PING", 3, ping).sort_by(SortColumn::Ping),
+        Column::right("REVISION", 8, revision),
+        Column::left("ENDPOINT", 7, |m: &MemberView| muted(value(m.endpoint.as_ref()))),
+        strip_column(state, width, 8..=width / 6),
+    ];
+    if width < MEDIUM {
+        columns.remove(1);
     }
-    .draw(state, canvas, area);
+    if common_version(state).is_none() {
+        let version = |m: &MemberView| value(m.status.as_ref().map(|status| &status.version));
+        columns.insert(columns.len() - 1, Column::left("ETCD", 3, version));
+    }
+    columns
 }
 
-/// A poll shows a defragmentation only after its timeout.
-/// This process knows its own one from the moment of the call.
-fn is_defragmenting(state: &State, m: &MemberView) -> bool {
-    let step =
-        state.shown.operations.running().zip(m.id).and_then(|(operation, id)| operation.step_on_member(id));
-    m.state == MemberState::Defragmenting
-        || m.state.is_healthy() && step.is_some_and(|(step, _)| step.action.defragmented_member().is_some())
+/// Returns `None` if the members have different versions.
+pub fn common_version(state: &State) -> Option<String> {
+    let statuses = state.shown.view.members.iter().filter_map(|m| m.status.as_ref());
+    match statuses.map(|status| &status.version).all_equal_value() {
+        Ok(version) => Some(format!("etcd {version}")),
+        Err(different) => different.is_none().then(String::new),
+    }
 }
 
-/// Returns the width of the screen without the coach.
-pub fn available_width(state: &State) -> u16 {
-    if state.shown.lesson().is_some() { state.display.size.0.min(80) } else { state.display.size.0 }
+pub fn name_column<'a>(state: &'a State, title: &str) -> MemberColumn<'a> {
+    let column = Column::sized(title, 0, 6..=names_width(state), |m, columns| name(state, m, columns));
+    if title.is_empty() { column } else { column.sort_by(SortColumn::Name) }
 }
 
-/// Names get more space if an address is the only other information.
-pub fn name_width(state: &State) -> u16 {
-    let named = state.shown.view.members.iter().any(|m| !m.name.is_empty());
-    labels::names_width(state, 7, if named { labels::MAX_NAME_WIDTH } else { 34 })
+/// The name with the mark of the leader or of a learner, for a table without a column for the role.
+pub fn name_with_role(state: &State) -> MemberColumn<'_> {
+    let suffix = if state.shown.view.members.iter().any(|m| m.role == Role::Learner) { 8 } else { 2 };
+    let cell = move |m: &MemberView, columns: u16| {
+        let role = match m.role {
+            Role::Leader => bold(format!(" {LEADER}")),
+            Role::Learner => muted(" learner"),
+            _ => spans![""],
+        };
+        spans![name(state, m, columns.saturating_sub(suffix)), role]
+    };
+    Column::sized("NAME", 0, 6 + suffix..=names_width(state) + suffix, cell).sort_by(SortColumn::Name)
+}
+
+fn role(m: &MemberView) -> StyledLine {
+    match m.role {
+        Role::Leader => bold(format!("{LEADER} leader  ")),
+        other => format!("  {:8}", other.label().unwrap_or(UNKNOWN)).into(),
+    }
+}
+
+pub fn state_column(state: &State, min_width: usize) -> MemberColumn<'_> {
+    let cell = |m: &MemberView| match shown_state(state, m) {
+        (Mark::Running, label) => styled(marked(Mark::Running, label), member_style(state, m.id)),
+        (mark, label) => marked(mark, spans![label, problem_time(state, m)]),
+    };
+    Column::left(format!("{:min_width$}", "STATE"), 0, cell).sort_by(SortColumn::State)
 }
 
 /// Returns for how long a member has been unhealthy. `>` means that it already was when etcdtop started.
 fn problem_time(state: &State, m: &MemberView) -> Option<String> {
-    if m.state.is_healthy() || !m.state.has_problem() || m.state == MemberState::Unstarted {
+    if !m.state.has_failed() || m.state == MemberState::Unstarted {
         return None;
     }
     let unnoticed = if m.state == MemberState::Hung { HUNG_AFTER } else { Duration::ZERO };
     let time = time_between(m.since, state.shown.view.at) + unnoticed;
     let is_older =
         m.status.is_none() || state.shown.history().started_at().is_some_and(|start| m.since <= start);
-    (time.as_secs() > 0).then(|| format!("{}{}", if is_older { ">" } else { "" }, age(time)))
+    (time.as_secs() > 0).then(|| format!(" {}{}", if is_older { ">" } else { "" }, age(time)))
 }
 
-pub fn state_width(state: &State) -> u16 {
-    let widest =
-        state.shown.view.members.iter().map(|m| width(m.state.label()) + 2 + time_width(state, m)).max();
-    // The expected states fit without moving the other columns.
-    let is_defragmenting = shown_defragmentations(state).is_some();
-    let expected = if is_defragmenting { MemberState::Defragmenting } else { MemberState::Refused };
-    widest.unwrap_or(0).max(width(expected.label()) + 2)
+pub fn index_column<'a>() -> MemberColumn<'a> {
+    Column::right("RAFT INDEX", 0, |m: &MemberView| {
+        value(m.status.as_ref().and_then(MemberStatus::known_index).map(|index| thousands(index.0)))
+    })
 }
 
-/// The width does not change within the first minutes.
-fn time_width(state: &State, m: &MemberView) -> u16 {
-    problem_time(state, m).map_or(0, |time| 1 + width(&time).max(5))
+pub fn lag(lag: Option<u64>) -> StyledLine {
+    warn_if(lag.is_some_and(|lag| lag > MAX_LAG), value(lag.map(thousands)))
 }
 
-pub fn role_width(state: &State) -> u16 {
-    state.shown.view.members.iter().map(|m| width(m.role.as_str()) + 2).max().unwrap_or(0).max(10)
+pub fn lag_column<'a>(rank: u8) -> MemberColumn<'a> {
+    Column::right("LAG", rank, |m: &MemberView| lag(m.lag)).sort_by(SortColumn::Lag)
 }
 
-pub fn index_width(state: &State) -> u16 {
-    let highest = state.shown.view.members.iter().filter_map(|m| Some(m.status.as_ref()?.raft_index.0)).max();
-    width(&thousands(highest.unwrap_or(0))).clamp(10, 15)
-}
-
-pub fn lag_width(state: &State) -> u16 {
-    let highest = state.shown.view.members.iter().filter_map(|m| m.lag).max();
-    width(&thousands(highest.unwrap_or(0))).clamp(5, 15)
-}
-
-fn endpoint_width(state: &State) -> u16 {
-    let endpoints = state.shown.view.members.iter().filter_map(|m| m.endpoint.as_ref());
-    endpoints.map(|endpoint| width(&endpoint.to_string())).max().unwrap_or(8).clamp(8, 34)
-}
-
-impl MemberRow<'_> {
-    pub fn status(&self) -> Option<&MemberStatus> {
-        self.row.status.as_ref()
-    }
-
-    /// Shows the p99 of now, as the Members screen does, in the colour of its threshold.
-    fn latency(&self, kind: LatencyKind) -> StyledText {
-        let Some(reading) = self.state.shown.reading(self.row, kind.signal()) else {
-            return self.value(None::<String>);
-        };
-        let (text, style) = self.value(reading.format(Aggregate::Now));
-        match Duration::try_from_secs_f64(reading.number()) {
-            _ if reading.is_since_start => (text, self.theme.muted),
-            Ok(p99) if p99 > kind.thresholds()[0] => (text, kind.style(self.theme, p99)),
-            _ => (text, style),
-        }
-    }
-}
-
-pub fn name(r: &MemberRow<'_>) -> StyledText {
-    let style = match r.row.state {
-        _ if is_defragmenting(r.state, r.row) => r.theme.key,
-        state if state.is_healthy() => r.theme.strong,
-        _ => r.style(),
+/// The states of each member over time: a thick line as the leader, a thin one if healthy, blocks for a problem.
+pub fn strip_column(
+    state: &State,
+    pane_width: u16,
+    widths: std::ops::RangeInclusive<u16>,
+) -> MemberColumn<'_> {
+    let progress = shown_defragmentations(state);
+    let strip = move |m: &MemberView, columns| {
+        let Some(id) = m.id else { return spans![""] };
+        let axis = TimeAxis::new(state, columns);
+        let stall = progress.as_ref().and_then(|progress| progress.stall_of(id));
+        let cells = (0..columns).map(|x| {
+            let (from, to) = (axis.time_at(x), axis.time_at(x + 1));
+            let is_stalled = stall.is_some_and(|[start, end]| start < to && from <= end);
+            let phase =
+                axis.history.worst_phase(id, from, to).max(is_stalled.then_some(MemberPhase::Defragmenting));
+            let (symbol, style) = match phase {
+                None => (" ", PLAIN),
+                Some(MemberPhase::Healthy) => ("─", OK),
+                Some(MemberPhase::Leader) => ("━", OK),
+                Some(MemberPhase::Warning) => ("╍", Mark::Warning.color()),
+                Some(MemberPhase::Defragmenting) => ("▓", member_style(state, m.id)),
+                Some(MemberPhase::Critical | MemberPhase::Problem) => ("▇", Mark::Critical.color()),
+            };
+            let is_cursor = axis.cursor_column() == Some(x);
+            Span::styled(symbol, if is_cursor { style.patch(SELECTED).patch(BADGE) } else { style })
+        });
+        cells.collect()
     };
-    (labels::name(r.state, r.row, name_width(r.state), r.glyphs), style)
-}
-
-fn lag(r: &MemberRow<'_>) -> StyledText {
-    r.value_or_warning(r.row.lag.map(thousands), r.row.lag.is_some_and(|lag| lag > MAX_LAG))
-}
-
-fn role(r: &MemberRow<'_>) -> StyledText {
-    match r.row.role {
-        Role::Leader => (format!("{} leader", r.glyphs.leader), r.theme.accent),
-        other => (format!("  {}", other.label().unwrap_or(r.glyphs.dash)), r.style()),
-    }
+    let title = format!("{}{}", if pane_width < MEDIUM { "" } else { "LAST " }, span_title(state));
+    Column::sized(title, 0, widths, strip).grow_to(u16::MAX)
 }

@@ -3,19 +3,21 @@
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::{ActionId, Screen, State};
-use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap};
-use crate::dashboard::ui::widgets::labels::possible_key;
+use crate::dashboard::ui::style::Mark;
+use crate::dashboard::ui::surface::Surface;
+use crate::dashboard::ui::text::keys::{action_hint, key, possible_key};
+use crate::dashboard::ui::text::lines::{StyledLine, align, bold, hang, marked, muted, spans};
+use crate::dashboard::ui::text::names::render;
 use crate::diagnose::FindingKind;
 use crate::model::units::{percent, thousands};
 use crate::model::{AlarmKind, Bytes, ClusterView, Revision};
 use crate::ops::Plan;
 use crate::ops::plan::{CheckResult, StepAction};
 
-const RESULT_COLUMN: u16 = 46;
-/// A longer list of members would reach that column.
-const MAX_NAMES_WIDTH: u16 = 20;
+/// A longer list of members would push out the results.
+const MAX_NAMES_WIDTH: usize = 20;
 
-fn shown_plan(state: &State) -> Option<&Plan> {
+pub fn shown_plan(state: &State) -> Option<&Plan> {
     let operations = &state.shown.operations;
     if operations.running().is_some() {
         return None;
@@ -27,77 +29,35 @@ fn shown_plan(state: &State) -> Option<&Plan> {
     (is_first || plan.refusal().is_none()).then_some(plan)
 }
 
-/// Returns the rows of the heading, the steps and the hint below them. It is 0 without a plan.
-pub fn min_height(state: &State) -> u16 {
-    shown_plan(state).map_or(0, |plan| to_u16(steps(&state.shown.view, plan).len() + 2))
-}
-
-/// Returns the number of used rows: 0 without a plan, or if it does not fit.
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
-    let Some(plan) = shown_plan(state) else { return 0 };
-    let steps = steps(&state.shown.view, plan);
-    let mut height = to_u16(steps.len() + 1);
-    if area.height < height {
-        return 0;
-    }
-    let theme = canvas.theme;
-    let inner = canvas.section(area, "RECOVERY PLAN");
-    canvas.text(area, RESULT_COLUMN, "expected result", theme.muted);
-    if let Some(key) = possible_key(state, ActionId::Recover) {
-        let line = Rect { width: area.width.saturating_sub(1), ..area };
-        canvas.right(line, &format!("{key} review"), theme.accent);
-    }
-    for (y, (step, result)) in (0..).zip(&steps) {
-        let line = row(inner, y);
-        canvas.text(Rect { width: RESULT_COLUMN - 2, ..line }, 1, step, theme.text);
-        canvas.text(line, RESULT_COLUMN, result, theme.muted);
-    }
-
-    if let Some(key) = possible_key(state, ActionId::Show(Screen::Keys)) {
-        canvas.spans(
-            row(area, height),
-            1,
-            &[
-                ("If live keys fill the db, press ", theme.muted),
-                (&key, theme.key),
-                (" to find and delete them first.", theme.muted),
-            ],
-        );
-        height += 1;
-    }
-    height.min(area.height) + draw_checks(canvas, below(area, height), plan)
-}
-
-/// Draws checks that block the plan, and warnings, as far as they fit completely.
-fn draw_checks(canvas: &mut ThemedBuffer<'_>, area: Rect, plan: &Plan) -> u16 {
-    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let mut used = 0;
-    for (result, sign, style) in [
-        (CheckResult::Block, glyphs.critical, theme.critical),
-        (CheckResult::Warn, glyphs.warning, theme.warning),
-    ] {
-        for check in plan.checks.iter().filter(|c| c.result == result) {
-            let lines = wrap(&check.line.to_string(), area.width.saturating_sub(4));
-            if used + to_u16(lines.len()) > area.height {
-                return used;
+pub fn draw(state: &State, area: Rect, surface: &mut Surface, plan: &Plan) {
+    let inner = surface.pane(area, bold("Recovery plan"), action_hint(state, ActionId::Recover, "review"));
+    let mut lines = align(steps(&state.shown.view, plan));
+    for (result, mark) in [(CheckResult::Block, Mark::Critical), (CheckResult::Warn, Mark::Warning)] {
+        for check in plan.checks.iter().filter(|check| check.result == result) {
+            let rows = hang(marked(mark, ""), render(state, &check.line), inner.width);
+            if lines.len() + rows.len() <= inner.height.into() {
+                lines.extend(rows);
             }
-            canvas.text(row(area, used), 1, sign, style);
-            canvas.lines(below(area, used), 3, &lines, theme.text);
-            used += to_u16(lines.len());
         }
     }
-    used
+    surface.lines(inner, lines);
+    if let Some(keys) = possible_key(state, ActionId::Show(Screen::Keys)) {
+        surface.caption(
+            area,
+            spans!["If live keys fill the db, press ", key(keys), " to find and delete them first."],
+        );
+    }
 }
 
-/// Returns the steps and their expected results. The defragmentations are one row.
-pub fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
-    let mut rows: Vec<(String, String)> = Vec::new();
+/// Returns the number, the title and the expected result of each step. The defragmentations are one row.
+pub fn steps(view: &ClusterView, plan: &Plan) -> Vec<[StyledLine; 3]> {
+    let mut rows = Vec::new();
     let mut compaction = None;
     let defragmented: Vec<_> =
         plan.steps.iter().filter(|s| s.action.defragmented_member().is_some()).collect();
     for (number, step) in (1_usize..).zip(&plan.steps) {
         let mut numbers = number.to_string();
-        let (title, result) = match &step.action {
+        let (title, result): (String, String) = match &step.action {
             StepAction::Snapshot { .. } => {
                 ("save a snapshot".into(), step.before.map_or_else(String::new, |size| size.to_string()))
             }
@@ -131,7 +91,7 @@ pub fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
                     (None, None) => String::new(),
                 };
                 let listed = names.join(", ");
-                let members = if width(&listed) <= MAX_NAMES_WIDTH { listed } else { "each member".into() };
+                let members = if listed.len() <= MAX_NAMES_WIDTH { listed } else { "each member".into() };
                 (format!("defragment {members}"), result)
             }
             StepAction::Disarm { below, .. } => {
@@ -140,7 +100,7 @@ pub fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
             StepAction::TestWrite { .. } => (step.title.to_string(), "puts and deletes a test key".into()),
             _ => (step.title.to_string(), String::new()),
         };
-        rows.push((format!("{numbers:<3} {title}"), result));
+        rows.push([muted(numbers), title.into(), muted(result)]);
     }
     rows
 }

@@ -1,18 +1,19 @@
 //! The finding in rows 2 and 3, and the steps of a finding as the dashboard shows them.
 
-use ratatui::layout::Rect;
-
 use crate::advice::next_step::{Action, NextStep, Reader};
 use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
 use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::dashboard::state::{ActionId, State, action_of};
-use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16, top, width, wrap, wrap_to};
-use crate::dashboard::ui::widgets::labels::possible_key;
+use crate::dashboard::ui::style::Mark;
+use crate::dashboard::ui::text::keys::{key, possible_key};
+use crate::dashboard::ui::text::lines::{
+    StyledLine, first_fitting, hang_to, is_empty, marked, muted, spans, styled, width,
+};
+use crate::dashboard::ui::text::names::{fit_sentence, render};
 use crate::diagnose::{Finding, FindingKind, MemberKey};
 use crate::model::{ConnectionFlags, Severity};
 
-pub const INDENT: u16 = 3;
-const NEXT: &str = "next  ";
+const NEXT: &str = "  next  ";
 
 /// Returns `None` if all findings are notes.
 pub fn worst_problem(state: &State) -> Option<&Finding> {
@@ -59,36 +60,22 @@ pub fn is_being_repaired(state: &State, finding: &Finding) -> bool {
             .is_some_and(|progress| progress.is_running || has_unpolled_operation(state))
 }
 
-/// Draws a finding and its first step. Returns the number of used rows.
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, finding: &Finding) -> u16 {
-    let room = area.width.saturating_sub(INDENT + 1);
-    let line_rows = if width(&finding.line().to_string()) > room { 2 } else { 1 };
-    let step_rows = area.height.saturating_sub(line_rows).max(1);
-    let mut next = first_step(state, finding, room.saturating_sub(width(NEXT)), step_rows.into());
+/// Returns two rows with a finding and its first step.
+pub fn lines(state: &State, finding: &Finding, columns: u16) -> Vec<StyledLine> {
+    let mark = Mark::from(finding.severity);
+    let line = finding.full_line();
+    let mut rows = hang_to(marked(mark, ""), styled(render(state, &line), mark.style()), columns, 2);
     // The operation may have done this step.
-    if finding.next.action().is_some() && has_unpolled_operation(state) {
-        next.clear();
+    let is_done = finding.next.action().is_some() && has_unpolled_operation(state);
+    let Some(step) = first_step(state, finding, columns.saturating_sub(8)).filter(|_| !is_done) else {
+        return rows;
+    };
+    let step = spans![muted(NEXT), step];
+    match &mut rows[..] {
+        [_, end] if width(end) + width(&step) <= columns => end.spans.extend(step.spans),
+        _ => rows = vec![marked(mark, fit_sentence(state, &line, columns.saturating_sub(2))), step],
     }
-    let used = draw_line(canvas, top(area, area.height.saturating_sub(to_u16(next.len())).max(1)), finding);
-    if !next.is_empty() {
-        let rest = below(area, used);
-        let x = canvas.text(rest, INDENT, NEXT, canvas.theme.muted);
-        canvas.lines(rest, x, &next, canvas.theme.accent);
-    }
-    used + to_u16(next.len())
-}
-
-/// Draws the sentence of a finding. Returns the number of used rows.
-pub fn draw_line(canvas: &mut ThemedBuffer<'_>, area: Rect, finding: &Finding) -> u16 {
-    let style = canvas.theme.severity(finding.severity);
-    let rows = wrap_to(
-        &finding.full_line().to_string(),
-        area.width.saturating_sub(INDENT + 1),
-        area.height.max(1).into(),
-    );
-    canvas.text(area, 1, canvas.glyphs.severity(finding.severity), style);
-    canvas.lines(area, INDENT, &rows, style);
-    to_u16(rows.len())
+    rows
 }
 
 /// Returns the steps of a finding, and the key of their action if that is possible now.
@@ -115,44 +102,21 @@ pub fn current_steps(state: &State, finding: &Finding) -> (NextStep, Option<Stri
     (next, key)
 }
 
-/// Returns the rows of the first step, and says where the rest is.
-///
-/// A part of a command can do harm. So a command that needs more than one row, or more than `max_rows` with
-/// its text, is left to the explanation.
-pub fn first_step(state: &State, finding: &Finding, columns: u16, max_rows: usize) -> Vec<String> {
-    let (next, key) = current_steps(state, finding);
-    let Some(first) = next.steps().first() else { return Vec::new() };
-    let explain = state.keymap.first(ActionId::Explain);
-    let count = next.steps().len();
-    let hint = (count > 1).then(|| format!("({explain} shows {count} steps)"));
-    let flags = connection(state);
-    let (None, Some(command)) = (first.action(), first.command(&flags)) else {
-        let text = first.print(Reader::Dashboard { key: key.as_deref() }, &flags).to_string();
-        let rows = wrap_with(&text, &hint, columns);
-        // The footer has the key too.
-        return if rows.len() > max_rows.max(1) { wrap(&text, columns) } else { rows };
-    };
-    let rows = wrap_with(&format!("{}:", first.sentence()), [&command].into_iter().chain(&hint), columns);
-    if width(&command) <= columns && rows.len() <= max_rows {
-        return rows;
+/// Returns the first step, and says where the rest is.
+/// A part of a command can do harm, so a command that does not fit is left to the explanation.
+pub fn first_step(state: &State, finding: &Finding, columns: u16) -> Option<StyledLine> {
+    let (next, action_key) = current_steps(state, finding);
+    let (first, others) = next.steps().split_first()?;
+    let more = spans!["   ", key(state.keymap.first(ActionId::Explain)), muted(": details")];
+    let reader = Reader::Dashboard { key: action_key.as_deref() };
+    let whole = first.print(reader, &connection(state));
+    let line = render(state, &whole);
+    let fitting = first_fitting([spans![line.clone(), others.first().map(|_| more.clone())], line], columns);
+    if !is_empty(&fitting) {
+        return Some(fitting);
     }
-    wrap_with(
-        &first.sentence().to_string(),
-        [&hint.unwrap_or_else(|| format!("({explain} shows the command)"))],
-        columns,
-    )
-}
-
-/// Wraps a text, and adds parts that must each stay in one row.
-fn wrap_with<'a>(text: &str, parts: impl IntoIterator<Item = &'a String>, columns: u16) -> Vec<String> {
-    let mut rows = wrap(text, columns);
-    for part in parts {
-        match rows.last_mut() {
-            Some(row) if width(row).saturating_add(width(part)) < columns => *row += &format!(" {part}"),
-            _ => rows.push(part.clone()),
-        }
-    }
-    rows
+    let text = if first.action().is_some() { whole } else { first.sentence() };
+    Some(spans![fit_sentence(state, &text, columns.saturating_sub(width(&more))), more])
 }
 
 /// Returns the flags for a command on screen. A recording does not say how to reach its cluster.

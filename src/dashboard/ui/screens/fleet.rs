@@ -3,164 +3,129 @@
 use std::time::Duration;
 
 use ratatui::layout::Rect;
-use ratatui::style::Style;
 
 use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::panes::fleet::{Fleet, PrometheusStatus};
 use crate::dashboard::state::{DashboardMode, State};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width, wrap_to};
-use crate::dashboard::ui::panes::header;
-use crate::dashboard::ui::theme::Theme;
-use crate::dashboard::ui::widgets::labels;
-use crate::dashboard::ui::widgets::rate;
-use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
+use crate::dashboard::ui::panes::header::draw_clock;
+use crate::dashboard::ui::style::{Mark, WARNING};
+use crate::dashboard::ui::surface::{Surface, text_columns, title};
+use crate::dashboard::ui::text::lines::{
+    StyledLine, bold, hang, join, join_fitting, marked, muted, spans, styled, width, wrap, wrap_to,
+};
+use crate::dashboard::ui::text::names::{MAX_NAME_WIDTH, fit_sentence, render};
+use crate::dashboard::ui::text::values::{per_second, quota_share, value, warn_if};
+use crate::dashboard::ui::widgets::grid::stack;
+use crate::dashboard::ui::widgets::table::{Column, TablePane};
 use crate::model::cluster::fleet::{
     ClusterSummary, ContextRow, ContextStatus, NOT_IN_METRICS, describe_count,
 };
 use crate::model::units::age;
 use crate::model::{Sentence, VerdictKind, sentence};
 
-const MAX_NAME_WIDTH: u16 = 40;
-/// The name of the selected cluster, its reason and its next step need this many rows.
-const DETAIL_ROWS: u16 = 6;
+/// The reason of the selected cluster and its next step need this many rows.
+const DETAIL_ROWS: u16 = 5;
 
-type FleetRow<'a> = TableRow<'a, ContextRow>;
-
-/// The last column is shown only with Prometheus.
-const COLUMNS: &[Column<ContextRow>] = &[
-    Column::fitted("VERDICT", |s| widest(s, |r| width(r.headline()) + 2, 9, 21), 0, verdict),
-    sortable(
-        SortColumn::Name,
-        Column::fitted("CLUSTER", name_width, 0, |r| {
-            (r.glyphs.fit_middle(&r.row.context, max_name_width(r.state)), r.theme.strong)
-        }),
-    ),
-    // The cell shows how many of the members are healthy.
-    Column::right("OK", 3, 1, |r| {
-        let is_whole = r.summary().is_some_and(|t| t.members.is_none_or(|n| t.healthy_count == n));
-        let healthy = r.summary().and_then(|t| Some(format!("{}/{}", t.healthy_count, t.members?)));
-        r.value_or_warning(healthy, !is_whole)
-    }),
-    Column::drawn("REASON", [26, 80], 2, |r, canvas, area| {
-        canvas.text(area, 0, &r.glyphs.fit_sentence(&reason(r.state, r.row), area.width), r.style());
-    }),
-    sortable(
-        SortColumn::Quota,
-        Column::right("QUOTA", 5, 3, |r| {
-            r.quota_share(r.summary().and_then(|t| Some(t.db?.share_of(t.quota?))))
-        }),
-    ),
-    Column::fitted(
-        "LEADER",
-        |s| widest(s, |r| width(leader(r)), 6, labels::MAX_NAME_WIDTH),
-        5,
-        |r| {
-            r.value(
-                r.summary()
-                    .and_then(|t| Some(r.glyphs.fit_middle(t.leader.as_deref()?, labels::MAX_NAME_WIDTH))),
-            )
-        },
-    ),
-    sortable(SortColumn::Size, Column::right("DB SIZE", 8, 4, |r| r.value(r.summary().and_then(|t| t.db)))),
-    Column::fitted(
-        "ETCD",
-        |s| widest(s, |r| r.summary.as_ref().map_or(0, |t| width(&t.versions)), 6, 14),
-        6,
-        |r| r.value(r.summary().map(|t| &t.versions).filter(|v| !v.is_empty())),
-    ),
-    Column::right("WRITES/S", 8, 7, rate),
-    Column::right("AGE", 6, 1, data_age),
-];
-
-/// The line about Prometheus can need further rows.
-pub fn header_height(fleet: &Fleet, columns: u16) -> u16 {
-    3 + to_u16(prometheus_lines(fleet, columns).len())
-}
-
-fn prometheus_lines(fleet: &Fleet, columns: u16) -> Vec<String> {
-    let text = match &fleet.prometheus {
-        None | Some(PrometheusStatus::Answered(None)) => return Vec::new(),
-        Some(PrometheusStatus::Waiting(address)) => &format!("waiting for Prometheus at {address}"),
-        Some(PrometheusStatus::Answered(Some(line)) | PrometheusStatus::Failed(line)) => line,
-    };
-    wrap_to(text, columns.saturating_sub(2), 3)
-}
-
-pub fn header(state: &State, fleet: &Fleet, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let theme = canvas.theme;
-    let first = row(area, 0);
-    let room = header::right_end(state, canvas, first);
+pub fn draw_header(state: &State, fleet: &Fleet, area: Rect, surface: &mut Surface) {
+    let [first, rest] = draw_clock(state, area, surface);
     let summary = fleet.summary();
-    let mut x = canvas.text(room, 0, " etcdtop ", theme.muted);
-    x = canvas.text(room, x, &summary.describe_total(), theme.strong);
-    let mut line = room;
-    for (i, (status, n)) in summary.counts.iter().enumerate() {
-        let words = describe_count(*status, *n);
-        x = canvas.text(line, x, if i == 0 { ": " } else { "," }, theme.muted);
-        // The counts matter more than the name of the config file, so they may use the next row.
-        if line == room && x + width(&words) + 2 > room.width {
-            line = row(area, 1);
-            x = 0;
-        }
-        x = canvas.text(line, if i == 0 { x } else { x + 1 }, &words, style(canvas.theme, *status));
+    let counts =
+        summary.counts.iter().map(|(status, n)| styled(describe_count(*status, *n), mark(*status).style()));
+    let counts = join(counts, ", ");
+    let total = spans![muted("etcdtop "), bold(summary.describe_total())];
+    let mut lines = Vec::new();
+    if width(&total) + width(&counts) + 2 <= first.width {
+        surface.line(first, join([total, counts], ": "));
+    } else {
+        surface.line(first, total);
+        lines = wrap(counts, rest.width);
     }
-    let has_failed = matches!(fleet.prometheus, Some(PrometheusStatus::Failed(_)));
-    let style = if has_failed { theme.warning } else { theme.muted };
-    canvas.lines(below(area, 2), 1, &prometheus_lines(fleet, area.width), style);
-    if line != room {
-        return;
-    }
-    let every = state.shown.format_interval();
-    let dot = canvas.glyphs.dot;
-    let order = state.sort_column().map_or_else(|| "worst first".to_owned(), |column| format!("by {column}"));
     let contexts = fleet.rows().iter().filter(|r| r.selector().is_none()).count();
-    let facts = match (&fleet.prometheus, contexts) {
-        (None, _) => format!("{order} {dot} every {every}"),
-        (Some(_), 0) => format!("{order} {dot} from Prometheus {dot} alarms are estimated"),
-        (Some(_), n) => format!("{order} {dot} {n} live, {} from Prometheus", fleet.rows().len() - n),
+    let source = match (&fleet.prometheus, contexts) {
+        (None, _) => format!("every {}", state.shown.format_interval()),
+        (Some(_), 0) => "from Prometheus, alarms are estimated".into(),
+        (Some(_), n) => format!("{n} live, {} from Prometheus", fleet.rows().len() - n),
     };
-    let x = canvas.text(row(area, 1), 1, &facts, theme.muted);
-    let file = format!(" {dot} contexts of {}", fleet.file);
-    if contexts > 0 && width(&file) <= area.width.saturating_sub(x) {
-        canvas.text(row(area, 1), x, &file, theme.muted);
-    }
+    let file = (contexts > 0).then(|| format!("contexts of {}", fleet.file));
+    lines.push(muted(join_fitting([Some(source), file], ", ", rest.width)));
+    surface.lines(rest, lines);
 }
 
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let details = if area.height >= 12 { DETAIL_ROWS } else { 0 };
-    let mut table = match &state.mode {
-        DashboardMode::Fleet(fleet) if fleet.prometheus.is_some() => {
-            Table::from_list(COLUMNS, state.contexts(), "no cluster yet")
-        }
-        _ => Table::from_list(&COLUMNS[..COLUMNS.len() - 1], state.contexts(), "no context yet"),
+fn summary(row: &ContextRow) -> Option<&ClusterSummary> {
+    row.summary.as_ref().ok()
+}
+
+fn columns(state: &State) -> Vec<Column<'_, ContextRow>> {
+    let verdict = |r: &ContextRow| match mark(r.status()) {
+        mark if is_out_of_date(state, r) => muted(format!("{} {}", mark.symbol(), r.headline())),
+        mark => marked(mark, r.headline()),
     };
+    let healthy = |r: &ContextRow| {
+        let counts = summary(r).and_then(|s| Some((s.healthy_count, s.members?)));
+        warn_if(
+            counts.is_some_and(|(healthy, all)| healthy != all),
+            value(counts.map(|(healthy, all)| format!("{healthy}/{all}"))),
+        )
+    };
+    // Without writes, the last rate means nothing.
+    let rate = |r: &ContextRow| {
+        value(summary(r).filter(|s| s.verdict.kind.is_writable()).and_then(|s| s.rate).map(per_second))
+    };
+    vec![
+        Column::left("VERDICT", 0, verdict),
+        Column::left("CLUSTER", 0, |r: &ContextRow| bold(&r.context))
+            .cut_middle(17)
+            .sort_by(SortColumn::Name),
+        Column::right("OK", 0, healthy),
+        Column::sized("REASON", 0, 20..=36, |r, width| fit_sentence(state, &reason(state, r), width))
+            .grow_to(80),
+        Column::right("QUOTA", 0, |r| quota_share(summary(r).and_then(|s| Some(s.db?.share_of(s.quota?)))))
+            .sort_by(SortColumn::Quota),
+        Column::left("LEADER", 5, |r| value(summary(r).and_then(|s| s.leader.as_ref())))
+            .cut_middle(MAX_NAME_WIDTH),
+        Column::right("DB SIZE", 4, |r| value(summary(r).and_then(|s| s.db))).sort_by(SortColumn::Size),
+        Column::left("ETCD", 6, |r| value(summary(r).map(|s| &s.versions).filter(|v| !v.is_empty())))
+            .cut_end(14),
+        Column::right("WRITES/S", 7, rate),
+    ]
+}
+
+pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
+    let DashboardMode::Fleet(fleet) = &state.mode else { return };
+    let order = state.sort_column().map_or_else(|| "worst first".to_owned(), |column| format!("by {column}"));
+    let mut table = TablePane::from_list(title("Clusters", muted(order)), columns(state), state.contexts());
+    table.if_empty = if fleet.prometheus.is_some() { "no cluster yet" } else { "no context yet" }.into();
     table.is_old =
         |state, r| r.status() == ContextStatus::Polled(VerdictKind::Unreachable) || is_out_of_date(state, r);
-    table.draw(state, canvas, Rect { height: area.height - details, ..area });
-    if details > 0
-        && let Some(r) = table.list.selected()
-    {
-        explain(state, canvas, below(area, area.height - details), r);
+    if let Some(status) = &fleet.prometheus {
+        table.columns.insert(5, Column::right("AGE", 0, |r| data_age(state, r)));
+        let text = match status {
+            PrometheusStatus::Waiting(address) => muted(format!("waiting for Prometheus at {address}")),
+            PrometheusStatus::Answered(line) => muted(line.as_ref()),
+            PrometheusStatus::Failed(line) => styled(line, WARNING),
+        };
+        table.footnotes = wrap_to(text, text_columns(area), 3);
+    }
+    let selected = table.list.selected().filter(|_| area.height >= 12);
+    let [list, details] = stack(state, area, [1, selected.map_or(0, |_| DETAIL_ROWS)], 0);
+    table.draw(state, list, surface);
+    if let Some(row) = selected {
+        let inner = surface.pane(details, bold(&row.context), "");
+        surface.lines(inner, explain(state, row, inner.width));
     }
 }
 
-/// Draws the whole reason and the next step of the selected cluster.
-fn explain(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, r: &ContextRow) {
-    let mut rest = canvas.section(area, &r.context);
-    let reason = reason(state, r).to_string();
-    let text = if reason.is_empty() { "no problem" } else { &reason };
-    let mut texts = vec![(text.to_owned(), style(canvas.theme, r.status()))];
-    if let Some((finding, next)) = r.summary.as_ref().ok().and_then(|summary| summary.advice.as_ref()) {
-        texts.extend(finding.as_ref().map(|line| (line.to_string(), canvas.theme.text)));
-        texts.push((format!("next  {next}"), canvas.theme.accent));
+/// Returns the whole reason and the next step of a cluster.
+fn explain(state: &State, r: &ContextRow, columns: u16) -> Vec<StyledLine> {
+    let reason =
+        Some(reason(state, r)).filter(|text| !text.is_empty()).unwrap_or_else(|| "no problem".into());
+    let mut lines = wrap(styled(render(state, &reason), mark(r.status()).style()), columns);
+    if let Some((finding, next)) = summary(r).and_then(|summary| summary.advice.as_ref()) {
+        lines.extend(wrap(finding.as_ref().map(|line| render(state, line)), columns));
+        lines.extend(hang(muted("next  "), render(state, next), columns));
     }
-    if r.selector().is_some() {
-        texts.push((format!("not checked: {NOT_IN_METRICS}"), canvas.theme.muted));
-    }
-    for (text, style) in texts {
-        let lines = wrap_to(&text, area.width.saturating_sub(2), usize::from(rest.height.max(1)));
-        rest = canvas.lines(rest, 1, &lines, style);
-    }
+    lines.extend(wrap(muted(r.selector().map(|_| format!("not checked: {NOT_IN_METRICS}"))), columns));
+    lines
 }
 
 /// Returns why the cluster is not healthy, and how old its values are if the next response is late.
@@ -180,42 +145,11 @@ fn reason(state: &State, r: &ContextRow) -> Sentence {
     }
 }
 
-fn name_width(state: &State) -> u16 {
-    widest(state, |r| width(&r.context), 7, max_name_width(state))
-}
-
-const fn max_name_width(state: &State) -> u16 {
-    if state.display.size.0 < 100 { 17 } else { MAX_NAME_WIDTH }
-}
-
-fn widest(state: &State, text: fn(&ContextRow) -> u16, min: u16, max: u16) -> u16 {
-    state.all_contexts().iter().map(text).max().unwrap_or(min).clamp(min, max)
-}
-
-fn leader(r: &ContextRow) -> &str {
-    r.summary.as_ref().ok().and_then(|t| t.leader.as_deref()).unwrap_or_default()
-}
-
-const fn style(theme: &Theme, status: ContextStatus) -> Style {
+fn mark(status: ContextStatus) -> Mark {
     match status {
-        ContextStatus::Polled(kind) => theme.verdict(kind),
-        ContextStatus::ConfigError | ContextStatus::NoData => theme.warning,
+        ContextStatus::Polled(kind) => kind.into(),
+        ContextStatus::ConfigError | ContextStatus::NoData => Mark::Warning,
     }
-}
-
-impl FleetRow<'_> {
-    fn summary(&self) -> Option<&ClusterSummary> {
-        self.row.summary.as_ref().ok()
-    }
-}
-
-fn verdict(r: &FleetRow<'_>) -> StyledText {
-    let glyph = match r.row.status() {
-        ContextStatus::Polled(kind) => r.glyphs.verdict(kind),
-        ContextStatus::ConfigError | ContextStatus::NoData => r.glyphs.warning,
-    };
-    let style = if is_out_of_date(r.state, r.row) { r.theme.muted } else { style(r.theme, r.row.status()) };
-    (format!("{glyph} {}", r.row.headline()), style)
 }
 
 /// Returns whether the row is from Prometheus, and much older than a scrape interval.
@@ -223,21 +157,15 @@ fn is_out_of_date(state: &State, r: &ContextRow) -> bool {
     r.summary.as_ref().is_ok_and(|t| t.selector.is_some() && t.late(state.shown.display_time).is_some())
 }
 
-fn data_age(r: &FleetRow<'_>) -> StyledText {
-    if r.row.selector().is_none() {
-        return ("live".into(), r.style());
+fn data_age(state: &State, r: &ContextRow) -> StyledLine {
+    if r.selector().is_none() {
+        return "live".into();
     }
-    let old = r.summary().and_then(|t| Some(r.state.shown.time_since(t.answered?)));
+    let old = summary(r).and_then(|t| Some(state.shown.time_since(t.answered?)));
     // The first unit is enough.
     let short = old.map(|old| {
         let unit = [86_400, 3_600].into_iter().find(|unit| old.as_secs() >= *unit).unwrap_or(1);
         age(Duration::from_secs(old.as_secs() / unit * unit))
     });
-    r.value_or_warning(short, is_out_of_date(r.state, r.row))
-}
-
-fn rate(r: &FleetRow<'_>) -> StyledText {
-    // Without writes, the last rate means nothing.
-    let rate = r.summary().filter(|t| t.verdict.kind.is_writable()).and_then(|t| t.rate);
-    r.value(rate.map(rate::per_second))
+    warn_if(is_out_of_date(state, r), value(short))
 }

@@ -1,116 +1,135 @@
 //! Screen 5: the keys by resource, namespace and name, with their sizes and writes.
 
-use itertools::Itertools;
-use ratatui::layout::Rect;
-use ratatui::style::Style;
+mod top_lists;
 
+use itertools::Itertools;
+use ratatui::layout::Constraint::Fill;
+use ratatui::layout::{Layout, Rect};
+
+use self::top_lists::top_lists;
 use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::observation::keys::{KeyQuery, KeyRow};
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width, wrap_to};
-use crate::dashboard::ui::panes::top_lists::{MIN_LIST_ROWS, TopLists};
 use crate::dashboard::ui::panes::worst_finding::{connection, explained_finding, first_step};
-use crate::dashboard::ui::theme::Glyphs;
-use crate::dashboard::ui::widgets::bar;
-use crate::dashboard::ui::widgets::fields::FieldGroup;
-use crate::dashboard::ui::widgets::labels::possible_key;
-use crate::dashboard::ui::widgets::space::stack_panes;
-use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
+use crate::dashboard::ui::style::{Mark, NEUTRAL};
+use crate::dashboard::ui::surface::{Surface, text_columns, title};
+use crate::dashboard::ui::text::keys::possible_key;
+use crate::dashboard::ui::text::lines::{
+    StyledLine, bold, fields, fit_middle, hang_to, join_fitting, marked, muted, spans, to_u16,
+};
+use crate::dashboard::ui::text::names::{name_of, render};
+use crate::dashboard::ui::text::values::value;
+use crate::dashboard::ui::widgets::bar::{legend, two_part_bar};
+use crate::dashboard::ui::widgets::grid::{spacing, spare_rows, stack};
+use crate::dashboard::ui::widgets::table::{Column, TablePane};
 use crate::model::keys::{KeyGroup, WriteCounts, WriteReport, share};
 use crate::model::units::{age, ago, percent, thousands};
 use crate::model::{Bytes, MemberView};
 use crate::ops::Progress;
 
-const NAME: Column<KeyRow> = sortable(
-    SortColumn::Name,
-    Column::flexible("", 24, 2, Glyphs::fit_middle, |r| {
-        let style = if r.row.group.is_some() { r.theme.strong } else { r.theme.muted };
-        (r.row.label.clone(), style)
-    }),
-);
-const KEYS: Column<KeyRow> =
-    sortable(SortColumn::Keys, Column::right("KEYS", 9, 1, |r| r.value(r.row.keys.map(thousands))));
-const WRITES: Column<KeyRow> = sortable(
-    SortColumn::Writes,
-    Column::right("WRITES/S", 8, 1, |r| {
-        r.value(writes(r.state).zip(r.row.write_count()).map(|(w, n)| w.format_rate(n)))
-    }),
-);
-const BYTES: Column<KeyRow> = sortable(
-    SortColumn::WrittenBytes,
-    Column::right("BYTES/S", 8, 4, |r| {
-        let counts = if r.row.missed == 0 { r.row.writes.as_ref() } else { None };
-        r.value(writes(r.state).zip(counts).map(|(w, counts)| w.byte_rate(counts)))
-    }),
-);
-const WRITER: Column<KeyRow> = Column::flexible("MAIN WRITER", 14, 5, Glyphs::fit, |r| {
-    let names = r.row.writes.as_ref().and_then(WriteCounts::describe_writers);
-    (names.unwrap_or_default(), r.theme.text)
-});
+/// Two lists of this width fit into 80 columns.
+const MIN_LIST_WIDTH: u16 = 40;
 
-const WITHOUT_SIZES: &[Column<KeyRow>] = &[NAME, KEYS, WRITES, BYTES, WRITER.with_rank(2)];
-const WITH_SIZES: &[Column<KeyRow>] = &[
-    NAME,
-    KEYS,
-    sortable(SortColumn::Live, Column::right("LIVE", 8, 3, |r| r.value(r.row.sizes.map(|s| s.live)))),
-    sortable(SortColumn::Size, Column::right("ALL", 8, 1, |r| r.value(r.row.sizes.map(|s| s.all())))),
-    Column::drawn("", [6, 18], 2, draw_bar),
-    WRITES,
-    BYTES,
-    WRITER,
-];
-
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let location = state.keys.location();
-    let area = draw_status(state, canvas, area, &location);
-    if !location.is_prefix {
-        return draw_key(state, canvas, area, &location);
+fn columns<'a>(state: &'a State, heading: &str) -> Vec<Column<'a, KeyRow>> {
+    let name = |row: &KeyRow| if row.group.is_some() { spans![&row.label] } else { muted(&row.label) };
+    let rate = |row: &KeyRow| value(writes(state).zip(row.write_count()).map(|(w, n)| w.format_rate(n)));
+    let bytes = |row: &KeyRow| {
+        value(
+            writes(state)
+                .zip(row.writes.as_ref().filter(|_| row.missed == 0))
+                .map(|(w, counts)| w.byte_rate(counts)),
+        )
+    };
+    let has_sizes = state.shown.keys.sizes.is_some();
+    let most_keys = state.keys.table.rows.iter().filter_map(|row| row.keys).max().unwrap_or(0);
+    let bar = move |row: &KeyRow, width| {
+        let shares = match row.sizes {
+            Some(sizes) => [sizes.live, sizes.all()].map(|size| share(size.0, row.largest)),
+            None => [if has_sizes { 0.0 } else { share(row.keys.unwrap_or(0), most_keys) }; 2],
+        };
+        two_part_bar(shares, width, NEUTRAL)
+    };
+    let mut columns = vec![
+        Column::left(heading, 0, name).cut_middle(20).sort_by(SortColumn::Name),
+        Column::right("KEYS", 0, |row: &KeyRow| value(row.keys.map(thousands))).sort_by(SortColumn::Keys),
+        Column::sized("", if has_sizes { 1 } else { 3 }, 6..=10, bar).grow_to(40),
+        Column::right("WRITES/S", 0, rate).sort_by(SortColumn::Writes),
+        Column::right("BYTES/S", 4, bytes).sort_by(SortColumn::WrittenBytes),
+        Column::left("MAIN WRITER", if has_sizes { 5 } else { 2 }, |row: &KeyRow| {
+            row.writes.as_ref()?.describe_writers()
+        })
+        .cut_end(14),
+    ];
+    if has_sizes {
+        let live = Column::right("LIVE", 3, |row: &KeyRow| value(row.sizes.map(|s| s.live)));
+        let all = Column::right("ALL", 0, |row: &KeyRow| value(row.sizes.map(|s| s.all())));
+        columns.splice(2..2, [live.sort_by(SortColumn::Live), all.sort_by(SortColumn::Size)]);
     }
-    let list = state.key_rows();
-    let notes = notes(state, canvas, list.selected(), area.width);
-    let columns = if state.shown.keys.sizes.is_some() { WITH_SIZES } else { WITHOUT_SIZES };
-    let table = Table::from_list(columns, list, empty_text(state, &location));
-    let table_rows = table.height().saturating_add(to_u16(notes.len()));
-    let lists = TopLists::new(state, &location);
-    // The table is the main pane, so a long one leaves only a third of the rows.
-    let reserved = if area.height < 12 { 0 } else { area.height / 3 };
-    let list_rows = lists.height(area.width).min(area.height.saturating_sub(table_rows).max(reserved));
-    let [main, list_area] = stack_panes(area, &[table_rows, list_rows])[..] else { return };
-
-    let height = main.height.saturating_sub(to_u16(notes.len())).max(2).min(main.height);
-    for (y, note) in (height..).zip(&notes) {
-        canvas.styled(row(main, y), 1, note);
-    }
-    lists.draw(canvas, list_area);
-    draw_inside(state, canvas, below(area, list_area.bottom() - area.y + 1), columns);
-    // This table is drawn last, because the frame keeps the scroll position of the last table.
-    Table { title: Some(state.keys.table.title), ..table }.draw(state, canvas, Rect { height, ..main });
+    columns
 }
 
-/// Draws the parts of the selected row. They get only free rows, so that nothing moves with the cursor.
-fn draw_inside(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, columns: &[Column<KeyRow>]) {
-    let Some(selected) = state.selected_key_group() else { return };
-    if !selected.is_prefix || area.height < MIN_LIST_ROWS {
-        return;
+pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
+    let location = state.keys.location();
+    if !location.is_prefix {
+        return draw_key(state, area, surface, &location);
     }
-    let mut parts = state.shown.keys.table(selected, state.shown.display_time);
-    // These rows are not counted now, so the title names their source.
-    let title = if state.shown.keys.sizes.is_some() { "INSIDE (SNAPSHOT)" } else { "INSIDE (WRITTEN NOW)" };
-    parts.rows.truncate(usize::from(area.height - 1));
-    if !parts.rows.is_empty() {
-        Table { title: Some(title), ..Table::new(columns, &parts.rows, "") }.draw(state, canvas, area);
+    let list = state.key_rows();
+    let footnotes = footnotes(state, &location, list.selected(), text_columns(area));
+    let name = title(
+        "Keys",
+        Some(location.to_string())
+            .filter(|path| !path.is_empty())
+            .map_or_else(|| spans![busiest(state)], Into::into),
+    );
+    let mut table = TablePane::from_list(name, columns(state, state.keys.table.title), list);
+    table.if_empty = empty_text(state, &location).into();
+    table.footnotes = footnotes;
+    table.note = spans![state.shown.keys.sizes.as_ref().map(|_| legend("live", "old revisions"))];
+
+    let messages = messages(state, text_columns(area));
+    let message_rows = to_u16(messages.len()).min(area.height / 5);
+    let mut lists = top_lists(state, &location);
+    lists.truncate((area.width / MIN_LIST_WIDTH).into());
+    // The table is the main pane, so a long one leaves only a quarter of the rows.
+    let free = spare_rows(state, area, &[message_rows, table.height()]).max(if area.height < 14 {
+        0
+    } else {
+        area.height / 5
+    });
+    let list_rows = lists.iter().map(|list| list.table().height()).max().unwrap_or(0).min(free);
+    let inside_rows = u16::from(spare_rows(state, area, &[message_rows, table.height(), list_rows]) >= 4);
+    let needs = [message_rows, table.height(), list_rows, inside_rows];
+    let [message_area, table_area, list_area, inside] =
+        stack(state, area, needs, if inside_rows > 0 { 3 } else { 1 });
+
+    let inner = surface.pane(message_area, bold("Findings"), "");
+    surface.lines(inner, messages);
+    table.draw(state, table_area, surface);
+    let areas = Layout::horizontal(vec![Fill(1); lists.len()]).spacing(spacing(state)).split(list_area);
+    for (list, area) in lists.iter().zip(areas.iter()) {
+        list.table().draw(state, *area, surface);
     }
+    draw_inside(state, inside, surface);
+}
+
+/// Draws the parts of the selected row.
+fn draw_inside(state: &State, area: Rect, surface: &mut Surface) {
+    let selected = state.selected_key_group().filter(|group| group.is_prefix);
+    let parts =
+        selected.map(|group| state.shown.keys.table(group, state.shown.display_time)).unwrap_or_default();
+    let mut table = TablePane::new(
+        title("Inside", selected.map(ToString::to_string)),
+        columns(state, parts.title),
+        &parts.rows,
+    );
+    // These rows are not counted now.
+    table.note = if state.shown.keys.sizes.is_some() { "from the snapshot" } else { "written now" }.into();
+    table.if_empty = spans![selected.map(|_| "open the row to count its keys")];
+    table.draw(state, area, surface);
 }
 
 fn writes(state: &State) -> Option<&WriteReport> {
     state.shown.keys.current_writes(state.shown.display_time)
-}
-
-fn draw_bar(r: &TableRow<'_, KeyRow>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let Some(sizes) = r.row.sizes else { return };
-    let [live, all] =
-        [sizes.live, sizes.all()].map(|size| bar::cells(share(size.0, r.row.largest), area.width));
-    canvas.styled(area, 0, &bar::segments(r.theme, r.glyphs, [live, all, all]));
 }
 
 fn empty_text(state: &State, location: &KeyGroup) -> &'static str {
@@ -125,83 +144,44 @@ fn empty_text(state: &State, location: &KeyGroup) -> &'static str {
     }
 }
 
-/// Draws the sources of the numbers, their errors, the findings, and the opened prefix.
-/// Returns the area below.
-fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, location: &KeyGroup) -> Rect {
-    let theme = canvas.theme;
+/// Returns the warnings and findings about keys, the most important first.
+fn messages(state: &State, columns: u16) -> Vec<StyledLine> {
     let data = &state.shown.keys;
-    let counts =
-        data.counts_of(location).map(|c| format!("keys: counted {}", ago(state.shown.time_since(c.at))));
-    let watch = writes(state).map(|w| {
-        let part = if w.is_sample { "sample of" } else { "last" };
-        format!("writes: {part} {} on {}", age(w.span), state.shown.view.name_of(w.member))
-    });
-    let sources: Vec<_> = [describe_sizes(state), watch, counts].into_iter().flatten().collect();
-    canvas.side_by_side(area, &sources, theme.muted);
-    let mut rest = below(area, 1);
-    for (glyph, text, style) in messages(state, canvas) {
-        if rest.height <= area.height * 7 / 8 {
-            break;
-        }
-        canvas.text(rest, 1, glyph, style);
-        rest = canvas.lines(rest, 3, &wrap_to(&text, area.width.saturating_sub(4), 4), style);
-    }
-    if location.is_prefix {
-        let path = location.to_string();
-        canvas.text(rest, 1, &path, theme.accent);
-        draw_busiest(state, canvas, rest, if path.is_empty() { 1 } else { width(&path).saturating_add(4) });
-    }
-    below(rest, 1)
-}
-
-/// Returns the warnings and findings about keys, each with its mark, the most important first.
-fn messages(state: &State, canvas: &ThemedBuffer<'_>) -> Vec<(&'static str, String, Style)> {
-    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let data = &state.shown.keys;
-    let mut messages = Vec::new();
-    for (query, reason) in &data.errors {
-        messages.push((glyphs.warning, format!("cannot read the {query}: {reason}"), theme.warning));
-    }
+    let mut warnings =
+        data.errors.iter().map(|(query, reason)| format!("cannot read the {query}: {reason}")).collect_vec();
     let has_kept_writes = data.sizes.as_ref().is_some_and(|sizes| sizes.kept_writes.is_some());
     let is_offered = state.shown.view.has_no_space() && !has_kept_writes && data.sizes_progress.is_none();
     if is_offered && let Some(key) = possible_key(state, ActionId::ReadSizes) {
-        let text = format!("NOSPACE stops all puts: press {key} to see who filled the db");
-        messages.push((glyphs.warning, text, theme.warning));
+        warnings.push(format!("NOSPACE stops all puts: press {key} to see who filled the db"));
     }
     if let Some(report) = writes(state).filter(|report| report.missed > 0) {
-        let text = format!(
-            "real rates are higher: the watch missed {} revisions a second (limit or interruption)",
-            report.format_rate(report.missed)
-        );
-        messages.push((glyphs.warning, text, theme.warning));
-    }
-    for f in state.shown.findings.iter().filter(|f| f.is_about_keys() && Some(*f) != explained_finding(state))
-    {
-        // This text is wrapped later, so it gets no row for a command.
-        let next = first_step(state, f, u16::MAX, 0).concat();
-        messages.push((glyphs.severity(f.severity), format!("{}. Next: {next}", f.line()), theme.text));
+        let missed = report.format_rate(report.missed);
+        warnings.push(format!(
+            "real rates are higher: the watch missed {missed} revisions a second (limit or interruption)"
+        ));
     }
     if data.sizes.as_ref().is_some_and(|sizes| !sizes.is_exact) {
-        let text = "there are too many prefixes: the sizes of small ones may be too low";
-        messages.push((glyphs.warning, text.into(), theme.warning));
+        warnings.push("there are too many prefixes: the sizes of small ones may be too low".into());
     }
-    messages
+    let findings =
+        state.shown.findings.iter().filter(|f| f.is_about_keys() && Some(*f) != explained_finding(state));
+    let findings = findings.map(|f| {
+        let next = first_step(state, f, u16::MAX).map(|step| spans![muted("  next  "), step]);
+        (Mark::from(f.severity), spans![render(state, &f.line()), next])
+    });
+    let all = warnings.into_iter().map(|text| (Mark::Warning, text.into())).chain(findings);
+    all.flat_map(|(mark, text)| hang_to(marked(mark, ""), text, columns, 4)).collect()
 }
 
 /// Names the row with the most writes. The table is not sorted by them, so that row may be out of sight.
-fn draw_busiest(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, x: u16) {
+fn busiest(state: &State) -> Option<StyledLine> {
     let rows = state.keys.table.rows.iter().filter(|row| row.group.is_some());
     let written =
         rows.filter_map(|row| Some((row, row.writes.as_ref().filter(|counts| counts.writes() > 0)?)));
-    let busiest = written.max_by_key(|(_, counts)| counts.writes());
-    let Some(((row, counts), report)) = busiest.zip(writes(state)) else { return };
-    let theme = canvas.theme;
-    let writers = counts.describe_writers().map(|names| format!("  {names}")).unwrap_or_default();
-    let rate = format!("  {}/s{writers}", report.format_rate(counts.writes()));
-    let label = "most writes: ";
-    let room = line.width.saturating_sub(x).saturating_sub(width(label)).saturating_sub(width(&rate));
-    let name = canvas.glyphs.fit_middle(&row.label, room.max(36));
-    canvas.spans(line, x, &[(label, theme.muted), (&name, theme.strong), (&rate, theme.text)]);
+    let (row, counts) = written.max_by_key(|(_, counts)| counts.writes())?;
+    let writers = counts.describe_writers().map(|names| format!("  {names}"));
+    let rate = format!("  {}/s", writes(state)?.format_rate(counts.writes()));
+    Some(spans![muted("most writes: "), fit_middle(&row.label, 36), rate, writers])
 }
 
 /// Returns the age or the progress of the sizes, and how much their key would read.
@@ -229,45 +209,37 @@ fn describe_sizes(state: &State) -> Option<String> {
     })
 }
 
-/// Returns the legend of the bars, and details of the selected row.
-/// Their number does not depend on the selection, so nothing moves.
-fn notes(
-    state: &State,
-    canvas: &ThemedBuffer<'_>,
-    selected: Option<&KeyRow>,
-    columns: u16,
-) -> Vec<Vec<StyledText>> {
+/// Returns details of the selected row, and the sources of the numbers. Their rows do not depend on the selection.
+fn footnotes(state: &State, location: &KeyGroup, selected: Option<&KeyRow>, columns: u16) -> Vec<StyledLine> {
     // The rest of each sentence has up to 54 columns.
-    let name_width = columns.saturating_sub(54).max(24);
-    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
+    let name = |name: &str| fit_middle(name, columns.saturating_sub(54).max(24));
     let mut notes = Vec::new();
     if state.shown.keys.sizes.is_some() {
-        notes.push(vec![
-            (glyphs.in_use.to_owned(), theme.accent),
-            (" live values   ".to_owned(), theme.muted),
-            (glyphs.reclaimable.to_owned(), theme.reclaimable),
-            (" old revisions, which a compaction removes".to_owned(), theme.muted),
-        ]);
         let cost = selected.and_then(|row| row.group.as_ref()?.resource().zip(row.sizes));
-        let cost = cost.filter(|(_, sizes)| sizes.live >= Bytes(1 << 20)).map(|(name, sizes)| {
-            format!(
-                "Listing all {} costs the API server at least {}.",
-                glyphs.fit_middle(&name, name_width),
-                sizes.live
-            )
+        let cost = cost.filter(|(_, sizes)| sizes.live >= Bytes(1 << 20)).map(|(resource, sizes)| {
+            spans!["Listing all ", name(&resource), format!(" costs the API server at least {}.", sizes.live)]
         });
-        notes.push(vec![(cost.unwrap_or_default(), theme.text)]);
+        notes.push(muted(cost));
     }
     if let Some(report) = writes(state) {
         let rates = selected.and_then(|row| {
-            Some(format!(
-                "{}: {}",
-                glyphs.fit_middle(&row.label, name_width),
-                describe_writes(report, row.writes.as_ref()?)
-            ))
+            Some(spans![name(&row.label), ": ", describe_writes(report, row.writes.as_ref()?)])
         });
-        notes.push(vec![(rates.unwrap_or_default(), theme.text)]);
+        notes.push(muted(rates));
     }
+    let watch = writes(state).map(|w| {
+        let part = if w.is_sample { "sample of" } else { "last" };
+        spans![format!("writes: {part} {} on ", age(w.span)), name_of(state, w.member)]
+    });
+    let counts = state
+        .shown
+        .keys
+        .counts_of(location)
+        .map(|c| format!("keys: counted {}", ago(state.shown.time_since(c.at))));
+    notes.insert(
+        0,
+        muted(join_fitting([spans![describe_sizes(state)], spans![watch], spans![counts]], "   ", columns)),
+    );
     notes
 }
 
@@ -277,8 +249,7 @@ fn describe_writes(report: &WriteReport, counts: &WriteCounts) -> String {
     format!("{creates} creates/s, {updates} updates/s, {deletes} deletes/s")
 }
 
-fn draw_key(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, key: &KeyGroup) {
-    let theme = canvas.theme;
+fn draw_key(state: &State, area: Rect, surface: &mut Surface, key: &KeyGroup) {
     let mut values = match state.shown.keys.details.as_ref().filter(|(read, _)| read == key) {
         Some((_, Some(details))) => details.fields(),
         Some((_, None)) => vec![("key", key.to_string()), ("state", "deleted".into())],
@@ -298,5 +269,8 @@ fn draw_key(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, key: &KeyG
         let command = connection(state).etcdtop(&format!("get {} --value", key.shell_quoted()));
         values.push(("prints the value", command));
     }
-    FieldGroup::plain("KEY", theme, values).draw_page(state, canvas, area);
+    let inner = surface.pane(area, bold("Key"), describe_sizes(state));
+    let mut lines = messages(state, inner.width);
+    lines.splice(..0, fields(values, inner.width));
+    surface.page(inner, lines, state.scroll);
 }

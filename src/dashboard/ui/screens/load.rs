@@ -1,170 +1,203 @@
-//! Screen 3: clients, calls, slow requests and writers, each with the busiest first.
+//! Screen 3: clients, writes by prefix, calls and slow requests, each with the busiest first.
+
+use std::cmp::Reverse;
 
 use itertools::Itertools;
+use ratatui::layout::Constraint::Fill;
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::list::SortColumn::Client;
 use crate::dashboard::state::observation::keys::KeyQuery;
 use crate::dashboard::state::{DashboardMode, State};
-use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, top, wrap, wrap_to};
-use crate::dashboard::ui::panes::top_lists::TopLists;
-use crate::dashboard::ui::theme::Glyphs;
-use crate::dashboard::ui::widgets::signal_grid::{MIN_MEMBERS, SignalGrid, readings_of};
-use crate::dashboard::ui::widgets::space::stack_panes;
-use crate::dashboard::ui::widgets::table::{Column, Table, sortable};
+use crate::dashboard::ui::panes::charts;
+use crate::dashboard::ui::panes::signal_columns::member_columns;
+use crate::dashboard::ui::style::WARNING;
+use crate::dashboard::ui::surface::{Surface, text_columns, title};
+use crate::dashboard::ui::text::lines::{StyledLine, bold, muted, spans, styled, wrap};
+use crate::dashboard::ui::text::names::{by_label, name_of};
+use crate::dashboard::ui::text::values::{find_signal, highest, value};
+use crate::dashboard::ui::widgets::bar::bar;
+use crate::dashboard::ui::widgets::grid::{WIDE, beside, spare_rows, stack};
+use crate::dashboard::ui::widgets::table::{Column, TablePane};
 use crate::diagnose::describe_unread_clients;
-use crate::diagnose::readings::{Aggregate, MethodCalls, calls_by_method};
+use crate::diagnose::readings::{Aggregate, Reading, calls_by_method};
+use crate::diagnose::signals::names;
 use crate::model::Bytes;
-use crate::model::host::clients::ClientOrder::{Connections, Reads, Total, Unsent, Writes};
+use crate::model::host::clients::ClientOrder::{Connections, Reads, Total, Traffic, Unsent, Writes};
 use crate::model::host::clients::{ClientLoad, ClientName};
-use crate::model::keys::KeyGroup;
+use crate::model::keys::{KeyGroup, KeyLevel, WriteCounts, WriteReport, share};
 use crate::model::log::entry::SlowRequests;
 use crate::model::units::{age, latency, percent, thousands};
 
 const NOT_RECORDED: &str = "not recorded at this time";
-const METHOD_WIDTH: u16 = 17;
-const FAILED_WIDTH: u16 = 23;
-/// With fewer rows, as beside the coach, the calls give way to the other panes.
-const MIN_ROWS_WITH_CALLS: u16 = 14;
+const METHOD_WIDTH: u16 = 14;
+const BAR_WIDTHS: std::ops::RangeInclusive<u16> = 8..=12;
 
-const CLIENTS: &[Column<ClientLoad>] = &[
-    Column::flexible("", 24, 2, Glyphs::fit, |r| match &r.row.name {
-        // The clients of a lab run in this process.
-        ClientName::Etcdtop if r.state.session.lab => ("this lab".into(), r.theme.strong),
-        name => (name.to_string(), r.theme.strong),
-    }),
-    Column::flexible("ON", 22, 2, Glyphs::fit_middle, |r| r.value(Some(&r.row.member))),
-    sortable(
-        Client(Connections),
-        Column::right("CONNECTIONS", 11, 3, |r| r.value(Some(thousands(r.row.connections)))),
-    ),
-    sortable(Client(Reads), Column::right("READS", 10, 1, |r| r.value(r.row.reads.map(byte_rate)))),
-    sortable(Client(Writes), Column::right("WRITES", 10, 1, |r| r.value(r.row.writes.map(byte_rate)))),
-    sortable(Client(Total), Column::right("TOTAL", 10, 5, |r| r.value(r.row.known_total()))),
-    sortable(Client(Unsent), Column::right("UNSENT", 8, 4, |r| r.value(Some(r.row.unsent)))),
-];
+type PrefixRow<'a> = &'a (KeyGroup, WriteCounts);
+/// The name of a row, and its readings on all members.
+type CallRow<'a> = (&'a str, Vec<&'a Reading>);
 
-const SLOW_REQUESTS: &[Column<SlowRequests>] = &[
-    Column::flexible("SLOW REQUESTS, 5 MIN", 24, 2, Glyphs::fit, |r| r.value(Some(r.row.label()))),
-    Column::right("COUNT", 7, 1, |r| r.value(Some(thousands(r.row.count())))),
-    Column::right("SLOWEST", 7, 1, |r| r.value(Some(latency(r.row.slowest)))),
-    Column::right("RESPONSE", 8, 3, |r| r.value(r.row.largest_response)),
-    Column::flexible("FROM", 15, 3, Glyphs::fit, |r| r.value(Some(r.row.clients.iter().join(", ")))),
-];
-
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let view = &state.shown.view;
-    let clients = state.clients();
+    let [left, right] = if area.width >= WIDE { beside(state, area, [Fill(1); 2]) } else { [area; 2] };
+    let clients = clients(state, text_columns(left));
+
+    let report = state.shown.keys.current_writes(state.shown.display_time);
+    let prefixes = report.iter().flat_map(|r| KeyLevel::from_sums(b"", &r.groups, &r.total).rows(&r.groups));
+    let prefixes = prefixes.sorted_by_key(|(_, counts)| Reverse(counts.writes())).collect_vec();
+    let writes = writes(state, report, &prefixes);
+
+    let methods = calls_by_method(&state.shown.readings, view, state.shown.history());
+    let bytes = [("bytes read", names::CLIENT_READS), ("bytes written", names::CLIENT_WRITES)];
+    let bytes = bytes
+        .map(|(row, name)| (row, state.shown.readings.iter().filter(|r| r.signal.name == name).collect()));
+    let call_rows = methods.iter().map(|call| (call.name, call.readings.clone())).chain(bytes).collect_vec();
+    let mut calls = calls(state, &call_rows, text_columns(left));
+    let errors = methods.iter().filter_map(|call| Some((call.name, call.error?)));
+    calls.footnotes.extend(
+        errors.map(|(name, (code, of))| styled(format!("{name} failed: {} {code}", percent(of)), WARNING)),
+    );
+
     let logs = view.members.iter().filter_map(|m| view.newest_log_of(m)).collect_vec();
-    let mut slow = SlowRequests::sum_recent(logs.iter().flat_map(|log| &log.slow_requests), view.at);
-    let is_earlier = match state.mode {
-        DashboardMode::LookingBack { .. } | DashboardMode::Replay(_) => true,
-        DashboardMode::Paused { .. } => clients.total == 0,
-        DashboardMode::Live | DashboardMode::Fleet(_) => false,
-    };
-    let unread = if is_earlier { Some(NOT_RECORDED.into()) } else { describe_unread_clients(view) };
+    let requests = SlowRequests::sum_recent(logs.iter().flat_map(|log| &log.slow_requests), view.at);
+    let mut slow = slow_requests(&requests);
+    slow.if_empty = if logs.is_empty() { "unknown without the log of a member" } else { "none" }.into();
 
-    let note = wrap(unread.as_deref().unwrap_or_default(), area.width - 2);
-    // Without clients, the note takes the place of the first row.
-    let client_rows = if clients.total == 0 && !note.is_empty() { 0 } else { clients.rows.len().max(1) };
-    let if_empty = if logs.is_empty() { "unknown without the log of a member" } else { "none" };
-    let calls = CallsPane::new(state, area.width);
-    let writers = TopLists::new(state, &KeyGroup::prefix(""));
-    let needs = [
-        to_u16(1 + client_rows + note.len()),
-        if area.height < MIN_ROWS_WITH_CALLS { 0 } else { calls.height() },
-        to_u16(1 + slow.len().max(1)),
-        writers.height(area.width).max(2),
+    let needs = [clients.height(), writes.height(), calls.height(), slow.height()];
+    let chart_rows = |needs: &[u16]| u16::from(spare_rows(state, area, needs) >= 4);
+    let (client_area, write_area, call_area, slow_area, charts);
+    if left == right {
+        let [a, b, c, d] = needs;
+        let chart_row;
+        [client_area, write_area, call_area, slow_area, chart_row] =
+            stack(state, area, [a, b, c, d, chart_rows(&needs)], 4);
+        charts = beside(state, chart_row, [Fill(1); 2]);
+    } else {
+        let [top, middle] = [needs[0].max(needs[1]), needs[2].max(needs[3])];
+        let rows = stack(state, area, [top, middle, chart_rows(&[top, middle])], 2);
+        [[client_area, write_area], [call_area, slow_area], charts] =
+            rows.map(|row| beside(state, row, [Fill(1); 2]));
+    }
+    clients.draw(state, client_area, surface);
+    writes.draw(state, write_area, surface);
+    calls.draw(state, call_area, surface);
+    slow.draw(state, slow_area, surface);
+    for (area, signal) in
+        charts.into_iter().zip([names::CLIENT_READS, names::WRITES].into_iter().filter_map(find_signal))
+    {
+        charts::draw_signal(state, area, surface, signal);
+    }
+}
+
+fn clients(state: &State, text_columns: u16) -> TablePane<'_, ClientLoad> {
+    let list = state.clients();
+    let (order, bar_title) = match state.sort_column() {
+        Some(Client(order)) => (order, ""),
+        _ => (Traffic, "TRAFFIC▼"),
+    };
+    let most = list.rows.iter().map(|client| client.value(order)).max().unwrap_or(0);
+    let name = |client: &ClientLoad| match &client.name {
+        // The clients of a lab run in this process.
+        ClientName::Etcdtop if state.session.lab => "this lab".into(),
+        name => name.to_string(),
+    };
+    let rate = |bytes: Option<Bytes>| value(bytes.map(|bytes| format!("{bytes}/s")));
+    let columns = vec![
+        Column::left("CLIENT", 0, name).cut_end(20),
+        Column::left("ON", 1, |c: &ClientLoad| by_label(state, &c.member)).cut_middle(22),
+        Column::sized(bar_title, 2, BAR_WIDTHS, move |c: &ClientLoad, width| {
+            bar(share(c.value(order), most), width)
+        }),
+        Column::right("BYTES READ", 0, move |c: &ClientLoad| rate(c.reads)).sort_by(Client(Reads)),
+        Column::right("BYTES WRITTEN", 0, move |c: &ClientLoad| rate(c.writes)).sort_by(Client(Writes)),
+        Column::right("CONNECTIONS", 3, |c: &ClientLoad| thousands(c.connections))
+            .sort_by(Client(Connections)),
+        Column::right("TOTAL", 5, |c: &ClientLoad| value(c.known_total())).sort_by(Client(Total)),
+        Column::right("UNSENT", 4, |c: &ClientLoad| c.unsent.to_string()).sort_by(Client(Unsent)),
     ];
-    let [client_area, call_area, slow_area, writer_area] = stack_panes(area, &needs)[..] else { return };
-
-    calls.draw(state, canvas, call_area);
-    slow.truncate(slow_area.height.saturating_sub(1).into());
-    Table::new(SLOW_REQUESTS, &slow, if_empty).draw(state, canvas, slow_area);
-    draw_writers(state, canvas, writer_area, &writers);
-
-    // This table is drawn last, because the frame keeps the scroll position of the last table.
-    let height = client_area.height.saturating_sub(to_u16(note.len())).max(to_u16(1 + client_rows.min(3)));
-    let table = Table { title: Some("CLIENTS"), ..Table::from_list(CLIENTS, clients, "reading") };
-    table.draw(state, canvas, top(client_area, height));
-    let rest = below(client_area, height);
-    let note = wrap_to(&note.join(" "), area.width - 2, rest.height.max(1).into());
-    canvas.lines(rest, 1, &note, canvas.theme.muted);
-}
-
-fn byte_rate(bytes: Bytes) -> String {
-    format!("{bytes}/s")
-}
-
-struct CallsPane<'a> {
-    grid: SignalGrid<'a>,
-    calls: Vec<MethodCalls<'a>>,
-    /// If the names of the members leave no room for it, each error has a row.
-    has_error_column: bool,
-}
-
-impl<'a> CallsPane<'a> {
-    fn new(state: &'a State, columns: u16) -> Self {
-        let has_error_column =
-            METHOD_WIDTH + SignalGrid::needed_width(state, MIN_MEMBERS) + FAILED_WIDTH <= columns;
-        let end = if has_error_column { columns - FAILED_WIDTH } else { columns };
-        let calls = calls_by_method(&state.shown.readings, &state.shown.view, state.shown.history());
-        Self { grid: SignalGrid::new(state, METHOD_WIDTH, end), calls, has_error_column }
-    }
-
-    fn height(&self) -> u16 {
-        let errors = if self.has_error_column {
-            0
-        } else {
-            self.calls.iter().filter(|call| call.error.is_some()).count()
-        };
-        to_u16(usize::from(self.grid.heading_rows) + 2 + self.calls.len() + errors)
-    }
-
-    fn draw(&self, state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-        let theme = canvas.theme;
-        let grid = &self.grid;
-        let width = (grid.cell(area, grid.members.len()).x - area.x + FAILED_WIDTH).min(area.width);
-        grid.draw_heading(state, canvas, area, "CALLS");
-        if self.has_error_column {
-            canvas.right(Rect { width, ..area }, "FAILED ", theme.muted);
-        }
-        let mut rest = below(Rect { width, ..area }, grid.heading_rows);
-        for (name, signal) in [("bytes read", "client_reads"), ("bytes written", "client_writes")] {
-            canvas.text(rest, 1, name, theme.text);
-            grid.draw_values(canvas, row(rest, 0), &readings_of(state, signal), Aggregate::Now);
-            rest = below(rest, 1);
-        }
-        for call in &self.calls {
-            canvas.text(rest, 1, &canvas.glyphs.fit(call.name, METHOD_WIDTH - 1), theme.text);
-            grid.draw_values(canvas, row(rest, 0), &call.readings, Aggregate::Now);
-            if let Some((code, share)) = call.error {
-                if self.has_error_column {
-                    let text = format!("{} {code} ", percent(share));
-                    canvas.right(rest, &canvas.glyphs.fit(&text, FAILED_WIDTH), theme.warning);
-                } else {
-                    rest = below(rest, 1);
-                    canvas.text(rest, 3, &format!("failed: {} {code}", percent(share)), theme.warning);
-                }
-            }
-            rest = below(rest, 1);
-        }
-    }
-}
-
-fn draw_writers(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, writers: &TopLists) {
-    let keys = &state.shown.keys;
-    let reason = match (keys.current_writes(state.shown.display_time), keys.errors.get(&KeyQuery::Writes)) {
-        (Some(report), _) if report.total.writes() > 0 => {
-            return writers.draw(canvas, area);
-        }
-        (Some(report), _) if report.missed > 0 => "unknown: the watch has missed the writes".into(),
-        // The rate in the header covers a longer time.
-        (Some(report), _) => format!("no writes in the last {}", age(report.span)),
-        (None, Some(error)) => format!("unknown: {error}"),
-        (None, None) if !state.mode.is_current_time() => NOT_RECORDED.into(),
-        (None, None) => "reading".into(),
+    let is_earlier = match state.mode {
+        DashboardMode::Paused { .. } => list.total == 0,
+        _ => state.mode.has_recorded_data(),
     };
-    let rest = canvas.section(area, "WRITERS");
-    canvas.text(rest, 1, &reason, canvas.theme.muted);
+    let unread =
+        if is_earlier { Some(NOT_RECORDED.into()) } else { describe_unread_clients(&state.shown.view) };
+    let mut table = TablePane::from_list(bold("Clients"), columns, list);
+    table.if_empty = spans![unread.is_none().then_some("reading")];
+    table.footnotes = wrap(muted(unread), text_columns);
+    table
+}
+
+fn writes<'a>(
+    state: &State,
+    report: Option<&'a WriteReport>,
+    rows: &'a [PrefixRow<'a>],
+) -> TablePane<'a, PrefixRow<'a>> {
+    let mut table = TablePane::new(bold("Writes by prefix"), Vec::new(), rows);
+    table.if_empty = match (report, state.shown.keys.errors.get(&KeyQuery::Writes)) {
+        (Some(report), _) if report.missed > 0 => "unknown: the watch has missed the writes".into(),
+        (Some(report), _) => format!("no writes in the last {}", age(report.span)).into(),
+        (None, Some(error)) => format!("unknown: {error}").into(),
+        (None, None) => if state.mode.is_current_time() { "reading" } else { NOT_RECORDED }.into(),
+    };
+    let Some(report) = report else { return table };
+    let part = if report.is_sample || report.missed > 0 { "sample of" } else { "last" };
+    table.note = spans![format!("{part} {} on ", age(report.span)), name_of(state, report.member)];
+    let most = rows.first().map_or(0, |(_, counts)| counts.writes());
+    let top_key = |(prefix, _): &PrefixRow| {
+        let keys = report
+            .groups
+            .iter()
+            .filter(|(key, _)| prefix.is_prefix && !key.is_prefix && key.path.starts_with(&prefix.path));
+        keys.min_by_key(|(_, counts)| Reverse(counts.writes())).map(|(key, _)| key.label_below(&prefix.path))
+    };
+    table.columns = vec![
+        Column::left("PREFIX", 0, |(prefix, _): &PrefixRow| prefix.label()).cut_middle(16),
+        Column::sized("", 2, BAR_WIDTHS, move |(_, counts): &PrefixRow, width| {
+            bar(share(counts.writes(), most), width)
+        }),
+        Column::right("WRITES/S▼", 0, |(_, counts): &PrefixRow| report.format_rate(counts.writes())),
+        Column::right("BYTES/S", 1, |(_, counts): &PrefixRow| report.byte_rate(counts).to_string()),
+        Column::left("TOP KEY", 3, top_key).cut_middle(16),
+    ];
+    if rows.iter().any(|(_, counts)| counts.describe_writers().is_some()) {
+        table.columns.insert(
+            4,
+            Column::left("WRITER", 0, |(_, counts): &PrefixRow| counts.describe_writers()).cut_end(14),
+        );
+    }
+    table
+}
+
+fn calls<'a>(state: &'a State, rows: &'a [CallRow<'a>], text_columns: u16) -> TablePane<'a, CallRow<'a>> {
+    let (members, hidden) =
+        member_columns(state, text_columns.saturating_sub(METHOD_WIDTH), |(_, readings): &CallRow, m| {
+            highest(readings.iter().copied().filter(|r| r.is_shown_at(m)), Aggregate::Now)
+        });
+    let rate = |(_, readings): &CallRow| {
+        let calls = readings.iter().filter(|r| r.signal.name == names::CALLS);
+        calls.map(|r| r.number()).fold(0.0, f64::max)
+    };
+    let most = rows.iter().map(rate).fold(f64::EPSILON, f64::max);
+    let mut columns = vec![
+        Column::left("METHOD", 0, |(name, _): &CallRow| StyledLine::from(name.to_string()))
+            .cut_end(METHOD_WIDTH),
+        Column::sized("CALLS/S▼", 1, BAR_WIDTHS, move |row, width| bar(rate(row) / most, width)),
+    ];
+    columns.extend(members);
+    TablePane::new(title("Calls", hidden), columns, rows)
+}
+
+fn slow_requests(rows: &[SlowRequests]) -> TablePane<'_, SlowRequests> {
+    let most = rows.iter().map(SlowRequests::count).max().unwrap_or(0);
+    let columns = vec![
+        Column::left("REQUEST", 0, SlowRequests::label).cut_end(24),
+        Column::sized("", 3, BAR_WIDTHS, move |row: &SlowRequests, width| {
+            bar(share(row.count(), most), width)
+        }),
+        Column::right("COUNT", 0, |row: &SlowRequests| thousands(row.count())),
+        Column::right("SLOWEST", 0, |row: &SlowRequests| latency(row.slowest)),
+        Column::right("RESPONSE", 2, |row: &SlowRequests| value(row.largest_response)),
+        Column::left("FROM", 1, |row: &SlowRequests| row.clients.iter().join(", ")).cut_end(15),
+    ];
+    TablePane::new(title("Slow requests", muted("last 5 min")), columns, rows)
 }

@@ -1,179 +1,240 @@
-//! Screen 1: the panes for members, storage and alarms.
-//! An operation, or findings, charts and events, get the rest.
+//! Screen 1: members, storage, Raft, alarms, charts, findings and events.
+//! The grid depends only on the size of the screen and on the number of members.
 
+use ratatui::layout::Constraint::{Fill, Length};
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
-use crate::dashboard::state::list::SortColumn;
-use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, columns_of, to_u16, top};
-use crate::dashboard::ui::charts::cluster_charts;
-use crate::dashboard::ui::panes::members::{self, MemberRow};
-use crate::dashboard::ui::panes::operation::{self, instructions};
-use crate::dashboard::ui::panes::{alarms, findings, header, recovery_plan, sizes};
-use crate::dashboard::ui::widgets::labels;
-use crate::dashboard::ui::widgets::table::{Column, sortable};
-use crate::model::{MemberView, Role};
+use crate::dashboard::state::queries::operation_progress::{OperationProgress, shown_defragmentations};
+use crate::dashboard::ui::panes::consensus::{RAFT_ROWS, draw_alarms, draw_raft};
+use crate::dashboard::ui::panes::operation::{self, summary};
+use crate::dashboard::ui::panes::worst_finding::{explained_finding, worst_problem};
+use crate::dashboard::ui::panes::{charts, findings, header, members, recovery_plan, storage};
+use crate::dashboard::ui::style::Mark;
+use crate::dashboard::ui::surface::{Surface, text_columns, title};
+use crate::dashboard::ui::text::lines::{bold, join_fitting, spans, to_u16, width, wrap};
+use crate::dashboard::ui::text::values::find_signal;
+use crate::dashboard::ui::widgets::grid::{MEDIUM, WIDE, beside, is_compact, spare_rows, stack};
+use crate::diagnose::signals::{Signal, names};
+use crate::diagnose::{Finding, FindingKind, Pane, SizeThreshold};
+use crate::ops::journal::operation::Operation;
+use crate::ops::plan::PlanRequest;
 
-/// From this width on, the storage pane has the reclaimable size as a number.
-const MEDIUM: u16 = 100;
-/// From this width on, the events stand beside the charts.
-const WIDE: u16 = 170;
-const CHARTS_WIDTH: u16 = 120;
-/// The events need a heading and one row.
-const MIN_EVENT_ROWS: u16 = 2;
+/// With fewer rows for a chart, Members and Storage share one table.
+const MIN_CHART_ROWS: u16 = 4;
 
-/// A finding and its heading.
-const ONE_FINDING: u16 = 2;
-/// Two findings with their heading, and the smallest charts. They count also while there is no finding,
-/// so that the panes above them keep their rows.
-const ROWS_BELOW_PANES: u16 = 3 + cluster_charts::FLAT_HEIGHT;
-
-/// Members and storage share one table if there are too few rows for two.
-const COMBINED: [Column<MemberView>; 8] = [
-    sortable(
-        SortColumn::Name,
-        Column::fitted("MEMBER", |state| short_name_width(state) + 2, 0, name_with_leader_mark),
-    ),
-    Column::fitted("ROLE", |state| members::role_width(state) - 2, 3, |r| r.value(r.row.role.label())),
-    members::STATE,
-    members::RAFT_INDEX,
-    members::LAG.with_rank(4),
-    sizes::IN_USE,
-    sizes::DB_SIZE,
-    sizes::BAR,
-];
-
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    if let Some(operation) = operation::of_members(state) {
-        let rows = operation::preferred_height(state, area.width, operation);
-        let rest = draw_panes(state, canvas, area, rows);
-        let rest = draw_long_result(state, canvas, rest);
-        return operation::draw(state, canvas, after_gap(rest, rows), operation);
-    }
-    let rest = draw_panes(state, canvas, area, ROWS_BELOW_PANES);
-    let rest = draw_long_result(state, canvas, rest);
-    if let Some(progress) = shown_defragmentations(state) {
-        let rows = findings::min_height(state)
-            .min(rest.height.saturating_sub(operation::MIN_DEFRAGMENTATION_ROWS).max(ONE_FINDING));
-        let rest = draw_findings(state, canvas, rest, rows, operation::MIN_DEFRAGMENTATION_ROWS);
-        return operation::draw_defragmentations(state, canvas, rest, &progress);
-    }
-    let plan_rows = recovery_plan::min_height(state);
-    let chart_rows =
-        cluster_charts::needed_height(state, rest.height.saturating_sub(plan_rows + MIN_EVENT_ROWS + 1));
-    // Notes and ended findings get only the rows that the plan and the charts leave.
-    let spare = rest.height.saturating_sub(plan_rows + chart_rows);
-    let mut rows = findings::preferred_height(state).min(spare).max(findings::min_height(state));
-    // The plan can do without its last row, which leaves the heading that counts the findings.
-    if plan_rows > 0
-        && let Some(left) = rest.height.checked_sub(plan_rows)
-    {
-        rows = rows.min(left + 1);
-    }
-    let rest = draw_findings(state, canvas, rest, rows, plan_rows + chart_rows);
-    let used = recovery_plan::draw(state, canvas, rest);
-    let rest = if used > 0 { after_gap(below(rest, used), chart_rows + MIN_EVENT_ROWS) } else { rest };
-    if rest.width >= WIDE {
-        cluster_charts::draw(state, canvas, columns_of(rest, 0, CHARTS_WIDTH));
-        return draw_events(state, canvas, columns_of(rest, CHARTS_WIDTH + 2, rest.width));
-    }
-    // The events get half of the rows that the charts do not need.
-    let spare = rest.height.saturating_sub(chart_rows);
-    let wanted = to_u16(state.shown.timeline.len().max(1)).saturating_add(2);
-    let events = if spare < MIN_EVENT_ROWS { 0 } else { wanted.min(spare / 2 + 1) };
-    let used = cluster_charts::draw(state, canvas, top(rest, rest.height - events));
-    draw_events(state, canvas, if used > 0 { after_gap(below(rest, used), MIN_EVENT_ROWS) } else { rest });
+/// A pane without room has an empty area.
+#[derive(Default)]
+struct Grid {
+    members: Rect,
+    storage: Rect,
+    raft: Rect,
+    alarms: Rect,
+    findings: Rect,
+    events: Rect,
+    /// With one row of charts, the first one is empty.
+    charts: [Rect; 2],
 }
 
-/// Returns the area below the result.
-fn draw_long_result(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect {
-    if header::long_result(state, area.width).is_none() {
-        return area;
-    }
-    let inside = canvas.section(after_gap(area, ROWS_BELOW_PANES + 1), "RESULT");
-    below(inside, operation::draw_header(state, canvas, inside))
-}
-
-/// Draws the findings into `rows` rows. Returns the area below, which should keep `rows_below`.
-fn draw_findings(
-    state: &State,
-    canvas: &mut ThemedBuffer<'_>,
-    area: Rect,
-    rows: u16,
-    rows_below: u16,
-) -> Rect {
-    let area = after_gap(area, rows + rows_below);
-    if rows == 0 {
-        return area;
-    }
-    findings::draw(state, canvas, top(area, rows));
-    after_gap(below(area, rows), rows_below + MIN_EVENT_ROWS)
-}
-
-fn draw_events(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    // A heading alone would look as if there were no events.
-    if area.height < MIN_EVENT_ROWS {
-        return;
-    }
-    let mut rest = canvas.section(area, "EVENTS");
-    if state.shown.timeline.is_empty() {
-        canvas.text(rest, 1, "no events yet", canvas.theme.muted);
-    }
-    for event in state.shown.timeline.iter().rev().take(rest.height.into()) {
-        let mark = (canvas.glyphs.severity(event.severity), canvas.theme.severity(event.severity));
-        rest = canvas.timed_text(rest, &state.format_event_time(event.at), mark, &event.line);
-    }
-}
-
-/// Leaves the first row empty if `needed` rows still fit.
-fn after_gap(area: Rect, needed: u16) -> Rect {
-    below(area, u16::from(area.height > needed))
-}
-
-/// Draws members, storage and alarms, and returns the area below.
-/// Empty rows separate them if `rows_below` still fit.
-fn draw_panes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, rows_below: u16) -> Rect {
-    let table = members::preferred_height(state);
-    let alarms = alarms::height(state);
-    let room = area.height.saturating_sub(alarms);
-    // The user cannot continue an operation without its instruction.
-    let has_two_tables =
-        room.saturating_sub(instructions::min_height(state, area.width).max(ONE_FINDING)) / 2 >= table;
-    let tables = if has_two_tables { 2 } else { 1 };
-    let table = table.min(room.max(2));
-    let gap = u16::from(room.saturating_sub(rows_below) > tables * (table + 1));
-    let last = if shown_defragmentations(state).is_some() { sizes::STEP } else { sizes::QUOTA };
-    if has_two_tables {
-        members::draw(state, canvas, top(area, table));
-        let mut columns = vec![sizes::NAME, sizes::IN_USE, sizes::DB_SIZE];
+impl Grid {
+    fn new(state: &State, area: Rect) -> Self {
+        let mut grid = Self::default();
+        let table = to_u16(state.shown.view.members.len().max(1) + 1);
+        let storage = if area.width >= MEDIUM { table.max(RAFT_ROWS) } else { table };
+        let has_storage = spare_rows(state, area, &[table, storage, 1]) >= MIN_CHART_ROWS;
+        let rest;
+        [grid.members, grid.storage, rest] =
+            stack(state, area, [table, if has_storage { storage } else { 0 }, 1], 2);
         if area.width >= MEDIUM {
-            columns.push(sizes::RECLAIMABLE);
+            [grid.storage, grid.raft] =
+                beside(state, grid.storage, [Fill(1), Length((area.width / 4).clamp(30, 36))]);
         }
-        columns.extend([sizes::BAR, last]);
-        members::draw_columns(state, canvas, top(below(area, table + gap), table), &columns);
-    } else {
-        let columns: Vec<_> = COMBINED.into_iter().chain([last.with_width(|_| sizes::SHARE_WIDTH)]).collect();
-        members::draw_columns(state, canvas, top(area, table), &columns);
+        let charts = if area.width >= WIDE && rest.height >= 16 {
+            let [charts, side] = beside(state, rest, [Fill(3), Fill(2)]);
+            [grid.alarms, grid.findings, grid.events] = stack(state, side, [2, rest.height / 4, 1], 2);
+            charts
+        } else {
+            grid.place_lists(state, rest)
+        };
+        grid.charts =
+            stack(state, charts, [if charts.height >= 13 { charts.height / 2 - 2 } else { 0 }, 1], 1);
+        grid
     }
-    let rest = below(area, tables * (table + gap));
-    alarms::draw(state, canvas, rest);
-    below(rest, alarms)
+
+    /// Places alarms, findings and events above or below the charts. Returns the area of the charts.
+    fn place_lists(&mut self, state: &State, area: Rect) -> Rect {
+        let rows = (area.height.saturating_sub(3) / 4).clamp(1, 8);
+        let chart_rows = u16::from(spare_rows(state, area, &[rows]) >= 2);
+        let (lists, charts);
+        if is_compact(state) {
+            [lists, charts] = stack(state, area, [rows, chart_rows], 1);
+        } else {
+            [charts, lists] = stack(state, area, [chart_rows, rows], 0);
+        }
+        if area.width >= MEDIUM {
+            [self.alarms, self.findings, self.events] = beside(state, lists, [Length(20), Fill(1), Fill(1)]);
+        } else {
+            let top;
+            [top, self.events] = stack(state, lists, [(rows / 2).max(1), u16::from(rows >= 5)], 1);
+            [self.alarms, self.findings] = beside(state, top, [Length(23), Fill(1)]);
+        }
+        charts
+    }
 }
 
-/// Returns the width that the values of the combined table leave for the names.
-fn short_name_width(state: &State) -> u16 {
-    // The shortest bar, the two marks, and the gaps between the columns need this width.
-    const FIXED: u16 = 30;
-    let others =
-        FIXED + 2 * sizes::size_width(state) + members::state_width(state) + members::index_width(state);
-    labels::names_width(state, 4, members::available_width(state).saturating_sub(others).clamp(6, 22))
+pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
+    let grid = Grid::new(state, area);
+    draw_tables(state, &grid, surface);
+    draw_raft(state, grid.raft, surface);
+    draw_alarms(state, grid.alarms, surface);
+    findings::draw_findings(state, grid.findings, surface);
+    let own = state.shown.operations.on_screen(state.screen);
+    match own.filter(|operation| operation.is_running() || explained_finding(state).is_none()) {
+        Some(operation) => operation::draw_log(state, grid.events, surface, operation),
+        None => findings::draw_events(state, grid.events, surface),
+    }
+    let chart_of_finding = draw_charts(state, grid.charts, surface, own);
+    if let Some(finding) = worst_problem(state) {
+        let pane = match finding.kind {
+            FindingKind::Alarm(_) => grid.alarms,
+            _ if finding.is_outage() && !grid.raft.is_empty() => grid.raft,
+            _ if matches!(finding.pane, Pane::Sizes(_)) && !grid.storage.is_empty() => grid.storage,
+            _ if signal_of(finding).is_some() && chart_of_finding.is_some() => {
+                chart_of_finding.unwrap_or_default()
+            }
+            _ if finding.members.is_empty() && !finding.is_outage() => grid.findings,
+            _ => grid.members,
+        };
+        surface.highlight(pane, Mark::from(finding.severity).color());
+    }
 }
 
-fn name_with_leader_mark(r: &MemberRow<'_>) -> StyledText {
-    let name = labels::name(r.state, r.row, short_name_width(r.state), r.glyphs);
-    match r.row.role {
-        Role::Leader => (format!("{name} {}", r.glyphs.leader), r.theme.key),
-        _ => (name, members::name(r).1),
+fn draw_tables(state: &State, grid: &Grid, surface: &mut Surface) {
+    let columns = grid.members.width;
+    let is_combined = grid.storage.is_empty();
+    let [in_use, db_size, reclaimable] = storage::size_columns();
+    if is_combined {
+        let columns = vec![
+            members::name_with_role(state),
+            members::state_column(state, 0),
+            members::index_column(),
+            members::lag_column(2),
+            in_use,
+            db_size,
+            storage::bar_column(state, 5..=12),
+            storage::last_column(state, 1, 10),
+            members::strip_column(state, 0, 4..=6),
+        ];
+        let mut table = members::table(state, title("Members", storage::describe_fullest(state)), columns);
+        table.note = storage::size_legend().into();
+        return table.draw(state, grid.members, surface);
     }
+    let term = state.shown.view.term.filter(|_| grid.raft.is_empty()).map(|term| format!("term {}", term.0));
+    let notes = [Some(header::source(state).to_owned()), term, members::common_version(state)];
+    let mut table = members::table(state, bold("Members"), members::columns(state, columns));
+    table.note =
+        join_fitting(notes, ", ", text_columns(grid.members).saturating_sub(width(&table.title) + 3));
+    table.draw(state, grid.members, surface);
+
+    let columns = vec![
+        members::name_column(state, ""),
+        storage::bar_column(state, 9..=36),
+        in_use,
+        db_size,
+        reclaimable,
+        storage::last_column(state, 0, if columns >= 120 { 18 } else { 15 }),
+    ];
+    let name = title(
+        "Storage",
+        state.shown.view.members.iter().filter_map(|m| m.db_size()).max().map(|s| s.to_string()),
+    );
+    let mut table = members::table(state, name, columns);
+    table.note = spans![storage::size_legend()];
+    table.list.has_selection = false;
+    table.draw(state, grid.storage, surface);
+}
+
+fn signal_of(finding: &Finding) -> Option<&'static Signal> {
+    find_signal(finding.signal.as_ref()?.0)
+}
+
+/// Draws the charts, and what takes the place of the lowest ones. Returns the chart of the worst finding.
+fn draw_charts(
+    state: &State,
+    [mut upper, lower]: [Rect; 2],
+    surface: &mut Surface,
+    own: Option<&Operation>,
+) -> Option<Rect> {
+    let progress = shown_defragmentations(state);
+    let is_result_cut = |own| {
+        explained_finding(state).is_some() || wrap(summary::result_line(state, own), lower.width).len() > 2
+    };
+    let mut rows = vec![upper, lower];
+    match (own, recovery_plan::shown_plan(state)) {
+        (Some(own), _) if !own.is_running() && is_result_cut(own) => {
+            operation::draw_result(state, lower, surface, own)
+        }
+        // The user takes part in a change of members.
+        (Some(own), _)
+            if own.plan.request.is_member_operation() && own.steps.len() > 1 || own.has_new_learner() =>
+        {
+            operation::draw_steps(
+                state,
+                if upper.is_empty() { lower } else { upper.union(lower) },
+                surface,
+                own,
+            );
+            upper = Rect::ZERO;
+        }
+        (Some(own), _) if own.is_running() && own.steps.len() > 1 && !is_rolling(own) => {
+            operation::draw_steps(state, lower, surface, own);
+        }
+        (_, Some(plan)) => recovery_plan::draw(state, lower, surface, plan),
+        _ => {
+            rows.retain(|row| !row.is_empty());
+            return draw_chart_rows(state, &rows, surface, progress.as_ref());
+        }
+    }
+    draw_chart_rows(state, &[upper], surface, progress.as_ref())
+}
+
+/// Draws writes, fsync, db size and CPU. The last chart gives way to a more important one.
+fn draw_chart_rows(
+    state: &State,
+    rows: &[Rect],
+    surface: &mut Surface,
+    progress: Option<&OperationProgress>,
+) -> Option<Rect> {
+    let areas: Vec<_> = rows.iter().flat_map(|row| beside(state, *row, [Fill(1); 2])).collect();
+    let worst = worst_problem(state);
+    let wanted = worst.and_then(signal_of).map(|signal| signal.name);
+    let wanted = wanted.or(worst.filter(|f| matches!(f.pane, Pane::Sizes(_))).map(|_| names::DB_SIZE));
+    let mut signals = vec![names::WRITES, names::FSYNC, names::DB_SIZE, names::CPU];
+    signals.truncate(areas.len());
+    if let Some(extra) =
+        progress.map(|_| names::RESPONSE_TIME).or(wanted).filter(|name| !signals.contains(name))
+    {
+        signals.pop()?;
+        signals.push(extra);
+    }
+    for (name, area) in signals.iter().zip(&areas).filter(|(_, area)| !area.is_empty()) {
+        match (*name, progress) {
+            (names::WRITES, _) => charts::draw_writes(state, *area, surface, progress.map(|p| p.started_at)),
+            (names::DB_SIZE, _) => {
+                let largest =
+                    state.shown.view.members.iter().max_by_key(|m| (m.state.is_responding(), m.db_size()));
+                charts::draw_db_size(state, *area, surface, largest, SizeThreshold::None);
+            }
+            (names::RESPONSE_TIME, Some(progress)) => {
+                charts::draw_latency_of_others(state, *area, surface, progress)
+            }
+            _ => charts::draw_signal(state, *area, surface, find_signal(name)?),
+        }
+    }
+    Some(areas[signals.iter().position(|name| Some(*name) == wanted)?]).filter(|area| !area.is_empty())
+}
+
+/// The Storage pane has the steps of such an operation.
+fn is_rolling(operation: &Operation) -> bool {
+    matches!(operation.plan.request, PlanRequest::Defragment(_))
 }

@@ -2,161 +2,140 @@
 
 mod contents;
 
+use std::path::Path;
+
 use ratatui::layout::Rect;
+use ratatui::style::Style;
 
 use crate::dashboard::state::list::SortColumn;
+use crate::dashboard::state::message::ContentsResult;
 use crate::dashboard::state::observation::snapshot_directory::name_of;
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, wrap};
-use crate::dashboard::ui::theme::{Glyphs, Theme};
-use crate::dashboard::ui::widgets::fields::{Field, FieldGroup};
-use crate::dashboard::ui::widgets::labels::{possible_key, scroll_keys};
-use crate::dashboard::ui::widgets::table::{Column, Table, sortable};
+use crate::dashboard::ui::style::{CRITICAL, MUTED, Mark, OK, PLAIN, WARNING};
+use crate::dashboard::ui::surface::{Surface, text_columns, title};
+use crate::dashboard::ui::text::keys::action_hint;
+use crate::dashboard::ui::text::lines::{
+    IntoLine, StyledLine, bold, fields, join, marked, muted, spans, styled, to_u16, wrap,
+};
+use crate::dashboard::ui::text::values::value;
+use crate::dashboard::ui::widgets::bar::bar;
+use crate::dashboard::ui::widgets::grid::stack;
+use crate::dashboard::ui::widgets::table::{Column, TablePane};
 use crate::model::text::shell_quoted;
 use crate::model::units::{age, ago, thousands, time_between};
-use crate::snapshot::{SavedSnapshot, SnapshotContents, Verification};
+use crate::snapshot::{SavedSnapshot, Verification};
 
-const COLUMNS: &[Column<SavedSnapshot>] = &[
-    Column::left("AGE", 10, 0, |r| r.value(Some(age(r.state.shown.time_since(r.row.taken_at))))),
-    sortable(
-        SortColumn::Revision,
-        Column::right("REVISION", 13, 5, |r| {
-            r.value(r.row.metadata.as_ref().and_then(|m| u64::try_from(m.revision.0).ok()).map(thousands))
-        }),
-    ),
-    Column::right("KEYS", 11, 3, |r| {
-        r.value(r.row.metadata.as_ref().and_then(|m| m.status.as_ref()).map(|s| thousands(s.total_key)))
-    }),
-    sortable(SortColumn::Size, Column::right("SIZE", 9, 1, |r| r.value(Some(r.row.size)))),
-    Column::flexible("VERIFIED", 16, 2, Glyphs::fit, |r| verification(r.state, r.row, r.theme, r.glyphs)),
-    // The end of a file name contains the revision.
-    sortable(
-        SortColumn::Name,
-        Column::flexible("FILE", 22, 2, Glyphs::fit_middle, |r| r.value(Some(name_of(&r.row.path)))),
-    ),
-    Column::flexible("", 13, 2, Glyphs::fit, |r| {
-        if r.row.hold.is_some() {
-            ("held".into(), r.theme.warning)
-        } else if r.state.is_of_other_cluster(r.row) {
-            ("other cluster".into(), r.style())
-        } else {
-            StyledText::default()
-        }
-    }),
-];
-
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    if let Some((path, found)) = &state.opened_snapshot {
-        let inner = canvas.section(area, &name_of(path));
-        match found {
-            None => {
-                canvas.text(inner, 1, "reading the file", canvas.theme.muted);
-            }
-            Some(Err(reason)) => {
-                let lines = wrap(&reason.to_string(), inner.width.saturating_sub(2));
-                canvas.lines(inner, 1, &lines, canvas.theme.critical);
-            }
-            Some(Ok(found)) => {
-                let saved = state.shown.snapshots.saved().iter().find(|s| s.path == *path);
-                let damage = saved.and_then(|s| state.shown.snapshots.verify_result(s)?.damages.first());
-                let problem = saved.and_then(|s| s.problem.as_ref());
-                let mut inner = inner;
-                if let Some(wrong) = damage.or(problem) {
-                    canvas.text(inner, 1, wrong, canvas.theme.critical);
-                    inner = below(inner, 1);
-                }
-                opened(state, canvas, inner, found);
-            }
-        }
-        return;
+pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
+    if let Some((path, contents)) = &state.opened_snapshot {
+        return draw_opened(state, area, surface, path, contents.as_ref());
     }
-    let details = state.selected_snapshot().map(|saved| details(state, canvas, saved));
-    // The list also has the directory, a heading, and a row for a partial file.
-    let list_rows = to_u16(state.snapshots().rows.len() + 3);
-    let list = details.map_or(area, |details| details.draw_at_bottom(canvas, area, list_rows));
-    draw_list(state, canvas, list);
+    let table = table(state);
+    let selected = state.selected_snapshot();
+    let lines = selected.map(|saved| fields(details(state, saved), text_columns(area))).unwrap_or_default();
+    let [list, below] = stack(state, area, [table.height(), to_u16(lines.len())], 0);
+    table.draw(state, list, surface);
+    let inner = surface.pane(below, bold(selected.map(|saved| name_of(&saved.path))), "");
+    surface.lines(inner, lines);
 }
 
-fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let theme = canvas.theme;
+fn table(state: &State) -> TablePane<'_, SavedSnapshot> {
     let directory = &state.shown.snapshots;
-    let free = match &directory.free_space {
-        Some(Ok(space)) => format!(", {} free", space.free),
-        _ => String::new(),
+    let largest = directory.saved().iter().map(|saved| saved.size).max().unwrap_or_default();
+    let revision = |s: &SavedSnapshot| {
+        value(s.metadata.as_ref().and_then(|m| u64::try_from(m.revision.0).ok()).map(thousands))
     };
-    canvas.text(area, 1, &format!("{}{free}", state.session.snapshot_path.display()), theme.muted);
-    let save = possible_key(state, ActionId::Snapshot)
-        .map_or_else(|| "no snapshots".to_owned(), |key| format!("no snapshots; {key} save a snapshot"));
-    let if_empty = match &directory.listing {
-        None if state.shown.view.is_from_prometheus => "not available from Prometheus",
-        None => "reading the directory",
-        Some(Err(reason)) => reason,
-        Some(Ok(_)) => &save,
+    let keys = |s: &SavedSnapshot| {
+        value(s.metadata.as_ref().and_then(|m| m.status.as_ref()).map(|s| thousands(s.total_key)))
     };
-    let mut table = Table::from_list(COLUMNS, state.snapshots(), if_empty);
+    let verified = |saved: &SavedSnapshot| {
+        let (mark, word) = verification(state, saved);
+        marked(mark, word)
+    };
+    let remark = |saved: &SavedSnapshot| match saved.hold {
+        Some(_) => styled("held", WARNING),
+        None => spans![state.is_of_other_cluster(saved).then_some("other cluster")],
+    };
+    let columns = vec![
+        Column::left("AGE", 0, |s: &SavedSnapshot| age(state.shown.time_since(s.taken_at))),
+        Column::right("REVISION", 5, revision).sort_by(SortColumn::Revision),
+        Column::right("KEYS", 3, keys),
+        Column::right("SIZE", 0, |s: &SavedSnapshot| s.size.to_string()).sort_by(SortColumn::Size),
+        Column::sized("", 4, 6..=12, move |s: &SavedSnapshot, width| bar(s.size.share_of(largest), width))
+            .grow_to(40),
+        Column::left("VERIFIED", 0, verified),
+        // The end of a file name contains the revision.
+        Column::left("FILE", 0, |s: &SavedSnapshot| name_of(&s.path))
+            .cut_middle(22)
+            .sort_by(SortColumn::Name),
+        Column::left("", 0, remark),
+    ];
+    let free = directory.free_space.iter().flatten().next().map(|space| format!(", {} free", space.free));
+    let name = title("Snapshots", spans![state.session.snapshot_path.display().to_string(), free]);
+    let mut table = TablePane::from_list(name, columns, state.snapshots());
     table.is_old = |state, saved| saved.metadata.is_none() || state.is_of_other_cluster(saved);
-    // The last row is left for a partial file.
-    let end = table.draw(state, canvas, below(Rect { height: area.height.saturating_sub(1), ..area }, 1));
-    let rest = below(area, end.y - area.y);
-    if matches!(directory.listing, Some(Err(_))) {
-        canvas.shade(row(area, 2), theme.critical);
-    }
-    let reason = if state.shown.operations.running().is_some() {
-        "partial file"
-    } else {
-        "partial file of a running or interrupted save"
+    table.if_empty = match &directory.listing {
+        None if state.shown.view.is_from_prometheus => "not available from Prometheus".into(),
+        None => "reading the directory".into(),
+        Some(Err(reason)) => styled(reason, CRITICAL),
+        Some(Ok(_)) => {
+            join(["no snapshots".into(), action_hint(state, ActionId::Snapshot, "save a snapshot")], "; ")
+        }
     };
-    for (y, part) in (0..rest.height).zip(directory.parts()) {
-        canvas.text(row(rest, y), 1, &format!("{} {reason}", name_of(part)), theme.warning);
-    }
+    let is_running = state.shown.operations.running().is_some();
+    let reason = if is_running { "partial file" } else { "partial file of a running or interrupted save" };
+    table.footnotes =
+        directory.parts().iter().map(|part| styled(format!("{} {reason}", name_of(part)), WARNING)).collect();
+    table
 }
 
-/// Returns how a snapshot was verified, as a glyph and a word.
-fn verification(state: &State, saved: &SavedSnapshot, theme: &Theme, glyphs: &Glyphs) -> StyledText {
+/// Returns how a snapshot was verified.
+fn verification(state: &State, saved: &SavedSnapshot) -> (Mark, &'static str) {
     let directory = &state.shown.snapshots;
     let is_verifying = directory.verifying.as_ref().is_some_and(|(path, _)| *path == saved.path);
-    let (glyph, word, style) = match (directory.verify_result(saved), &saved.metadata) {
-        (Some(result), _) if !result.damages.is_empty() => (glyphs.critical, "damaged", theme.critical),
-        (Some(_), Some(_)) => (glyphs.done, "verified twice", theme.ok),
+    match (directory.verify_result(saved), &saved.metadata) {
+        (Some(result), _) if !result.damages.is_empty() => (Mark::Critical, "damaged"),
+        (Some(_), Some(_)) => (Mark::Done, "verified twice"),
         // Without a metadata file, it was not verified when it was saved.
-        (Some(_), None) => (glyphs.done, "full", theme.ok),
-        (None, _) if is_verifying => (glyphs.waiting, "verifying", theme.accent),
-        (None, Some(_)) if saved.is_damaged => (glyphs.critical, "damaged", theme.critical),
-        (None, Some(_)) if saved.warning().is_some() => (glyphs.warning, "verify again", theme.warning),
-        (None, Some(metadata)) => (glyphs.done, metadata.verified.into(), theme.ok),
-        (None, None) => (glyphs.warning, "never", theme.warning),
-    };
-    (format!("{glyph} {word}"), style)
+        (Some(_), None) => (Mark::Done, "full"),
+        (None, _) if is_verifying => (Mark::Running, "verifying"),
+        (None, Some(_)) if saved.is_damaged => (Mark::Critical, "damaged"),
+        (None, Some(_)) if saved.warning().is_some() => (Mark::Warning, "verify again"),
+        (None, Some(metadata)) => (Mark::Done, metadata.verified.into()),
+        (None, None) => (Mark::Warning, "never"),
+    }
 }
 
-fn details(state: &State, canvas: &ThemedBuffer<'_>, saved: &SavedSnapshot) -> FieldGroup {
-    let theme = canvas.theme;
+fn field(label: &'static str, text: impl IntoLine, style: Style) -> (&'static str, StyledLine) {
+    (label, styled(text, style))
+}
+
+fn details(state: &State, saved: &SavedSnapshot) -> Vec<(&'static str, StyledLine)> {
     let mut fields = Vec::new();
-    let (_, style) = verification(state, saved, theme, canvas.glyphs);
+    let style = verification(state, saved).0.style();
     let result = state.shown.snapshots.verify_result(saved);
     let has_damages = result.is_some_and(|result| !result.damages.is_empty());
     if !has_damages && let Some(problem) = saved.warning() {
-        fields.push(Field::new("problem", problem, style));
+        fields.push(field("problem", problem, style));
     }
     if let Some(hold) = &saved.hold {
-        fields.push(Field::new("held", format!("after it, {}", hold.drop), theme.warning));
+        fields.push(field("held", format!("after it, {}", hold.drop), WARNING));
     }
     if let Some(result) = result {
         let elapsed = time_between(result.at, state.shown.data_time);
         if !has_damages {
-            fields.push(Field::new("verified", format!("every byte, {}", ago(elapsed)), theme.ok));
+            fields.push(field("verified", format!("every byte, {}", ago(elapsed)), OK));
         }
-        fields.extend(result.damages.iter().take(3).map(|text| Field::new("damaged", text, theme.critical)));
+        fields.extend(result.damages.iter().take(3).map(|text| field("damaged", text, CRITICAL)));
     }
     let time = state.format_time(saved.taken_at, "%Y-%m-%d %H:%M:%S");
     match &saved.metadata {
-        None => fields.push(Field::new("written", time, theme.text)),
+        None => fields.push(field("written", time, PLAIN)),
         Some(metadata) => {
             let from = metadata.members.iter().find(|m| m.id == Some(metadata.taken_from));
             let from = from.map_or_else(|| metadata.taken_from.to_string(), |m| m.name.clone());
             let from = state.shown.view.label_of_name(&from);
             let version = metadata.etcd_version.as_ref().map_or_else(String::new, |v| format!(", etcd {v}"));
-            fields.push(Field::new("taken", format!("{time} from {from}{version}"), theme.text));
+            fields.push(field("taken", format!("{time} from {from}{version}"), PLAIN));
             let how = match metadata.verified {
                 Verification::Fast => "the checksum, when it was saved; next: etcdtop snapshot drill",
                 Verification::Full => "every byte, when it was saved; next: etcdtop snapshot drill",
@@ -164,39 +143,40 @@ fn details(state: &State, canvas: &ThemedBuffer<'_>, saved: &SavedSnapshot) -> F
                 other => other.into(),
             };
             if result.is_none() && !saved.is_damaged {
-                fields.push(Field::new("verified", how, theme.text));
+                fields.push(field("verified", how, PLAIN));
             }
             let cluster = metadata.cluster_id.map_or_else(|| "unknown".to_owned(), |id| id.to_string());
             let members: Vec<_> =
                 metadata.members.iter().map(|m| state.shown.view.label_of_name(&m.name)).collect();
             let other = if saved.is_of_other_cluster { " (another cluster with the same id)" } else { "" };
-            fields.push(Field::new(
-                "cluster",
-                format!("{cluster}: {}{other}", members.join(", ")),
-                theme.text,
-            ));
+            fields.push(field("cluster", format!("{cluster}: {}{other}", members.join(", ")), PLAIN));
             // etcd's own checksum does not cover itself, so `sha256sum` prints another one.
-            fields.push(Field::new("etcd hash", metadata.sha256.clone(), theme.muted));
-            fields.extend(metadata.file_sha256.iter().map(|sum| Field::new("sha256sum", sum, theme.muted)));
+            fields.push(field("etcd hash", metadata.sha256.clone(), MUTED));
+            fields.extend(metadata.file_sha256.iter().map(|sum| field("sha256sum", sum, MUTED)));
         }
     }
     let path = shell_quoted(&saved.path.display().to_string());
     if !has_damages && !saved.is_damaged {
-        fields.push(Field::new("restore", format!("etcdtop snapshot restore --dry-run {path}"), theme.muted));
+        fields.push(field("restore", format!("etcdtop snapshot restore --dry-run {path}"), MUTED));
     }
-    FieldGroup::new(name_of(&saved.path), fields)
+    fields
 }
 
-fn opened(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, found: &SnapshotContents) {
-    let theme = canvas.theme;
-    let lines = contents::lines(canvas, area.width.saturating_sub(2), found);
-    // The last row says that there is more.
-    let rows = area.height.saturating_sub(u16::from(lines.len() > usize::from(area.height)));
-    let first = canvas.scroll(state.scroll, lines.len(), rows);
-    for (y, line) in (0..rows).zip(&lines[first..]) {
-        canvas.styled(row(area, y), 1, line);
+fn draw_opened(
+    state: &State,
+    area: Rect,
+    surface: &mut Surface,
+    path: &Path,
+    contents: Option<&ContentsResult>,
+) {
+    let inner = surface.pane(area, bold(name_of(path)), "");
+    let saved = state.selected_snapshot();
+    let damage = saved.and_then(|s| state.shown.snapshots.verify_result(s)?.damages.first());
+    let mut lines = wrap(styled(damage.or(saved.and_then(|s| s.problem.as_ref())), CRITICAL), inner.width);
+    match contents {
+        None => lines.push(muted("reading the file")),
+        Some(Err(reason)) => lines = wrap(styled(reason.to_string(), CRITICAL), inner.width),
+        Some(Ok(contents)) => lines.extend(contents::lines(contents, inner.width)),
     }
-    if lines.len() > first + usize::from(rows) {
-        canvas.right(row(area, rows), &format!(" {} ", scroll_keys(state)), theme.accent);
-    }
+    surface.page(inner, lines, state.scroll);
 }

@@ -240,7 +240,7 @@ fn selected_event_is_whole_below_the_log_at_80_columns() {
         press(&mut s, "4");
         for row in s.log.rows.clone().iter().rev() {
             let shown = text(&mut s, 80, 24);
-            assert!(shown.split_whitespace().join(" ").contains(&row.text), "{shown}");
+            assert!(shown.split_whitespace().join(" ").contains(&row.text.to_string()), "{shown}");
             press(&mut s, "k");
             rows += 1;
         }

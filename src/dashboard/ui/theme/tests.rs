@@ -1,9 +1,7 @@
 use clap::ValueEnum;
-use ratatui::buffer::Cell;
 
 use super::*;
-use crate::config::ThemeName;
-use crate::dashboard::state::dashboard_state::Background;
+use crate::dashboard::ui::style::{BADGE, PLAIN};
 
 type Rgb = [u8; 3];
 
@@ -38,55 +36,61 @@ fn contrast(cell: &Cell, terminal: Rgb) -> f64 {
     (a.max(b) + 0.05) / (a.min(b) + 0.05)
 }
 
-/// Returns each style on each background of the theme, as it reaches the terminal, and whether it is text.
-fn cells(theme: &Theme) -> Vec<(Cell, bool)> {
-    let Theme { text, muted, strong, ok, warning, critical, accent, key, badge, reclaimable, .. } = *theme;
-    let verdicts =
-        [VerdictKind::Healthy, VerdictKind::Warning, VerdictKind::Connecting, VerdictKind::ReadOnly];
-    let styles = [text, muted, strong, ok, warning, critical, accent, key, badge, reclaimable];
-    let styles = styles.into_iter().chain(verdicts.map(|kind| theme.verdict_badge(kind)));
-    let pairs = itertools::iproduct!(styles, [Style::new(), theme.band, theme.selected]);
-    let cells = pairs.map(|(style, background)| {
-        let mut cell = Cell::default();
-        theme.complete_colors(cell.set_style(background).set_style(style));
-        (cell, style != reclaimable)
-    });
-    cells.collect()
+fn painted(theme: ThemeName, background: Background, style: Style) -> Cell {
+    let mut cell = Cell::default();
+    Palette::of(DisplayStyle { theme, background, ..DisplayStyle::default() }).paint(cell.set_style(style));
+    cell
 }
 
-fn theme(theme: ThemeName, background: Background) -> Theme {
-    Theme::new(DisplayStyle { theme, background, ..DisplayStyle::default() })
+/// Returns each style of a text, also in a selected row, as it reaches the terminal.
+fn cells(theme: ThemeName, background: Background) -> Vec<Cell> {
+    let badges = [PLAIN, OK, WARNING, CRITICAL].map(|style| style.patch(BADGE));
+    let styles = ROLES.into_iter().filter(|role| *role != FRAME).chain([PLAIN]).chain(badges);
+    let styles = styles.flat_map(|style| [style, style.patch(SELECTED)]);
+    styles.map(|style| painted(theme, background, style)).collect()
 }
 
 #[test]
 fn every_style_has_enough_contrast_on_every_background() {
     let (dark, light) = ([BLACK, NORD], [WHITE, SOLARIZED_LIGHT]);
-    for name in [ThemeName::Auto, ThemeName::Colorblind] {
-        for (background, terminals, min_for_text) in [
-            (Background::Dark, dark, 4.5),
-            (Background::Light, light, 4.5),
-            (Background::Unknown, [BLACK, WHITE], 4.0),
-        ] {
-            for ((cell, is_text), terminal) in
-                itertools::iproduct!(cells(&theme(name, background)), terminals)
-            {
-                let (found, min) = (contrast(&cell, terminal), if is_text { min_for_text } else { 3.0 });
-                assert!(found >= min, "{name:?}, {background:?}: {found:.2} for {cell:?} on {terminal:?}");
-            }
+    for (name, background, terminals, min) in [
+        (ThemeName::Auto, Background::Dark, dark, 4.5),
+        (ThemeName::Auto, Background::Light, light, 4.5),
+        (ThemeName::Colorblind, Background::Dark, dark, 4.5),
+        (ThemeName::Colorblind, Background::Light, light, 4.5),
+        (ThemeName::Colorblind, Background::Unknown, [BLACK, WHITE], 4.0),
+    ] {
+        for (cell, terminal) in itertools::iproduct!(cells(name, background), terminals) {
+            let found = contrast(&cell, terminal);
+            assert!(found >= min, "{name:?}, {background:?}: {found:.2} for {cell:?} on {terminal:?}");
         }
     }
 }
 
 #[test]
-fn cell_with_our_background_has_our_text_color() {
+fn unknown_background_gets_only_the_colors_of_the_terminal() {
+    for cell in cells(ThemeName::Auto, Background::Unknown) {
+        assert!(
+            matches!((cell.fg, cell.bg), (Color::Reset | Color::Indexed(..16), Color::Reset)),
+            "{cell:?}"
+        );
+    }
+}
+
+#[test]
+fn no_member_has_the_color_of_another_or_of_a_severity() {
+    let backgrounds = [Background::Dark, Background::Light, Background::Unknown];
+    for (name, background) in itertools::iproduct!([ThemeName::Auto, ThemeName::Colorblind], backgrounds) {
+        let colors = ROLES[3..].iter().map(|role| painted(name, background, *role).fg);
+        assert!(itertools::Itertools::all_unique(&mut colors.into_iter()), "{name:?}, {background:?}");
+    }
+}
+
+#[test]
+fn row_with_our_background_has_our_text_color() {
     for name in ThemeName::value_variants() {
-        for (cell, _) in cells(&theme(*name, Background::Unknown)) {
-            let (text, background) = if cell.modifier.contains(Modifier::REVERSED) {
-                (cell.bg, cell.fg)
-            } else {
-                (cell.fg, cell.bg)
-            };
-            assert!(background == Color::Reset || text != Color::Reset, "{name:?}: {cell:?}");
+        for cell in cells(*name, Background::Unknown) {
+            assert!(cell.bg == Color::Reset || cell.fg != Color::Reset, "{name:?}: {cell:?}");
         }
     }
 }
@@ -97,15 +101,18 @@ fn chosen_theme_ignores_the_background() {
         (ThemeName::Dark, Background::Dark, Background::Light),
         (ThemeName::Light, Background::Light, Background::Dark),
     ] {
-        assert_eq!(cells(&theme(name, other)), cells(&theme(ThemeName::Auto, same)));
+        assert_eq!(cells(name, other), cells(ThemeName::Auto, same));
     }
 }
 
 #[test]
 fn without_color_attributes_distinguish_states() {
-    let no_color = Theme::new(DisplayStyle { colors: ColorDepth::Mono, ..DisplayStyle::default() });
-    for theme in [no_color, theme(ThemeName::Mono, Background::Light)] {
-        assert!(cells(&theme).iter().all(|(cell, _)| cell.fg == Color::Reset && cell.bg == Color::Reset));
-        assert!(theme.ok != theme.warning && theme.warning != theme.critical && theme.band != theme.selected);
-    }
+    let [ok, warning, critical] =
+        [OK, WARNING, CRITICAL].map(|style| painted(ThemeName::Mono, Background::Light, style));
+    assert!(ok != warning && warning != critical && ok != critical);
+    assert!(
+        cells(ThemeName::Mono, Background::Light)
+            .iter()
+            .all(|c| c.fg == Color::Reset && c.bg == Color::Reset)
+    );
 }

@@ -1,379 +1,272 @@
-//! Tables with as many columns as fit.
+//! A pane with a `Table` of ratatui. It chooses the columns that fit, and cuts long cells with an ellipsis.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
-use ratatui::layout::Rect;
-use ratatui::style::Style;
+use ratatui::layout::Constraint::{Fill, Length};
+use ratatui::layout::{Alignment, Layout, Rect};
+use ratatui::text::Text;
+use ratatui::widgets::{HighlightSpacing, Row, StatefulWidget, Table, TableState};
 
-use super::space::share_by_need;
+use super::grid::share_by_need;
 use crate::dashboard::state::State;
 use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::list::{RowKey, SortColumn};
 use crate::dashboard::state::queries::list_rows::{ListRow, ShownRows};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, columns_of, row, to_u16, width};
-use crate::dashboard::ui::theme::{Glyphs, Theme};
-use crate::model::units::percent;
+use crate::dashboard::ui::style::{CURSOR, MUTED, PLAIN, SELECTED};
+use crate::dashboard::ui::surface::Surface;
+use crate::dashboard::ui::text::keys::key;
+use crate::dashboard::ui::text::lines::{
+    IntoLine, StyledLine, first_fitting, fit, fit_middle, is_empty, muted, spans, to_u16, width, wrap_to,
+};
 
-const LEAD: u16 = 1;
 /// With one space between two columns, their titles would read as one.
 const GAP: u16 = 2;
 /// A longer text takes no more room from other columns. A key can have a megabyte.
 const MAX_CLAIM: u16 = 60;
+/// The first rows are measured also when they are out of sight, so that the columns stay in place.
+const MEASURED_ROWS: usize = 200;
 pub const NO_MATCH: &str = "nothing matches the filter: esc clears it";
 
-pub struct TableRow<'a, R> {
-    pub state: &'a State,
-    pub theme: &'a Theme,
-    pub glyphs: &'a Glyphs,
-    pub row: &'a R,
-    /// Old values are muted.
-    pub is_old: bool,
-}
+type Cell<'a, R> = Box<dyn Fn(&R, u16) -> StyledLine + 'a>;
 
-impl<R> TableRow<'_, R> {
-    pub const fn style(&self) -> Style {
-        if self.is_old { self.theme.muted } else { self.theme.text }
-    }
-
-    pub fn value(&self, value: Option<impl ToString>) -> StyledText {
-        match value {
-            Some(value) => (value.to_string(), self.style()),
-            None => (self.glyphs.dash.to_owned(), self.theme.muted),
-        }
-    }
-
-    pub fn value_or_warning(&self, value: Option<String>, is_warning: bool) -> StyledText {
-        let (text, style) = self.value(value);
-        (text, if is_warning { self.theme.warning } else { style })
-    }
-
-    /// The share of the quota that a db uses.
-    pub fn quota_share(&self, share: Option<f64>) -> StyledText {
-        let (text, style) = self.value(share.map(percent));
-        (text, share.and_then(|share| self.theme.quota_share(share)).unwrap_or(style))
-    }
-}
-
-type CellText<R> = fn(&TableRow<'_, R>) -> StyledText;
-type DrawCell<R> = fn(&TableRow<'_, R>, &mut ThemedBuffer<'_>, Rect);
-type CutText = fn(&Glyphs, &str, u16) -> String;
-
-enum Content<R> {
-    Text(CellText<R>),
-    /// The column is as wide as its longest text, if there is room.
-    Flexible(CellText<R>, CutText),
-    /// The cell is a bar or a chart. It gets the remaining space, up to a maximum.
-    Drawn(DrawCell<R>, u16),
-}
-
-pub struct Column<R> {
-    title: &'static str,
-    /// Computes a title that depends on the cluster, for a column of the given width.
-    make_title: Option<fn(&State, &Glyphs, u16) -> String>,
-    width: u16,
-    /// Computes the width from the contents.
-    measure: Option<fn(&State) -> u16>,
-    is_right: bool,
-    /// On a narrow terminal, columns with a higher rank disappear first.
+pub struct Column<'a, R> {
+    pub title: StyledLine,
+    /// Returns the text of a row, for a column of this width.
+    cell: Cell<'a, R>,
+    /// On a narrow terminal, the columns with the highest rank disappear first.
     rank: u8,
-    content: Content<R>,
+    /// The column can shrink to this width. With `None`, it is shown whole or not at all.
+    min: Option<u16>,
+    /// The width without a cut. With `None`, the cells are measured.
+    whole: Option<u16>,
+    /// The column takes free room up to this width.
+    max: u16,
+    alignment: Alignment,
     sort: Option<SortColumn>,
 }
 
-impl<R> Column<R> {
-    const fn new(title: &'static str, width: u16, rank: u8, content: Content<R>) -> Self {
-        Self { title, make_title: None, width, measure: None, is_right: false, rank, sort: None, content }
+impl<'a, R: 'a> Column<'a, R> {
+    pub fn left<T: IntoLine>(title: impl IntoLine, rank: u8, cell: impl Fn(&R) -> T + 'a) -> Self {
+        Self {
+            min: None,
+            whole: None,
+            ..Self::sized(title, rank, 0..=0, move |row, _| cell(row).into_line())
+        }
     }
 
-    pub const fn left(title: &'static str, width: u16, rank: u8, cell: CellText<R>) -> Self {
-        Self::new(title, width, rank, Content::Text(cell))
+    pub fn right<T: IntoLine>(title: impl IntoLine, rank: u8, cell: impl Fn(&R) -> T + 'a) -> Self {
+        Self { alignment: Alignment::Right, ..Self::left(title, rank, cell) }
     }
 
-    pub const fn right(title: &'static str, width: u16, rank: u8, cell: CellText<R>) -> Self {
-        Self { is_right: true, ..Self::left(title, width, rank, cell) }
-    }
-
-    /// Creates a column on the left with the width that its contents need.
-    pub const fn fitted(
-        title: &'static str,
-        measure: fn(&State) -> u16,
+    /// Creates a column whose cells adapt to its width, such as bars.
+    pub fn sized(
+        title: impl IntoLine,
         rank: u8,
-        cell: CellText<R>,
+        widths: RangeInclusive<u16>,
+        cell: impl Fn(&R, u16) -> StyledLine + 'a,
     ) -> Self {
-        Self { measure: Some(measure), ..Self::left(title, 0, rank, cell) }
+        let (min, whole) = (Some(*widths.start()), Some(*widths.end()));
+        let (title, cell) = (title.into_line(), Box::new(cell));
+        Self { title, cell, rank, min, whole, max: 0, alignment: Alignment::Left, sort: None }
     }
 
-    /// Creates a column for texts of any length. It takes free room, and then that of columns with a higher
-    /// rank. Only then `cut` shortens a text, but not below `min` columns.
-    pub const fn flexible(title: &'static str, min: u16, rank: u8, cut: CutText, cell: CellText<R>) -> Self {
-        Self::new(title, min, rank, Content::Flexible(cell, cut))
+    /// Lets the column cut its texts at their ends, down to `min` columns.
+    pub fn cut_end(self, min: u16) -> Self {
+        Self { min: Some(min), ..self }
     }
 
-    pub const fn drawn(title: &'static str, [min, max]: [u16; 2], rank: u8, draw: DrawCell<R>) -> Self {
-        Self::new(title, min, rank, Content::Drawn(draw, max))
+    /// Like [`Self::cut_end`], for names and keys.
+    pub fn cut_middle(self, min: u16) -> Self {
+        let whole = self.cell;
+        Self {
+            cell: Box::new(move |row, columns| fit_middle(whole(row, columns), columns)),
+            min: Some(min),
+            ..self
+        }
     }
 
-    pub const fn align_right(self) -> Self {
-        Self { is_right: true, ..self }
+    pub fn grow_to(self, max: u16) -> Self {
+        Self { max, ..self }
     }
 
-    /// Computes the width from the contents.
-    pub const fn with_width(self, measure: fn(&State) -> u16) -> Self {
-        Self { measure: Some(measure), ..self }
+    pub fn sort_by(self, column: SortColumn) -> Self {
+        Self { sort: Some(column), ..self }
     }
 
-    pub const fn with_rank(self, rank: u8) -> Self {
-        Self { rank, ..self }
+    /// Returns the least and the whole width.
+    fn measure(&self, rows: &[&R]) -> [u16; 2] {
+        let cells = rows.iter().map(|row| width(&(self.cell)(row, u16::MAX)));
+        let whole = self.whole.unwrap_or_else(|| cells.fold(width(&self.title), u16::max));
+        [self.min.unwrap_or(whole).min(whole), whole]
     }
 
-    pub const fn with_title(self, make_title: fn(&State, &Glyphs, u16) -> String) -> Self {
-        Self { make_title: Some(make_title), ..self }
-    }
-
-    fn is_sorted(&self, state: &State) -> bool {
-        self.sort.is_some() && self.sort == state.sort_column()
+    /// A title above numbers can take two rows. Other titles are left out if they do not fit.
+    fn heading(&self, columns: u16) -> Text<'static> {
+        match self.alignment {
+            Alignment::Right => Text::from(wrap_to(self.title.clone(), columns, 2)).right_aligned(),
+            _ => first_fitting([self.title.clone()], columns).into(),
+        }
     }
 }
 
-pub const fn sortable<R>(by: SortColumn, column: Column<R>) -> Column<R> {
-    Column { sort: Some(by), ..column }
+/// Returns the columns that fit into `room`, each with its width. The sorted one always stays.
+fn fit_columns<'a, R: 'a>(
+    state: &State,
+    columns: Vec<Column<'a, R>>,
+    rows: &[&R],
+    room: u16,
+) -> Vec<(Column<'a, R>, u16)> {
+    let mut measured = Vec::new();
+    for mut column in columns {
+        if column.sort.is_some() && column.sort == state.sort_column() {
+            column.title = key(spans![column.title, "▼"]);
+            column.rank = 0;
+        }
+        measured.push((column.measure(rows), column));
+    }
+    let total =
+        |widths: &[u16]| widths.iter().fold(0, |sum: u16, w| sum.saturating_add(*w).saturating_add(GAP));
+    let free = |widths: &[u16]| (room + GAP).checked_sub(total(widths));
+    let mut widths = Vec::new();
+    while let Some((last, rank)) =
+        measured.iter().map(|(_, c)| c.rank).enumerate().max_by_key(|(_, rank)| *rank)
+    {
+        // A column is shown only if the more important ones are not cut.
+        let claim =
+            |[min, whole]: [u16; 2], own| if own < rank { whole.min(MAX_CLAIM).max(min) } else { min };
+        widths = measured.iter().map(|(widths, column)| claim(*widths, column.rank)).collect();
+        if free(&widths).is_some() || measured.len() == 1 {
+            break;
+        }
+        measured.remove(last);
+    }
+    for is_growing in [false, true] {
+        let wanted = measured.iter().map(|([_, whole], column)| if is_growing { column.max } else { *whole });
+        let needs: Vec<_> =
+            wanted.zip(&widths).map(|(wanted, width)| wanted.saturating_sub(*width)).collect();
+        let shares = share_by_need(free(&widths).unwrap_or(0), &needs);
+        widths = widths.iter().zip(shares).map(|(width, more)| (width + more).min(room)).collect();
+    }
+    measured.into_iter().map(|(_, column)| column).zip(widths).collect()
 }
 
-pub struct Table<'a, R: 'static> {
-    pub columns: &'a [Column<R>],
-    /// Replaces the title of the first column.
-    /// The numbers of the visible rows then follow it, and cover no other title.
-    pub title: Option<&'a str>,
+pub struct TablePane<'a, R> {
+    pub title: StyledLine,
+    /// Stands at the right end of the title, unless some rows are hidden.
+    pub note: StyledLine,
+    pub columns: Vec<Column<'a, R>>,
     pub list: ShownRows<'a, R>,
-    pub if_empty: &'a str,
+    pub if_empty: StyledLine,
+    /// These lines stand below the rows.
+    pub footnotes: Vec<StyledLine>,
+    /// Old values are muted.
     pub is_old: fn(&State, &R) -> bool,
-    pub key: fn(&R) -> Option<RowKey>,
+    key: Option<fn(&R) -> Option<RowKey>>,
 }
 
-impl<'a, R> Table<'a, R> {
-    pub fn new(columns: &'a [Column<R>], rows: &'a [R], if_empty: &'a str) -> Self {
+impl<'a, R> TablePane<'a, R> {
+    /// Creates a table without a selection.
+    pub fn new(title: StyledLine, columns: Vec<Column<'a, R>>, rows: &'a [R]) -> Self {
         let list =
             ShownRows { rows: rows.iter().collect(), position: 0, has_selection: false, total: rows.len() };
-        Self { columns, title: None, list, if_empty, is_old: |_, _| false, key: |_| None }
+        let [note, if_empty] = [spans![""], spans![""]];
+        Self { title, note, columns, list, if_empty, footnotes: Vec::new(), is_old: |_, _| false, key: None }
     }
 
-    pub fn from_list(columns: &'a [Column<R>], list: ShownRows<'a, R>, if_empty: &'a str) -> Self
+    /// Creates a table that the user can scroll and click.
+    pub fn from_list(title: StyledLine, columns: Vec<Column<'a, R>>, list: ShownRows<'a, R>) -> Self
     where
         R: ListRow,
     {
-        Self { list, key: R::key, ..Self::new(columns, &[], if_empty) }
+        Self { list, key: Some(R::key), ..Self::new(title, columns, &[]) }
     }
 
-    /// Returns the rows that the whole table needs.
+    fn has_headings(&self) -> bool {
+        self.list.total > 0 && self.columns.iter().any(|column| !is_empty(&column.title))
+    }
+
+    /// Returns the rows that it needs inside its frame.
     pub fn height(&self) -> u16 {
-        to_u16(self.list.rows.len().max(1) + 1)
+        let rows = self.list.rows.len().max(usize::from(self.list.total > 0 || !is_empty(&self.if_empty)));
+        to_u16(usize::from(self.has_headings()) + rows + self.footnotes.len())
     }
 
-    /// Draws the heading and the rows that fit. Returns the area below them.
-    pub fn draw(&self, state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect {
-        let theme = canvas.theme;
-        let glyphs = canvas.glyphs;
-        let list = &self.list;
-        let columns = self.fitting_columns(state, canvas, area.width);
-        let visible = visible_rows(state, canvas, list, area.height.saturating_sub(1));
-        let note = visible_note(&visible, list);
-        draw_heading(state, canvas, row(area, 0), &columns, if self.title.is_some() { "" } else { &note });
-        if let Some((title, (_, room))) = self.title.zip(columns.first()) {
-            let title = glyphs.fit(title, room.saturating_sub(width(&note)).max(9));
-            canvas.spans(area, LEAD, &[(&title, theme.strong), (" ", theme.text), (&note, theme.accent)]);
-        }
-        let mut rest = below(area, 1);
-        if list.rows.is_empty() {
-            canvas.text(rest, LEAD, if list.total == 0 { self.if_empty } else { NO_MATCH }, theme.muted);
-            return below(rest, 1);
-        }
-        for i in visible {
-            let line = row(rest, 0);
-            let item = list.rows[i];
-            let cells = TableRow { state, theme, glyphs, row: item, is_old: (self.is_old)(state, item) };
-            if list.has_selection && i == list.position {
-                canvas.mark_selected(line);
-            }
-            draw_row(canvas, line, &columns, &cells);
-            if let Some(key) = (self.key)(item) {
-                canvas.add_click_target(line, ClickTarget::Row(key));
-            }
-            rest = below(rest, 1);
-        }
-        rest
+    /// Returns the rows that fit. They include the selected one, and move as little as possible.
+    fn visible_rows(&self, state: &State, height: u16) -> Range<usize> {
+        let (height, count, position) = (usize::from(height), self.list.rows.len(), self.list.position);
+        let first = state.display.frame.first_row.min(count.saturating_sub(height));
+        let first = first.max((position + 1).saturating_sub(height)).min(position);
+        first..(first + height).min(count)
     }
 
-    /// Measures all rows, so that the columns stay in place while the list scrolls.
-    fn measure_columns(&self, state: &State, canvas: &ThemedBuffer<'_>) -> Vec<MeasuredColumn<'a, R>> {
-        let mut measured = Vec::new();
-        for column in self.columns {
-            let min = column.measure.map_or(column.width, |measure| measure(state));
-            let mut whole = min;
-            if let Content::Flexible(cell, _) = column.content {
-                // The first column keeps room for the title of the table.
-                if !measured.is_empty() {
-                    whole = width(column.title);
-                }
-                for &row in &self.list.rows {
-                    let cells =
-                        TableRow { state, theme: canvas.theme, glyphs: canvas.glyphs, row, is_old: false };
-                    whole = whole.max(width(&cell(&cells).0));
-                }
-            }
-            measured.push(MeasuredColumn { column, min: min.min(whole), whole });
-        }
-        measured
-    }
+    pub fn draw(mut self, state: &State, area: Rect, surface: &mut Surface) {
+        let Some(height) = area.height.checked_sub(2).filter(|rows| *rows > 0 && area.width > 4) else {
+            return;
+        };
+        // The footnotes leave room for a heading and two rows.
+        let footnote_rows = to_u16(self.footnotes.len());
+        let footnote_rows = footnote_rows.min(height.saturating_sub((self.height() - footnote_rows).min(3)));
+        let height = height - footnote_rows;
+        let has_headings = self.has_headings() && height > 1;
+        let rows = &self.list.rows;
+        let near = self.visible_rows(state, height + 1);
+        let measured = [
+            &rows[..near.start.min(MEASURED_ROWS)],
+            &rows[near.start..rows.len().min(near.end.max(MEASURED_ROWS))],
+        ];
+        let columns =
+            fit_columns(state, std::mem::take(&mut self.columns), &measured.concat(), area.width - 4);
+        let headings: Vec<_> = columns.iter().map(|(column, width)| column.heading(*width)).collect();
+        let heading_rows = to_u16(headings.iter().map(Text::height).max().unwrap_or(0));
+        let heading_rows = if has_headings { heading_rows.min(height - 1) } else { 0 };
+        let visible = self.visible_rows(state, height - heading_rows);
 
-    fn fitting_columns(&self, state: &State, canvas: &ThemedBuffer<'_>, room: u16) -> Vec<(&Column<R>, u16)> {
-        let mut measured = self.measure_columns(state, canvas);
-        while measured.len() > 2
-            && let Some((index, least)) = measured
-                .iter()
-                .enumerate()
-                .skip(1)
-                .filter(|(_, m)| !m.column.is_sorted(state))
-                .max_by_key(|(_, m)| m.column.rank)
-        {
-            if total_width(measured.iter().map(|m| m.claim(least.column.rank))) <= room {
-                break;
-            }
-            measured.remove(index);
+        let note = describe_hidden(&visible, &self.list).map_or(self.note, IntoLine::into_line);
+        let inner = surface.pane(area, self.title, note);
+        let [head, body, foot] =
+            inner.layout(&Layout::vertical([Length(heading_rows), Fill(1), Length(footnote_rows)]));
+        surface.lines(foot, self.footnotes);
+        if rows.is_empty() {
+            let text = if self.list.total == 0 { self.if_empty } else { NO_MATCH.into() };
+            return surface.lines(head.union(body), wrap_to(muted(text), inner.width, height));
         }
-        let free = room.saturating_sub(total_width(measured.iter().map(|m| m.min)));
-        // The texts of the least important columns get only what the others leave.
-        let last_rank = measured.iter().map(|m| m.column.rank).max().unwrap_or_default();
-        let claims: Vec<_> = measured.iter().map(|m| m.claim(last_rank) - m.min).collect();
-        let shares = share_by_need(free, &claims);
-        let mut chosen: Vec<_> =
-            measured.iter().zip(&shares).map(|(m, more)| (m.column, m.min + more)).collect();
-        let needs: Vec<_> = measured.iter().zip(&chosen).map(|(m, (_, width))| m.whole - width).collect();
-        for ((_, width), more) in
-            chosen.iter_mut().zip(share_by_need(free - shares.iter().sum::<u16>(), &needs))
-        {
-            *width += more;
+        let shown = rows[visible.clone()].iter().map(|row| {
+            let cells =
+                columns.iter().map(|(c, width)| fit((c.cell)(row, *width), *width).alignment(c.alignment));
+            Row::new(cells).style(if (self.is_old)(state, row) { MUTED } else { PLAIN })
+        });
+        let table = Table::new(shown, columns.iter().map(|(_, width)| *width))
+            .header(Row::new(headings).height(heading_rows).style(MUTED))
+            .column_spacing(GAP)
+            .highlight_symbol(key(CURSOR))
+            .highlight_spacing(HighlightSpacing::Always)
+            .row_highlight_style(SELECTED);
+        let selected = self.list.has_selection.then(|| self.list.position - visible.start);
+        // The cursor stands in the padding of the pane.
+        let padded = Rect { x: inner.x - 1, width: inner.width + 2, height, ..inner };
+        StatefulWidget::render(table, padded, surface.buffer, &mut TableState::new().with_selected(selected));
+        surface.scroll_bar(body, visible.start, rows.len());
+
+        let Some(row_key) = self.key else { return };
+        surface.layout.first_row = visible.start;
+        for (line, row) in (Rect { x: padded.x, width: padded.width, ..body }).rows().zip(&rows[visible]) {
+            surface.layout.targets.extend(row_key(row).map(|key| (line, ClickTarget::Row(key))));
         }
-        let mut left = room.saturating_sub(total_width(chosen.iter().map(|(_, width)| *width)) + 1);
-        for (column, width) in &mut chosen {
-            if let Content::Drawn(_, max) = column.content {
-                let more = max.saturating_sub(*width).min(left);
-                *width += more;
-                left -= more;
-            }
+        let mut x = head.x;
+        for (column, width) in columns {
+            let heading = Rect { x, width, ..head };
+            surface.layout.targets.extend(column.sort.map(|sort| (heading, ClickTarget::Heading(sort))));
+            x += width + GAP;
         }
-        chosen
     }
 }
 
-struct MeasuredColumn<'a, R> {
-    column: &'a Column<R>,
-    min: u16,
-    /// With this width, no text is cut.
-    whole: u16,
-}
-
-impl<R> MeasuredColumn<'_, R> {
-    /// Returns the width that it must have before a column of `rank` is shown.
-    fn claim(&self, rank: u8) -> u16 {
-        if self.column.rank < rank { self.whole.min(MAX_CLAIM).max(self.min) } else { self.min }
+/// Returns a text such as `2 to 5 of 9`, or `None` if all rows are visible.
+fn describe_hidden<R>(visible: &Range<usize>, list: &ShownRows<'_, R>) -> Option<String> {
+    let (matching, all) = (list.rows.len(), list.total);
+    if visible.len() == matching {
+        return (matching < all).then(|| format!("{matching} of {all}"));
     }
-}
-
-fn total_width(widths: impl Iterator<Item = u16>) -> u16 {
-    LEAD + widths.map(|width| width + GAP).sum::<u16>() - GAP
-}
-
-fn draw_heading<R>(
-    state: &State,
-    canvas: &mut ThemedBuffer<'_>,
-    line: Rect,
-    columns: &[(&Column<R>, u16)],
-    note: &str,
-) {
-    let mut x = LEAD;
-    let note_start =
-        if note.is_empty() { u16::MAX } else { line.width.saturating_sub(width(note) + 1 + GAP) };
-    for (column, room) in columns {
-        let is_sorted = column.is_sorted(state);
-        let style = if x == LEAD || is_sorted { canvas.theme.strong } else { canvas.theme.muted };
-        let space = if column.make_title.is_some() { note_start.saturating_sub(x).min(*room) } else { *room };
-        let title =
-            column.make_title.map_or_else(|| column.title.into(), |make| make(state, canvas.glyphs, space));
-        let indent = if column.is_right { space.saturating_sub(width(&title)) } else { 0 };
-        if x + indent + width(&title) > note_start {
-            break;
-        }
-        let end = canvas.text(line, x + indent, &canvas.glyphs.fit(&title, *room), style);
-        if is_sorted {
-            let at = if end < line.width { end } else { x + indent - 1 };
-            canvas.text(line, at, canvas.glyphs.sorted, canvas.theme.key);
-        }
-        if let Some(sort) = column.sort {
-            canvas.add_click_target(columns_of(line, x, *room), ClickTarget::Heading(sort));
-        }
-        x += room + GAP;
-    }
-    if !note.is_empty() {
-        canvas.right(line, &format!(" {note} "), canvas.theme.accent);
-    }
-    canvas.shade(line, canvas.theme.band);
-}
-
-fn draw_row<R>(
-    canvas: &mut ThemedBuffer<'_>,
-    line: Rect,
-    columns: &[(&Column<R>, u16)],
-    row: &TableRow<'_, R>,
-) {
-    let mut x = LEAD;
-    for (column, width) in columns {
-        match column.content {
-            Content::Text(cell) => {
-                let (text, style) = cell(row);
-                let align = if column.is_right { Glyphs::align_right } else { Glyphs::pad };
-                canvas.text(line, x, &align(row.glyphs, &text, *width), style);
-            }
-            Content::Flexible(cell, cut) => {
-                let (text, style) = cell(row);
-                canvas.text(line, x, &cut(row.glyphs, &text, *width), style);
-            }
-            Content::Drawn(draw, _) => draw(row, canvas, columns_of(line, x, *width)),
-        }
-        x += width + GAP;
-    }
-}
-
-/// Returns the rows that fit into `height`.
-/// They include the selected one, and move as little as possible since the last frame.
-pub fn visible_rows<R>(
-    state: &State,
-    canvas: &mut ThemedBuffer<'_>,
-    list: &ShownRows<'_, R>,
-    height: u16,
-) -> Range<usize> {
-    let height = usize::from(height);
-    let count = list.rows.len();
-    let first = state.display.frame.first_row.min(count.saturating_sub(height));
-    let first = first.max((list.position + 1).saturating_sub(height)).min(list.position);
-    canvas.layout.first_row = first;
-    first..(first + height).min(count)
-}
-
-/// Returns a text such as `2 to 5 of 9`. The result is empty if all rows are visible.
-pub fn visible_note<R>(visible: &Range<usize>, list: &ShownRows<'_, R>) -> String {
-    let matching = list.rows.len();
-    let all = list.total;
-    if visible.len() < matching {
-        let hidden = if matching < all { format!(", {} hidden", all - matching) } else { String::new() };
-        format!("{} to {} of {matching}{hidden}", visible.start + 1, visible.end)
-    } else if matching < all {
-        format!("{matching} of {all}")
-    } else {
-        String::new()
-    }
-}
-
-/// Says that the filter hides everything, or else the text of the screen.
-pub fn nothing_shown<'a>(state: &State, otherwise: &'a str) -> &'a str {
-    if state.filter().is_empty() { otherwise } else { NO_MATCH }
+    let hidden = if matching < all { format!(", {} hidden", all - matching) } else { String::new() };
+    Some(format!("{} to {} of {matching}{hidden}", visible.start + 1, visible.end))
 }

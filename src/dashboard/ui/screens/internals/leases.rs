@@ -6,107 +6,97 @@ use itertools::Itertools;
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16};
-use crate::dashboard::ui::panes::replay::format_position;
-use crate::dashboard::ui::widgets::bar;
+use crate::dashboard::ui::style::{NEUTRAL, UNKNOWN, WARNING};
+use crate::dashboard::ui::surface::{Surface, text_columns, title};
+use crate::dashboard::ui::text::keys::hint;
+use crate::dashboard::ui::text::lines::{StyledLine, align, bold, join, muted, spans, styled, to_u16};
+use crate::dashboard::ui::text::values::clock_time;
+use crate::dashboard::ui::widgets::bar::gauge;
 use crate::model::keys::leases::{LeaseList, LeaseView};
+use crate::model::keys::share;
 use crate::model::units::thousands;
 
 /// An older list says when it was read.
 const MAX_LEASE_LIST_AGE: Duration = Duration::from_secs(3);
-const BAR_COLUMN: u16 = 19;
 
-/// Returns the rows that the heading and all known leases need.
+/// Returns the number of known leases.
 pub fn rows(state: &State) -> u16 {
-    1 + to_u16(state.shown.leases.iter().flatten().map(|list| list.first.len()).sum())
+    to_u16(state.shown.leases.iter().flatten().map(|list| list.first.len()).sum())
 }
 
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let (text, style) = match &state.shown.leases {
-        Some(Ok(list)) => {
-            draw_list(state, canvas, area, list, 0);
-            if rows(state) > area.height {
-                canvas.layout.max_scroll = 1;
-                draw_keys(state, canvas, area);
-            }
-            return;
-        }
-        Some(Err(reason)) => (format!("unknown: {reason}"), canvas.theme.warning),
-        None if !state.mode.is_current_time() => {
-            ("only read while the display is live".into(), canvas.theme.muted)
-        }
-        None => ("not read yet".into(), canvas.theme.muted),
+/// Returns the key for [`draw_page`], if there are leases.
+pub fn offer_page(state: &State, surface: &mut Surface, effect: &str) -> Option<StyledLine> {
+    (rows(state) > 0).then(|| {
+        surface.layout.max_scroll = 1;
+        hint(state.keymap.first(ActionId::PageDown), effect)
+    })
+}
+
+pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
+    let fitting = area.height.saturating_sub(2);
+    let (name, lines) = match &state.shown.leases {
+        Some(Ok(list)) => list_lines(state, list, 0, fitting, text_columns(area)),
+        Some(Err(reason)) => (bold("Leases"), vec![styled(format!("unknown: {reason}"), WARNING)]),
+        None if state.mode.is_current_time() => (bold("Leases"), vec![muted("not read yet")]),
+        None => (bold("Leases"), vec![muted("only read while the display is live")]),
     };
-    let inner = canvas.section(area, "LEASES");
-    canvas.text(inner, 1, &text, style);
-}
-
-/// Shows the key for [`draw_page`] on a screen that has no rows for the leases.
-pub fn offer_page(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    if rows(state) > 1 {
-        canvas.layout.max_scroll = 1;
-        let text = format!("{} leases ", state.keymap.first(ActionId::PageDown));
-        canvas.right(area, &text, canvas.theme.accent);
-    }
+    let more = (fitting > 0 && rows(state) > fitting).then(|| offer_page(state, surface, "more")).flatten();
+    let inner = surface.pane(area, name, more);
+    surface.lines(inner, lines);
 }
 
 /// Fills the screen with leases. `state.scroll` is the number of the page, from 1.
-pub fn draw_page(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+pub fn draw_page(state: &State, area: Rect, surface: &mut Surface) {
     let Some(Ok(list)) = &state.shown.leases else { return };
-    let per_page = area.height.saturating_sub(1).max(1);
-    let pages = to_u16(list.first.len()).div_ceil(per_page);
-    canvas.layout.max_scroll = pages;
-    draw_list(state, canvas, area, list, state.scroll.min(pages).saturating_sub(1) * per_page);
-    draw_keys(state, canvas, area);
+    let per_page = area.height.saturating_sub(2).max(1);
+    let pages = rows(state).div_ceil(per_page);
+    surface.layout.max_scroll = pages;
+    let skipped = state.scroll.min(pages).saturating_sub(1) * per_page;
+    let (name, lines) = list_lines(state, list, skipped, per_page, text_columns(area));
+    let more = (state.scroll < pages).then(|| hint(state.keymap.first(ActionId::PageDown), "more"));
+    let inner = surface.pane(
+        area,
+        name,
+        join([Some(hint(state.keymap.first(ActionId::PageUp), "back")), more], "  "),
+    );
+    surface.lines(inner, lines);
 }
 
-fn draw_keys(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let back = (state.scroll > 0).then(|| format!("{} back ", state.keymap.first(ActionId::PageUp)));
-    let has_more = state.scroll < canvas.layout.max_scroll;
-    let more = has_more.then(|| format!("{} more ", state.keymap.first(ActionId::PageDown)));
-    canvas.right(area, &[back, more].into_iter().flatten().join(" "), canvas.theme.accent);
-}
-
-/// Draws the leases that fit, without the first `skipped` ones.
-pub fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, list: &LeaseList, skipped: u16) {
-    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let inner = canvas.section(area, "LEASES");
-    let shown = to_u16(list.first.len()).saturating_sub(skipped).min(inner.height);
-    let mut note = match list.count {
-        0 => String::new(),
+/// Returns a title and at most `rows` leases, without the first `skipped` ones.
+pub fn list_lines(
+    state: &State,
+    list: &LeaseList,
+    skipped: u16,
+    rows: u16,
+    columns: u16,
+) -> (StyledLine, Vec<StyledLine>) {
+    let shown = to_u16(list.first.len()).saturating_sub(skipped).min(rows);
+    let note = match list.count {
+        0 => return (bold("Leases"), vec![muted("There is no lease, so no key expires by itself.")]),
         count if skipped > 0 => format!("{} to {} of {}", skipped + 1, skipped + shown, thousands(count)),
         count if count > shown.into() => format!("{shown} of {}, the next to expire", thousands(count)),
         _ => "time left, and the keys that expire with it".into(),
     };
-    if state.shown.time_since(list.at) > MAX_LEASE_LIST_AGE {
-        note += &format!("   as of {}", state.format_time(list.at, "%H:%M:%S"));
-    }
-    canvas.text(area, 10, &note, theme.muted);
-    if list.count == 0 {
-        canvas.text(inner, 1, "There is no lease, so no key expires by itself.", theme.muted);
-    }
+    let is_old = state.shown.time_since(list.at) > MAX_LEASE_LIST_AGE;
+    let note = spans![note, is_old.then(|| state.format_time(list.at, ", as of %H:%M:%S"))];
     // The time left is at most a little longer than the TTL, so the columns stay in place.
-    let time_columns = list.first.iter().map(|lease| format_time(lease.ttl).len()).max().unwrap_or_default();
-    let bar_width = area.width.saturating_sub(BAR_COLUMN) / 4;
-    for (y, lease) in (0..shown).zip(list.first.iter().skip(skipped.into())) {
-        let line = row(inner, y);
-        canvas.text(line, 1, &format!("{:016x}", lease.lease), theme.muted);
-        #[allow(clippy::cast_precision_loss)] // a share of a bar
-        let share = lease.remaining.map_or(0.0, |left| left as f64 / lease.ttl.max(1) as f64);
-        let cells = bar::cells(share.min(1.0), bar_width);
-        let mut parts = bar::segments(theme, glyphs, [cells, cells, bar_width]);
-        parts[0].1 = if share < 0.5 { theme.warning } else { theme.accent };
-        let x = canvas.styled(line, BAR_COLUMN, &parts);
-        let left = lease.remaining.map_or_else(|| glyphs.dash.to_owned(), format_time);
-        let text = format!("{left:>0$} of {1:>time_columns$}", time_columns + 2, format_time(lease.ttl));
-        let x = canvas.text(line, x, &text, theme.text);
-        canvas.text(line, x + 2, &describe_keys(lease), theme.strong);
-    }
+    let digits = list.first.iter().map(|lease| format_time(lease.ttl).len()).max().unwrap_or_default();
+    let leases = list.first.iter().skip(skipped.into()).take(shown.into()).map(|lease| {
+        let left = share(lease.remaining.unwrap_or(0), lease.ttl.max(1));
+        let time = lease.remaining.map_or_else(|| UNKNOWN.into(), format_time);
+        [
+            muted(format!("{:016x}", lease.lease)),
+            gauge(left, columns / 5, if left < 0.5 { WARNING } else { NEUTRAL }),
+            format!("{time:>digits$} of {:>digits$}", format_time(lease.ttl)).into(),
+            describe_keys(lease).into(),
+        ]
+    });
+    (title("Leases", muted(note)), align(leases))
 }
 
 /// Returns a text such as `45 s`, `13:05` or `1:00:00`.
 fn format_time(seconds: u64) -> String {
-    if seconds < 100 { format!("{seconds} s") } else { format_position(Duration::from_secs(seconds)) }
+    if seconds < 100 { format!("{seconds} s") } else { clock_time(Duration::from_secs(seconds)) }
 }
 
 fn describe_keys(lease: &LeaseView) -> String {

@@ -3,24 +3,29 @@
 use std::time::Duration;
 
 use ratatui::layout::Rect;
-use ratatui::style::Style;
 
 use crate::dashboard::state::State;
-use crate::dashboard::ui::canvas::{ThemedBuffer, row, width};
-use crate::dashboard::ui::theme::Theme;
-use crate::dashboard::ui::widgets::bar::{self, DbSizeBar};
-use crate::dashboard::ui::widgets::labels;
-use crate::dashboard::ui::widgets::rate::{entry_rate, per_second};
+use crate::dashboard::ui::panes::members::{name_with_role, table};
+use crate::dashboard::ui::panes::storage::{bar_column, size_legend};
+use crate::dashboard::ui::style::{FRAME, MUTED, Mark, OK};
+use crate::dashboard::ui::surface::{text_columns, title};
+use crate::dashboard::ui::text::lines::{
+    StyledLine, bold, first_fitting, join_fitting, muted, spans, styled,
+};
+use crate::dashboard::ui::text::names::{MAX_NAME_WIDTH, member_style, name};
+use crate::dashboard::ui::text::values::{per_second, value};
+use crate::dashboard::ui::widgets::bar::{self, THICK, THIN, legend, repeat};
+use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::diagnose::Unit;
+use crate::diagnose::history::forecast::forecast;
 use crate::diagnose::history::pages::{self, PageChange, PageEvent};
-use crate::model::units::{round_bytes, thousands};
-use crate::model::{MemberStatus, MemberView, RaftIndex, Role};
+use crate::diagnose::signals::names;
+use crate::model::units::thousands;
+use crate::model::{MemberStatus, MemberView, RaftIndex};
 
-/// The most important column comes first. Columns without space are left out.
-const COLUMNS: [(&str, u16); 4] = [("LAG", 7), ("/S", 6), ("APPLIED", 12), ("COMMITTED", 12)];
-const LAG_COLUMN: usize = 0;
-/// A shorter bar would not be useful.
-const MIN_TRACK_WIDTH: u16 = 12;
 const MIN_RANGE: u64 = 100;
+/// A compaction or defragmentation stays visible for this long, although puts go on.
+const MIN_VISIBLE_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct LogRange {
@@ -54,194 +59,87 @@ fn round_up(n: u64) -> u64 {
     scales.find(|scale| *scale >= n).unwrap_or(u64::MAX)
 }
 
-/// Draws the committed and the applied index of each member, as bars on one scale.
-pub fn draw_log(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: &[&MemberView]) {
-    let inner = canvas.section(area, "RAFT LOG");
-    let members = &state.shown.view.members;
-    let statuses: Vec<_> = members.iter().filter_map(|m| m.status.as_ref()).collect();
-    if state.shown.view.is_from_prometheus {
-        canvas.text(
-            inner,
-            1,
-            "not shown: Prometheus scrapes the members at different times",
-            canvas.theme.muted,
-        );
-        return;
-    }
-    let Some(head) = state.shown.view.leader_index().or_else(|| statuses.iter().map(|s| s.raft_index).max())
-    else {
-        canvas.text(inner, 1, "no index yet", canvas.theme.muted);
-        return;
-    };
-    let fastest = members.iter().filter_map(|m| entry_rate(state, m)).fold(0.0, f64::max);
-    let behind = statuses.iter().map(|s| s.raft_applied_index.behind(head)).max().unwrap_or(0);
-    let window = LogRange::around(head.0, behind, fastest);
+/// Returns the Raft entries that a member has committed per second, as the average of 30 s.
+fn entry_rate(state: &State, m: &MemberView) -> Option<f64> {
+    state.shown.history().rate(m.id?, names::RAFT_ENTRIES).filter(|_| m.state.is_responding())
+}
 
-    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let lead = label_width(state);
-    let mut columns = COLUMNS.as_slice();
-    while columns.len() > 1 && inner.width < lead + MIN_TRACK_WIDTH + total_width(columns) {
-        columns = &columns[..columns.len() - 1];
-    }
-    let track = inner.width.saturating_sub(lead + total_width(columns));
-    // The titles of the columns stand in the heading.
-    let head_line = row(area, 0);
-    let scale = format!(
-        "{} to {}",
-        thousands(window.first.saturating_add(1)),
-        thousands(window.first.saturating_add(window.entries))
-    );
-    let legend = format!(
-        "{scale}   {} applied  {} committed  {} missing",
-        glyphs.in_use, glyphs.reclaimable, glyphs.free
-    );
-    let short = Rect { width: lead + track, ..head_line };
-    let legend = if width(&legend) <= track { legend } else { scale };
-    canvas.text(short, lead, &legend, theme.muted);
-    let mut x = lead + track + 1;
-    for (title, w) in columns.iter().rev() {
-        canvas.text(head_line, x, &glyphs.align_right(title, *w), theme.muted);
-        x += w + 1;
-    }
-    for (y, m) in (0_u16..).zip(part) {
-        let line = row(inner, y);
-        draw_label(state, canvas, line, m);
-        let Some(status) = &m.status else {
-            canvas.text(line, lead, m.state.label(), theme.state(m.state));
-            continue;
+/// Returns the committed and the applied index of each member, as bars on one scale.
+pub fn log_table(state: &State) -> TablePane<'_, MemberView> {
+    let view = &state.shown.view;
+    let statuses = view.members.iter().filter_map(|m| m.status.as_ref());
+    let head = view.leader_index().or_else(|| statuses.clone().map(|s| s.raft_index).max());
+    let Some(head) = head.filter(|_| !view.is_from_prometheus) else {
+        let mut empty = TablePane::new(bold("Raft log"), Vec::new(), &[]);
+        let reason = "not shown: Prometheus scrapes the members at different times";
+        empty.if_empty = if view.is_from_prometheus { reason } else { "no index yet" }.into();
+        return empty;
+    };
+    let fastest = view.members.iter().filter_map(|m| entry_rate(state, m)).fold(0.0, f64::max);
+    let behind = statuses.map(|s| s.raft_applied_index.behind(head)).max().unwrap_or(0);
+    let range = LogRange::around(head.0, behind, fastest);
+    let bar = move |m: &MemberView, columns| {
+        let Some(status) = &m.status else { return spans![""] };
+        let [applied, committed, all] =
+            [status.raft_applied_index, status.raft_index, head].map(|i| range.cells(i, columns));
+        let style = if m.state.is_responding() { member_style(state, m.id) } else { MUTED };
+        let missing = repeat("·", all.saturating_sub(committed.max(applied)), FRAME);
+        spans![repeat(THICK, applied, style), repeat(THIN, committed.saturating_sub(applied), style), missing]
+    };
+    let lag = move |m: &MemberView| {
+        let lag = m.lag.or(m.status.as_ref().map(|status| status.raft_applied_index.behind(head)));
+        // An old index shows what the member may have missed, but not that it is up to date.
+        value(lag.filter(|lag| *lag > 0 || m.state.is_responding()).map(thousands))
+    };
+    let index = |of: fn(&MemberStatus) -> RaftIndex| {
+        move |m: &MemberView| value(m.status.as_ref().map(|s| thousands(of(s).0)))
+    };
+    let [first, last] = [1, range.entries].map(|n| thousands(range.first.saturating_add(n)));
+    let columns = vec![
+        name_with_role(state),
+        Column::sized("", 0, 12..=12, bar).grow_to(u16::MAX),
+        Column::right("COMMITTED", 3, index(|s| s.raft_index)),
+        Column::right("APPLIED", 2, index(|s| s.raft_applied_index)),
+        Column::right("ENTRIES/S", 1, |m| value(entry_rate(state, m).map(per_second))),
+        Column::right("LAG", 0, lag),
+    ];
+    let mut table = table(state, title("Raft log", format!("{first} to {last}")), columns);
+    table.note = format!("{}  · missing", legend("applied", "committed")).into();
+    table
+}
+
+/// Returns the sizes and the last change of each db file, and how fast that of the selected member grows.
+pub fn pages_table(state: &State, area: Rect) -> TablePane<'_, MemberView> {
+    let mut name_column = name_with_role(state);
+    name_column.title = spans![""];
+    let columns = vec![
+        name_column,
+        bar_column(state, 10..=10),
+        Column::right("", 0, describe_sizes),
+        Column::sized("", 0, 0..=50, |m, columns| describe_last_event(state, m, columns)),
+    ];
+    let mut table = table(state, bold("Pages"), columns);
+    table.note = size_legend().into();
+    if let Some(m) = state.members().selected() {
+        let growth = |label, signal| {
+            let rate = state.shown.history().trend(m.id?, signal)?;
+            Some(format!(
+                "{label} {}{}/h",
+                if rate < 0.0 { "-" } else { "+" },
+                Unit::Bytes.format(rate.abs() * 3_600.0)
+            ))
         };
-        let at = Rect { x: line.x + lead, width: track, ..line };
-        let indices = [status.raft_applied_index, status.raft_index, head];
-        // The bar has three parts: applied, committed but not applied, and missing.
-        let [applied, committed, missing] = indices.map(|i| window.cells(i, track));
-        let mut parts = bar::segments(theme, glyphs, [applied, committed.max(applied), missing]);
-        parts[0].1 = if m.state.is_responding() { theme.accent } else { theme.muted };
-        canvas.styled(at, 0, &parts);
-        let lag = m.lag.unwrap_or_else(|| status.raft_applied_index.behind(head));
-        let rate = entry_rate(state, m).map(per_second);
-        let values = [
-            // An old index shows what the member may have missed, but not that it is up to date.
-            if lag == 0 && !m.state.is_responding() { glyphs.dash.to_owned() } else { thousands(lag) },
-            rate.unwrap_or_else(|| glyphs.dash.to_owned()),
-            thousands(status.raft_applied_index.0),
-            thousands(status.raft_index.0),
+        let start = spans![
+            muted("growth of "),
+            name(state, m, MAX_NAME_WIDTH),
+            "  ",
+            forecast(m, state.shown.history()).summary()
         ];
-        let old = describe_old_values(state, m);
-        let mut x = lead + track + 1;
-        for (i, ((_, w), value)) in columns.iter().zip(&values).enumerate().rev() {
-            let style = match i {
-                LAG_COLUMN if lag > 0 && old.is_some() => theme.state(m.state),
-                _ if old.is_some() => theme.muted,
-                _ => theme.text,
-            };
-            canvas.text(line, x, &glyphs.align_right(value, *w), style);
-            x += w + 1;
-        }
-        // The text stands after the bar. If there is no space, it covers the end of the missing part.
-        if let Some(old) = old {
-            let used = window.cells(head, track);
-            let room = track.saturating_sub(used + 2);
-            let words = [old.as_str(), m.state.label()];
-            let behind = words.into_iter().find(|t| width(t) <= room).map(|text| (text, used + 1));
-            let from = track.saturating_sub(width(m.state.label()) + 1);
-            let over = (window.cells(status.raft_index, track) < from).then_some((m.state.label(), from));
-            if let Some((text, at)) = behind.or(over) {
-                canvas.text(line, lead + at, &format!(" {text}"), theme.state(m.state));
-            }
-        }
+        let parts =
+            [start, spans![growth("db size", names::DB_SIZE)], spans![growth("in use", names::IN_USE)]];
+        table.footnotes.push(join_fitting(parts, "   ", text_columns(area)));
     }
-}
-
-fn total_width(columns: &[(&str, u16)]) -> u16 {
-    columns.iter().map(|(_, w)| w + 1).sum::<u16>() + 1
-}
-
-fn label_width(state: &State) -> u16 {
-    names(state) + 4 + role_width(state)
-}
-
-fn names(state: &State) -> u16 {
-    labels::names_width(state, 4, labels::MAX_NAME_WIDTH)
-}
-
-/// A leader has a star, and a learner has a word.
-fn role_width(state: &State) -> u16 {
-    if state.shown.view.members.iter().any(|m| m.role == Role::Learner) { 8 } else { 2 }
-}
-
-/// Draws selection mark, name and role.
-fn draw_label(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, m: &MemberView) {
-    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let names = names(state);
-    if state.members().selected().is_some_and(|selected| std::ptr::eq(selected, m)) {
-        canvas.text(line, 1, glyphs.cursor, theme.key);
-    }
-    canvas.text(line, 3, &labels::name(state, m, names, glyphs), theme.strong);
-    let room = Rect { width: line.width.min(label_width(state)), ..line };
-    match m.role {
-        Role::Leader => canvas.text(room, names + 4, glyphs.leader, theme.accent),
-        Role::Learner => canvas.text(room, names + 4, "learner", theme.muted),
-        _ => 0,
-    };
-}
-
-/// Returns why the values of a member are old, such as `hung, as of 08:00:03`.
-fn describe_old_values(state: &State, m: &MemberView) -> Option<String> {
-    if m.state.is_responding() {
-        return None;
-    }
-    let at = m.status_at.map(|t| state.format_time(t, "%H:%M:%S"));
-    Some(at.map_or_else(
-        || state.shown.state_label(m).to_owned(),
-        |at| format!("{}, as of {at}", m.state.label()),
-    ))
-}
-
-/// A shorter bar would not be useful.
-const MIN_BAR_WIDTH: u16 = 12;
-
-/// With two `rows_each`, the last event of each member has a row of its own.
-pub fn draw_pages(
-    state: &State,
-    canvas: &mut ThemedBuffer<'_>,
-    area: Rect,
-    part: &[&MemberView],
-    rows_each: u16,
-) {
-    let is_tall = rows_each > 1;
-    let inner = canvas.section(area, "PAGES");
-    let lead = label_width(state);
-    let legend = format!(
-        "{}   a whole bar is {}",
-        bar::legend(canvas.glyphs).join("  "),
-        round_bytes(bar::scale(state).0)
-    );
-    // With more members, the end of the heading counts them.
-    let x = if part.len() < state.members().rows.len() { lead.min(10) } else { lead };
-    canvas.text(row(area, 0), x, &legend, canvas.theme.muted);
-    let room = inner.width.saturating_sub(lead + 1);
-    let values_width = part.iter().map(|m| width(&describe_sizes(m))).max().unwrap_or(0);
-    // If the last event is in the same row, the bar gets the rest.
-    let bar_width = if is_tall {
-        room.saturating_sub(values_width + 2)
-    } else {
-        (room / 4).max(MIN_BAR_WIDTH).min(room.saturating_sub(values_width + 2))
-    };
-    for (y, m) in (0_u16..).step_by(rows_each.into()).zip(part) {
-        let line = row(inner, y);
-        draw_label(state, canvas, line, m);
-        // Free pages are known only with the size in use.
-        if let Some(parts) = DbSizeBar::new(m).filter(|p| p.in_use.is_some()) {
-            parts.draw(canvas, Rect { x: line.x + lead, width: bar_width, ..line }, bar::scale(state));
-        }
-        let style = if m.state.is_responding() { canvas.theme.text } else { canvas.theme.muted };
-        canvas.text(line, lead + bar_width + 2, &describe_sizes(m), style);
-        let (line, x) =
-            if is_tall { (row(inner, y + 1), lead) } else { (line, lead + bar_width + values_width + 4) };
-        let (texts, style) = describe_last_event(state, m, canvas.theme);
-        let text = texts.iter().find(|text| width(text) <= line.width.saturating_sub(x + 1));
-        canvas.text(line, x, text.map_or("", String::as_str), style);
-    }
+    table
 }
 
 /// Both numbers have a unit, because the units may differ.
@@ -254,26 +152,23 @@ fn describe_sizes(m: &MemberView) -> String {
     }
 }
 
-/// A compaction or defragmentation stays visible for this long, although puts go on.
-const MIN_VISIBLE_TIME: Duration = Duration::from_secs(30);
-
-/// Returns several versions of the text, each shorter than the one before.
-fn describe_last_event(state: &State, m: &MemberView, theme: &Theme) -> (Vec<String>, Style) {
-    if let Some(old) = describe_old_values(state, m) {
-        return (vec![old, m.state.label().to_owned()], theme.warning);
+/// Returns the last change of the db file, or why the values of a member are old.
+fn describe_last_event(state: &State, m: &MemberView, columns: u16) -> StyledLine {
+    if !m.state.is_responding() {
+        let label = state.shown.state_label(m).to_owned();
+        let old = m.status_at.map(|at| format!("{label}, as of {}", state.format_time(at, "%H:%M:%S")));
+        return styled(first_fitting(old.into_iter().chain([label]), columns), Mark::from(m.state).style());
     }
     let events = m.id.map(|id| pages::member_events(state.shown.history(), id)).unwrap_or_default();
     let fresh = events.iter().rfind(|e| is_maintenance(e) && state.shown.time_since(e.to) < MIN_VISIBLE_TIME);
     let Some(event) = fresh.or(events.last()) else {
-        let least = m.db_size().map(pages::min_change);
-        let above = least.map_or_else(String::new, |least| format!(" above {least}"));
-        return (vec![format!("no change{above} yet"), "no change yet".into()], theme.muted);
+        let above = m.db_size().map(|size| format!("no change above {} yet", pages::min_change(size)));
+        return muted(first_fitting(above.into_iter().chain(["no change yet".into()]), columns));
     };
     // A time of day does not change every second, unlike an age.
     let time = state.format_time(event.to, "%H:%M:%S");
-    let words = event.describe();
-    let style = if is_maintenance(event) { theme.ok } else { theme.muted };
-    (vec![format!("{time} {words}"), words, event.describe_briefly()], style)
+    let texts = [format!("{time} {}", event.describe()), event.describe(), event.describe_briefly()];
+    styled(first_fitting(texts, columns), if is_maintenance(event) { OK } else { MUTED })
 }
 
 const fn is_maintenance(e: &PageEvent) -> bool {

@@ -4,149 +4,116 @@
 use std::time::Duration;
 
 use ratatui::layout::Rect;
-use ratatui::style::Style;
+use ratatui::text::Span;
 
-use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width, wrap_styled};
-use crate::dashboard::ui::theme::{Glyphs, Theme};
-use crate::dashboard::ui::widgets::bar::cell;
-use crate::dashboard::ui::widgets::rate::revision_rate;
+use crate::dashboard::state::State;
+use crate::dashboard::ui::style::{BOLD, KEY, MUTED, NEUTRAL, OK, PLAIN, WARNING};
+use crate::dashboard::ui::surface::Surface;
+use crate::dashboard::ui::text::keys::scroll_hint;
+use crate::dashboard::ui::text::lines::{
+    StyledLine, bold, first_fitting, muted, pad, spans, styled, to_u16, width, wrap,
+};
+use crate::dashboard::ui::text::values::{per_second, warn_if};
+use crate::dashboard::ui::widgets::bar::cell_at;
 use crate::lab::view::WatcherView;
 use crate::model::keys::revisions::{CURRENT_POSITION, RevisionRange, RevisionZone, format_revision};
 use crate::model::units::{age, thousands};
 use crate::model::{Outage, Revision};
 
-const GRAPHIC: u16 = 4;
+/// The numbers, the line, the marks and the result of a watch need this many rows.
+pub const MIN_ROWS: u16 = 4;
+const POINTER: &str = "↑";
 
-pub fn preferred_height(state: &State, columns: u16) -> u16 {
-    // The height depends on the words only.
-    let theme = Theme::new(state.display.style);
-    let glyphs = Glyphs::new(state.display.style.symbols);
-    let lines = state
-        .shown
-        .revisions()
-        .map_or(1, |line| sentences(state, line, columns, &theme, &glyphs).concat().len());
-    GRAPHIC + to_u16(lines)
+pub fn height(state: &State, columns: u16) -> u16 {
+    let sentences = state.shown.revisions().map_or(1, |line| sentences(state, line, columns).concat().len());
+    MIN_ROWS - 1 + to_u16(sentences)
 }
 
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let inner = canvas.section(area, "REVISIONS");
-    let keys = [ActionId::Down, ActionId::Up].map(|id| state.keymap.first(id)).join(" ");
-    let note = format!("{keys} move {} ", canvas.glyphs.points_up);
-    canvas.right(row(area, 0), &note, canvas.theme.muted);
-    let Some(line) = state.shown.revisions() else {
-        canvas.text(inner, 1, "no revision yet", canvas.theme.muted);
-        return;
-    };
-    let track = Rect { x: inner.x + 1, width: inner.width.saturating_sub(2), ..inner };
-    numbers(state, canvas, row(track, 0), line);
-    zones(canvas, row(track, 1), line);
-    marks(state, canvas, row(track, 2), line);
-    let mut sentences = sentences(state, line, area.width, canvas.theme, canvas.glyphs);
-    while sentences.len() > 1 && sentences.concat().len() > area.height.saturating_sub(GRAPHIC).into() {
-        sentences.pop();
+pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
+    let inner = surface.pane(area, bold("Revisions"), scroll_hint(state, &format!("move {POINTER}")));
+    let Some(line) = state.shown.revisions() else { return surface.line(inner, muted("no revision yet")) };
+    let mut lines =
+        vec![numbers(state, line, inner.width), zones(line, inner.width), marks(state, line, inner.width)];
+    for sentence in sentences(state, line, inner.width) {
+        if lines.len() >= MIN_ROWS.into() && lines.len() + sentence.len() > inner.height.into() {
+            break;
+        }
+        lines.extend(sentence);
     }
-    canvas.styled_lines(below(inner, GRAPHIC - 1), 1, &sentences.concat());
+    surface.lines(inner, lines);
 }
 
-/// Draws 1, the compact revision and the current revision above the line. Numbers without space are left out.
-fn numbers(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, line: RevisionRange) {
-    let theme = canvas.theme;
-    let current = format!("current {}{}", format_revision(line.current_revision), revision_rate(state));
-    let end = cell(CURRENT_POSITION, area.width) + 1;
-    let x = end.saturating_sub(width(&current));
-    canvas.text(area, x, &current, theme.strong);
-    let room = Rect { width: x.saturating_sub(2), ..area };
+/// Returns 1, the compact revision and the current revision. Numbers without space are left out.
+fn numbers(state: &State, line: RevisionRange, columns: u16) -> StyledLine {
+    // The rate is an average, which would be wrong for a cluster that accepts no writes.
+    let rate =
+        state.shown.history().write_rate().filter(|r| *r >= 0.05 && state.shown.verdict.kind.is_writable());
+    let current = bold(spans![
+        "current ",
+        format_revision(line.current_revision),
+        rate.map(|r| format!(" +{}/s", per_second(r)))
+    ]);
+    let room = (cell_at(CURRENT_POSITION, columns) + 1).saturating_sub(width(&current));
     let compact = match line.compact_revision {
-        None => "compact revision unknown: no /metrics".to_owned(),
-        Some(Revision(..=0)) => "nothing compacted yet".to_owned(),
-        Some(compact) => format!("compact {}", format_revision(compact)),
+        None => styled("compact revision unknown: no /metrics", WARNING),
+        Some(Revision(..=0)) => bold("nothing compacted yet"),
+        Some(compact) => bold(format!("compact {}", format_revision(compact))),
     };
-    let at = cell(line.compact_position(), area.width);
-    let x = if at == 0 { canvas.text(room, 0, "1  ", theme.muted) } else { at };
-    if x > 3 {
-        canvas.text(room, 0, "1", theme.muted);
-    }
-    if x + width(&compact) <= room.width {
-        let style = if line.compact_revision.is_some() { theme.strong } else { theme.warning };
-        canvas.text(room, x, &compact, style);
-    }
+    let first = pad(muted("1"), cell_at(line.compact_position(), columns).max(3));
+    spans![pad(first_fitting([spans![first, compact], muted("1")], room.saturating_sub(2)), room), current]
 }
 
-fn zones(canvas: &mut ThemedBuffer<'_>, area: Rect, line: RevisionRange) {
-    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let compact = cell(line.compact_position(), area.width);
-    let current = cell(CURRENT_POSITION, area.width);
-    for x in 0..area.width {
-        let (glyph, style) = match x {
-            _ if x == current => (glyphs.block, theme.strong),
-            _ if x > current => (" ", theme.muted),
-            _ if x == compact && line.compacted_count() > 0 => (glyphs.side, theme.warning),
-            _ if x < compact => (glyphs.free, theme.muted),
-            _ => (glyphs.history, theme.accent),
-        };
-        canvas.text(area, x, glyph, style);
-    }
+fn zones(line: RevisionRange, columns: u16) -> StyledLine {
+    let compact = cell_at(line.compact_position(), columns);
+    let current = cell_at(CURRENT_POSITION, columns);
+    let cells = (0..=current).map(|x| match x {
+        _ if x == current => Span::styled("█", BOLD),
+        _ if x == compact && line.compacted_count() > 0 => Span::styled("│", PLAIN),
+        _ if x < compact => Span::styled("·", MUTED),
+        _ => Span::styled("━", NEUTRAL),
+    });
+    cells.collect()
 }
 
 /// Marks the selected revision, and the watcher of a lab.
-fn marks(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, line: RevisionRange) {
-    let theme = canvas.theme;
+fn marks(state: &State, line: RevisionRange, columns: u16) -> StyledLine {
+    let mut cells = vec![Span::raw(" "); usize::from(columns.max(2))];
+    let column = |at| usize::from(cell_at(line.share(at), columns));
     if let Some(watcher) = state.shown.coach.as_ref().and_then(|c| c.watcher.as_ref()) {
-        let style = if watcher.paused { theme.warning } else { theme.ok };
-        draw_mark(canvas, area, line, Revision(watcher.next_revision), "W", style);
+        let (x, style) = (column(Revision(watcher.next_revision)), if watcher.paused { WARNING } else { OK });
+        // The name stands on the side with space.
+        let beside = if x + 1 < cells.len() { x + 1 } else { x - 1 };
+        cells[x] = Span::styled(POINTER, style);
+        cells[beside] = Span::styled("W", style);
     }
-    draw_mark(canvas, area, line, state.mark.unwrap_or(line.current_revision), "", theme.key);
+    cells[column(state.mark.unwrap_or(line.current_revision))] = Span::styled(POINTER, KEY);
+    cells.into()
 }
 
-fn draw_mark(
-    canvas: &mut ThemedBuffer<'_>,
-    area: Rect,
-    line: RevisionRange,
-    at: Revision,
-    letter: &str,
-    style: Style,
-) {
-    let x = cell(line.share(at), area.width);
-    canvas.text(area, x, canvas.glyphs.points_up, style);
-    // The name stands on the side with space.
-    let beside = if x + 1 < area.width { x + 1 } else { x.saturating_sub(1) };
-    canvas.text(area, beside, letter, style);
-}
-
-fn sentences(
-    state: &State,
-    line: RevisionRange,
-    columns: u16,
-    theme: &Theme,
-    glyphs: &Glyphs,
-) -> Vec<Vec<StyledText>> {
-    let mark = glyphs.points_up;
+fn sentences(state: &State, line: RevisionRange, columns: u16) -> Vec<Vec<StyledLine>> {
     let mut texts = Vec::new();
     if state.shown.view.outage() == Some(Outage::Unreachable) {
         let last = state.shown.view.members.iter().filter_map(|m| m.status_at).max();
-        let when =
-            last.map_or_else(String::new, |at| format!(" as of {}", state.format_time(at, "%H:%M:%S")));
-        texts.push((format!("no member responds: the values are{when}"), theme.warning));
+        let when = last.map(|at| state.format_time(at, " as of %H:%M:%S"));
+        texts.push(styled(spans!["no member responds: the values are", when], WARNING));
     }
     if let Some(watcher) = state.shown.coach.as_ref().and_then(|c| c.watcher.as_ref()) {
-        let style = if watcher.cancelled_at.is_some() { theme.warning } else { theme.text };
-        texts.push((describe_consumer(watcher, line), style));
+        texts.push(warn_if(watcher.cancelled_at.is_some(), describe_consumer(watcher, line).into()));
     }
-    let r = state.mark.unwrap_or(line.current_revision);
-    let zone = line.zone(r);
-    let style = if zone == RevisionZone::Compacted { theme.warning } else { theme.text };
-    let watcher = line.describe_watch(r);
-    let read = line.describe_read(zone);
+    let at = state.mark.unwrap_or(line.current_revision);
+    let zone = line.zone(at);
     // Without a known compact revision, the text must name that condition.
-    let unless = match (zone, line.compact_revision) {
-        (RevisionZone::Readable, None) => ", unless it was compacted",
-        _ => "",
-    };
-    texts.push((format!("{mark} A watch from {} {watcher}{unless}.", format_revision(r)), style));
-    texts.push((format!("{mark} A read at {} {read}{unless}.", format_revision(r)), style));
-    texts.push((zones_in_words(state, line), theme.muted));
-    texts.iter().map(|(text, style)| wrap_styled(text, columns.saturating_sub(3), *style)).collect()
+    let is_unsure = zone == RevisionZone::Readable && line.compact_revision.is_none();
+    let unless = if is_unsure { ", unless it was compacted" } else { "" };
+    for (call, result) in [
+        ("watch from", line.describe_watch(at).to_string()),
+        ("read at", line.describe_read(zone).to_string()),
+    ] {
+        let text = format!("{POINTER} A {call} {} {result}{unless}.", format_revision(at));
+        texts.push(warn_if(zone == RevisionZone::Compacted, text.into()));
+    }
+    texts.push(muted(zones_in_words(state, line)));
+    texts.into_iter().map(|text| wrap(text, columns)).collect()
 }
 
 /// Returns what the watcher of the lab does.

@@ -1,190 +1,184 @@
 //! The state, identity, host and settings of the selected member.
 
 use itertools::Itertools;
+use ratatui::layout::Constraint::Fill;
 use ratatui::layout::Rect;
 
-use super::this_host::HostPane;
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{ThemedBuffer, below};
-use crate::dashboard::ui::panes::operation;
-use crate::dashboard::ui::theme::{Glyphs, Theme};
-use crate::dashboard::ui::widgets::fields::{self, Field, FieldGroup};
-use crate::dashboard::ui::widgets::labels::{self, scroll_keys};
-use crate::model::units::{age, thousands};
+use crate::dashboard::ui::style::{CRITICAL, MUTED, Mark, WARNING};
+use crate::dashboard::ui::surface::{Surface, text_columns, title};
+use crate::dashboard::ui::text::lines::{
+    StyledLine, bold, fields, hang, marked, muted, sections, spans, styled,
+};
+use crate::dashboard::ui::text::names::{name, name_of, render_stored, shown_state};
+use crate::dashboard::ui::text::values::{value, warn_if};
+use crate::dashboard::ui::widgets::grid::{MEDIUM, beside};
+use crate::diagnose::host_sections::{SectionLayout, host_sections};
+use crate::model::units::{age, latency, thousands, time_between};
 use crate::model::{Alarm, MemberState, MemberView, Role};
 
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+type Field = (&'static str, StyledLine);
+type Section = (String, Vec<StyledLine>);
+
+pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let Some(m) = state.members().selected() else {
-        let text = format!(
-            "the selected member has left the cluster: {} selects another",
-            state.keymap.first(ActionId::NextMember)
-        );
-        canvas.text(area, 1, &text, canvas.theme.muted);
-        return;
+        let inner = surface.pane(area, bold("Member"), "");
+        let key = state.keymap.first(ActionId::NextMember);
+        return surface
+            .line(inner, muted(format!("the selected member has left the cluster: {key} selects another")));
     };
-    let values = MemberFields { state, theme: canvas.theme, glyphs: canvas.glyphs, m };
-    let mut groups = vec![values.health(), values.identity()];
-    let host = HostPane::new(state, canvas, m, area.width.saturating_sub(1));
-    match state.shown.view.of(m).host.as_deref() {
-        None if host.height() > 0 => {}
-        None => groups
-            .push(values.group("HOST", vec![("unknown", "run etcdtop on the host of this member".into())])),
-        Some(Err(reason)) => groups.push(values.group("THIS HOST", vec![("unknown", (*reason).into())])),
-        Some(Ok(host)) => groups.extend([
-            values.group("THIS HOST", host.disk_rows()),
-            values.group(&format!("PROCESS {}", host.pid), host.setting_rows()),
-        ]),
+    let [left, right] =
+        if area.width >= MEDIUM { beside(state, area, [Fill(2), Fill(3)]) } else { [area; 2] };
+    let mut member = vec![
+        ("STATE".into(), fields(health(state, m), text_columns(left))),
+        ("IDENTITY".into(), fields(identity(state, m), text_columns(left))),
+    ];
+    let [service, process] = [service, process].map(|part| part(state, m, text_columns(right)));
+    let inner = surface.pane(left, title("Member", name(state, m, 30)), "");
+    if left == right {
+        // The host has the reason why its member is down.
+        member.splice(..0, service);
+        member.extend(process);
+    } else {
+        let host = surface.pane(right, bold("Host"), "");
+        surface.page(host, sections(service.into_iter().chain(process)), state.scroll);
     }
-    let settings = state.shown.view.known_host(m).and_then(|host| host.settings.as_ref()).map(|settings| {
-        values.group(
-            "SETTINGS",
-            settings.values.iter().map(|(flag, value)| (*flag, value.to_string())).collect(),
-        )
-    });
-    let height = fields::height(area, &groups);
-    let page = height.saturating_add(settings.as_ref().map_or(0, |group| group.height(area.width) + 1));
-    canvas.page(
-        area,
-        page.saturating_add(host.height()),
-        state.scroll,
-        &scroll_keys(state),
-        |canvas, area| {
-            let area = host.draw(canvas, area);
-            fields::draw(canvas, area, &groups);
-            if let Some(settings) = settings {
-                settings.draw(canvas, below(area, height + 1));
+    surface.page(inner, sections(member), state.scroll);
+}
+
+/// Returns the service, files, links and last errors of a member on this host.
+fn service(state: &State, m: &MemberView, columns: u16) -> Vec<Section> {
+    let mut all = Vec::new();
+    for section in host_sections(&state.shown.view, m, &state.display.zone) {
+        let layout = SectionLayout::new(&section, columns.into());
+        let mut lines = Vec::new();
+        for row in &section.rows {
+            for (index, line) in layout.lines(row).into_iter().enumerate() {
+                let mark = if row.is_marked && index == 0 { marked(Mark::Warning, "") } else { "  ".into() };
+                // Wrapping would remove the spaces before a column.
+                let whole = spans![mark.clone(), &line];
+                lines.extend(if whole.width() <= columns.into() {
+                    vec![whole]
+                } else {
+                    hang(mark, line, columns)
+                });
             }
-        },
-    );
+            let style = if row.is_marked { WARNING } else { MUTED };
+            lines.extend(row.details.iter().flat_map(|detail| hang("    ", styled(detail, style), columns)));
+        }
+        all.push((layout.head(), lines));
+    }
+    all
 }
 
-struct MemberFields<'a> {
-    state: &'a State,
-    theme: &'a Theme,
-    glyphs: &'a Glyphs,
-    m: &'a MemberView,
+/// Returns the disk, the process and the settings of a member on this host.
+fn process(state: &State, m: &MemberView, columns: u16) -> Vec<Section> {
+    let view = &state.shown.view;
+    let mut all = match view.of(m).host.as_deref() {
+        None if !host_sections(view, m, &state.display.zone).is_empty() => Vec::new(),
+        None => {
+            vec![("HOST".into(), fields([("unknown", "run etcdtop on the host of this member")], columns))]
+        }
+        Some(Err(reason)) => {
+            vec![("THIS HOST".into(), fields([("unknown", <&str>::from(*reason))], columns))]
+        }
+        Some(Ok(host)) => vec![
+            ("THIS HOST".into(), fields(host.disk_rows(), columns)),
+            (format!("PROCESS {}", host.pid), fields(host.setting_rows(), columns)),
+        ],
+    };
+    let settings =
+        view.known_host(m).into_iter().flat_map(|host| &host.settings).flat_map(|settings| &settings.values);
+    all.push(("SETTINGS".into(), fields(settings.map(|(flag, value)| (flag, value.to_string())), columns)));
+    all
 }
 
-impl MemberFields<'_> {
-    /// The values of a member that does not respond are old.
-    fn field(&self, label: &str, value: Option<impl ToString>) -> Field {
-        let style = if self.m.state.is_responding() { self.theme.text } else { self.theme.muted };
-        let value = value.map_or_else(|| self.glyphs.dash.to_owned(), |value| value.to_string());
-        Field::new(label, value, style)
+fn health(state: &State, m: &MemberView) -> Vec<Field> {
+    let status = m.status.as_ref();
+    let (mark, label) = shown_state(state, m);
+    // etcd does not store when a member was added.
+    let is_unstarted = m.state == MemberState::Unstarted;
+    // The state may be older than the part of the past that was read.
+    let is_older = state.shown.view.is_from_prometheus && Some(m.since) <= state.shown.history().started_at();
+    let has_start = !is_unstarted && !is_older && label == m.state.label();
+    let since = has_start.then(|| format!(" for {}", age(state.shown.time_since(m.since))));
+    let mut fields = vec![("state", marked(mark, spans![label, since]))];
+    // An operation on the member explains its state better.
+    let reason = running_step(state, m).or_else(|| m.detail.as_ref().map(|detail| detail.to_string().into()));
+    fields.extend(reason.map(|text| ("reason", styled(text, mark.style()))));
+    if is_unstarted {
+        // A wrong peer URL is a common cause.
+        fields.push(("added as", if m.learner { "learner" } else { "voter" }.into()));
+    } else if !m.state.is_responding() {
+        fields.push((
+            "values",
+            value(m.status_age(state.shown.display_time).map(|a| format!("{} old", age(a)))),
+        ));
     }
+    fields.push(("role", role(state, m)));
+    fields.push(("applied", value(status.and_then(|s| Some(thousands(s.known_applied_index()?.0))))));
+    // etcd also lists each alarm as an error.
+    let errors =
+        status.into_iter().flat_map(|s| &s.errors).filter(|e| Alarm::from_status_error(e.raw()).is_none());
+    fields.extend(list(&errors.collect_vec()).map(|text| ("errors", styled(text, WARNING))));
+    fields.extend(m.metrics_error.iter().map(|error| ("no metrics", styled(error.to_string(), WARNING))));
+    fields
+}
 
-    fn group(&self, title: &str, rows: Vec<(&str, String)>) -> FieldGroup {
-        FieldGroup::plain(title, self.theme, rows)
-    }
+/// Returns what a step does to this member now, such as `defragment m2: 1.9 s`.
+fn running_step(state: &State, m: &MemberView) -> Option<StyledLine> {
+    let (step, started_at) = state.shown.operations.running()?.step_on_member(m.id?)?;
+    Some(spans![
+        render_stored(state, &step.title),
+        ": ",
+        latency(time_between(started_at, state.shown.data_time))
+    ])
+}
 
-    fn health(&self) -> FieldGroup {
-        let Self { state, m, .. } = *self;
-        let status = m.status.as_ref();
-        let style = self.theme.state(m.state);
-        // etcd does not store when a member was added.
-        let is_unstarted = m.state == MemberState::Unstarted;
-        // The state may be older than the part of the past that was read.
-        let is_older =
-            state.shown.view.is_from_prometheus && Some(m.since) <= state.shown.history().started_at();
-        let since = if is_unstarted || is_older {
-            String::new()
-        } else {
-            format!(" for {}", age(state.shown.time_since(m.since)))
-        };
-        let value = format!("{} {}{since}", self.glyphs.state(m.state), state.shown.state_label(m));
-        let mut fields = vec![Field::new("state", value, style)];
-        // An operation on the member explains its state better.
-        let reason = operation::note(state, m).or_else(|| m.detail.as_ref().map(ToString::to_string));
-        fields.extend(reason.map(|value| Field::new("reason", value, style)));
-        if is_unstarted {
-            // A wrong peer URL is a common cause.
-            fields.push(self.field("added as", Some(if m.learner { "learner" } else { "voter" })));
-            fields.push(self.field("peer URL", Some(m.peer_urls.iter().join(", "))));
-        } else if !m.state.is_responding() {
-            let old = m.status_age(state.shown.display_time).map(|a| format!("{} old", age(a)));
-            fields.push(self.field("values", old));
-        }
-        fields.push(self.field("role", self.role()));
-        fields.push(self.field("applied", status.and_then(|s| Some(thousands(s.known_applied_index()?.0)))));
-        // etcd also lists each alarm as an error.
-        let errors = status
-            .into_iter()
-            .flat_map(|s| &s.errors)
-            .filter(|e| Alarm::from_status_error(e.raw()).is_none());
-        let errors = join(&errors.collect_vec());
-        let no_metrics = m.metrics_error.as_ref().map(ToString::to_string);
-        for (label, value) in [("errors", errors), ("no metrics", no_metrics)] {
-            let style = self.theme.warning;
-            fields.extend(value.map(|value| Field::new(label, value, style)));
-        }
-        let title = format!("MEMBER {}", labels::name(state, m, 30, self.glyphs));
-        FieldGroup::new(title, fields)
-    }
+fn role(state: &State, m: &MemberView) -> StyledLine {
+    let role = value(m.role.label());
+    // The leader and the term that a dead member reported last are out of date.
+    let is_current = m.state.is_responding() && !state.shown.view.is_from_prometheus;
+    let Some(status) = m.status.as_ref().filter(|_| is_current) else { return role };
+    let leader = match (m.role, status.leader) {
+        (Role::Leader, _) => None,
+        (_, Some(id)) => Some(spans![" of ", name_of(state, id)]),
+        (_, None) => Some(", no leader".into()),
+    };
+    spans![role, leader, format!(", term {}", status.raft_term.0)]
+}
 
-    fn role(&self) -> Option<String> {
-        let (m, view) = (self.m, &self.state.shown.view);
-        let role = m.role.label()?;
-        // The leader and the term that a dead member reported last are out of date.
-        if !m.state.is_responding() || view.is_from_prometheus {
-            return Some(role.into());
-        }
-        let status = m.status.as_ref()?;
-        let leader = match (m.role, status.leader) {
-            (Role::Leader, _) => String::new(),
-            (_, Some(id)) => format!(" of {}", view.name_of(id)),
-            (_, None) => ", no leader".to_owned(),
-        };
-        Some(format!("{role}{leader}, term {}", status.raft_term.0))
-    }
+fn identity(state: &State, m: &MemberView) -> Vec<Field> {
+    let status = m.status.as_ref();
+    let storage =
+        status.and_then(|s| s.storage_version.as_ref()).map(|version| format!(", storage {version}"));
+    let mut fields = Vec::from_iter(m.short_name.as_ref().map(|_| ("name", m.full_label().into())));
+    fields.extend([
+        ("id", value(m.id)),
+        ("endpoint", value(m.endpoint.as_ref())),
+        ("client URL", value(list(&m.client_urls))),
+        ("peer URL", value(list(&m.peer_urls))),
+        ("version", spans![value(status.map(|s| &s.version)), storage]),
+        ("certificate", certificate(state, m).unwrap_or_else(|| value(None::<&str>))),
+    ]);
+    fields.extend(list(&m.other_endpoints).map(|others| ("also at", others.into())));
+    let no_alarms = value(status.filter(|_| !state.shown.view.is_from_prometheus).map(|_| "none"));
+    fields.push(("alarms", list(&m.alarms).map_or(no_alarms, |alarms| styled(alarms, CRITICAL))));
+    fields
+}
 
-    fn identity(&self) -> FieldGroup {
-        let m = self.m;
-        let status = self.m.status.as_ref();
-        let version = status.map(|s| {
-            let storage = s.storage_version.as_ref();
-            format!("{}{}", s.version, storage.map_or_else(String::new, |v| format!(", storage {v}")))
-        });
-        let mut fields = vec![
-            self.field("id", m.id),
-            self.field("endpoint", m.endpoint.as_ref()),
-            self.field("client URL", join(&m.client_urls)),
-            self.field("peer URL", join(&m.peer_urls)),
-            self.field("version", version),
-            self.certificate(),
-        ];
-        if m.short_name.is_some() {
-            fields.insert(0, self.field("name", Some(m.full_label())));
-        }
-        let others = join(&m.other_endpoints);
-        fields.extend(others.map(|others| self.field("also at", Some(others))));
-        let alarms = join(&m.alarms);
-        fields.push(match alarms {
-            Some(value) => Field::new("alarms", value, self.theme.critical),
-            None if self.state.shown.view.is_from_prometheus => self.field("alarms", None::<&str>),
-            None => self.field("alarms", status.map(|_| "none")),
-        });
-        FieldGroup::new("IDENTITY", fields)
-    }
-
-    fn certificate(&self) -> Field {
-        let now = self.state.shown.display_time;
-        let Some(certificate) = &self.m.certificate else { return self.field("certificate", None::<String>) };
-        let left = certificate.not_after.duration_since(now);
+fn certificate(state: &State, m: &MemberView) -> Option<StyledLine> {
+    let (certificate, now) = (m.certificate.as_ref()?, state.shown.display_time);
+    let text = match certificate.not_after.duration_since(now) {
+        left if left.is_negative() => format!("expired {} ago", age(left.unsigned_abs())),
         // The last good handshake may have had another certificate.
-        if self.m.state == MemberState::Tls && !left.is_negative() {
-            return self.field("certificate", None::<String>);
-        }
-        let value = if left.is_negative() {
-            format!("expired {} ago", age(left.unsigned_abs()))
-        } else {
-            format!("valid for {}", age(left.unsigned_abs()))
-        };
-        let field = self.field("certificate", Some(value));
-        if certificate.expires_soon(now) { Field { style: self.theme.warning, ..field } } else { field }
-    }
+        _ if m.state == MemberState::Tls => return None,
+        left => format!("valid for {}", age(left.unsigned_abs())),
+    };
+    Some(warn_if(certificate.expires_soon(now), text.into()))
 }
 
 /// Returns `None` instead of an empty text.
-fn join(texts: &[impl std::fmt::Display]) -> Option<String> {
+fn list(texts: &[impl std::fmt::Display]) -> Option<String> {
     Some(texts.iter().join(", ")).filter(|text| !text.is_empty())
 }

@@ -1,0 +1,94 @@
+//! The panes for what all members agree on: the leader with its term, and the alarms.
+
+use itertools::Itertools;
+use ratatui::layout::Rect;
+
+use crate::dashboard::state::keymap::action;
+use crate::dashboard::state::{State, action_of};
+use crate::dashboard::ui::style::Mark;
+use crate::dashboard::ui::surface::Surface;
+use crate::dashboard::ui::text::keys::action_hint;
+use crate::dashboard::ui::text::lines::{
+    StyledLine, bold, first_fitting, fit_middle, join, marked, muted, spans, styled, wrap_to,
+};
+use crate::dashboard::ui::text::names::{name_of, render, shown_state};
+use crate::dashboard::ui::text::values::{count, value};
+use crate::diagnose::FindingKind;
+use crate::model::AlarmKind;
+use crate::model::keys::revisions::format_revision;
+use crate::model::units::age;
+
+pub const RAFT_ROWS: u16 = 4;
+
+pub fn draw_raft(state: &State, area: Rect, surface: &mut Surface) {
+    let view = &state.shown.view;
+    let inner = surface.pane(area, bold("Raft"), "");
+    let leader = match view.leader {
+        Some(id) => fit_middle(name_of(state, id), inner.width.saturating_sub(10)),
+        None if view.has_responses() && view.outage().is_some() => marked(Mark::Critical, "none"),
+        None => value(None::<&str>),
+    };
+    let elected_at = state.shown.history().leader_changes().last().filter(|(_, id)| view.leader == Some(*id));
+    let since = elected_at.map(|(at, _)| muted(state.format_time(at, ", since %H:%M")));
+    let voters = view.voters().map(|m| match shown_state(state, m).0 {
+        // A member with a finding still votes.
+        _ if m.state.is_healthy() => styled(Mark::Ok.symbol(), Mark::Ok.color()),
+        mark => styled(mark.symbol(), mark.color()),
+    });
+    let voters = join(voters, if view.voter_count() > 5 { "" } else { " " });
+    let quorum = view.quorum().map(|count| spans![voters, format!("  needs {count}")]);
+    let lines = [
+        spans![muted("leader    "), leader],
+        spans![muted("term      "), value(view.term.map(|term| term.0)), since],
+        spans![muted("quorum    "), quorum.unwrap_or_else(|| value(None::<&str>))],
+        spans![muted("revision  "), value(view.revision.map(format_revision))],
+    ];
+    surface.lines(inner, lines);
+}
+
+pub fn draw_alarms(state: &State, area: Rect, surface: &mut Surface) {
+    let view = &state.shown.view;
+    let is_current = view.responding().next().is_some();
+    let note = match () {
+        () if view.is_from_prometheus => "estimated",
+        () if !is_current && !view.alarms.is_empty() => "last known",
+        () => "",
+    };
+    let inner = surface.pane(area, bold("Alarms"), note);
+    let raised = [AlarmKind::Corrupt, AlarmKind::NoSpace];
+    let raised =
+        raised.into_iter().filter(|kind| view.alarm_member_ids(*kind).next().is_some()).collect_vec();
+    if raised.is_empty() {
+        let text = if is_current && view.outage().is_none() && !view.is_from_prometheus {
+            marked(Mark::Done, "none")
+        } else {
+            let short = if is_current { "none reported" } else { "unknown" };
+            muted(first_fitting([view.describe_no_alarms(), short], inner.width * inner.height / 2 + 6))
+        };
+        return surface.lines(inner, wrap_to(text, inner.width, inner.height));
+    }
+    match usize::from(inner.height) / raised.len() {
+        0 => surface.line(inner, join(raised.iter().map(|kind| marked(Mark::Critical, kind.as_str())), " ")),
+        rows => {
+            let lines =
+                raised.into_iter().flat_map(|kind| alarm(state, kind, inner.width).into_iter().take(rows));
+            surface.lines(inner, lines);
+        }
+    }
+}
+
+/// Returns the alarm, its members, its key and its age.
+fn alarm(state: &State, kind: AlarmKind, columns: u16) -> [StyledLine; 4] {
+    let view = &state.shown.view;
+    let names = render(state, &view.alarm_members(kind));
+    let members = match view.alarm_member_ids(kind).count() {
+        1 => fit_middle(names, columns),
+        all => first_fitting([names, count(all, "member").into()], columns),
+    };
+    let finding = state.shown.findings.iter().find(|f| f.kind == FindingKind::Alarm(kind));
+    let key = finding.and_then(|f| action(action_of(&f.next)?)).map(|a| action_hint(state, a.id, a.footer));
+    // etcd does not store when an alarm was raised.
+    let since = finding.and_then(|f| state.shown.findings_since.get(&f.key));
+    let time = since.map(|since| format!("seen for {}", age(state.shown.time_since(*since))));
+    [marked(Mark::Critical, kind.as_str()), members, spans![key], muted(time)]
+}

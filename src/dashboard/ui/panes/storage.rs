@@ -1,0 +1,125 @@
+//! The columns with the sizes of each member's db, and its step in a defragmentation.
+
+use std::time::Duration;
+
+use itertools::Itertools;
+
+use super::members::MemberColumn;
+use crate::dashboard::state::State;
+use crate::dashboard::state::list::SortColumn;
+use crate::dashboard::state::queries::operation_progress::{StepProgress, shown_defragmentations};
+use crate::dashboard::ui::style::{MUTED, Mark, OK};
+use crate::dashboard::ui::text::lines::{StyledLine, first_fitting, spans, styled, width};
+use crate::dashboard::ui::text::names::{is_defragmenting, member_style};
+use crate::dashboard::ui::text::values::{quota_mark, quota_share, value};
+use crate::dashboard::ui::widgets::bar::{cells, gauge, legend, repeat, two_part_bar};
+use crate::dashboard::ui::widgets::table::Column;
+use crate::model::units::{latency, round_bytes, span};
+use crate::model::{MemberStatus, MemberView, Quota};
+use crate::ops::journal::operation::StepState;
+use crate::ops::outcome::StepOutcome;
+
+/// The width of `>999%`.
+const SHARE_WIDTH: u16 = 5;
+
+pub fn size_legend() -> String {
+    legend("in use", "reclaimable")
+}
+
+/// Returns the share of its quota that the fullest db uses, such as `db at 39% of quota`.
+pub fn describe_fullest(state: &State) -> Option<StyledLine> {
+    let (size, quota) = state.shown.view.fullest_db()?;
+    Some(spans!["db at ", quota_share(Some(size.share_of(quota))), " of quota"])
+}
+
+/// All bars have one scale: the largest db of this run. So a defragmentation makes a bar shorter for good.
+pub fn bar_column(state: &State, widths: std::ops::RangeInclusive<u16>) -> MemberColumn<'_> {
+    let progress = shown_defragmentations(state);
+    let scale = state.shown.largest_db;
+    let bar = move |m: &MemberView, columns| {
+        let Some(size) = m.db_size() else { return spans![""] };
+        let is_current = m.state.is_responding() || is_defragmenting(state, m);
+        let style = if is_current { member_style(state, m.id) } else { MUTED };
+        // If the size in use is unknown, nothing may look reclaimable.
+        let shares = [m.in_use().unwrap_or(size), size].map(|size| size.share_of(scale));
+        let bar = two_part_bar(shares, columns, style);
+        let step = progress.as_ref().and_then(|progress| progress.defragmentation_of(m.id));
+        let before =
+            step.filter(|(_, step)| step.state != StepState::Pending).and_then(|(_, step)| step.before);
+        let reclaimed = cells(before.unwrap_or(size).share_of(scale), columns).saturating_sub(width(&bar));
+        spans![bar, repeat("╌", reclaimed, OK)]
+    };
+    Column::sized("", 0, widths, bar).grow_to(u16::MAX)
+}
+
+pub fn size_columns<'a>() -> [MemberColumn<'a>; 3] {
+    let reclaimable = |m: &MemberView| value(m.status.as_ref().and_then(MemberStatus::reclaimable));
+    [
+        Column::right(" IN USE", 0, |m: &MemberView| value(m.in_use())).sort_by(SortColumn::InUse),
+        Column::right("DB SIZE", 0, |m: &MemberView| value(m.db_size())).sort_by(SortColumn::Size),
+        Column::right("RECLAIMABLE", 5, reclaimable).sort_by(SortColumn::Reclaimable),
+    ]
+}
+
+/// The share of the quota, or the step in a defragmentation. Both have one width, so the bars keep their length.
+pub fn last_column(state: &State, rank: u8, columns: u16) -> MemberColumn<'_> {
+    if let Some(progress) = shown_defragmentations(state) {
+        let cell = move |m: &MemberView, columns| {
+            let Some((number, step)) = progress.defragmentation_of(m.id) else { return spans![""] };
+            let (mark, texts) = describe_step(step, progress.is_running);
+            let start = format!("{number} {}", mark.symbol());
+            let texts = texts.into_iter().map(|text| format!("{start} {text}")).chain([start.clone()]);
+            styled(first_fitting(texts, columns), mark.style())
+        };
+        return Column::sized("STEP", rank, columns..=columns, cell);
+    }
+    let known =
+        state.shown.view.members.iter().map(MemberView::quota).filter(|quota| *quota != Quota::Unknown);
+    let title = match known.map(Quota::bytes).all_equal_value() {
+        Ok(Some(quota)) => format!("OF QUOTA {}", round_bytes(quota.0)),
+        Ok(None) => "no quota".into(),
+        Err(Some(_)) => "quotas differ".into(),
+        Err(None) => "quota unknown".into(),
+    };
+    let cell = |m: &MemberView, columns: u16| {
+        let share = m.db_size().zip(m.quota().bytes()).map(|(size, quota)| size.share_of(quota));
+        let length = columns.saturating_sub(SHARE_WIDTH);
+        let text = quota_share(share);
+        let gap = " ".repeat(SHARE_WIDTH.saturating_sub(width(&text)).into());
+        spans![share.map(|share| gauge(share, length, quota_mark(share).color())), gap, text]
+    };
+    let title = first_fitting([title, "QUOTA".into()], columns);
+    Column::sized(title, rank, columns..=columns, cell).sort_by(SortColumn::Quota)
+}
+
+/// Returns the mark of a step, and texts about it with the longest first.
+fn describe_step(step: &StepProgress, is_running: bool) -> (Mark, Vec<String>) {
+    let estimate = step.estimate.map(|time| span(time.max(Duration::from_secs(1))));
+    let (mark, word) = match &step.state {
+        StepState::Pending if is_running => (Mark::Waiting, "later"),
+        StepState::Pending => (Mark::Waiting, "not started"),
+        StepState::Running(_) => (Mark::Running, "now"),
+        StepState::Settling(..) => (Mark::Running, "catching up"),
+        StepState::Ended(StepOutcome::Done, _) => (Mark::Done, "done"),
+        StepState::Ended(StepOutcome::NotNeeded(_), _) => (Mark::Done, "not needed"),
+        StepState::Ended(StepOutcome::Skipped(_), _) => (Mark::Warning, "not done"),
+        StepState::Ended(StepOutcome::Unknown(_), _) => (Mark::Warning, "unknown"),
+        StepState::Ended(StepOutcome::Failed(_), _) => (Mark::Critical, "failed"),
+    };
+    let mut texts = match (&step.state, step.silence(), estimate) {
+        (StepState::Pending, _, Some(time)) if is_running => {
+            vec![format!("about {time}"), format!("~{time}")]
+        }
+        (StepState::Running(_), Some(time), Some(all)) => {
+            vec![format!("{} of ~{all}", span(time)), span(time)]
+        }
+        (StepState::Running(_), Some(time), None) => vec![span(time)],
+        (StepState::Ended(StepOutcome::Done, _), Some(time), _) => {
+            let reclaimed = step.reclaimed().map(|size| format!("{size}, {}", latency(time)));
+            reclaimed.into_iter().chain([latency(time)]).collect()
+        }
+        _ => Vec::new(),
+    };
+    texts.push(word.into());
+    (mark, texts)
+}
